@@ -3,6 +3,7 @@
 use super::store::Store;
 use crate::api::{
     CompleteUploadRequest, CreateUploadRequest, EncryptionScheme, ObjectError, PutOutcome, UploadSettings,
+    WriteCondition,
 };
 use crate::manifest::{ChunkOwner, UploadRecord};
 use crate::message::{PartitionOp, Refusal, Reply};
@@ -74,6 +75,29 @@ impl Store {
         match answer? {
             Reply::Completed(outcome) => Ok(*outcome),
             _ => Err(ObjectError::Internal("unexpected reply to CompleteUpload".into())),
+        }
+    }
+
+    /// Fails with `NoSuchUpload` unless the upload is in progress, or its completion can still be repeated. Changes nothing.
+    pub async fn check_completable(
+        &self,
+        bucket: &str,
+        key: &str,
+        upload: UploadId,
+    ) -> Result<(), ObjectError> {
+        // The partition looks for the upload first, and then refuses every empty list.
+        let request = CompleteUploadRequest {
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            upload,
+            parts: Vec::new(),
+            condition: WriteCondition::Always,
+            checksum: None,
+            requester: None,
+        };
+        match self.complete_upload(request).await {
+            Err(ObjectError::InvalidPartOrder) => Ok(()),
+            completed => completed.map(drop),
         }
     }
 

@@ -203,6 +203,8 @@ async fn completed_before(key: &Key<'_>, lead: &Lead, upload: UploadId, parts: &
     // There is no proposal that would confirm the leadership.
     core.confirm_leader(group, lead.term).await?;
     match record.map(|record| decoded(Manifest::decode(&record))).transpose()? {
+        // As for an upload in progress: `Store::check_completable` relies on it.
+        Some(_) if parts.is_empty() => Err(ObjectError::InvalidPartOrder.into()),
         Some(manifest) if etag_of(parts) == Some(manifest.etag) => {
             let version = manifest.shown_version(settings.versioning);
             Ok(Reply::Completed(Box::new(PutOutcome { version, ..PutOutcome::of(&manifest) })))

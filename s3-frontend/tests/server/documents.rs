@@ -52,6 +52,11 @@ fn a_long_list_of_parts_may_be_sent_again() {
         let (target, list) = new_upload(&mut client).await;
         let first = client.post(&target, long(&list)).await.expect(200);
         assert_eq!(client.post(&target, long(&list)).await.expect(200).body, first.body);
+        client.put("/bucket/key", "newer").await.expect(200);
+        assert_eq!(client.post(&target, long(&list)).await.expect(200).body, first.body);
+        client.delete("/bucket/key").await.expect(204);
+        assert_eq!(client.post(&target, long(&list)).await.expect(200).body, first.body);
+        client.get("/bucket/key").await.expect_error(404, "NoSuchKey");
     });
 }
 

@@ -26,7 +26,8 @@ pub(crate) async fn complete_multipart_upload(
 ) -> S3Result<Response> {
     let upload = requested_upload(call)?;
     if body.length().is_none_or(|length| length > SMALL_XML_BYTES_MAX as u64) {
-        check_upload(call, upload).await?;
+        // A long list is not read for an upload that does not exist.
+        call.store.check_completable(call.bucket(), call.key(), upload).await?;
     }
     let document = body.read_document(COMPLETE_XML_BYTES_MAX).await?;
     let pause = async || call.env.yield_if_needed().await;
@@ -85,20 +86,6 @@ fn error_of_part(call: &Call<'_>, error: ObjectError, named: &[CompletePart]) ->
     match part {
         Some(part) => error.with_detail("ETag", &part.etag),
         None => error,
-    }
-}
-
-/// Checks that the upload exists before a long list of parts is read. It may have been completed already.
-async fn check_upload(call: &Call<'_>, upload: UploadId) -> S3Result<()> {
-    let (bucket, key) = (call.bucket(), call.key());
-    match call.store.list_parts(bucket, key, upload, 0, 1).await {
-        Ok(_) => Ok(()),
-        Err(ObjectError::NoSuchUpload)
-            if call.store.head(bucket, key, None).await.is_ok_and(|object| !object.parts.is_empty()) =>
-        {
-            Ok(())
-        }
-        Err(error) => Err(error.into()),
     }
 }
 

@@ -32,9 +32,9 @@ pub(crate) struct OpenBucket {
 }
 
 impl OpenBucket {
-    /// The same for an object that was written earlier: it keeps its modification time, unless it counts as written at `new_unix_ms`.
-    pub(super) fn for_renamed(self, new_unix_ms: Option<u64>) -> OpenBucket {
-        OpenBucket { least_unix_ms: new_unix_ms.map_or(0, |unix_ms| unix_ms.max(self.least_unix_ms)), ..self }
+    /// The same for an object that was written earlier: it keeps its modification time.
+    pub(super) fn for_renamed(self) -> OpenBucket {
+        OpenBucket { least_unix_ms: 0, ..self }
     }
 
     /// The same for a write of a lifecycle rule.

@@ -87,7 +87,7 @@ pub(super) async fn put(
     group: GroupId,
     bucket: BucketId,
     rename: &RenameRecord,
-    new: NewVersion,
+    mut new: NewVersion,
     condition: &WriteCondition,
 ) -> Answer {
     let lead = core.lead(group)?;
@@ -115,9 +115,14 @@ pub(super) async fn put(
     let mut change = Change::requested_by(rename.requester.clone());
     let owner = || ChunkOwner { bucket, key: rename.to.clone(), version: rename.object, upload: None };
     change.add_parts(new.manifest.parts(), owner);
-    // The time of a key never goes back or stays: caches would keep the former content, and rules would remove it early.
-    let is_newer = |current: &Manifest| current.modified_unix_ms >= new.manifest.modified_unix_ms;
-    let open = open.for_renamed(current.as_ref().is_some_and(is_newer).then(|| core.wall_unix_ms()));
+    // Unless the key gets a later second, caches would keep the former content, and rules would remove it early. So this counts as a write.
+    let own_unix_s = new.manifest.modified_unix_ms / 1000;
+    let open = if current.as_ref().is_some_and(|current| current.modified_unix_ms / 1000 >= own_unix_s) {
+        new.manifest.modified_unix_ms = core.wall_unix_ms();
+        open
+    } else {
+        open.for_renamed()
+    };
     key.replace(&mut change, &open, current.as_ref(), Some(new)).await?;
     let row = rows::renamed(rename.id, bucket, rename.to.as_bytes());
     change.batch.put(rows::renamed_at(core.wall_unix_ms(), &row), Bytes::new());

@@ -330,6 +330,34 @@ fn a_rename_does_not_set_the_time_of_a_key_back() {
         store.env().sleep(Duration::from_secs(1)).await;
         rename(&store, "old", "new", LARGE).await.unwrap();
         assert!(modified("new").await >= replaced + 1000);
+
+        // The replaced object has its time from a clock that is ahead.
+        store.env().sleep(Duration::from_secs(200)).await;
+        node.jump_wall_clock(30_000);
+        put(&store, "ahead", Content { seed: 12, ..LARGE }, WriteCondition::Always).await.unwrap();
+        node.jump_wall_clock(-30_000);
+        let replaced = modified("ahead").await;
+        rename(&store, "new", "ahead", LARGE).await.unwrap();
+        assert!(modified("ahead").await >= replaced);
+    });
+}
+
+/// `Last-Modified` has no milliseconds.
+#[test]
+fn a_renamed_object_gets_a_new_time_if_it_replaces_one_of_the_same_second() {
+    let (_simulation, node) = model::new_node(0, layout());
+    start(&node, 0).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let modified = async |key| store.head(BUCKET, key, None).await.unwrap().modified_unix_ms;
+        let small = Content { len: 100, ..LARGE };
+        store.env().sleep(Duration::from_millis(1000 - store.env().unix_millis() % 1000)).await;
+        put(&store, "final", small, WriteCondition::Always).await.unwrap();
+        store.env().sleep(Duration::from_millis(10)).await;
+        put(&store, "draft", small, WriteCondition::Always).await.unwrap();
+        let replaced_unix_s = modified("final").await / 1000;
+        store.env().sleep(Duration::from_secs(2)).await;
+        rename(&store, "draft", "final", small).await.unwrap();
+        assert!(modified("final").await / 1000 > replaced_unix_s);
     });
 }
 

@@ -51,6 +51,11 @@ pub(super) enum Action {
         name: String,
         setting: String,
     },
+    /// Replaces an encryption rule that has a default by one that only blocks something.
+    RemoveDefaultEncryption {
+        name: String,
+        value: Value,
+    },
     SetQuota {
         bucket: String,
         quota: Quota,
@@ -431,7 +436,13 @@ fn setting_differences(
             (Some(value), _) => {
                 let present = present.get(*setting);
                 let value = with_blocked_encryption(setting, value, present);
-                if differs(&value, present) {
+                if *setting == "encryption" && removes_default_encryption(&value, present) {
+                    let action = Action::RemoveDefaultEncryption { name: bucket.to_owned(), value };
+                    changes.push(Change {
+                        what: format!("bucket {bucket}: encryption, without a default"),
+                        action,
+                    });
+                } else if differs(&value, present) {
                     changes.push(changed(setting, value));
                 }
             }
@@ -461,9 +472,17 @@ fn differs(wanted: &Value, present: Option<&Value>) -> bool {
     present.is_none_or(|present| with_sorted_grants(wanted) != with_sorted_grants(present))
 }
 
+/// The element of an encryption rule that says what it blocks.
+const BLOCKED: &str = "BlockedEncryptionTypes";
+
+/// Whether a bucket has a default encryption, and gets a rule that only blocks something. The server would keep the default.
+fn removes_default_encryption(wanted: &Value, present: Option<&Value>) -> bool {
+    wanted["Rule"].as_object().is_some_and(|rule| rule.len() == 1 && rule.contains_key(BLOCKED))
+        && present.is_some_and(|present| present["Rule"].get("ApplyServerSideEncryptionByDefault").is_some())
+}
+
 /// A default encryption in a file blocks only what it names. The server would keep what the bucket blocks now.
 fn with_blocked_encryption(setting: &str, wanted: &Value, present: Option<&Value>) -> Value {
-    const BLOCKED: &str = "BlockedEncryptionTypes";
     let mut value = wanted.clone();
     if setting == "encryption"
         && present.is_some_and(|present| present["Rule"].get(BLOCKED).is_some())
@@ -534,13 +553,15 @@ pub(super) fn perform(
                 "policy" => value.to_string().into_bytes(),
                 _ => xml::to_xml(root_of(&setting), &value),
             };
-            let path = format!("/{}", escape_path(&name));
-            owner.send("PUT", &path, &[(&setting, "")], &body)?;
-            // A rule that only blocks something has kept the default encryption. It is removed only now that the rule is known to be valid.
-            if setting == "encryption" && value["Rule"].get("ApplyServerSideEncryptionByDefault").is_none() {
-                owner.send("DELETE", &path, &[(&setting, "")], b"")?;
-                owner.send("PUT", &path, &[(&setting, "")], &body)?;
-            }
+            owner.send("PUT", &format!("/{}", escape_path(&name)), &[(&setting, "")], &body)?;
+        }
+        Action::RemoveDefaultEncryption { name, value } => {
+            let (path, query) = (format!("/{}", escape_path(&name)), [("encryption", "")]);
+            let body = xml::to_xml(root_of("encryption"), &value);
+            // The first request keeps the default, and shows that the rule is valid. The second one also removes what is blocked.
+            owner.send("PUT", &path, &query, &body)?;
+            owner.send("DELETE", &path, &query, b"")?;
+            owner.send("PUT", &path, &query, &body)?;
         }
         Action::RemoveSetting { name, setting } => {
             let (path, query) = (format!("/{}", escape_path(&name)), [(setting.as_str(), "")]);
@@ -657,6 +678,22 @@ mod tests {
         };
         assert_eq!(changes(&blocked), ["encryption"]);
         assert!(changes(&allowed).is_empty());
+    }
+
+    /// It takes a request that leaves the bucket without any rule for a moment.
+    #[test]
+    fn a_default_encryption_is_removed_only_for_a_rule_that_only_blocks() {
+        let default = json!({ "ApplyServerSideEncryptionByDefault": { "SSEAlgorithm": "AES256" } });
+        let blocking = |what: &str| json!({ "BlockedEncryptionTypes": { "EncryptionType": what } });
+        for (present, wanted, expected) in [
+            (&default, blocking("SSE-C"), "encryption, without a default"),
+            (&blocking("NONE"), blocking("SSE-C"), "encryption"),
+            (&default, json!({ "BucketKeyEnabled": "true" }), "encryption"),
+            (&default, json!([default]), "encryption"),
+        ] {
+            let wanted = json!({ "settings": { "encryption": { "Rule": wanted } } });
+            assert_eq!(changes(&json!({ "encryption": { "Rule": present } }), wanted), [expected]);
+        }
     }
 
     #[test]

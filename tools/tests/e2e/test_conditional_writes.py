@@ -34,6 +34,17 @@ def test_if_match_of_nothing(s3, bucket):
     assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
 
 
+def test_a_delete_marker_does_not_match_any_etag(s3, bucket):
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    with refused(404, "NoSuchKey"):
+        s3.delete_object(Bucket=bucket, Key="k", IfMatch="*")
+    s3.put_object(Bucket=bucket, Key="k", Body=b"x")
+    s3.delete_object(Bucket=bucket, Key="k", IfMatch="*")
+    with refused(412, "PreconditionFailed"):
+        s3.delete_object(Bucket=bucket, Key="k", IfMatch="*")
+    assert len(s3.list_object_versions(Bucket=bucket)["DeleteMarkers"]) == 1
+
+
 def test_a_delete_may_have_a_condition(s3, bucket):
     etag = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["ETag"]
     with refused(412, "PreconditionFailed"):

@@ -245,14 +245,18 @@ impl ReplayedLog {
     /// The index was replaced by a snapshot at (`index`, `term`). Entries after it stay if they continue the snapshot, because they were
     /// acknowledged. Otherwise all are removed.
     pub(crate) fn restart_at(&mut self, index: u64, term: u64) {
-        let continues = match self.entries.get(&index) {
-            Some(logged) => logged.entry.term == term,
-            // The snapshot's entry is gone, though earlier ones may be there that were logged again. Terms never decrease in a log, so a leader
-            // that appended an entry of the snapshot's term or a later one had the snapshot's entry.
-            None => self.entries.range(index..).next().is_some_and(|(_, next)| next.entry.term >= term),
-        };
-        if !continues {
+        if !self.continues(index, term) {
             self.clear();
+        }
+    }
+
+    /// Whether the log has the committed entry at (`index`, `term`), or entries that follow it.
+    pub(crate) fn continues(&self, index: u64, term: u64) -> bool {
+        match self.entries.get(&index) {
+            Some(logged) => logged.entry.term == term,
+            // The entry is gone, though earlier ones may be there that were logged again. Terms never decrease in a log, so a leader that
+            // appended an entry of the same term or a later one had this entry.
+            None => self.entries.range(index..).next().is_some_and(|(_, next)| next.entry.term >= term),
         }
     }
 

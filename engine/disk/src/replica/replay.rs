@@ -67,8 +67,10 @@ impl ReplicaReplay {
 
     /// Takes the state in a checkpoint; `next_lsn` is the first record after it.
     pub(crate) fn checkpoint(&mut self, checkpoint: ReplicaCheckpoint, next_lsn: u64) {
-        // Otherwise the checkpoint counts records that were not durable yet and follow it in the log.
-        if checkpoint.chain < next_lsn {
+        // Otherwise the checkpoint counts records that were not durable yet. They follow it in the log, unless a crash came first. Then other
+        // records have their numbers, so its chain says nothing.
+        let is_durable = checkpoint.chain < next_lsn;
+        if is_durable {
             self.check_chain(checkpoint.chain);
             // If the index has all entries, only state can be lost, and this checkpoint has the state.
             if self.has_lost_records && checkpoint.last.0 <= self.flushed.0 {
@@ -79,7 +81,10 @@ impl ReplicaReplay {
             self.durable_index = checkpoint.last.0;
         }
         self.damaged |= checkpoint.damaged;
-        self.last_index = checkpoint.last.0;
+        // A crash may have lost a record that shortened the log. The entries that it replaced are back then, and the index may flush them. Their
+        // records are before the checkpoint, which keeps the segments that have them.
+        let may_be_longer = !is_durable && self.log.continues(self.flushed.0, self.flushed.1);
+        self.last_index = checkpoint.last.0.max(if may_be_longer { self.last_index } else { 0 });
         self.take(&checkpoint.state);
         self.reset = checkpoint.reset;
         // The next record may have newer members than the snapshot.
@@ -252,6 +257,26 @@ mod tests {
         assert_eq!(damaged(10, &mut |r| r.record(10, 5, reset())), Some(false), "a snapshot came");
         // The second checkpoint counts entries whose records follow it. A crash may have come before them.
         assert_eq!(damaged(20, &mut |r| r.checkpoint(checkpoint(11, 30), 11)), Some(false));
+    }
+
+    /// The log has entries up to 26. The checkpoint counts record 89, which shortens it to 23.
+    #[test]
+    fn entries_that_a_lost_record_would_have_replaced_may_be_flushed() {
+        let damaged = |flushed: (u64, u64), after: &mut dyn FnMut(&mut ReplicaReplay)| {
+            let mut replay = ReplicaReplay::new(flushed, &[]);
+            // Older segments are gone.
+            replay.checkpoint(checkpoint(70, 20), 71);
+            (21..=26).for_each(|index| replay.record(index + 50, index + 49, append(index, 1)));
+            replay.checkpoint(checkpoint(89, 23), 87);
+            after(&mut replay);
+            replay.finish().map(|state| state.damaged)
+        };
+        assert_eq!(damaged((26, 1), &mut |_| {}), Some(false));
+        assert_eq!(damaged((26, 1), &mut |r| r.checkpoint(checkpoint(95, 24), 90)), Some(false), "twice");
+        assert_eq!(damaged((27, 1), &mut |_| {}), Some(true), "the record of 27 is lost");
+        assert_eq!(damaged((25, 2), &mut |_| {}), Some(true), "89 and later records were durable");
+        assert_eq!(damaged((26, 1), &mut |r| r.record(89, 76, append(23, 2))), Some(true), "89 is there");
+        assert_eq!(damaged((26, 1), &mut |r| r.checkpoint(checkpoint(89, 23), 90)), Some(true));
     }
 
     #[test]

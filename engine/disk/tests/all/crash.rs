@@ -8,7 +8,7 @@
 use crate::rig::{Content, chunk, entry, holds};
 use buckets_disk::{ChunkId, ChunkReadError, Disk, DiskOptions, HardState, LogEntry, ReplicaStore};
 use buckets_env::Env;
-use buckets_env::sim::{SimNode, SimRng, Simulation, sweep};
+use buckets_env::sim::{SimNode, SimRng, Simulation, sweep_with_found};
 use buckets_index::{Position, WriteBatch};
 use buckets_ring::id::GroupId;
 use std::cell::RefCell;
@@ -47,7 +47,7 @@ type Shared = Rc<RefCell<Model>>;
 
 #[test]
 fn acknowledged_data_survives_a_crash_at_any_operation() {
-    sweep(0..220, |seed| {
+    sweep_with_found(0..220, &[1_172_337_497], |seed| {
         // Small segments: about every tenth write starts the next one.
         let options = DiskOptions {
             wal_segment_bytes: if seed % 2 == 0 { 256 << 10 } else { 64 << 10 },

@@ -9,7 +9,7 @@ use buckets_engine::message::ScrubChange;
 use buckets_engine::node::{NodeOptions, ScrubOptions};
 use buckets_engine::object::store::Store;
 use buckets_engine::report::{ScrubProgress, ScrubState};
-use buckets_env::sim::{SimNode, SimRng, Simulation, sweep};
+use buckets_env::sim::{SimNode, SimRng, Simulation, sweep, sweep_with_found};
 use buckets_index::{BlockCache, IndexOptions};
 use buckets_ring::coding::Coding;
 use std::ops::Range;
@@ -92,12 +92,17 @@ fn damage(node: &SimNode, disk: u8, part: &str, random: &mut SimRng) {
         let pages: Vec<usize> = pages.map(|(page, _)| page).collect();
         // Not the metadata at the end of a table: its rows are to be damaged.
         let pages = if part == "/space/" { &pages[..] } else { &pages[..pages.len() / 2] };
+        let mut flipped: Vec<usize> = Vec::new();
         for _ in 0..pages.len().min(3) {
             let page = *random.pick(pages) * 4096;
-            // Not in padding.
-            let used: Vec<usize> =
-                (page..content.len().min(page + 4096)).filter(|at| content[*at] != 0).collect();
-            node.disk(path(disk)).flip_byte(file, *random.pick(&used) as u64, 1 << random.below(8));
+            // Not in padding, and no byte twice: that may undo the damage.
+            let is_unflipped = |at: &usize| content[*at] != 0 && !flipped.contains(at);
+            let used: Vec<usize> = (page..content.len().min(page + 4096)).filter(is_unflipped).collect();
+            if !used.is_empty() {
+                let at = *random.pick(&used);
+                node.disk(path(disk)).flip_byte(file, at as u64, 1 << random.below(8));
+                flipped.push(at);
+            }
         }
     }
 }
@@ -177,7 +182,7 @@ fn damage_that_nobody_reads_is_repaired_within_one_pass() {
 
 #[test]
 fn damaged_tables_are_replaced() {
-    sweep(0..8, |seed| {
+    sweep_with_found(0..8, &[3_335_106_693], |seed| {
         let (simulation, node) = filled(seed);
         let mut random = simulation.rng();
         let disk = (seed % 4) as u8;

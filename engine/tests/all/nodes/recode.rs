@@ -16,7 +16,7 @@ use buckets_engine::api::{
 };
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
-use buckets_env::sim::{LinkOptions, sweep};
+use buckets_env::sim::{LinkOptions, sweep, sweep_with_found};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::{ObjectId, UploadId};
 use buckets_ring::plan::Change;
@@ -370,10 +370,17 @@ fn a_change_begins_only_while_all_disks_are_there_and_can_always_be_taken_back()
 #[test]
 fn a_change_is_only_taken_back_to_voters_that_are_there() {
     let plan = Plan { coding: Coding::new(5, 1).unwrap(), ..six_nodes() };
-    sweep(0..2, |seed| {
+    sweep_with_found(0..2, &[285_956_876], |seed| {
         run(seed, plan, async |_, nodes, env| {
             let store = nodes.store(&env, 0, 0).await;
             let filled = fill(&store).await;
+            // A partition without chunks has the new code at once, even while paused. For it, going back would be a new change.
+            let (map, bucket) = (nodes.life(0).unwrap().map, store.bucket(BUCKET).await.unwrap().id);
+            for group in map.all_partitions() {
+                let mut keys = (0..1000).map(|number| format!("chunked{number}"));
+                let key = keys.find(|key| map.group_for(bucket, key) == group).unwrap();
+                put(&store, &key, Content { seed: 1, len: 20_000 }, WriteCondition::Always).await.unwrap();
+            }
             let voters = first_nodes(&store.topology());
             pause(&store, true).await;
             store.change_topology(recode("4+2")).await.unwrap();

@@ -11,6 +11,7 @@ use crate::disk_rebuild;
 use crate::disk_replacement;
 use crate::map::{DiskIndex, DiskState};
 use crate::message::Leadership;
+use crate::old_copy;
 use crate::pending_chunks;
 use crate::replica_placement::{self, NoReplica};
 use crate::report::Fullness;
@@ -93,6 +94,8 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
     // Since when the disk is there and cannot be opened.
     let mut fails_since = None;
     let mut was_fenced = false;
+    // Since when the disk is an old copy that can be formatted.
+    let mut dispensable_since = None;
     for checks in 1u64.. {
         core.env.sleep(DISK_CHECK_INTERVAL).await;
         let gives_up = fails_since.is_some_and(|since| core.env.now().since(since) >= UNREADABLE_FOR);
@@ -101,6 +104,10 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
             continue;
         }
         let disk = core.disks.borrow().get(&index).cloned();
+        let is_dispensable = core.options.maintains
+            && disk.as_ref().is_some_and(Disk::is_old_copy)
+            && old_copy::is_dispensable(&core.map, index);
+        dispensable_since = is_dispensable.then(|| dispensable_since.unwrap_or(core.env.now()));
         match (mapped.state(), disk) {
             (DiskState::Absent | DiskState::Fenced, Some(_)) => {}
             (_, Some(disk)) => {
@@ -118,6 +125,11 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
                     reopen_at = core.env.now().after(reopen_pause);
                     reopen_pause = (reopen_pause * 2).min(REOPEN_PAUSE_MAX);
                     let _ = disk.close().await;
+                } else if dispensable_since.is_some_and(|since| core.env.now().since(since) >= old_copy::FORMAT_AFTER)
+                    // The disk may have taken long to answer.
+                    && old_copy::is_dispensable(&core.map, index)
+                {
+                    old_copy::format_as_replacement(&core, index, &disk).await;
                 } else if mapped.state() != DiskState::ReadOnly
                     && let Some(error) = disk.chunk_table_failure(UNREADABLE_FOR)
                 {
@@ -242,6 +254,9 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
         false => core.failed_disks.borrow_mut().remove(&index),
     };
     core.disks.borrow_mut().insert(index, disk.clone());
+    if disk.is_old_copy() {
+        return core.make_read_only(index, old_copy::REASON);
+    }
     let damaged = disk.read_rebuild().await.unwrap_or_else(|error| {
         tracing::error!(disk = %mapped.path.display(), %error, "cannot read whether the disk lacks chunks, assuming that it does");
         Some(RebuildProgress::default())

@@ -42,6 +42,7 @@ pub mod network_speed;
 pub mod node;
 mod node_reports;
 pub mod object;
+mod old_copy;
 mod packages;
 mod partition;
 pub mod peers;

@@ -21,6 +21,7 @@ use crate::lost_disks;
 use crate::map::{DiskIndex, DiskState, NodeMap};
 use crate::message::{Leadership, PartitionOp, Refusal, Request};
 use crate::object::store::Store;
+use crate::old_copy;
 use crate::partition;
 use crate::peers::{Network, NetworkSetup, Nodes};
 use crate::reads;
@@ -385,11 +386,15 @@ fn watch_leaders(core: &Rc<Core>) {
 /// it is opened again.
 fn watch_failures(core: &Rc<Core>) {
     let watching = Rc::downgrade(core);
-    core.host.on_failure(move |disk, reason| {
+    core.host.on_failure(move |failure| {
         let Some(core) = watching.upgrade() else { return };
-        let Some(index) = core.map.disk_of(disk) else { return };
-        let reason = reason.to_owned();
-        core.env.clone().spawn(async move { core.make_read_only(index, &reason) });
+        let Some(index) = core.map.disk_of(failure.disk) else { return };
+        core.env.clone().spawn(async move {
+            core.make_read_only(index, &failure.reason);
+            if failure.is_old_copy {
+                old_copy::mark(&core, index).await;
+            }
+        });
     });
 }
 

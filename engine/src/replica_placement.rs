@@ -134,7 +134,9 @@ pub(crate) async fn add_replicas(core: &Rc<Core>, index: DiskIndex, disk: &Disk)
     for group in core.map.groups() {
         let is_voter = core.map.voters(group).any(|voter| voter == index);
         let is_due = is_voter || disk.existing_replica(group).is_some();
+        // A replica that was started a moment ago may have found the disk to be an old copy.
         if is_due
+            && !disk.is_old_copy()
             && !core.host.has_replica(group, disk.uuid())
             && let Err(error) = add_replica(core, group, disk).await
             && failed.as_ref().is_none_or(|failed| error.is_damaged && !failed.is_damaged)

@@ -37,6 +37,8 @@ pub(crate) struct DiskCore {
     pub(crate) replicas: RefCell<BTreeMap<GroupId, ReplicaStore>>,
     pub(crate) group_locks: Locks<GroupId>,
     pub(crate) chunks: Chunks,
+    /// See [`crate::Disk::mark_old_copy`].
+    pub(crate) is_old_copy: Cell<bool>,
     /// A checkpoint must be written before the next record.
     pub(crate) checkpoint_wanted: Cell<bool>,
     /// The log should continue in the next segment.

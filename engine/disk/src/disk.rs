@@ -245,6 +245,18 @@ impl Disk {
         identity::write_scrub(&self.core.env, &self.core.path, scrub).await
     }
 
+    /// Records durably that the disk lacks what it had acknowledged, because an old copy of it was put back. Only formatting ends that.
+    pub async fn mark_old_copy(&self) -> std::io::Result<()> {
+        self.core.is_old_copy.set(true);
+        let file = identity::system_dir(&self.core.path).join(identity::OLD_COPY_FILE);
+        self.core.env.write_file_durably(&file, &[]).await
+    }
+
+    /// See [`Disk::mark_old_copy`]. Its replicas must not vote.
+    pub fn is_old_copy(&self) -> bool {
+        self.core.is_old_copy.get()
+    }
+
     /// Whether both are handles of the same open disk.
     pub fn is(&self, other: &Disk) -> bool {
         Rc::ptr_eq(&self.core, &other.core)

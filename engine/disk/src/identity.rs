@@ -8,6 +8,7 @@
 //! <disk>/.buckets.sys/rebuilding.json  progress, while lost chunks are written again (see `ring`)
 //! <disk>/.buckets.sys/scrub.json       how far its data was verified (see `ring`)
 //! <disk>/.buckets.sys/topology.json    the last topology that the disk was given (see `ring`)
+//! <disk>/.buckets.sys/old-copy         no data: the disk was found to be an old copy of itself
 //! <disk>/.buckets.sys/superblock       see `superblock`
 //! <disk>/.buckets.sys/reserve          no data, see `reserve`
 //! <disk>/.buckets.sys/wal/00000000.wal ...          segments of the log, see `wal`
@@ -63,6 +64,8 @@ pub(crate) fn reserve_file(disk: &Path) -> PathBuf {
     system_dir(disk).join("reserve")
 }
 
+/// See [`crate::Disk::mark_old_copy`].
+pub(crate) const OLD_COPY_FILE: &str = "old-copy";
 const WAL_DIR: &str = "wal";
 const SPACE_DIR: &str = "space";
 const CHUNK_TABLE: &str = "chunks";
@@ -80,13 +83,17 @@ pub(crate) fn group_dir(disk: &Path, group: GroupId, generation: u32) -> PathBuf
 
 /// Generations of the chunk table, oldest first.
 pub(crate) async fn chunk_table_generations(env: &Env, disk: &Path) -> io::Result<Vec<u32>> {
-    let names = env.list_dir(&system_dir(disk)).await?;
+    Ok(chunk_table_generations_among(&env.list_dir(&system_dir(disk)).await?))
+}
+
+/// The same from the names in the system directory.
+pub(crate) fn chunk_table_generations_among(names: &[String]) -> Vec<u32> {
     let mut found: Vec<u32> = names
         .iter()
         .filter_map(|name| name.strip_prefix(CHUNK_TABLE)?.strip_prefix('.')?.parse().ok())
         .collect();
     found.sort_unstable();
-    Ok(found)
+    found
 }
 
 /// Generations of the index of each group, oldest first.

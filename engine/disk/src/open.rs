@@ -119,7 +119,9 @@ impl Opening {
     async fn recover(&self) -> Result<Rc<DiskCore>, DiskOpenError> {
         let reserve = Reserve::open(&self.env, &self.path, &self.options).await;
         let reserve = reserve.map_err(|source| self.io("remove the reserve file", source))?;
-        let (table, table_lost) = self.open_chunk_table().await?;
+        let names = self.env.list_dir(&identity::system_dir(&self.path)).await;
+        let names = names.map_err(|source| self.io("list its files", source))?;
+        let (table, table_lost) = self.open_chunk_table(&names).await?;
         let groups = self.open_groups().await?;
         let has_failed = |replayed: &Result<Replayed, _>| replayed.as_ref().is_ok_and(|r| r.end.unreadable);
         let replayed = read_again(&self.env, has_failed, async || self.replay(&table, &groups).await).await;
@@ -200,6 +202,7 @@ impl Opening {
             replicas: RefCell::new(stores),
             group_locks: Locks::default(),
             chunks,
+            is_old_copy: Cell::new(names.iter().any(|name| name == identity::OLD_COPY_FILE)),
             checkpoint_wanted: Cell::new(any_damage),
             segment_wanted: Cell::new(false),
             is_ending: Cell::new(false),
@@ -218,10 +221,10 @@ impl Opening {
         DiskOpenError::Io { path: self.path.clone(), doing, source }
     }
 
-    /// Opens the newest chunk table, or creates one where it is too damaged to be opened. True: chunks are lost.
-    async fn open_chunk_table(&self) -> Result<(Index, bool), DiskOpenError> {
-        let found = identity::chunk_table_generations(&self.env, &self.path).await;
-        let found = found.map_err(|source| self.io("list the chunk table", source))?;
+    /// Opens the newest chunk table, or creates one where it is too damaged to be opened. True: chunks are lost. `names` are those in the
+    /// system directory.
+    async fn open_chunk_table(&self, names: &[String]) -> Result<(Index, bool), DiskOpenError> {
+        let found = identity::chunk_table_generations_among(names);
         let found =
             self.existing(found, |generation| identity::chunk_table_dir(&self.path, generation)).await?;
         let dir = |generation| identity::chunk_table_dir(&self.path, generation);

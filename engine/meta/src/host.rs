@@ -17,8 +17,8 @@ use crate::limits::{INBOX_MESSAGES_MAX, Options, PROPOSE_TIMEOUT, START_CAMPAIGN
 use crate::members::Members;
 use crate::message::{GroupBody, GroupMessage, RaftMessage};
 use crate::payload;
-use crate::replica::{CoreContext, Effects, Proposal, Replica};
-use crate::status::{GroupStatus, LeaderChange, MembersState};
+use crate::replica::{CoreContext, Effects, OLD_COPY, Proposal, Replica};
+use crate::status::{GroupStatus, LeaderChange, MembersState, ReplicaFailure};
 use crate::sums::{SumChange, SumsInProgress};
 use crate::terms::{UNKNOWN, VoterTerms};
 use crate::view::{RowsId, View};
@@ -55,7 +55,7 @@ pub struct GroupHost {
 }
 
 type LeaderWatcher = Rc<dyn Fn(LeaderChange)>;
-type FailureWatcher = Rc<dyn Fn(DiskUuid, &str)>;
+type FailureWatcher = Rc<dyn Fn(ReplicaFailure)>;
 type RowsPause = Rc<dyn Fn(GroupId, u64) -> Option<Duration>>;
 
 type ReplicaKey = (GroupId, DiskUuid);
@@ -358,7 +358,7 @@ impl GroupHost {
 
     /// Calls `watcher` when a replica fails and leaves its group: its log is damaged, its disk was emptied, or its index accepts no
     /// changes. The disk must not count as a voter in service then. `watcher` must not call the host.
-    pub fn on_failure(&self, watcher: impl Fn(DiskUuid, &str) + 'static) {
+    pub fn on_failure(&self, watcher: impl Fn(ReplicaFailure) + 'static) {
         self.core.failure_watcher.replace(Some(Rc::new(watcher)));
     }
 
@@ -569,7 +569,8 @@ impl Core {
             tracing::debug!(%group, %disk, why, "replica failed and leaves its group");
             self.remove(handle);
             if let Some(watcher) = &*self.failure_watcher.borrow() {
-                watcher(disk, &format!("its replica of {group} failed: {why}"));
+                let reason = format!("its replica of {group} failed: {why}");
+                watcher(ReplicaFailure { disk, reason, is_old_copy: why == OLD_COPY });
             }
         }
     }

@@ -37,7 +37,7 @@ pub use message::{
     GroupBody, GroupMessage, LogPosition, RaftMessage, SnapshotPage, SnapshotRequest, Stage, StageRequest,
     TermsRequest, decode_list, encode_list,
 };
-pub use status::{GroupStatus, LeaderChange, MembersState, Role, RowsState, VoterStatus};
+pub use status::{GroupStatus, LeaderChange, MembersState, ReplicaFailure, Role, RowsState, VoterStatus};
 pub use sums::{SUMS, SumChange, Sums, SumsInProgress, parse_sums};
 pub use terms::VoterTerms;
 pub use view::{RowsId, View, ViewScan};

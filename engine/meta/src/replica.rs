@@ -100,6 +100,8 @@ pub(crate) struct Effects {
     pub(crate) failed: Option<&'static str>,
 }
 
+/// Why a replica leaves its group if an old copy of its disk was put back.
+pub(crate) const OLD_COPY: &str = "its log lacks entries that it had acknowledged";
 const DISK_FENCED: &str = "its disk accepts no writes";
 
 pub(crate) struct Replica {
@@ -215,7 +217,7 @@ impl Replica {
             MessageType::MsgHeartbeat => {
                 // The commit index in a heartbeat is never higher than what this voter has acknowledged.
                 if term >= self.node.raft.term && message.commit > raft_log.last_index() {
-                    return self.fail("its log lacks entries that it had acknowledged");
+                    return self.fail(OLD_COPY);
                 }
             }
             MessageType::MsgAppend => {

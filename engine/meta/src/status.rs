@@ -5,6 +5,17 @@ use buckets_env::Instant;
 use buckets_ring::id::{DiskUuid, GroupId};
 use std::time::Duration;
 
+/// A replica has failed and left its group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaFailure {
+    /// Its disk.
+    pub disk: DiskUuid,
+    /// What happened, for operators.
+    pub reason: String,
+    /// The disk lacks entries that it had acknowledged, so it may have forgotten votes, too.
+    pub is_old_copy: bool,
+}
+
 /// The role of a replica in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {

@@ -5,6 +5,7 @@ mod drain;
 mod faults;
 mod grow;
 mod master_keys;
+mod old_copy;
 mod packs;
 mod rebalance;
 mod recode;

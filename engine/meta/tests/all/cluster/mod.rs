@@ -259,7 +259,8 @@ impl Cluster {
         let disks = self.disks.clone();
         host.away_while(move |disk| !disks.borrow().contains_key(&disk));
         let emptied = self.emptied.clone();
-        host.on_failure(move |disk, why| {
+        host.on_failure(move |failure| {
+            let (disk, why) = (failure.disk, failure.reason);
             assert!(!why.contains("emptied") || emptied.borrow().contains(&disk), "{disk}: {why}");
         });
         self.changes.borrow_mut().retain(|(of, _), _| *of != at);

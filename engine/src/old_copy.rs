@@ -1,0 +1,63 @@
+//! Brings a disk up to date of which an old copy was put back: it is formatted as its own replacement ([`crate::disk_replacement`]).
+//!
+//! What must hold:
+//! - An old copy may have forgotten votes. Once a leader has noticed it, it never votes again with its identity, also after restarts.
+//! - Its chunks can be read until it is formatted. That happens only while it is the only disk that its partitions lack.
+
+use crate::core::Core;
+use crate::format::format_disk;
+use crate::map::{DiskIndex, DiskState, NodeMap};
+use buckets_disk::{Disk, FormatMode};
+use buckets_ring::format::FormatJson;
+use buckets_ring::id::{DiskUuid, GroupId};
+use std::time::Duration;
+
+/// Why such a disk is not in service.
+pub(crate) const REASON: &str =
+    "it is an old copy of itself, and is formatted and rebuilt once all other disks are in service";
+/// How long the other disks must be complete first. By then this node knows of those that have failed at the same time.
+pub(crate) const FORMAT_AFTER: Duration = Duration::from_secs(10);
+
+/// Records on a disk that it is an old copy.
+pub(crate) async fn mark(core: &Core, index: DiskIndex) {
+    let Ok(disk) = core.own_disk(index) else { return };
+    if disk.is_old_copy() {
+        return;
+    }
+    tracing::warn!(disk = %disk.path().display(), reason = REASON, "a disk lacks writes that it had confirmed");
+    if let Err(error) = disk.mark_old_copy().await {
+        tracing::error!(disk = %disk.path().display(), %error, "cannot record that a disk is an old copy: replace it");
+    }
+}
+
+/// Whether other disks can rebuild all that a disk has. One that was declared lost may have the last chunks of objects that nobody could rebuild.
+pub(crate) fn is_dispensable(map: &NodeMap, disk: DiskIndex) -> bool {
+    let are_others_complete = |group: GroupId| {
+        map.places(group.as_partition().unwrap_or_default()).all(|(_, place)| {
+            place.moving.is_none()
+                && (place.disk == disk || map.disk(place.disk).state() == DiskState::InService)
+        })
+    };
+    !map.disk(disk).is_lost()
+        && map.groups().all(|group| map.surely_has_majority(group))
+        && map.partitions_with_chunks_on(disk).into_iter().all(are_others_complete)
+}
+
+/// Closes a disk, and formats it with a new identity. It is then found like any other replacement.
+pub(crate) async fn format_as_replacement(core: &Core, index: DiskIndex, disk: &Disk) {
+    let mapped = core.map.disk(index);
+    core.retire(index, DiskState::Absent, "it was an old copy of itself, and is being formatted");
+    let _ = disk.close().await;
+    // Another disk may have been mounted meanwhile.
+    let found = Disk::identify(&core.env, &mapped.path).await.ok();
+    let Some(old) = found.filter(|found| found.disk == mapped.uuid) else { return };
+    let new = DiskUuid::from_random(core.env.random_id());
+    let format = FormatJson { disk: new, sets: Vec::new(), replaces: Some(mapped.uuid), ..old };
+    let sizes = core.options.disk_sizes;
+    if let Err(error) =
+        format_disk(&core.env, &mapped.path, &format, None, FormatMode::Overwrite, sizes).await
+    {
+        tracing::error!(disk = %mapped.path.display(), %error, "cannot format an old copy of a disk: replace it");
+        mapped.set_state(DiskState::Absent, &error.to_string());
+    }
+}

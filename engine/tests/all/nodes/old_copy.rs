@@ -1,0 +1,95 @@
+//! An old copy of a disk is put back while the other nodes run.
+
+use super::{run, wait_until_complete, with_bucket};
+use crate::model::nodes::{Nodes, Plan};
+use crate::model::{Content, check_content, put};
+use buckets_engine::api::WriteCondition;
+use buckets_engine::map::DiskState;
+use buckets_env::sim::sweep;
+use buckets_ring::coding::Coding;
+use buckets_ring::format::FormatJson;
+use futures::channel::oneshot;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const PATH: &str = "/d1";
+const OBJECTS: u64 = 40;
+
+/// Replaces all files of the disk of a node that is not running.
+async fn put_back(nodes: &Nodes, node: usize, copy: Vec<(PathBuf, Vec<u8>)>) {
+    let mut newer = nodes.nodes[node].files(PATH);
+    newer.retain(|file| copy.iter().all(|(copied, _)| copied != file));
+    let env = nodes.nodes[node].env(0);
+    let (done, wait) = oneshot::channel();
+    env.clone().spawn(async move {
+        for file in newer {
+            env.remove_file(&file).await.unwrap();
+        }
+        for (file, content) in copy {
+            env.write_file_durably(&file, &content).await.unwrap();
+        }
+        done.send(()).unwrap();
+    });
+    wait.await.unwrap();
+}
+
+#[test]
+fn an_old_copy_is_rebuilt_with_a_new_identity_once_all_other_disks_are_there() {
+    let plan = Plan { nodes: 5, cores: 1, disks_per_node: 1, coding: Coding::new(3, 2).unwrap() };
+    let content = |number: u64| Content { seed: number, len: 20_000 };
+    sweep(0..2, |seed| {
+        run(seed, plan, async |_, nodes, env| {
+            let (copied, away) = (4, 3);
+            let sim = &nodes.nodes[copied];
+            let identity = || {
+                let file = sim.peek_file(format!("{PATH}/.buckets.sys/format.json")).unwrap();
+                FormatJson::parse(&file).unwrap().disk
+            };
+            let old = identity();
+            let state = || {
+                let map = nodes.life(copied).unwrap().map;
+                map.disk(map.disk_of(old).unwrap()).state()
+            };
+            let store = with_bucket(nodes, &env).await;
+            wait_until_complete(&env, nodes).await;
+            nodes.crash(copied);
+            let files = sim.files(PATH).into_iter();
+            let copy = files.map(|file| (file.clone(), sim.peek_file(&file).unwrap())).collect();
+            nodes.start(copied);
+            env.sleep(Duration::from_secs(10)).await;
+            for number in 0..OBJECTS {
+                put(&store, &format!("k{number}"), content(number), WriteCondition::Always).await.unwrap();
+            }
+            env.sleep(Duration::from_secs(2)).await;
+            nodes.crash(copied);
+            put_back(nodes, copied, copy).await;
+            nodes.start(copied);
+            env.sleep(Duration::from_secs(5)).await;
+            assert_eq!(state(), DiskState::ReadOnly);
+
+            // Its chunks may be needed now.
+            nodes.crash(away);
+            env.sleep(Duration::from_secs(15)).await;
+            assert_eq!((state(), identity()), (DiskState::ReadOnly, old));
+
+            // New leaders do not know what it had acknowledged.
+            let running = [0, 1, 2, copied];
+            running.iter().for_each(|node| nodes.crash(*node));
+            running.iter().for_each(|node| drop(nodes.start(*node)));
+            env.sleep(Duration::from_secs(5)).await;
+            assert_eq!((state(), identity()), (DiskState::ReadOnly, old));
+
+            nodes.start(away);
+            wait_until_complete(&env, nodes).await;
+            assert_ne!(identity(), old);
+            // Now its votes and its chunks are needed.
+            env.sleep(Duration::from_secs(2)).await;
+            [1, 2].into_iter().for_each(|node| nodes.crash(node));
+            env.sleep(Duration::from_secs(8)).await;
+            let store = nodes.store(&env, 0, 0).await;
+            for number in 0..OBJECTS {
+                check_content(&store, &format!("k{number}"), content(number)).await;
+            }
+        });
+    });
+}

@@ -80,8 +80,10 @@ pub struct NodeMap {
     topology: ArcSwap<TopologyJson>,
     /// Its format level, which handshakes check.
     pub(crate) level: Arc<AtomicU16>,
-    /// For moves and repairs.
+    /// For moves and repairs: when the next part may begin.
     pub(crate) write_limit: WriteLimit,
+    /// When the next block of these parts may be written.
+    pub(crate) block_limit: WriteLimit,
     /// For the rows among that, which new voters copy.
     rows_limit: WriteLimit,
     /// Held while a newer topology is applied.
@@ -116,6 +118,7 @@ impl NodeMap {
             topology: ArcSwap::from_pointee(topology.clone()),
             level: Arc::new(topology.level.into()),
             write_limit: WriteLimit::default(),
+            block_limit: WriteLimit::default(),
             rows_limit: WriteLimit::default(),
             update_lock: Mutex::default(),
         };

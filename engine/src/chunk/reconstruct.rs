@@ -4,6 +4,7 @@
 //! flushed and recorded; until then an older chunk with the same name stays readable.
 
 use super::inventory::chunk_sizes;
+use super::pace::wait_to_write;
 use super::read::{PartReader, WINDOW_BYTES};
 use crate::api::ObjectError;
 use crate::core::Core;
@@ -47,6 +48,9 @@ pub(crate) async fn reconstruct(
         let wanted: BTreeSet<u8> = left.iter().map(|(chunk, _)| *chunk).collect();
         let blocks = reader.read_chunks(window.clone(), &wanted).await?;
         for stripe in window {
+            let bytes_of = |chunk: u8| blocks.get(&(chunk, stripe)).map_or(0, |block| u64::from(block.len));
+            let bytes_to_write: u64 = left.iter().map(|(chunk, _)| bytes_of(*chunk)).sum();
+            wait_to_write(core, bytes_to_write).await;
             let appends = left.iter().map(|(chunk, disk)| {
                 let block = blocks.get(&(*chunk, stripe)).cloned();
                 let (disk, owner) = (*disk, owner.clone());
@@ -69,6 +73,7 @@ pub(crate) async fn reconstruct(
             left.retain(|(chunk, disk)| match answers.next() {
                 Some(Ok(_)) => true,
                 Some(Err(refusal)) => {
+                    core.map.block_limit.note_unwritten(bytes_of(*chunk));
                     if refusal == Refusal::NoSpace {
                         core.partitions.repairs.note_full(*disk, core.env.now());
                     }
@@ -102,6 +107,7 @@ pub(crate) async fn copy_chunk(
             return Ok(false);
         }
         let Some(Block { data, len }) = blocks.pop() else { return Ok(false) };
+        wait_to_write(core, len.into()).await;
         let finish = (block + 1 == stripes.end).then(|| owner.clone());
         let append = Request::ChunkAppend { disk: to, chunk, block, len, data: for_disk(data), finish };
         core.ask_disk(to, append).await?;

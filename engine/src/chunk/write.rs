@@ -14,6 +14,7 @@
 //! - None of this applies to a copy that replaces a stored part, which may have all its chunks: the copy has all K+M, or
 //!   it is given up.
 
+use super::pace::PacedStream;
 use super::read::PartStream;
 use super::stripes::{EncodedStripe, Stripe, fill_stripe};
 use crate::api::{BodyError, BodySource, ObjectError};
@@ -77,7 +78,7 @@ pub(crate) async fn write_part<B: BodySource>(
             let lost = writer.lost();
             let degraded = writer.into_part(size);
             count(&core.counters.parts_copied, 1);
-            let copied = copy_part(core, &degraded, owner, &lost, Wanted::Enough).await;
+            let copied = copy_part(core, &degraded, owner, &lost, Wanted::Enough, None).await;
             // In the background, because some of its disks may hang.
             let core = core.clone();
             core.env.clone().spawn(async move {
@@ -93,29 +94,32 @@ pub(crate) async fn write_part<B: BodySource>(
 }
 
 /// Writes a part again under a new id, with the present erasure code of its partition. Fails unless the copy has all K+M
-/// chunks.
+/// chunks. Adds to `waited` how long it has waited for the throttle.
 pub(crate) async fn recode_part(
     core: &Rc<Core>,
     part: &Part,
     owner: &ChunkOwner,
+    waited: &Cell<Duration>,
 ) -> Result<Part, ObjectError> {
-    copy_part(core, part, owner, &[], Wanted::All).await
+    copy_part(core, part, owner, &[], Wanted::All, Some(waited)).await
 }
 
-/// Writes a part again under a new id, but not to the disks in `lost`.
+/// Writes a part again under a new id, but not to the disks in `lost`. For `waited` see [`PacedStream`].
 async fn copy_part(
     core: &Rc<Core>,
     part: &Part,
     owner: &ChunkOwner,
     lost: &[DiskIndex],
     wanted: Wanted,
+    waited: Option<&Cell<Duration>>,
 ) -> Result<Part, ObjectError> {
     let _turn = core.wait_to_copy_part(part.size).await;
     let object = ObjectId::from_random(core.env.random_id());
     let place = || PartWriter::place(core, object, owner, lost, wanted);
     let mut writer = place()?;
     let stream = PartStream::new(core, part, 0..part.size, &Rc::new(owner.clone()))?;
-    let mut body = BlockReader::new(stream);
+    let (k, n) = (writer.codec.k() as u64, writer.disks.len() as u64);
+    let mut body = BlockReader::new(PacedStream { core, stream, k, n, waited });
     let mut digest = BodyDigest::off();
     match writer.run(place, Some(part.size), &mut body, &mut digest).await {
         Ok(size) if writer.is_safe() => {

@@ -103,6 +103,9 @@ impl NodeMap {
         let pause = self.rows_limit.pause(Some(limit / 2), now);
         self.rows_limit.note_written(bytes);
         self.write_limit.note_written(bytes);
+        // The time since the last block must not pay for them.
+        self.block_limit.pause(Some(limit), now);
+        self.block_limit.note_written(bytes);
         Some(pause)
     }
 

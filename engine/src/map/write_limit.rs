@@ -1,6 +1,7 @@
 //! Limits how fast a node writes for moves and repairs.
 //!
-//! What must hold: on average all cores together write as much as the limit permits, whichever of them have something to write.
+//! What must hold: on average all cores together write as much as the limit permits, whichever of them have something to write. Shorter
+//! periods are the concern of `chunk/pace.rs`.
 
 use buckets_env::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -11,7 +11,7 @@
 //!   finds no part. So none can be left, whatever crashed meanwhile.
 //! - No progress is recorded, because a part says itself how it is stored. Any leader goes on with what is left.
 
-use super::change::{Change, bytes_of};
+use super::change::Change;
 use super::references::{self, Found, OnDamage, Page};
 use super::repair::may_write;
 use super::scan::{decoded, next_row};
@@ -32,6 +32,7 @@ use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use buckets_ring::topology::RecodePhase;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::pin::pin;
@@ -46,7 +47,9 @@ const AT_ONCE: usize = 4;
 const PARTS_AT_ONCE: usize = 8;
 /// A batch of several parts has at most so many bytes. Copies that wait too long for their record are removed as abandoned.
 const BATCH_BYTES: u64 = 64 << 20;
-/// After a batch, clients have the disks for so many times as long as it took.
+/// For the same reason, it has no more than the throttle permits in so many seconds.
+const BATCH_SECONDS: u64 = 30;
+/// After a batch, clients have the disks for so many times as long as it took, without its waits for the throttle.
 const PAUSE_FACTOR: u32 = 8;
 /// How often to check whether the next part may be copied.
 const TURN_INTERVAL: Duration = Duration::from_millis(100);
@@ -202,15 +205,15 @@ async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
         let mut of_records: Vec<(ChunkOwner, Vec<Part>)> = Vec::new();
         for (owner, part) in parts {
             match of_records.last_mut() {
-                Some((last, parts)) if *last == owner && has_room(parts, &part) => parts.push(part),
+                Some((last, parts)) if *last == owner && has_room(core, parts, &part) => parts.push(part),
                 _ => of_records.push((owner, vec![part])),
             }
         }
         let written = stream::iter(of_records).map(async |(owner, parts)| {
             wait_for_turn(core, group, code).await?;
-            let began = core.env.now();
-            let written = write_parts(core, group, &owner, &parts).await;
-            core.env.sleep(PAUSE_FACTOR * core.env.now().since(began)).await;
+            let (began, waited) = (core.env.now(), Cell::new(Duration::ZERO));
+            let written = write_parts(core, group, &owner, &parts, &waited).await;
+            core.env.sleep(PAUSE_FACTOR * core.env.now().since(began).saturating_sub(waited.get())).await;
             written
         });
         let mut written = pin!(written.buffer_unordered(AT_ONCE));
@@ -234,9 +237,10 @@ async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
 }
 
 /// Whether the batch takes another part.
-fn has_room(parts: &[Part], next: &Part) -> bool {
+fn has_room(core: &Core, parts: &[Part], next: &Part) -> bool {
+    let limit = core.map.topology().throttle.bytes_per_second.unwrap_or(u64::MAX);
     let bytes: u64 = parts.iter().chain([next]).map(|part| part.size).sum();
-    parts.len() < PARTS_AT_ONCE && bytes <= BATCH_BYTES
+    parts.len() < PARTS_AT_ONCE && bytes <= BATCH_BYTES.min(limit.saturating_mul(BATCH_SECONDS))
 }
 
 /// Fails while a disk that gets chunks with the present code is out of service.
@@ -251,15 +255,24 @@ fn check_disks(core: &Core, group: GroupId) -> Result<(), Refusal> {
     }
 }
 
-/// Writes parts of one record again.
+/// Writes parts of one record again. Adds to `waited` how long it has waited for the throttle.
 async fn write_parts(
     core: &Rc<Core>,
     group: GroupId,
     owner: &ChunkOwner,
     parts: &[Part],
+    waited: &Cell<Duration>,
 ) -> Result<(), Refusal> {
-    let mut copies = Vec::with_capacity(parts.len());
-    let used = match copy_parts(core, group, owner, parts, &mut copies).await {
+    let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
+    let bytes_of = |part: &Part| part.size.div_ceil(u64::from(coding.k())) * u64::from(coding.n());
+    // Before the first wait, so that no other record takes the same turn.
+    let bytes_to_write: u64 = parts.iter().map(bytes_of).sum();
+    core.map.write_limit.note_written(bytes_to_write);
+    let mut copies: Vec<Copied> = Vec::with_capacity(parts.len());
+    let copied = copy_parts(core, group, owner, parts, &mut copies, waited).await;
+    let bytes_written: u64 = copies.iter().map(|copy| bytes_of(&copy.part)).sum();
+    core.map.write_limit.note_unwritten(bytes_to_write - bytes_written);
+    let used = match copied {
         Ok(()) => replace(core, group, owner, &copies).await,
         Err(refusal) => Err(refusal),
     };
@@ -290,14 +303,13 @@ async fn copy_parts(
     owner: &ChunkOwner,
     parts: &[Part],
     copies: &mut Vec<Copied>,
+    waited: &Cell<Duration>,
 ) -> Result<(), Refusal> {
     for part in parts {
         let lead = core.lead(group)?;
         // Since the page was read, it may have been removed.
         if references::find(core, &lead.view, group, owner, part.object).await?.is_some() {
-            let copy = recode_part(core, part, owner).await?;
-            let written = bytes_of(&copy, u32::MAX >> (32 - copy.placement.disks.len()));
-            core.map.write_limit.note_written(written);
+            let copy = recode_part(core, part, owner, waited).await?;
             copies.push(Copied { former: part.object, part: copy });
         }
     }

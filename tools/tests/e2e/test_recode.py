@@ -50,12 +50,12 @@ def test_the_code_changes_and_no_request_fails(and_back):
         wait_until(lambda: written() > before)
         # What is being written is left to the end: after a crash it would be waited for.
         first.control("job", "pause", check=True)
+        first.control("job", "throttle", "none", check=True)
         time.sleep(2)
         third.kill()
         assert first.info()["recoded"]
         check(first, bodies)
         third.start(60)
-        first.control("job", "throttle", "none", check=True)
         first.control("job", "resume", check=True)
         wait_until(lambda: not first.info()["recoded"], 200)
         deployment.wait_whole()

@@ -15,6 +15,7 @@ mod repairs;
 mod slow;
 mod status;
 mod suspended;
+mod throttle;
 mod upgrade;
 mod usage;
 mod versions;

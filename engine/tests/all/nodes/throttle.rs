@@ -1,0 +1,55 @@
+//! The throttle holds in each second, also while one large object is written.
+
+use super::{counters, run_partition, with_bucket};
+use crate::model::nodes::{Nodes, Plan};
+use crate::model::{Content, check_content, put};
+use buckets_engine::api::WriteCondition;
+use buckets_ring::coding::Coding;
+use buckets_ring::plan::Change;
+use buckets_ring::topology::{Throttle, TopologyJson};
+use std::time::Duration;
+
+const PER_SECOND: u64 = 1 << 20;
+/// With the burst, and a stripe with its parity.
+const IN_ONE_SECOND_MAX: u64 = 3 * PER_SECOND;
+const LARGE: Content = Content { seed: 5, len: 12_000_000 };
+
+/// What was written to all disks, without logs and indexes.
+async fn chunk_bytes(nodes: &Nodes) -> u64 {
+    counters(nodes).await.disks.values().map(|disk| disk.block_write_bytes).sum()
+}
+
+/// Makes a change for which so many bytes are written.
+fn check_pace(bytes: u64, change: impl FnOnce(&TopologyJson) -> Change) {
+    let plan = Plan { nodes: 1, cores: 1, disks_per_node: 5, coding: Coding::new(2, 2).unwrap() };
+    run_partition(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put(&store, "large", LARGE, WriteCondition::Always).await.unwrap();
+        let throttle = Throttle { bytes_per_second: Some(PER_SECOND), ..Throttle::default() };
+        store.change_topology(Change::SetThrottle(throttle)).await.unwrap();
+        let (began, before) = (env.now(), chunk_bytes(nodes).await);
+        store.change_topology(change(&store.topology())).await.unwrap();
+        let mut written = 0;
+        while written < bytes {
+            let took = env.now().since(began);
+            assert!(took < Duration::from_secs(20 + bytes / PER_SECOND), "only {written} bytes in {took:?}");
+            env.sleep(Duration::from_secs(1)).await;
+            let now = chunk_bytes(nodes).await.saturating_sub(before);
+            assert!(now <= written + IN_ONE_SECOND_MAX, "from {written} to {now} bytes in one second");
+            written = now;
+        }
+        check_content(&store, "large", LARGE).await;
+    });
+}
+
+#[test]
+fn a_large_chunk_moves_no_faster_than_the_throttle() {
+    // The end is left out: soon after it the former disk is closed, and its counters are gone.
+    let bytes = LARGE.len / 2 - 2 * PER_SECOND;
+    check_pace(bytes, |topology| Change::RemoveDisks { disks: vec![topology.partitions[0].places[3].disk] });
+}
+
+#[test]
+fn a_large_object_is_recoded_no_faster_than_the_throttle() {
+    check_pace(LARGE.len / 3 * 5, |_| Change::Recode { set: None, coding: Coding::new(3, 2).unwrap() });
+}

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Measures how much longer a client with one request at a time waits beside 256 greedy connections of another user, first without
-and then with a limit for that user. The greedy connections ignore SlowDown.
+"""Measures how much longer a client with one request at a time waits beside 256 greedy connections of another user: with the
+defaults, with a fixed limit for that user, and with the lowest adaptive limit. The greedy connections ignore SlowDown.
 
     sudo ./benches/greedy_clients.py target/release
 
@@ -21,6 +21,7 @@ import time
 ROUNDS = 3
 SECONDS = 2
 LIMIT = ("--requests", "100")
+UNLIMITED = ("--unlimited",)
 GREEDY_LOAD = "--rw get --size 4KiB"
 # The first one prepares the objects for the greedy user, too. After PUTs the server goes on working on their objects.
 QUIET_LOADS = (GREEDY_LOAD, "--rw get --size 1MiB --objects 64", "--rw put --size 4KiB")
@@ -37,8 +38,7 @@ def start(command, cpu, user, **options):
     return subprocess.Popen(["taskset", "--cpu-list", str(cpu), *map(str, command)], env=environment(user), **options)
 
 
-def main():
-    binaries = pathlib.Path(sys.argv[1])
+def measure(binaries, percent_min, limits):
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         endpoint = f"http://127.0.0.1:{probe.getsockname()[1]}"
@@ -56,14 +56,22 @@ def main():
 
     def alone_and_beside(options):
         alone = p99(load(options, QUIET, 1, SECONDS))
-        greedy = load(f"{GREEDY_LOAD} --warmup 0s", GREEDY, 256, SECONDS + 3)
+        greedy = load(f"{GREEDY_LOAD} --warmup 0s", GREEDY, 256, SECONDS + 4)
         time.sleep(1)
-        beside = p99(load(options, QUIET, 1, SECONDS))
+        # The adaptive limit takes up to a second to fall.
+        beside = p99(load(f"{options} --warmup 2s", QUIET, 1, SECONDS))
         greedy.communicate()
         return alone, beside
 
     with tempfile.TemporaryDirectory(dir="/dev/shm") as data:
-        command = [binaries / "bucketsd", "--dev", data + "/disks", "--cores", 1, "--listen", endpoint.removeprefix("http://")]
+        config = pathlib.Path(data, "node.toml")
+        config.write_text(f"[limits]\nbusy_caller_percent_min = {percent_min}\n")
+        for disk in range(1, 5):
+            pathlib.Path(data, f"disk{disk}").mkdir()
+        disks = ("--disks", data + "/disk{1...4}")
+        subprocess.run([binaries / "bucketsctl", "format", *disks, "--ec", "2+2"], check=True, stdout=subprocess.DEVNULL)
+        command = [binaries / "bucketsd", "--config", config, *disks, "--cores", 1]
+        command += ["--listen", endpoint.removeprefix("http://")]
         with open(data + "/log", "wb") as log:
             # With a real-time priority, its core would keep the kernel's workers for its writes waiting for 100 ms at a time.
             server = start(command, 0, QUIET, stdout=log, stderr=log)
@@ -74,15 +82,17 @@ def main():
             for options in QUIET_LOADS:
                 if "get" in options:
                     load(options, QUIET, 16, 1, prepare=True).communicate()
-                for limit in (("--unlimited",), LIMIT):
+                for limit in limits:
                     command = [binaries / "bucketsctl", "user", "limit", GREEDY[0], *limit, "--endpoint", endpoint]
                     subprocess.run(command, env=environment(QUIET), check=True, stdout=subprocess.DEVNULL)
                     pairs = [alone_and_beside(options) for _ in range(ROUNDS)]
                     alone, beside = map(statistics.median, zip(*pairs, strict=True))
-                    print(f"{options}, {' '.join(limit)}: p99 {alone:.0f} us alone, {beside:.0f} us beside the greedy user", flush=True)
+                    case = f"{options}, at least {percent_min} %, {' '.join(limit)}"
+                    print(f"{case}: p99 {alone:.0f} us alone, {beside:.0f} us beside the greedy user", flush=True)
         finally:
             server.terminate()
             server.wait()
 
 
-main()
+measure(pathlib.Path(sys.argv[1]), 80, (UNLIMITED, LIMIT))
+measure(pathlib.Path(sys.argv[1]), 1, (UNLIMITED,))

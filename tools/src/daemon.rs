@@ -410,6 +410,9 @@ fn server_options(config: &NodeConfig, root_key: &Arc<ArcSwap<RootKey>>, cores: 
     if let Some(requests) = config.limits.requests_per_core_max {
         options.limits.in_flight_max = requests as usize;
     }
+    if let Some(percent) = config.limits.busy_caller_percent_min {
+        options.limits.busy_caller_percent_min = percent;
+    }
     if let Some(every) = config.limits.access_log_every.and_then(|every| every.0) {
         options.limits.access_log_every = every;
     }

@@ -21,6 +21,11 @@ impl<Q: Default> Rotation<Q> {
         self.order.is_empty()
     }
 
+    /// The queue with this key, if there is one.
+    pub fn get(&self, key: u64) -> Option<&Q> {
+        self.queues.get(&key)
+    }
+
     /// The queue with this key, to which something is added. A new one comes last.
     pub fn queue(&mut self, key: u64) -> &mut Q {
         let Rotation { order, queues, .. } = self;

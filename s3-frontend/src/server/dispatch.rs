@@ -2,7 +2,7 @@
 
 use super::Shared;
 use super::admin;
-use super::admission::{LimitHolder, RequestPermit};
+use super::admission::{LimitHolder, RequestPermit, pace, sender_of};
 use super::audit;
 use super::audit_log::AuditLog;
 use super::authenticate::{authenticate, is_signed};
@@ -230,7 +230,7 @@ async fn serve_client<'a>(
     let (mut permit, mut sender) = (None, None);
     let mut result = match authenticate(call, body) {
         Ok(()) => {
-            let result = match RequestPermit::acquire(shared, entry, call.caller.as_deref(), context.client) {
+            let result = match admit(shared, entry, call).await {
                 Ok(taken) => authorize_and_perform(routed, call, body, permit.insert(taken)).await,
                 Err(error) => Err(error),
             };
@@ -257,6 +257,24 @@ async fn serve_client<'a>(
         Box::pin(bucket_cors::add_cors_headers(shared, head, resource.bucket(), &mut result)).await;
     }
     Outcome { operation, result, permit, sender }
+}
+
+/// Takes a place for a request, as soon as its sender may start one.
+async fn admit<'a>(
+    shared: &'a Shared,
+    entry: &'a TrackedConnection,
+    call: &mut Call<'_>,
+) -> S3Result<RequestPermit<'a>> {
+    let client = call.context.client;
+    if !shared.turns.has_one_sender() && call.operation.is_of_clients() {
+        let sender = sender_of(shared, call.caller.as_deref(), client);
+        if pace(shared, entry, sender).await {
+            // The caller may have lost a permission meanwhile.
+            let newest = call.with_newest_caller()?.caller;
+            call.caller = newest;
+        }
+    }
+    RequestPermit::acquire(shared, entry, call.caller.as_deref(), client)
 }
 
 /// Performs an operation if its sender is allowed to. Unsigned requests come here, too.
@@ -301,6 +319,9 @@ async fn authorize_and_perform(
     quota::check_quota(call, body.length()).await?;
     body.set_throttle(permit.throttle());
     let mut result = op::perform(call, body).await;
+    if result.as_ref().is_err_and(|error| error.code == Code::SlowDown) {
+        call.admission.note_overload();
+    }
     // Copies look at the keys of another bucket.
     let is_copy = matches!(operation, Operation::CopyObject | Operation::UploadPartCopy);
     if let Err(error) = &result

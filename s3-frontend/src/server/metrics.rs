@@ -64,6 +64,7 @@ pub(crate) struct CoreMetrics {
     pub(crate) connections_total: Counter,
     pub(crate) evicted_total: Counter,
     pub(crate) refused_total: Counter,
+    pub(crate) delayed_total: Counter,
     pub(crate) log_lines_dropped_total: Counter,
     pub(crate) replicated_total: Counter,
     pub(crate) replication_failures_total: Counter,
@@ -83,6 +84,7 @@ impl CoreMetrics {
             connections_total: Counter::default(),
             evicted_total: Counter::default(),
             refused_total: Counter::default(),
+            delayed_total: Counter::default(),
             log_lines_dropped_total: Counter::default(),
             replicated_total: Counter::default(),
             replication_failures_total: Counter::default(),
@@ -185,7 +187,7 @@ impl Metrics {
             ("s3_requests_in_flight", "Requests in progress.", |core| &core.in_flight),
             ("s3_connections", "Open connections.", |core| &core.connections),
         ];
-        let counters: [SimpleMetric; 10] = [
+        let counters: [SimpleMetric; 11] = [
             ("s3_upload_bytes_total", "Bytes of request bodies of S3 clients.", |core| &core.received_bytes),
             ("s3_download_bytes_total", "Bytes of response bodies to S3 clients.", |core| &core.sent_bytes),
             ("s3_auth_success_total", "Valid signatures.", |core| &core.auth_success),
@@ -197,6 +199,11 @@ impl Metrics {
             ("s3_limited_total", "Connections and requests refused because the node is busy.", |core| {
                 &core.refused_total
             }),
+            (
+                "s3_requests_delayed_total",
+                "Requests of busy callers that waited for the sake of quiet ones.",
+                |core| &core.delayed_total,
+            ),
             ("s3_replicated_total", "Changes copied to other deployments.", |core| &core.replicated_total),
             ("s3_replication_failures_total", "Objects that other deployments do not accept.", |core| {
                 &core.replication_failures_total

@@ -175,6 +175,8 @@ pub struct Limits {
     pub connections_max: usize,
     /// Requests in progress; more get 503 `SlowDown`. One caller alone gets four fifths of them.
     pub in_flight_max: usize,
+    /// The part of its request rate that a busy caller keeps while it is slowed down for quiet ones, from 1 to 100.
+    pub busy_caller_percent_min: u32,
     /// Memory for documents of more than 64 KiB in requests (lists of keys to delete, of parts), in bytes; over it
     /// 503 `SlowDown`.
     pub document_bytes_max: usize,
@@ -209,6 +211,7 @@ impl Default for Limits {
         Limits {
             connections_max: 8192,
             in_flight_max: 1024,
+            busy_caller_percent_min: 80,
             document_bytes_max: 32 << 20,
             response_bytes_max: 128 << 20,
             head_timeout: Duration::from_secs(15),

@@ -61,6 +61,54 @@ fn a_quiet_user_gets_places_while_another_takes_all_it_can() {
 }
 
 #[test]
+fn a_busy_user_is_slowed_down_while_the_requests_of_a_quiet_one_fail() {
+    const DELAYED: &str = "s3_requests_delayed_total";
+    with_object(Limits { document_bytes_max: 0, ..Limits::default() }, |fixture, mut root| async move {
+        let env = &fixture.env;
+        let mut busy = user(&fixture, "busy", &["readwrite"]).await;
+        let mut uploads = Vec::new();
+        for _ in 0..8 {
+            let mut connection = fixture.client().await;
+            connection.write(unfinished_put(&busy, "/bucket/busy")).await;
+            uploads.push(connection);
+        }
+        // Whether requests of the busy user are delayed in this time. The quiet one is root.
+        let mut is_delayed = async |millis: u64, is_overloaded: bool| {
+            let before = metric(&mut root, DELAYED).await;
+            let end = env.now().after(Duration::from_millis(millis));
+            let reads = async {
+                while env.now() < end {
+                    busy.get("/bucket/key").await.expect(200);
+                    env.sleep(Duration::from_millis(1)).await;
+                }
+            };
+            let quiet = async {
+                while env.now() < end {
+                    let mut client = fixture.client().await;
+                    if is_overloaded {
+                        // There is no memory for such a long document.
+                        client
+                            .post("/bucket?delete", vec![b' '; 80 << 10])
+                            .await
+                            .expect_error(503, "SlowDown");
+                    } else {
+                        client.get("/bucket/key").await.expect(200);
+                    }
+                    env.sleep(Duration::from_millis(if is_overloaded { 5 } else { 50 })).await;
+                }
+            };
+            join(reads, quiet).await;
+            metric(&mut root, DELAYED).await > before
+        };
+        assert!(!is_delayed(400, false).await);
+        assert!(is_delayed(500, true).await);
+        // The limit grows again.
+        is_delayed(1500, false).await;
+        assert!(!is_delayed(200, false).await);
+    });
+}
+
+#[test]
 fn listings_that_are_not_read_leave_memory_for_those_of_others() {
     const LISTING: &str = "/bucket?list-type=2";
     let limits = Limits { response_bytes_max: 16 << 20, ..Limits::default() };

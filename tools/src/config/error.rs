@@ -74,6 +74,8 @@ pub enum ConfigError {
     /// No data would ever be verified.
     #[error("limits.scrub_rate_max: must not be 0; to switch off scrubs, write scrub_every = \"never\"")]
     ScrubRate,
+    #[error("limits.busy_caller_percent_min: {0} is not a number from 1 to 100")]
+    BusyCallerPercent(u32),
     #[error(
         "log.level: `{0}` is neither a level (error, warn, info, debug, trace or off) nor a filter such as info,buckets_disk=debug"
     )]

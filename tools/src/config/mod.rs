@@ -186,6 +186,9 @@ impl NodeArgs {
         if scrub_rate_max.0 == 0 {
             return Err(ConfigError::ScrubRate);
         }
+        if let Some(percent @ (0 | 101..)) = file.limits.busy_caller_percent_min {
+            return Err(ConfigError::BusyCallerPercent(percent));
+        }
         let inline = file.limits.inline_bytes_max.unwrap_or(ByteSize(INLINE_BYTES_DEFAULT as u64));
         let inline_bytes_max = usize::try_from(inline.0).unwrap_or(usize::MAX);
         if inline_bytes_max > INLINE_BYTES_MAX {

@@ -75,6 +75,7 @@ fn the_documented_example_is_valid_and_has_the_default_limits() {
     let defaults = LimitsSection {
         connections_per_core_max: u32::try_from(server.connections_max).ok(),
         requests_per_core_max: u32::try_from(server.in_flight_max).ok(),
+        busy_caller_percent_min: Some(server.busy_caller_percent_min),
         inline_bytes_max: Some(ByteSize(INLINE_BYTES_DEFAULT as u64)),
         shutdown_seconds_max: u32::try_from(SHUTDOWN_DEFAULT.as_secs()).ok(),
         upload_age_max: Some(UPLOAD_AGE_DEFAULT),
@@ -319,6 +320,7 @@ fn errors_name_the_setting() {
         ("disks = [\"/d{1..4}\"]", "range"),
         ("disks = [\"/d\"]\n[limits]\ninline_bytes_max = \"1025KiB\"", "inline_bytes_max"),
         ("disks = [\"/d\"]\n[limits]\nscrub_rate_max = 0", "scrub_every"),
+        ("disks = [\"/d\"]\n[limits]\nbusy_caller_percent_min = 0", "from 1 to 100"),
         ("disks = [\"/d\"]\n[log]\nformat = \"xml\"", "format"),
         ("disks = [\"/d\"]\n[log]\nlevel = \"warning\"", "log.level: `warning` is neither a level"),
     ] {

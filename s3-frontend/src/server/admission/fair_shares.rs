@@ -38,6 +38,11 @@ impl FairShares {
         true
     }
 
+    /// The places that a caller has.
+    pub(super) fn taken_by(&self, sender: SenderId) -> usize {
+        self.of_callers.borrow().get(&sender.user).copied().unwrap_or(0)
+    }
+
     /// What was counted has ended.
     pub(super) fn leave(&self, sender: SenderId, places: usize) {
         let mut of_callers = self.of_callers.borrow_mut();

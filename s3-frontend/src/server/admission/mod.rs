@@ -5,6 +5,7 @@
 //! takes no place. Clients that do not read their responses cannot use up the memory. Clients that are over a limit and do not back off
 //! cannot keep a core busy with refusals.
 
+mod adaptive_limit;
 mod fair_shares;
 mod turns;
 mod usage;
@@ -14,12 +15,13 @@ pub(crate) use usage::LimitHolder;
 pub use usage::NodeUsage;
 
 use super::Shared;
-use super::connection_table::TrackedConnection;
+use super::connection_table::{ConnectionState, TrackedConnection};
 use crate::s3::error::{Code, S3Error, S3Result};
+use adaptive_limit::AdaptiveLimit;
 use buckets_env::{Env, Instant};
 use buckets_identity::{Caller, RateLimits};
 use fair_shares::FairShares;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -82,6 +84,32 @@ pub(super) struct Admission {
     shares: FairShares,
     response_bytes: Cell<usize>,
     response_shares: FairShares,
+    adaptive_limit: RefCell<AdaptiveLimit>,
+}
+
+impl Admission {
+    /// Notes that an admitted request has failed because something is overloaded.
+    pub(super) fn note_overload(&self) {
+        self.adaptive_limit.borrow_mut().note_overload();
+    }
+}
+
+/// Holds a request back if its sender is over the adaptive limit, and returns whether it did. Meanwhile the request takes no place, and its
+/// connection may be evicted, which ends the wait.
+pub(super) async fn pace(shared: &Shared, entry: &TrackedConnection, sender: SenderId) -> bool {
+    let Shared { env, turns, admission: Admission { shares, adaptive_limit, .. }, .. } = shared;
+    let mut now = env.now();
+    let outstanding = |sender| shares.taken_by(sender) + turns.waiting(sender);
+    adaptive_limit.borrow_mut().adapt(now, shared.options.limits.busy_caller_percent_min, outstanding);
+    let delay = adaptive_limit.borrow_mut().delay(sender, now);
+    if !delay.is_zero() {
+        shared.counters().delayed_total.add(1);
+        let wait = Box::pin(env.sleep(delay));
+        let _ = entry.with_deadline(Instant(u64::MAX), ConnectionState::Active, wait).await;
+        now = env.now();
+    }
+    adaptive_limit.borrow_mut().start(sender, now, turns.is_busy());
+    !delay.is_zero()
 }
 
 /// A request in progress, no longer counted after the drop.

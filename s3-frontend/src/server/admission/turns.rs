@@ -28,7 +28,7 @@ const CALLER_AGE_MAX: Duration = Duration::from_secs(1);
 pub(super) const NO_ACCOUNT: u64 = 0;
 
 /// Who sent a request, as hashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SenderId {
     pub(crate) account: u64,
     pub(crate) user: u64,
@@ -56,6 +56,22 @@ impl Turns {
     /// Notes who has sent a request.
     pub(crate) fn note(&self, sender: SenderId, now: Instant) {
         self.0.borrow_mut().note(sender, now);
+    }
+
+    /// Whether all recent requests came from one caller, as is known without a clock.
+    pub(crate) fn has_one_sender(&self) -> bool {
+        self.0.borrow().changed.is_none()
+    }
+
+    /// Whether requests wait for their turn.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.0.borrow().waiting.is_empty()
+    }
+
+    /// How many requests of a caller wait for their turn.
+    pub(super) fn waiting(&self, sender: SenderId) -> usize {
+        let state = self.0.borrow();
+        state.waiting.get(sender.account).and_then(|users| users.get(sender.user)).map_or(0, VecDeque::len)
     }
 
     /// Waits for the turn of a request. `sender` is who sent the previous one on this connection; `None` if this is the first. Nobody knows
@@ -187,6 +203,16 @@ mod tests {
         }
         assert_eq!(order, [0, 5, 3, 6, 4, 2]);
         assert!(!state.start_next() && state.waiting.is_empty());
+    }
+
+    #[test]
+    fn waiting_requests_are_counted_for_each_caller() {
+        let turns = Turns::default();
+        let senders = [7, 8, 9].map(|user| SenderId { account: 1, user });
+        assert!(!turns.is_busy());
+        let _turns = [0, 0, 1].map(|at| turns.0.borrow_mut().add(senders[at]));
+        assert!(turns.is_busy());
+        assert_eq!(senders.map(|sender| turns.waiting(sender)), [2, 1, 0]);
     }
 
     #[test]

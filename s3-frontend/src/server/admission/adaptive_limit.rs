@@ -1,0 +1,251 @@
+//! Slows busy callers down while quiet ones suffer from them.
+//!
+//! A caller is busy if it has many requests outstanding on this core. Its rate says less: one connection that is served promptly sends as
+//! much as hundreds that wait. The limit is a percentage of the rate that the caller reaches without it. As in TCP, it is halved after each
+//! period with congestion, and grows by a constant after each other one (Chiu and Jain, "Analysis of the Increase and Decrease Algorithms
+//! for Congestion Avoidance in Computer Networks", 1989). Requests over it wait: a refusal takes as much CPU time as a small request.
+//!
+//! What must hold:
+//! - Nobody is limited unless a quiet caller with an account sends requests. Health checks and other trickles limit nobody.
+//! - Whatever others send, a busy caller keeps the percentage that the operator has set.
+//! - No request waits longer than [`DELAY_MAX`].
+
+use super::turns::{NO_ACCOUNT, SenderId};
+use buckets_env::Instant;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const PERIOD: Duration = Duration::from_millis(100);
+/// A period ends with the next request. If that comes so late, there is nothing to limit any more.
+const PERIOD_MAX: Duration = Duration::from_secs(1);
+/// After so many periods with limits comes one without, in which rates are measured again: callers may send other requests by now.
+const LIMITED_PERIODS_MAX: u32 = 100;
+/// A caller with so many outstanding requests is busy.
+const BUSY_REQUESTS_MIN: usize = 8;
+/// Fewer requests in a period do not tell a rate.
+const MEASURED_REQUESTS_MIN: u32 = 20;
+/// A period has congestion if so many requests are delayed or fail, and more than a hundredth of those of quiet callers.
+const AFFECTED_REQUESTS_MIN: u32 = 5;
+const INCREASE_PERCENT: u32 = 2;
+/// A request that starts so soon after another one has probably waited for it in its socket, where nobody can measure that.
+const COLLISION: Duration = Duration::from_micros(200);
+/// After a pause, a busy caller may send at once what it may send in this time.
+const BURST: Duration = Duration::from_millis(10);
+const DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The limits of the busy callers of one core.
+#[derive(Default)]
+pub(super) struct AdaptiveLimit {
+    period_began: Instant,
+    /// Requests that have failed in this period because of an overload.
+    overloads: u32,
+    /// Of their rates, what busy callers may send; `None`: all.
+    percent: Option<u32>,
+    /// Whether this period has limits, and how many periods in a row had them before it.
+    is_limiting: bool,
+    limited_periods: u32,
+    /// The busy callers, and the others who have sent a request in this period.
+    callers: BTreeMap<SenderId, CallerRate>,
+    last_busy_start: Instant,
+}
+
+#[derive(Default)]
+struct CallerRate {
+    is_busy: bool,
+    /// Its requests in this period, and those of them that had to wait behind others.
+    requests: u32,
+    delayed_requests: u32,
+    /// The time between its requests in the last whole period in which it was busy and had no limit.
+    interval: Option<Duration>,
+    /// The earliest time for its next request.
+    next_start: Instant,
+}
+
+impl AdaptiveLimit {
+    /// Adapts the limits if a period is over. `outstanding`: how many requests of a caller are in progress, or wait for their turn.
+    pub(super) fn adapt(&mut self, now: Instant, percent_min: u32, outstanding: impl Fn(SenderId) -> usize) {
+        let length = now.since(self.period_began);
+        if length < PERIOD {
+            return;
+        }
+        if length > PERIOD_MAX {
+            *self = AdaptiveLimit::default();
+        }
+        self.period_began = now;
+        let (mut quiet_requests, mut affected_requests) = (0, std::mem::take(&mut self.overloads));
+        let was_limiting = self.is_limiting;
+        self.callers.retain(|sender, caller| {
+            let requests = std::mem::take(&mut caller.requests);
+            let delayed_requests = std::mem::take(&mut caller.delayed_requests);
+            if caller.is_busy && (!was_limiting || caller.interval.is_none()) {
+                caller.interval = (requests >= MEASURED_REQUESTS_MIN).then(|| length / requests);
+            }
+            let is_busy = caller.next_start > now || outstanding(*sender) >= BUSY_REQUESTS_MIN;
+            // A caller who has just become busy was not quiet: it waited behind its own requests.
+            if !is_busy && !caller.is_busy && sender.account != NO_ACCOUNT {
+                quiet_requests += requests;
+                affected_requests = affected_requests.saturating_add(delayed_requests);
+            }
+            caller.is_busy = is_busy;
+            is_busy
+        });
+        let has_congestion = quiet_requests > 0
+            && affected_requests >= AFFECTED_REQUESTS_MIN
+            && affected_requests > quiet_requests / 100;
+        let percent = self.percent.unwrap_or(100);
+        let percent = if has_congestion && !self.callers.is_empty() {
+            (percent / 2).max(percent_min).max(1)
+        } else if was_limiting {
+            percent + INCREASE_PERCENT
+        } else {
+            100
+        };
+        self.percent = (percent < 100).then_some(percent);
+        self.limited_periods = if was_limiting { self.limited_periods + 1 } else { 0 };
+        self.is_limiting = self.percent.is_some() && self.limited_periods < LIMITED_PERIODS_MAX;
+    }
+
+    /// How long a request has to wait that arrives `now`.
+    pub(super) fn delay(&mut self, sender: SenderId, now: Instant) -> Duration {
+        let Some(percent) = self.percent.filter(|_| self.is_limiting) else { return Duration::ZERO };
+        let Some(caller) = self.callers.get_mut(&sender) else { return Duration::ZERO };
+        let Some(interval) = caller.interval else { return Duration::ZERO };
+        let start = caller.next_start.max(now.before(BURST));
+        caller.next_start = start.after(interval * 100 / percent).min(now.after(DELAY_MAX));
+        start.since(now)
+    }
+
+    /// Counts a request that starts `now`. `is_core_busy`: others wait for their turn.
+    pub(super) fn start(&mut self, sender: SenderId, now: Instant, is_core_busy: bool) {
+        let caller = self.callers.entry(sender).or_default();
+        caller.requests += 1;
+        if caller.is_busy {
+            self.last_busy_start = now;
+        } else {
+            // Collisions only keep limits up. They start none, because they also happen on a core that is mostly idle.
+            let has_collided = self.is_limiting && now.since(self.last_busy_start) < COLLISION;
+            caller.delayed_requests += u32::from(is_core_busy || has_collided);
+        }
+    }
+
+    /// Counts a request that failed because something is overloaded.
+    pub(super) fn note_overload(&mut self) {
+        self.overloads = self.overloads.saturating_add(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BUSY: SenderId = SenderId { account: 1, user: 7 };
+    const QUIET: SenderId = SenderId { account: 1, user: 8 };
+    /// What the busy caller sends in a period without a limit.
+    const FULL: u32 = 1000;
+
+    /// A core whose busy caller sends a request every 100 us, unless its last one still waits.
+    struct Core {
+        limit: AdaptiveLimit,
+        percent_min: u32,
+        now: Instant,
+        waits_until: Option<Instant>,
+    }
+
+    impl Core {
+        fn new(percent_min: u32) -> Core {
+            let now = Instant(5_000_000_000);
+            Core { limit: AdaptiveLimit::default(), percent_min, now, waits_until: None }
+        }
+
+        /// Runs periods in each of which `other` is called `times` times. Returns how many requests of the busy caller start in the last one.
+        fn run(&mut self, periods: u32, times: u32, other: impl Fn(&mut AdaptiveLimit, Instant)) -> u32 {
+            let mut started = 0;
+            for _ in 0..periods {
+                started = 0;
+                for step in 0..FULL {
+                    let now = self.now;
+                    self.limit.adapt(now, self.percent_min, |sender| if sender == BUSY { 256 } else { 1 });
+                    while *self.waits_until.get_or_insert_with(|| now.after(self.limit.delay(BUSY, now)))
+                        <= now
+                    {
+                        self.limit.start(BUSY, now, true);
+                        started += 1;
+                        self.waits_until = None;
+                        if !self.limit.is_limiting || self.limit.callers[&BUSY].interval.is_none() {
+                            break;
+                        }
+                    }
+                    if step < times {
+                        other(&mut self.limit, now);
+                    }
+                    self.now = now.after(PERIOD / FULL);
+                }
+            }
+            started
+        }
+    }
+
+    fn delayed(limit: &mut AdaptiveLimit, now: Instant) {
+        limit.start(QUIET, now, true);
+    }
+
+    #[test]
+    fn the_limit_falls_to_the_minimum_and_grows_again() {
+        for percent_min in [1, 25, 80, 100] {
+            let mut core = Core::new(percent_min);
+            let started = core.run(12, 100, delayed);
+            assert!(started.abs_diff(FULL * percent_min / 100) <= 2, "{percent_min}: {started}");
+            assert_eq!(core.limit.delay(QUIET, core.now), Duration::ZERO);
+            let grown = core.run(5, 0, delayed);
+            assert!(percent_min == 100 || (started + 1..FULL).contains(&grown), "{percent_min}: {grown}");
+            assert_eq!(core.run(50, 0, delayed), FULL);
+        }
+    }
+
+    #[test]
+    fn trickles_unsigned_requests_and_prompt_ones_limit_nobody() {
+        let unsigned = SenderId { account: NO_ACCOUNT, user: 9 };
+        assert_eq!(Core::new(1).run(12, AFFECTED_REQUESTS_MIN - 1, delayed), FULL);
+        assert_eq!(Core::new(1).run(12, 100, |limit, now| limit.start(unsigned, now, true)), FULL);
+        assert_eq!(Core::new(1).run(12, 100, |limit, now| limit.start(QUIET, now, false)), FULL);
+    }
+
+    #[test]
+    fn a_caller_is_not_limited_for_its_own_requests() {
+        let mut core = Core::new(1);
+        for _ in 0..5 {
+            assert_eq!(core.run(1, 1, delayed), FULL);
+        }
+    }
+
+    #[test]
+    fn overload_errors_only_limit_a_caller_who_is_not_alone() {
+        let mut core = Core::new(50);
+        assert_eq!(core.run(12, 100, |limit, _| limit.note_overload()), FULL);
+        let started = core.run(12, 100, |limit, now| {
+            limit.start(QUIET, now, false);
+            limit.note_overload();
+        });
+        assert!(started.abs_diff(FULL / 2) <= 2, "{started}");
+    }
+
+    #[test]
+    fn limits_end_if_the_core_is_not_busy_without_them() {
+        let mut core = Core::new(80);
+        core.run(12, 100, delayed);
+        let collides = |limit: &mut AdaptiveLimit, now| limit.start(QUIET, now, false);
+        assert!(core.run(12, 100, collides) < FULL);
+        assert_eq!(core.run(LIMITED_PERIODS_MAX, 100, collides), FULL);
+    }
+
+    #[test]
+    fn no_request_waits_long_and_limits_end_with_a_pause() {
+        let mut core = Core::new(1);
+        core.run(12, 100, delayed);
+        let longest = (0..1000).map(|_| core.limit.delay(BUSY, core.now)).max();
+        assert_eq!(longest, Some(DELAY_MAX));
+        let later = core.now.after(PERIOD_MAX);
+        core.limit.adapt(later, 1, |_| 256);
+        assert!(core.limit.percent.is_none() && core.limit.callers.is_empty());
+    }
+}

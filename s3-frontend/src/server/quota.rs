@@ -9,6 +9,7 @@ use crate::s3::route::Operation;
 use buckets_admin_api::{BucketUsage, Compression, ETags, Quota};
 use buckets_engine::api::{AccountId, BucketDocument, BucketInfo, ETagDigest, ObjectError, Usage};
 use buckets_engine::object::store::Store;
+use buckets_policy::Action;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -91,13 +92,14 @@ async fn check(
     Ok(())
 }
 
-/// All buckets of an account, or (`None`) of all accounts, with what they hold.
-pub(super) async fn usages(call: &Call<'_>, account: Option<AccountId>) -> S3Result<Vec<BucketUsage>> {
+/// The buckets of the accounts in which the caller may do this, with what they hold.
+pub(super) async fn usages(call: &Call<'_>, action: Action) -> S3Result<Vec<BucketUsage>> {
     let mut usages = Vec::new();
     for (bucket, usage) in buckets_with_usage(&call.store).await? {
-        if account.is_none_or(|account| account == bucket.owner) {
+        if call.is_admin_in(bucket.owner.as_str(), action) {
             usages.push(bucket_usage(call, &bucket, usage).await?);
         }
+        call.env.yield_if_needed().await;
     }
     Ok(usages)
 }

@@ -3,6 +3,7 @@
 use crate::browsers::{form, signed_by};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, VERSIONED, with_bucket, with_options, with_server};
+use buckets_admin_api::USAGE_HISTORY_PATH;
 use buckets_env::sim::DiskFaults;
 use buckets_s3::server::{Options, Serves};
 use serde::Serialize;
@@ -648,6 +649,28 @@ fn administrators_can_be_kept_from_other_accounts() {
         tenant.put("/theirs", "").await.expect(200);
         let quota = json!({ "bytes": 1 }).to_string();
         alice.post("/buckets/admin/v1/buckets?bucket=theirs", quota).await.expect(403);
+        let mut admin = user(&fixture, "admin", &["consoleAdmin"]).await;
+        for (client, status) in [(&mut alice, 403), (&mut admin, 200)] {
+            for target in [
+                "/buckets/admin/v1/buckets?bucket=theirs",
+                &format!("{USAGE_HISTORY_PATH}?bucket=theirs"),
+                USAGE_HISTORY_PATH,
+                "/minio/admin/v3/get-bucket-quota?bucket=theirs",
+            ] {
+                client.get(target).await.expect(status);
+            }
+            for request in [
+                json!({ "limit": { "of": { "bucket": "theirs" } } }),
+                json!({ "simulate": { "user": "admin", "action": "s3:GetObject", "resource": "theirs/key" } }),
+            ] {
+                client.post(IDENTITIES, request.to_string()).await.expect(status);
+            }
+            for target in ["/buckets/admin/v1/buckets", "/minio/admin/v3/datausageinfo"] {
+                assert_eq!(client.get(target).await.expect(200).text().contains("theirs"), status == 200);
+            }
+            let accounts = client.post(IDENTITIES, json!({ "listAccounts": {} }).to_string()).await;
+            assert_eq!(accounts.expect(200).text().contains("tenant"), status == 200);
+        }
 
         let own = json!({ "StringEquals": { "aws:ResourceAccount": "${aws:PrincipalAccount}" } });
         put_policy(&fixture, "own", json!({ "Effect": "Allow", "Action": "admin:*", "Condition": own }))

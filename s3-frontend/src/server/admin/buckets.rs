@@ -7,19 +7,18 @@ use crate::server::access::bucket::BucketAccess;
 use crate::server::call::Call;
 use crate::server::quota;
 use buckets_admin_api::{BucketUsage, Compression, ETags, Quota, UsageSample};
-use buckets_engine::api::{AccountId, BucketDocument};
+use buckets_engine::api::BucketDocument;
 use buckets_policy::Action;
 use std::rc::Rc;
 
-/// What a bucket holds, or all of them. People of the default account see the buckets of all accounts.
+/// What a bucket holds, or all of them. People of the default account see the buckets of all accounts that their policies allow.
 pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<BucketUsage>> {
     call.check_admin(Action::DataUsageInfo)?;
     if let Some(bucket) = named_bucket(call).await? {
         let usage = call.store.usage(&bucket.info.name).await?;
         return Ok(vec![quota::bucket_usage(call, &bucket.info, usage).await?]);
     }
-    let account = Some(call.account()).filter(|account| *account != AccountId::DEFAULT);
-    Ok(quota::usages(call, account).await?)
+    Ok(quota::usages(call, Action::DataUsageInfo).await?)
 }
 
 /// What a bucket held in the past, or all of them.
@@ -28,6 +27,11 @@ pub(super) async fn history(call: &Call<'_>) -> AdminResult<Vec<UsageSample>> {
     let bucket = named_bucket(call).await?.map(|bucket| bucket.info.id);
     if bucket.is_none() {
         call.check_deployment_admin()?;
+        // The sum cannot leave out any account.
+        for bucket in call.store.buckets().await? {
+            call.check_admin_in(bucket.owner.as_str(), Action::DataUsageInfo)?;
+            call.env.yield_if_needed().await;
+        }
     }
     let history = call.store.usage_history(bucket).await?.into_iter();
     Ok(history
@@ -44,9 +48,7 @@ pub(super) async fn history(call: &Call<'_>) -> AdminResult<Vec<UsageSample>> {
 async fn named_bucket(call: &Call<'_>) -> AdminResult<Option<Rc<BucketAccess>>> {
     let Some(name) = call.query("bucket").filter(|name| !name.is_empty()) else { return Ok(None) };
     let bucket = call.bucket_access(name).await?;
-    if bucket.info.owner != call.account() {
-        call.check_deployment_admin()?;
-    }
+    call.check_admin_in(bucket.info.owner.as_str(), Action::DataUsageInfo)?;
     Ok(Some(bucket))
 }
 

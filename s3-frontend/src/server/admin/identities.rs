@@ -75,7 +75,7 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
     match request {
         IdentityRequest::ListAccounts {} => {
             call.check_deployment_admin()?;
-            return Ok(Some(to_json(&accounts(call, &records).await?)));
+            return Ok(Some(to_json(&accounts(call, action, &records).await?)));
         }
         IdentityRequest::AddAccount { name, id } => {
             call.check_deployment_admin()?;
@@ -405,13 +405,15 @@ fn conflict(message: String) -> Refused {
     ChangeError::Refused(IdentityError { problem: Problem::DeleteConflict, message }).into()
 }
 
-async fn accounts(call: &Call<'_>, records: &Records) -> AdminResult<Vec<AccountInfo>> {
+/// The accounts in which the caller may do this.
+async fn accounts(call: &Call<'_>, action: Action, records: &Records) -> AdminResult<Vec<AccountInfo>> {
     let buckets = call.store.buckets().await.map_err(Refused::from)?;
     let mut all: Vec<_> = list::<Account>(records).map(|(id, account)| (id.to_owned(), account)).collect();
     if !all.iter().any(|(id, _)| id == DEFAULT_ACCOUNT) {
         let account = Account { name: "default".to_owned(), ..Account::default() };
         all.insert(0, (DEFAULT_ACCOUNT.to_owned(), account));
     }
+    all.retain(|(id, _)| call.is_admin_in(id, action));
     let usages = call.store.usage_of_all().await.ok();
     let usage_of = |account: &str| {
         let usages = usages.as_ref()?;
@@ -533,11 +535,9 @@ async fn simulate(
     let unknown = || missing(format!("There is no action {action}. Write one such as s3:GetObject."));
     let action = Action::from_name(action).ok_or_else(unknown)?;
     let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
-    if let Ok(access) = call.bucket_access(bucket).await
-        && access.info.owner != call.account()
-    {
+    if let Ok(access) = call.bucket_access(bucket).await {
         // The answers tell what is in the bucket's policy, and in the tags of its objects.
-        call.check_deployment_admin()?;
+        call.check_admin_in(access.info.owner.as_str(), Action::GetPolicy)?;
     }
     let subject = Subject { bucket, key, version: None, is_new: false };
     let bucket_policy = match draft {

@@ -47,7 +47,11 @@ pub(super) async fn limit(
             user.ok_or_else(|| super::missing(format!("There is no user {name}.")))?.limits
         }
         LimitHolder::Account(_) => get::<Account>(&records, account).unwrap_or_default().limits,
-        LimitHolder::Bucket(name) => call.bucket_access(name).await?.limits,
+        LimitHolder::Bucket(name) => {
+            let bucket = call.bucket_access(name).await?;
+            call.check_admin_in(bucket.info.owner.as_str(), action)?;
+            bucket.limits
+        }
     };
     Ok(from_record(limits))
 }

@@ -504,19 +504,28 @@ impl<'a> Call<'a> {
             return Ok(());
         }
         self.check_deployment_admin()?;
-        let (caller, keys) = (self.caller.as_deref(), RequestKeys::new(self, None, None));
-        let request = self.request(caller, action, Resource::Account, account, &keys);
-        let decision = decide(&request, &policies(caller, None));
-        // The other account does not have to agree.
-        if decision == (Decision::Denied { by: Reason::NoAllow(PolicyType::Resource) }) {
-            return Ok(());
-        }
+        let Some(decision) = self.denial_in(account, action) else { return Ok(()) };
         self.note_decision(decision.into());
         Err(self.denied(
             action,
             Subject { bucket: self.bucket(), key: "", version: None, is_new: true },
             &decision,
         ))
+    }
+
+    /// Whether [`Call::check_admin_in`] succeeds. Lists leave out what belongs to the other accounts.
+    pub(crate) fn is_admin_in(&self, account: &str, action: Action) -> bool {
+        account == self.account().as_str()
+            || self.check_deployment_admin().is_ok() && self.denial_in(account, action).is_none()
+    }
+
+    /// Why the caller's own policies do not allow an action in another account.
+    fn denial_in(&self, account: &str, action: Action) -> Option<Decision> {
+        let (caller, keys) = (self.caller.as_deref(), RequestKeys::new(self, None, None));
+        let request = self.request(caller, action, Resource::Account, account, &keys);
+        let decision = decide(&request, &policies(caller, None));
+        // The other account does not have to agree.
+        (decision != Decision::Denied { by: Reason::NoAllow(PolicyType::Resource) }).then_some(decision)
     }
 
     /// Fails with `AccessDenied` for other accounts than the default one: only its people administer nodes, disks and accounts.

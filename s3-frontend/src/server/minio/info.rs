@@ -18,7 +18,7 @@ const BACKEND_ERASURE: u8 = 2;
 /// `mc admin info`.
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let info = server_info(call, Action::ServerInfo).await?;
-    let usages = quota::usages(call, None).await?;
+    let usages = quota::usages(call, Action::ServerInfo).await?;
     let sum = |of: fn(&BucketUsage) -> u64| usages.iter().map(of).sum::<u64>();
     let disks = || info.disks();
     let online = disks().filter(|disk| disk.condition.is_in_service()).count();
@@ -58,7 +58,7 @@ pub(super) async fn storage(call: &Call<'_>) -> MinioResult {
 pub(super) async fn data_usage(call: &Call<'_>) -> MinioResult {
     let info = server_info(call, Action::DataUsageInfo).await?;
     let space = Space::sum(info.sets.iter().map(Space::of_set));
-    let usages = quota::usages(call, None).await?;
+    let usages = quota::usages(call, Action::DataUsageInfo).await?;
     let sum = |of: fn(&BucketUsage) -> u64| usages.iter().map(of).sum::<u64>();
     let of_bucket = |usage: &BucketUsage| {
         let info = json!({

@@ -33,6 +33,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// For server-side copies, which may be large: the server sends something every ten seconds, the first time after twenty.
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Before each repetition of a request about identities.
+const SLOW_DOWN_PAUSES: [Duration; 3] =
+    [Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(1)];
 /// Longest answer with its head, in bytes.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
 const HEADERS_MAX: usize = 64;
@@ -295,12 +298,28 @@ impl AdminClient {
 
     /// Sends a request about identities.
     pub fn identities<T: DeserializeOwned>(&self, request: &IdentityRequest) -> Result<T, AdminClientError> {
-        self.ask("POST", IDENTITIES_PATH, &[], &to_json(request))
+        let answer = self.send_identity_request(request)?;
+        serde_json::from_slice(&answer).map_err(|error| self.answer(error.to_string()))
     }
 
     /// The same for requests without an answer.
     pub fn change_identities(&self, request: &IdentityRequest) -> Result<(), AdminClientError> {
-        self.send("POST", IDENTITIES_PATH, &[], &to_json(request)).map(drop)
+        self.send_identity_request(request).map(drop)
+    }
+
+    /// Repeats the request after `SlowDown`, which changes nothing: the server also answers so if the sender's own record has changed
+    /// meanwhile. After other errors, nobody knows whether the change was made.
+    fn send_identity_request(&self, request: &IdentityRequest) -> Result<Vec<u8>, AdminClientError> {
+        let body = to_json(request);
+        for pause in SLOW_DOWN_PAUSES {
+            match self.send("POST", IDENTITIES_PATH, &[], &body) {
+                Err(AdminClientError::Refused { code, .. }) if code == "SlowDown" => {
+                    std::thread::sleep(pause)
+                }
+                answer => return answer,
+            }
+        }
+        self.send("POST", IDENTITIES_PATH, &[], &body)
     }
 
     /// Whether a node may be stopped.
@@ -642,6 +661,18 @@ mod tests {
         assert!(request.contains("authorization: AWS4-HMAC-SHA256 Credential=root/"), "{request}");
         assert!(!request.contains("root-secret"));
         assert_eq!(result.unwrap()["users"][0]["accessKey"], "alice");
+    }
+
+    #[test]
+    fn a_change_of_identities_is_only_repeated_after_slow_down() {
+        for (code, is_repeated) in [("SlowDown", true), ("ServiceUnavailable", false)] {
+            let error = serde_json::json!({ "code": code, "message": "" });
+            let refusal = format!("HTTP/1.1 503 Service Unavailable\r\n\r\n{error}");
+            let (endpoint, _) = fixture::serve(vec![refusal, "HTTP/1.1 204 No Content\r\n\r\n".to_owned()]);
+            let client = AdminClient::new(&endpoint, credentials(), "us-east-1").unwrap();
+            let request = IdentityRequest::RemoveKey { access_key: "key".to_owned() };
+            assert_eq!(client.change_identities(&request).is_ok(), is_repeated, "{code}");
+        }
     }
 
     #[test]

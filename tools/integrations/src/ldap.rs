@@ -79,7 +79,7 @@ pub(crate) struct Directory {
 /// An entry that was found.
 struct Entry {
     dn: String,
-    /// The first value of the attribute that was asked for.
+    /// Of the attribute that was asked for: see [`name_of`].
     value: String,
 }
 
@@ -156,6 +156,32 @@ fn entry(found: ResultEntry) -> Option<Entry> {
     let dn = text(parts.next()?)?;
     let attribute = parts.next()?.expect_constructed()?.into_iter().next()?;
     let values = attribute.expect_constructed()?.into_iter().nth(1)?;
-    let value = text(values.expect_constructed()?.into_iter().next()?)?;
+    let value = name_of(&dn, values.expect_constructed()?.into_iter().filter_map(text))?;
     Some(Entry { dn, value })
+}
+
+/// The value that names an entry: the one in the first part of its DN, or else the smallest. LDAP returns values in any order. The one that
+/// somebody signs in with does not count either: with another name, they could avoid what a policy denies them.
+fn name_of(dn: &str, values: impl Iterator<Item = String>) -> Option<String> {
+    let first_part = dn.split(',').next().unwrap_or_default().to_lowercase();
+    let in_dn: Vec<&str> = first_part.split('+').filter_map(|pair| Some(pair.split_once('=')?.1)).collect();
+    values.min_by_key(|value| (!in_dn.contains(&value.to_lowercase().as_str()), value.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_an_entry_does_not_depend_on_the_order_of_its_values() {
+        for (dn, name) in [
+            ("uid=Otto,ou=anna,dc=org", "otto"),
+            ("cn=Otto Example+uid=otto,dc=org", "otto"),
+            ("cn=Otto Example,ou=otto,dc=org", "anna"),
+        ] {
+            for values in [["anna", "otto"], ["otto", "anna"]] {
+                assert_eq!(name_of(dn, values.into_iter().map(str::to_owned)).as_deref(), Some(name), "{dn}");
+            }
+        }
+    }
 }

@@ -69,6 +69,7 @@ ou: groups
 
 dn: cn=readers,ou=groups,dc=org
 objectClass: groupOfNames
+cn: all-who-read
 cn: readers
 member: uid=anna,ou=people,dc=org
 

@@ -633,6 +633,24 @@ fn a_request_in_progress_does_not_bring_back_a_permission_that_is_taken_away() {
 }
 
 #[test]
+fn an_account_that_has_locked_itself_out_gets_back_in() {
+    with_server(|fixture| async move {
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        tenant.put("/theirs", "").await.expect(200);
+        let resources = ["arn:aws:s3:::theirs", "arn:aws:s3:::theirs/*"];
+        let deny = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": resources });
+        tenant.put("/theirs?policy", policy_of(deny)).await.expect(204);
+        // Its keys are lost, too.
+        let created = identities(&fixture, json!({ "addKey": { "account": "tenant" } })).await;
+        let text = |field: &str| created[field].as_str().unwrap();
+        let mut tenant = fixture.client_of(text("accessKey"), text("secretKey")).await;
+        tenant.get("/theirs").await.expect_error(403, "AccessDenied");
+        tenant.delete("/theirs?policy").await.expect(204);
+        tenant.get("/theirs").await.expect(200);
+    });
+}
+
+#[test]
 fn administrators_can_be_kept_from_other_accounts() {
     with_server(|fixture| async move {
         let (_, mut tenant) = account(&fixture, "tenant").await;

@@ -325,10 +325,10 @@ impl<'a> Call<'a> {
             // The policy of a bucket cannot give away what others own in it.
             decision = decide(&request, &policies(caller, None));
         }
-        let is_restricted =
-            policy.is_some_and(|policy| block().restrict_public_buckets && policy.is_public());
+        let is_restricted = account != Some(bucket.info.owner.as_str())
+            && policy.is_some_and(|policy| block().restrict_public_buckets && policy.is_public());
         // Whatever else would allow it, such as an access control list.
-        if is_restricted && !decision.is_refused() && account != Some(bucket.info.owner.as_str()) {
+        if is_restricted && !decision.is_refused() {
             return Ok(nobody_allows.into());
         }
         if decision.is_allowed() || decision.is_refused() {

@@ -89,20 +89,18 @@ pub(crate) fn needed_by_any(operation: Operation) -> Vec<Action> {
 /// themselves, because it depends on each bucket or key.
 pub(crate) fn needed(operation: Operation, has: &dyn Fn(Feature) -> bool) -> Vec<Action> {
     let mut actions = needed_by_all(operation, has);
+    // A copy from another server needs more. Otherwise whoever may write could hide it from the copies, or keep others from being copied.
+    let marked = actions.iter().find_map(|action| match action {
+        Action::PutObject => Some(Action::ReplicateObject),
+        Action::DeleteObject => Some(Action::ReplicateDelete),
+        Action::PutObjectTagging
+        | Action::PutObjectVersionTagging
+        | Action::DeleteObjectTagging
+        | Action::DeleteObjectVersionTagging => Some(Action::ReplicateTags),
+        _ => None,
+    });
     // The deletions of DeleteObjects are copied in any case.
-    if has(Feature::Replica) && operation != Operation::DeleteObjects {
-        // Otherwise whoever may write could hide it from the copies, or keep others from being copied.
-        let marked = actions.iter().find_map(|action| match action {
-            Action::PutObject => Some(Action::ReplicateObject),
-            Action::DeleteObject => Some(Action::ReplicateDelete),
-            Action::PutObjectTagging
-            | Action::PutObjectVersionTagging
-            | Action::DeleteObjectTagging
-            | Action::DeleteObjectVersionTagging => Some(Action::ReplicateTags),
-            _ => None,
-        });
-        actions.extend(marked);
-    }
+    actions.extend(marked.filter(|_| operation != Operation::DeleteObjects && has(Feature::Replica)));
     actions
 }
 

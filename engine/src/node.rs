@@ -250,6 +250,7 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     env.spawn(partition::maintain_lock_clocks(core.clone()));
     env.spawn(partition::apply_rules(core.clone()));
     env.spawn(partition::measure_expirations(core.clone()));
+    env.spawn(partition::correct_usages(core.clone()));
     env.spawn(partition::end_renames(core.clone()));
     env.spawn(partition::forget_renames(core.clone()));
     env.spawn(partition::deliver_events(core.clone()));

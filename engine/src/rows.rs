@@ -25,6 +25,7 @@
 //! 'c'                                      -> Unix ms             lock clock: determines when locks and objects expire
 //! 't'                                      -> clock, ms           upload clock: determines the age of uploads
 //! 'q' bucket(16)                           -> sums                objects, noncurrent versions, bytes, bytes of uploads (8 each)
+//! 'Q' bucket(16) key                       -> nothing             its damaged record was deleted: the usage must be counted again
 //! 'j' term(8, BE) number(8, BE)            -> ids, JSON           an event whose targets are not known yet
 //! 'h' target 0 number(16, BE)              -> hash(8), JSON       a notification to send to a target; the hash is that of its key
 //! 'k' bucket(16) feed(8, BE) number(16, BE) -> JSON               an entry of the bucket's change feed
@@ -435,6 +436,16 @@ pub fn usage(bucket: BucketId) -> Bytes {
 /// The end of all such rows.
 pub fn after_usages() -> Bytes {
     Bytes::from_static(b"r")
+}
+
+/// The damaged record of this key was deleted, and its size is still in the usage.
+pub fn deleted_damage(bucket: BucketId, key: &[u8]) -> Bytes {
+    row(b'Q', bucket, &[key])
+}
+
+/// All such rows.
+pub fn all_deleted_damage() -> Range<Bytes> {
+    Bytes::from_static(b"Q")..Bytes::from_static(b"R")
 }
 
 /// The partition's lock clock.

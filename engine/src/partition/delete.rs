@@ -14,6 +14,7 @@ use crate::manifest::Manifest;
 use crate::message::{Answer, Refusal, Reply};
 use crate::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -121,6 +122,7 @@ async fn delete_current(
         // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
         Err(refusal) if may_be_damaged && is_damage(&refusal) => {
             change.removes_damage = true;
+            change.batch.put(rows::deleted_damage(key.bucket, key.key.as_bytes()), Bytes::new());
             let unknown = Manifest::delete_marker(ObjectId::from_bytes([0; 16]), key.core.wall_unix_ms());
             Some(Manifest { is_null: true, ..unknown })
         }

@@ -38,6 +38,7 @@ mod replicas;
 mod scan;
 mod stale_uploads;
 mod upload_clock;
+mod usage;
 mod verify;
 mod version;
 
@@ -66,6 +67,7 @@ pub(crate) use repair::{find_repairs, repair_chunks, rescan_repairs};
 pub(crate) use replicas::digest_rows;
 pub(crate) use stale_uploads::expire_uploads;
 use std::rc::Rc;
+pub(crate) use usage::correct_usages;
 pub(crate) use verify::damaged_records;
 use version::NewVersion;
 

@@ -20,19 +20,17 @@ use super::references::{self, Found, OnDamage, Page, Versions, Walked};
 use super::rename::find_kept;
 use super::replicas;
 use super::scan::{is_damage, next_row, read_page, read_repair};
+use super::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
 use super::version::Key;
 use crate::api::{ObjectError, Usage};
 use crate::chunk::{CHUNKS_MAX, chunk_sizes};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::manifest::{
-    Body, ChunkOwner, GarbageRecord, Manifest, ManifestSummary, PackedAt, Part, PartRecord, Placement,
-};
+use crate::manifest::{Body, ChunkOwner, GarbageRecord, Manifest, PackedAt, Part, PartRecord, Placement};
 use crate::map::DiskIndex;
 use crate::message::{Answer, ChunkId, Refusal, Reply};
 use crate::rows;
 use crate::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
-use buckets_meta::parse_sums;
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use buckets_stripe::StripeLayout;
 use bytes::Bytes;
@@ -368,26 +366,11 @@ impl Verify<'_> {
 
     /// Compares the usage of a bucket with its versions in one snapshot.
     async fn count_again(&mut self, bucket: BucketId) -> Result<(), Refusal> {
-        let (core, view) = (self.core, &self.lead.view);
-        let failed = |error| core.index_refusal(self.group, &error);
-        let mut walk = Versions::of_bucket(view, bucket, rows::bucket_start(b'v', bucket));
-        let row = rows::usage(bucket);
-        let mut stored = view.scan(Bound::Included(row.clone()), Bound::Included(row));
-        let (began, mut counted) = (core.env.now(), Usage::default());
-        while let Some(Walked { record, is_current, .. }) = walk.next().await.map_err(failed)? {
-            if core.env.now().since(began) > COUNT_TIME_MAX {
-                self.page.uncounted_buckets.push(bucket);
-                return Ok(());
-            }
-            // The length of an object with a damaged record is not known. It is named where the record is verified.
-            let Ok(summary) = ManifestSummary::decode(&record) else { return Ok(()) };
-            counted += usage_of(summary.size, is_current);
-            core.env.yield_if_needed().await;
-        }
-        let stored = stored.next().await.map_err(failed)?;
-        let stored = stored.map(|(_, value)| usage_of_versions(&value)).unwrap_or_default();
-        if stored != counted {
-            self.page.wrong_usages.push(WrongUsage { bucket, stored, counted });
+        let counting = Box::pin(compare_with_count(self.core, &self.lead, self.group, bucket));
+        let compared = self.core.env.timeout(COUNT_TIME_MAX, counting).await;
+        match compared {
+            Some(wrong) => self.page.wrong_usages.extend(wrong?),
+            None => self.page.uncounted_buckets.push(bucket),
         }
         Ok(())
     }
@@ -545,20 +528,6 @@ fn damaged_record(row: &[u8]) -> Option<DamagedRecord> {
         _ => String::from_utf8_lossy(&rows::parse_version(row)?.0).escape_debug().to_string(),
     };
     Some(DamagedRecord { bucket: rows::parse_bucket(row)?, what })
-}
-
-fn usage_of(size: u64, is_current: bool) -> Usage {
-    let (objects, noncurrent_versions) = (is_current.into(), (!is_current).into());
-    Usage { objects, noncurrent_versions, bytes: size, upload_bytes: 0 }
-}
-
-/// What a row of usage says, without uploads in progress.
-fn usage_of_versions(sums: &[u8]) -> Usage {
-    Usage { upload_bytes: 0, ..stored_usage(sums) }
-}
-
-fn stored_usage(sums: &[u8]) -> Usage {
-    parse_sums(sums).map(Usage::from).unwrap_or_default()
 }
 
 /// The chunks of a part that were written. Bit `i` is chunk `i`.

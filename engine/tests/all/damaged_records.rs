@@ -164,6 +164,47 @@ fn everything_else_is_cleaned_up() {
     assert_eq!(left, [3, 1, 1, 0, 0].map(|rows| 2 * rows));
 }
 
+#[test]
+fn the_usage_is_exact_again_after_damaged_records_were_deleted() {
+    let layout = Layout { cores: 1, coding: Coding::new(1, 1).unwrap(), partitions: 1 };
+    let (_simulation, node) = model::new_node(1, layout);
+    let write = async |store: &Store, key: &str, len: u64| {
+        put(store, key, Content { seed: 1, len }, WriteCondition::Always).await.unwrap();
+    };
+    let usage = async |store: &Store| {
+        let usage = store.usage(BUCKET).await.unwrap();
+        (usage.objects, usage.bytes)
+    };
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for (key, len) in [("1-damaged", 100_000), ("2-damaged", 2000), ("good", 300)] {
+            write(&store, key, len).await;
+        }
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    damage_records(&node, layout, |row| row[0] == b'o' && row.ends_with(b"damaged"));
+    model::start(&node, layout).run(0, async |store| {
+        store.delete(BUCKET, "1-damaged", None, WriteCondition::Always).await.unwrap();
+        store.env().sleep(Duration::from_secs(70)).await;
+        // Nobody knows how much of it belongs to the other one.
+        assert_eq!(usage(&store).await, (2, 102_300));
+        store.delete(BUCKET, "2-damaged", None, WriteCondition::Always).await.unwrap();
+    });
+    // The next leader corrects it.
+    node.crash();
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        write(&store, "new", 40).await;
+        store.env().sleep(Duration::from_secs(70)).await;
+        assert_eq!(usage(&store).await, (2, 340));
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    assert_eq!(count_rows(&node, layout, b"Q"), 0);
+}
+
 /// Waits until no place moves, and all disks are complete.
 async fn wait_for_moves(cluster: &Cluster, store: &Store) {
     let began = store.env().now();

@@ -1,0 +1,113 @@
+//! Counts the versions of a bucket: to verify its usage, and to correct it after a damaged record was deleted, whose size was not known.
+//!
+//! What must hold: a correction is the difference between the count and the usage in one snapshot. Later writes change both alike, so clients
+//! do not wait for it. It is added once, in the batch that removes the rows 'Q' that have asked for it.
+
+use super::bucket::open_bucket;
+use super::change::{Change, UsageChange};
+use super::references::{Versions, Walked};
+use super::scan::read_rows;
+use crate::api::{ObjectError, Usage};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::manifest::ManifestSummary;
+use crate::message::Refusal;
+use crate::rows;
+use crate::verified::WrongUsage;
+use buckets_index::WriteBatch;
+use buckets_meta::parse_sums;
+use buckets_ring::id::{BucketId, GroupId};
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How often to look for usages that have to be corrected.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of deletions that one correction is for.
+const DELETIONS_MAX: usize = 256;
+/// While clients need a core, it computes for one in this many parts of the time to count a bucket.
+const COUNTING_SHARE: u32 = 10;
+
+/// Corrects usages in the partitions that this core leads. Runs as long as the core.
+pub(crate) async fn correct_usages(core: Rc<Core>) {
+    loop {
+        core.env.sleep(CHECK_INTERVAL).await;
+        for group in core.led_groups() {
+            if let Err(refusal) = correct_next(&core, group).await {
+                tracing::debug!(%group, %refusal, "cannot correct the usage of a bucket yet");
+            }
+        }
+    }
+}
+
+/// Corrects the usage of the first bucket that needs it.
+async fn correct_next(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let Range { start, end } = rows::all_deleted_damage();
+    let deletions = read_rows(core, &lead, group, Bound::Included(start), &end, DELETIONS_MAX).await?;
+    let Some((first, value)) = deletions.first() else { return Ok(()) };
+    let Some(bucket) = rows::parse_bucket(first) else { return Ok(()) };
+    // An earlier attempt may have ended with an unknown outcome. Once this is applied, that one is in the snapshot, or never will be applied.
+    let mut barrier = WriteBatch::new();
+    barrier.put(first.clone(), value.clone());
+    core.propose(group, lead.term, barrier).await?;
+    let counting = compare_with_count(core, &lead, group, bucket);
+    let wrong = core.env.with_share(|| core.background_share(COUNTING_SHARE), counting).await?;
+    let open = match open_bucket(core, &lead, group, bucket).await {
+        // Its usage is removed with it.
+        Err(Refusal::Object(ObjectError::NoSuchBucket)) => None,
+        open => Some(open?),
+    };
+    let mut change = Change::default();
+    if let Some(WrongUsage { stored, counted, .. }) = wrong.filter(|_| open.is_some()) {
+        let missing = |of: fn(&Usage) -> u64| of(&counted).wrapping_sub(of(&stored)) as i64;
+        *change.usage(bucket) = UsageChange {
+            objects: missing(|usage| usage.objects),
+            noncurrent_versions: missing(|usage| usage.noncurrent_versions),
+            bytes: missing(|usage| usage.bytes),
+            upload_bytes: 0,
+        };
+    }
+    for (row, _) in deletions.iter().filter(|(row, _)| rows::parse_bucket(row) == Some(bucket)) {
+        change.batch.delete(row.clone());
+    }
+    change.commit(core, group, lead.term).await
+}
+
+/// Compares the usage of a bucket with its versions in one snapshot. `None` if they agree, or if the size of a version is not known because
+/// its record is damaged.
+pub(super) async fn compare_with_count(
+    core: &Core,
+    lead: &Lead,
+    group: GroupId,
+    bucket: BucketId,
+) -> Result<Option<WrongUsage>, Refusal> {
+    let failed = |error| core.index_refusal(group, &error);
+    // Both see the same snapshot, because nothing is awaited in between.
+    let mut walk = Versions::of_bucket(&lead.view, bucket, rows::bucket_start(b'v', bucket));
+    let row = rows::usage(bucket);
+    let mut stored = lead.view.scan(Bound::Included(row.clone()), Bound::Included(row));
+    let mut counted = Usage::default();
+    while let Some(Walked { record, is_current, .. }) = walk.next().await.map_err(failed)? {
+        let Ok(summary) = ManifestSummary::decode(&record) else { return Ok(None) };
+        counted += usage_of(summary.size, is_current);
+        core.env.yield_if_needed().await;
+    }
+    let stored = stored.next().await.map_err(failed)?;
+    let stored = stored.map(|(_, value)| usage_of_versions(&value)).unwrap_or_default();
+    Ok((stored != counted).then_some(WrongUsage { bucket, stored, counted }))
+}
+
+pub(super) fn usage_of(size: u64, is_current: bool) -> Usage {
+    let (objects, noncurrent_versions) = (is_current.into(), (!is_current).into());
+    Usage { objects, noncurrent_versions, bytes: size, upload_bytes: 0 }
+}
+
+/// What a row of usage says, without uploads in progress.
+pub(super) fn usage_of_versions(sums: &[u8]) -> Usage {
+    Usage { upload_bytes: 0, ..stored_usage(sums) }
+}
+
+pub(super) fn stored_usage(sums: &[u8]) -> Usage {
+    parse_sums(sums).map(Usage::from).unwrap_or_default()
+}

@@ -1,11 +1,11 @@
 //! Lifecycle rules on one simulated node: objects expire soon after they are due, and never before. Days are short, the
 //! node crashes, and its clock is set back.
 
-use crate::model::{self, BUCKET, Content, Layout, keep_versions, put_into, put_locked, upload};
+use crate::model::{self, BUCKET, Body, Content, Layout, keep_versions, put_into, put_locked, upload};
 use crate::verify::{damage_records, stop};
 use buckets_engine::api::{
-    ListEntry, ListRequest, ListUploadsRequest, NewBucket, ObjectError, ObjectLock, Retention, RetentionMode,
-    SettingsChange, VersionId, WriteCondition,
+    ListEntry, ListRequest, ListUploadsRequest, NewBucket, ObjectError, ObjectLock, PutRequest, Retention,
+    RetentionMode, SettingsChange, VersionId, WriteCondition,
 };
 use buckets_engine::lifecycle::{
     Expiration, Lifecycle, LifecycleFilter, LifecycleRule, NoncurrentExpiration,
@@ -347,6 +347,30 @@ fn a_version_replaced_while_the_clock_was_behind_does_not_expire_early() {
         set_rules(&store, noncurrent("k")).await;
         store.env().sleep(Duration::from_millis(LATE_MS)).await;
         assert!(versions(&store, "k").await.contains(&first));
+    });
+}
+
+#[test]
+fn an_object_that_grew_while_the_clock_was_behind_does_not_expire_early() {
+    const BEHIND_MS: i64 = 40 * DAY_MS as i64;
+    let (_simulation, node) = model::new_node(1, layout());
+    start(&node).run(0, async |store| {
+        let days = async |days| store.env().sleep(Duration::from_millis(days * DAY_MS)).await;
+        // In chunks: the append adds a part, and does not write the object again.
+        let content = Content { seed: 1, len: 100_000 };
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let expiration = Some(Expiration { days: Some(4), ..Expiration::default() });
+        set_rules(&store, vec![LifecycleRule { expiration, ..rule("") }]).await;
+        put_into(&store, BUCKET, "k", content, WriteCondition::Always).await.unwrap();
+        days(3).await;
+        node.jump_wall_clock(-BEHIND_MS);
+        let request = PutRequest { bucket: BUCKET.into(), key: "k".into(), ..PutRequest::default() };
+        store.append(request, content.len, &mut Body::new(content, 9999)).await.unwrap();
+        node.jump_wall_clock(BEHIND_MS);
+        days(3).await;
+        assert!(store.head(BUCKET, "k", None).await.is_ok());
+        days(3).await;
+        assert_eq!(store.head(BUCKET, "k", None).await.err(), Some(ObjectError::NoSuchKey));
     });
 }
 

@@ -227,6 +227,28 @@ def test_a_bucket_refuses_the_keys_of_clients(s3, bucket):
         s3.get_bucket_encryption(Bucket=bucket)
 
 
+def test_apply_replaces_the_default_encryption_by_a_rule_that_only_blocks(server, s3, bucket, tmp_path):
+    def apply(blocked):
+        file = tmp_path / "buckets.json"
+        rule = {"BlockedEncryptionTypes": {"EncryptionType": blocked}}
+        file.write_text(json.dumps({"buckets": {bucket: {"settings": {"encryption": {"Rule": rule}}}}}))
+        return server.control("apply", file)
+
+    def rules():
+        return s3.get_bucket_encryption(Bucket=bucket)["ServerSideEncryptionConfiguration"]["Rules"]
+
+    default = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+    s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [default]})
+    before = rules()
+    # Nothing is removed for a rule that the server refuses.
+    failed = apply("SSE-X")
+    assert failed.returncode != 0 and "MalformedXML" in failed.stderr, failed
+    assert rules() == before
+    assert apply("SSE-C").returncode == 0
+    assert rules() == [{"BlockedEncryptionTypes": {"EncryptionType": ["SSE-C"]}}]
+    assert "nothing to change" in apply("SSE-C").stdout
+
+
 def test_a_policy_that_demands_encryption_accepts_uploads_in_parts(server, s3, bucket):
     demands = {"Null": {"s3:x-amz-server-side-encryption": "true"}}
     objects = f"arn:aws:s3:::{bucket}/*"

@@ -72,7 +72,7 @@ def main():
             rule = pathlib.Path(home, "rule")
             rule.write_text(RULE)
             run("curl", "--silent", "--show-error", "--fail", *SIGNED, "--upload-file", rule, f"http://{address}/due?lifecycle=")
-            # Until then, most of the work is to find the objects.
+            # Each partition finds its objects before the first one expires.
             while expired() < OBJECTS // 10:
                 time.sleep(0.1)
             beside = []

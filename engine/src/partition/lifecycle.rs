@@ -54,8 +54,9 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Of this many parts of the time, a core computes for one to count what is due.
 const COUNTING_SHARE: u32 = 100;
-/// While clients need a core, it computes for one in this many parts of the time to find the keys that new rules apply to.
-const SEARCH_SHARE: u32 = 4;
+/// While clients need a core, it computes for one in this many parts of the time to find the keys that new rules apply to. The logs
+/// and indexes of all replicas then take several times as much to schedule their checks.
+const SEARCH_SHARE: u32 = 16;
 /// While clients need a core, it computes for one in this many parts of the time to prepare expirations: some 10,000 per second. The
 /// logs and indexes of all replicas then take four times as much for them.
 const EXPIRY_SHARE: u32 = 25;
@@ -177,8 +178,8 @@ async fn check_next_keys(
     let last = due.last().map(|(row, _)| row.clone());
     let mut of_buckets: BTreeMap<BucketId, Vec<Bytes>> = BTreeMap::new();
     for (row, _) in due {
-        let bucket = rows::parse_expiry_check(&row).map(|(bucket, _)| bucket);
-        bucket.iter().for_each(|bucket| of_buckets.entry(*bucket).or_default().push(row.clone()));
+        let Some((bucket, _)) = rows::parse_expiry_check(&row) else { continue };
+        of_buckets.entry(bucket).or_default().push(row);
     }
     for (bucket, checks) in of_buckets {
         if later.contains(&bucket) {
@@ -208,22 +209,20 @@ async fn check_keys(
     let rules = core.rules(bucket, id).await?;
     let now = lock_clock::expiry_unix_ms(core, lead, group).await?;
     let lock_now = lock_clock::now_unix_ms(core, lead, group).await?;
-    // A key that was written several times can have several rows.
-    let mut of_keys: BTreeMap<&str, Vec<&Bytes>> = BTreeMap::new();
+    let mut of_keys: Vec<(&str, &Bytes)> = Vec::with_capacity(checks.len());
     for row in &checks {
         let key = rows::parse_expiry_check(row).and_then(|(_, key)| str::from_utf8(key).ok());
-        key.iter().for_each(|key| of_keys.entry(key).or_default().push(row));
+        of_keys.extend(key.map(|key| (key, row)));
     }
-    let check = |(key, rows)| KeyCheck {
-        key: Key { core, group, view: &lead.view, bucket, key },
-        rows,
-        lead,
-        id,
-        rules: &rules,
-        now,
-        lock_now,
-    };
-    let checks: Vec<KeyCheck<'_>> = of_keys.into_iter().map(check).collect();
+    // Rows with the same time are in order already.
+    of_keys.sort_by_key(|(key, _)| *key);
+    core.env.yield_if_needed().await;
+    let mut checks = Vec::with_capacity(of_keys.len());
+    // A key that was written several times can have several rows.
+    for rows in of_keys.chunk_by(|(key, _), (next, _)| key == next) {
+        let key = Key { core, group, view: &lead.view, bucket, key: rows[0].0 };
+        checks.push(KeyCheck { key, rows, lead, id, rules: &rules, now, lock_now });
+    }
     let (together, at_once) = match versioning {
         Versioning::Off => (KEYS_TOGETHER, STEPS_AT_ONCE),
         _ => (1, KEYS_AT_ONCE),
@@ -258,6 +257,7 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
     for check in checks {
         latches
             .push(core.partitions.latches.lock(group, rows::object(bucket, check.key.key.as_bytes())).await);
+        core.env.yield_if_needed().await;
     }
     let open = first.open().await?;
     if open.settings.versioning != Versioning::Off {
@@ -286,8 +286,8 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
 /// The check of one key.
 struct KeyCheck<'a> {
     key: Key<'a>,
-    /// The rows that scheduled it.
-    rows: Vec<&'a Bytes>,
+    /// The rows that scheduled it, each after the key.
+    rows: &'a [(&'a str, &'a Bytes)],
     lead: &'a Lead,
     id: DocumentId,
     rules: &'a Lifecycle,
@@ -342,7 +342,7 @@ impl KeyCheck<'_> {
     /// Replaces the rows that scheduled this check.
     fn schedule_next(&self, change: &mut Change, next: Option<u64>) {
         let Key { bucket, key, .. } = self.key;
-        self.rows.iter().for_each(|row| change.batch.delete(Bytes::clone(row)));
+        self.rows.iter().for_each(|(_, row)| change.batch.delete(Bytes::clone(row)));
         if let Some(at) = next {
             change.batch.put(rows::expiry_check(at, bucket, key.as_bytes()), Bytes::new());
         }
@@ -540,15 +540,17 @@ async fn schedule_checks(core: &Rc<Core>, group: GroupId, bucket: BucketId) -> R
         let rules = core.rules(bucket, id).await?;
         // A change of settings holds this latch until writes with the former settings have ended.
         let _latch = core.partitions.latches.lock(group, rows::bucket_state(bucket)).await;
-        if state_of(core, &lead.view, group, bucket).await?.settings.lifecycle != Some(id) {
+        let settings = state_of(core, &lead.view, group, bucket).await?.settings;
+        if settings.lifecycle != Some(id) {
             continue;
         }
         let Some(from) = read_row(core, &lead.view, group, &row).await? else { return Ok(()) };
-        let (keys, next) = next_keys(core, &lead, group, bucket, from).await?;
+        let (keys, next) = next_keys(core, &lead, group, bucket, settings.versioning, from).await?;
         let now = lock_clock::expiry_unix_ms(core, &lead, group).await?;
         let mut batch = WriteBatch::new();
         for key in keys.iter().filter(|key| rules.concerns(key)) {
             batch.put(rows::expiry_check(now, bucket, key.as_bytes()), Bytes::new());
+            core.env.yield_if_needed().await;
         }
         let is_last = next.is_none();
         match next {
@@ -568,10 +570,11 @@ async fn next_keys(
     lead: &Lead,
     group: GroupId,
     bucket: BucketId,
+    versioning: Versioning,
     from: Bytes,
-) -> Result<(BTreeSet<String>, Option<Bytes>), Refusal> {
+) -> Result<(Vec<String>, Option<Bytes>), Refusal> {
     let versions = rows::bucket_start(b'v', bucket);
-    let mut keys = BTreeSet::new();
+    let mut keys: Vec<String> = Vec::new();
     let mut add = |key: &[u8]| keys.extend(str::from_utf8(key).map(str::to_owned));
     if from < versions {
         let end = rows::after_prefix(&rows::bucket_start(b'u', bucket)).unwrap_or_default();
@@ -579,7 +582,18 @@ async fn next_keys(
         let found: Vec<_> = found.iter().filter_map(|(row, _)| rows::parse_upload(row)).collect();
         found.iter().for_each(|(key, _)| add(key));
         let next = found.last().map_or(versions, |(key, _)| rows::after_uploads(bucket, key));
+        keys.dedup();
         return Ok((keys, Some(next)));
+    }
+    if versioning == Versioning::Off {
+        // There are only current objects, and their records need not be decoded.
+        let start = Bound::Excluded(rows::object_at(&from));
+        let end = rows::after_prefix(&rows::bucket_start(b'o', bucket)).unwrap_or_default();
+        let found = read_rows(core, lead, group, start, &end, ROUND_ROWS_MAX).await?;
+        let found: Vec<_> = found.iter().filter_map(|(row, _)| rows::parse_object(row)).collect();
+        found.iter().for_each(|key| add(key));
+        let last = found.last().filter(|_| found.len() == ROUND_ROWS_MAX);
+        return Ok((keys, last.map(|key| rows::after_versions(bucket, key))));
     }
     let mut walk = Versions::of_bucket(&lead.view, bucket, from);
     for _ in 0..ROUND_ROWS_MAX {

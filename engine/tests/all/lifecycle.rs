@@ -350,6 +350,26 @@ fn a_version_replaced_while_the_clock_was_behind_does_not_expire_early() {
     });
 }
 
+/// Each partition has more keys than it finds in one step.
+#[test]
+fn new_rules_apply_to_all_objects_that_are_there() {
+    const OBJECTS: u64 = 700;
+    let (_simulation, node) = model::new_node(1, layout());
+    start(&node).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for key in (0..OBJECTS).map(|number| format!("k{number}")).chain(["other".to_owned()]) {
+            put_into(&store, BUCKET, &key, Content { seed: 1, len: 1 }, WriteCondition::Always)
+                .await
+                .unwrap();
+        }
+        let expiration = Some(Expiration { days: Some(1), ..Expiration::default() });
+        set_rules(&store, vec![LifecycleRule { expiration, ..rule("k") }]).await;
+        store.env().sleep(Duration::from_millis(2 * DAY_MS + LATE_MS)).await;
+        assert_eq!(store.usage(BUCKET).await.unwrap().objects, 1);
+        assert!(store.head(BUCKET, "other", None).await.is_ok());
+    });
+}
+
 #[test]
 fn an_object_that_grew_while_the_clock_was_behind_does_not_expire_early() {
     const BEHIND_MS: i64 = 40 * DAY_MS as i64;

@@ -20,7 +20,7 @@ use crate::s3::logging::LogObject;
 use crate::s3::route::{Operation, is_subresource};
 use buckets_engine::api::{BucketDocument, BucketInfo, PutRequest};
 use buckets_engine::timings::Wait;
-use buckets_env::Instant;
+use buckets_env::{Instant, Notify};
 use buckets_identity::canonical_id;
 use buckets_policy::IdentityKind;
 use buckets_ring::id::BucketId;
@@ -28,7 +28,7 @@ use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::Weak;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,8 +38,10 @@ const WAITING_BYTES_MAX: usize = 8 << 20;
 const BUCKET_BYTES_MAX: usize = WAITING_BYTES_MAX / 4;
 /// With so many bytes, lines are written early.
 const EARLY_BYTES: usize = 1 << 20;
-/// Often: a busy bucket fills its share of the memory in some hundred milliseconds.
+/// While lines wait. Often: a busy bucket fills its share of the memory in some hundred milliseconds.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// While no line waits: how often to check whether the server still exists.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// For the last lines of a server that stops.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -74,6 +76,8 @@ pub(super) struct AccessLog {
     bytes: Cell<usize>,
     /// When the oldest line came.
     since: Cell<Option<Instant>>,
+    /// A line was added.
+    added: Rc<Notify>,
 }
 
 impl AccessLog {
@@ -87,6 +91,7 @@ impl AccessLog {
             self.bytes.set(bytes);
             self.since.set(self.since.get().or(Some(now)));
             waiting.entry(of).or_default().extend_from_slice(lines);
+            self.added.notify();
         }
         has_room
     }
@@ -132,7 +137,13 @@ pub(super) fn add(shared: &Shared, bucket: &BucketInfo, ended: &Ended<'_>) {
 /// Writes lines every few minutes, or earlier if there are many. Runs as long as the server.
 pub(super) async fn write_logs(shared: Weak<Shared>) {
     loop {
-        let Some(env) = shared.upgrade().map(|shared| shared.env.clone()) else { return };
+        let Some(server) = shared.upgrade() else { return };
+        let (env, added) = (server.env.clone(), server.access_log.added.clone());
+        let is_empty = server.access_log.since.get().is_none();
+        drop(server);
+        if is_empty {
+            env.timeout(IDLE_INTERVAL, added.notified()).await;
+        }
         env.sleep(CHECK_INTERVAL).await;
         let Some(shared) = shared.upgrade() else { return };
         if shared.access_log.is_due(env.now(), shared.options.limits.access_log_every) {

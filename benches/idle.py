@@ -15,7 +15,8 @@ import time
 from builds import start
 
 BUCKETS = 100
-SECONDS = 120
+# The lock clock of each partition is stored once in this time.
+SECONDS = 300
 SETTINGS = {
     "lifecycle": "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Expiration><Days>30</Days></Expiration></Rule>"
     "</LifecycleConfiguration>",
@@ -25,9 +26,8 @@ SETTINGS = {
 
 
 def cpu_seconds(node):
-    """From the scheduler's counters, because the ticks in /proc/PID/stat are too coarse."""
-    threads = pathlib.Path(f"/proc/{node.server.pid}/task").glob("*/schedstat")
-    return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
+    """From the clock that clock_getcpuclockid(3) names. It includes threads that have ended, and the ticks in /proc/PID/stat are too coarse."""
+    return time.clock_gettime(~node.server.pid << 3 | 2)
 
 
 def main():
@@ -43,8 +43,8 @@ def main():
                     for setting, document in SETTINGS.items():
                         node.send("PUT", f"/{bucket}?{setting}=", document)
                 node.send("PUT", f"/{bucket}/key", "body")
-        # New rules are applied to what is there.
-        time.sleep(20)
+        # Within a minute, new rules are applied to what is there. That happens once.
+        time.sleep(70)
         before = {name: cpu_seconds(node) for name, node in nodes.items()}
         time.sleep(SECONDS)
         for name, node in nodes.items():

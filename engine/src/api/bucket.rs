@@ -220,10 +220,12 @@ pub enum BucketDocument {
     Acceleration,
     /// Not empty if policies can ask for its tags.
     Abac,
+    /// The unique id of the user who has created it.
+    Creator,
 }
 
 impl BucketDocument {
-    pub(crate) const ALL: [BucketDocument; 18] = [
+    pub(crate) const ALL: [BucketDocument; 19] = [
         BucketDocument::Tagging,
         BucketDocument::Lifecycle,
         BucketDocument::Policy,
@@ -242,6 +244,7 @@ impl BucketDocument {
         BucketDocument::MfaDelete,
         BucketDocument::Acceleration,
         BucketDocument::Abac,
+        BucketDocument::Creator,
     ];
 
     /// The code in rows and wire messages.
@@ -265,6 +268,7 @@ impl BucketDocument {
             BucketDocument::MfaDelete => 16,
             BucketDocument::Acceleration => 17,
             BucketDocument::Abac => 18,
+            BucketDocument::Creator => 19,
         }
     }
 

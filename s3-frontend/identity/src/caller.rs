@@ -139,6 +139,14 @@ impl Caller {
         }
     }
 
+    /// The unique id of the user whose permissions it has; `None` for root users, roles and people whom an identity provider knows.
+    pub fn user_id(&self) -> Option<&str> {
+        match &self.lineage.of {
+            SessionOf::User { id, .. } | SessionOf::FederatedUser { user: Some((_, id)), .. } => Some(id),
+            _ => None,
+        }
+    }
+
     /// The holder of a stored access key, and its encrypted secret key.
     pub fn of_key(records: &Records, access_key: &str) -> Result<(Caller, Vec<u8>), CallerError> {
         let key: AccessKey = get(records, access_key).ok_or(CallerError::Unknown)?;

@@ -6,9 +6,13 @@ use super::call::Call;
 use super::metrics::metric_header;
 use crate::s3::error::{Code, S3Result};
 use crate::s3::route::Operation;
-use buckets_admin_api::{BucketUsage, Compression, ETags, Quota};
-use buckets_engine::api::{AccountId, BucketDocument, BucketInfo, ETagDigest, ObjectError, Usage};
+use buckets_admin_api::{BucketUsage, Compression, ETags, Quota, UserUsage};
+use buckets_engine::api::{
+    AccountId, BucketDocument, BucketInfo, DocumentId, ETagDigest, ObjectError, Usage,
+};
 use buckets_engine::object::store::Store;
+use buckets_env::Env;
+use buckets_identity::{Records, User, list_of_account};
 use buckets_policy::Action;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,7 +20,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The metrics show the largest buckets: each one is a time series.
+/// The metrics show the largest buckets, and as many users: each one is a time series.
 const BUCKETS_IN_METRICS_MAX: usize = 1000;
 /// Metrics do not wait longer for partitions without a leader.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -143,25 +147,89 @@ async fn buckets_with_usage(store: &Store) -> Result<Vec<(Arc<BucketInfo>, Usage
     Ok(buckets.map(|bucket| (bucket.clone(), usages.get(&bucket.id).copied().unwrap_or_default())).collect())
 }
 
-/// What accounts and the largest buckets hold, in Prometheus' text format. Every node says the same. Nothing if a partition does not answer.
-pub(super) async fn metrics(store: &Store) -> String {
+/// What the users of an account have in the buckets that they have created.
+pub(super) async fn user_usages(
+    store: &Store,
+    records: &Records,
+    account: &str,
+) -> Result<Vec<UserUsage>, ObjectError> {
+    let mut buckets = buckets_with_usage(store).await?;
+    buckets.retain(|(bucket, _)| bucket.owner.as_str() == account);
+    let creators = creators(store.env(), records, &buckets).await;
+    let usages = creators.into_iter().map(|Creator { name, buckets, usage, .. }| UserUsage {
+        name,
+        buckets,
+        objects: usage.objects,
+        noncurrent_versions: usage.noncurrent_versions,
+        bytes: usage.bytes,
+    });
+    Ok(usages.collect())
+}
+
+/// A user, and what the buckets hold that it has created.
+struct Creator {
+    account: AccountId,
+    name: String,
+    buckets: usize,
+    usage: Usage,
+}
+
+/// The users who have created these buckets, by account and name. Those who were removed since are missing.
+async fn creators(env: &Env, records: &Records, buckets: &[(Arc<BucketInfo>, Usage)]) -> Vec<Creator> {
+    // Every node knows the ids of documents, so no document has to be read.
+    let mut of_accounts: BTreeMap<AccountId, BTreeMap<u64, (usize, Usage)>> = BTreeMap::new();
+    for (bucket, usage) in buckets {
+        if let Some(DocumentId(creator)) = bucket.document(BucketDocument::Creator) {
+            let (count, sum) = of_accounts.entry(bucket.owner).or_default().entry(creator).or_default();
+            *count += 1;
+            *sum += *usage;
+        }
+    }
+    let mut creators = Vec::new();
+    for (account, sums) in of_accounts {
+        for (name, user) in list_of_account::<User>(records, account.as_str()) {
+            if let Some(&(buckets, usage)) = sums.get(&DocumentId::of(user.id.as_bytes()).0) {
+                creators.push(Creator { account, name: name.to_owned(), buckets, usage });
+            }
+            env.yield_if_needed().await;
+        }
+    }
+    creators
+}
+
+/// What accounts and the largest buckets and users hold, in Prometheus' text format. Every node says the same. Nothing if a partition does not
+/// answer.
+pub(super) async fn metrics(store: &Store, records: &Records) -> String {
     let mut out = String::new();
     let asked = Box::pin(buckets_with_usage(store));
     let Some(Ok(mut buckets)) = store.env().timeout(METRICS_TIMEOUT, asked).await else { return out };
     let mut accounts: BTreeMap<AccountId, Usage> = BTreeMap::new();
     buckets.iter().for_each(|(bucket, usage)| *accounts.entry(bucket.owner).or_default() += *usage);
+    let mut users = creators(store.env(), records, &buckets).await;
+    users.sort_by_key(|user| Reverse(user.usage.bytes));
+    users.truncate(BUCKETS_IN_METRICS_MAX);
     buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
     buckets.truncate(BUCKETS_IN_METRICS_MAX);
-    let buckets: Vec<_> = buckets.iter().map(|(bucket, usage)| (bucket.name.as_str(), *usage)).collect();
-    let accounts: Vec<_> = accounts.iter().map(|(account, usage)| (account.as_str(), *usage)).collect();
-    for (label, whose, usages) in
-        [("bucket", "a bucket", buckets), ("account", "all buckets of an account", accounts)]
-    {
+    let buckets: Vec<_> =
+        buckets.iter().map(|(bucket, usage)| (format!("bucket=\"{}\"", bucket.name), *usage)).collect();
+    let accounts: Vec<_> =
+        accounts.iter().map(|(account, usage)| (format!("account=\"{account}\""), *usage)).collect();
+    let users: Vec<_> = users
+        .iter()
+        .map(|Creator { account, name, usage, .. }| {
+            (format!("account=\"{account}\",user=\"{name}\""), *usage)
+        })
+        .collect();
+    for (holder, whose, usages) in [
+        ("bucket", "a bucket", buckets),
+        ("account", "all buckets of an account", accounts),
+        ("user", "the buckets that a user has created", users),
+    ] {
         let mut write = |name: &str, help: &str, value: fn(&Usage) -> u64| {
-            let name = format!("buckets_{label}_{name}");
+            let name = format!("buckets_{holder}_{name}");
             metric_header(&mut out, &name, &format!("{help} of {whose}."), "gauge");
-            for (holder, usage) in &usages {
-                let _ = writeln!(out, "{name}{{{label}=\"{holder}\"}} {}", value(usage));
+            for (labels, usage) in &usages {
+                let _ = writeln!(out, "{name}{{{labels}}} {}", value(usage));
             }
         };
         write("objects", "Current objects", |usage| usage.objects);

@@ -1461,3 +1461,38 @@ fn only_its_account_changes_the_log_of_a_bucket() {
         root.put("/bucket?logging", "<BucketLoggingStatus/>").await.expect(200);
     });
 }
+
+#[test]
+fn the_usage_of_a_user_is_that_of_the_buckets_that_it_has_created() {
+    with_bucket(|fixture, mut root| async move {
+        let usages = async |request: Value| identities(&fixture, json!({ "listUserUsages": request })).await;
+        let mut alice = user(&fixture, "alice", &["readwrite"]).await;
+        let mut bob = user(&fixture, "bob", &["readwrite"]).await;
+        for bucket in ["/first", "/second"] {
+            alice.put(bucket, "").await.expect(200);
+        }
+        alice.put("/first/a", "x".repeat(100)).await.expect(200);
+        bob.put("/second/b", "x".repeat(20)).await.expect(200);
+        alice.put("/bucket/c", "xxx").await.expect(200);
+        let of_alice =
+            json!({ "name": "alice", "buckets": 2, "objects": 2, "noncurrentVersions": 0, "bytes": 120 });
+        assert_eq!(usages(json!({})).await, json!([of_alice]));
+        let mut prometheus = fixture.client_on(fixture.connect_to(Serves::Metrics).await);
+        prometheus.write("GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n").await;
+        let metrics = prometheus.reply("GET").await.expect(200).text();
+        assert!(
+            metrics.contains("buckets_user_bytes{account=\"000000000000\",user=\"alice\"} 120"),
+            "{metrics}"
+        );
+        // Only for administrators of her account.
+        bob.post(IDENTITIES, json!({ "listUserUsages": {} }).to_string()).await.expect(403);
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        let of_default = json!({ "listUserUsages": { "account": "default" } });
+        tenant.post(IDENTITIES, of_default.to_string()).await.expect(403);
+        assert_eq!(usages(json!({ "account": "tenant" })).await, json!([]));
+        // Another user of the same name does not inherit them.
+        root.post(IDENTITIES, json!({ "removeUser": { "name": "alice" } }).to_string()).await.expect(204);
+        user(&fixture, "alice", &[]).await;
+        assert_eq!(usages(json!({})).await, json!([]));
+    });
+}

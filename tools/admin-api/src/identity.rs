@@ -52,6 +52,11 @@ pub enum IdentityRequest {
         #[serde(skip_serializing_if = "Option::is_none")]
         account: Option<String>,
     },
+    /// `Vec<UserUsage>`, of the users who have created buckets.
+    ListUserUsages {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+    },
     /// [`CreatedKey`].
     AddUser {
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -484,6 +489,20 @@ pub struct UserInfo {
     pub access_keys: Vec<String>,
     /// Of all its access keys together.
     pub limits: RateLimits,
+}
+
+/// What the buckets hold that a user has created, whoever has written to them. Uploads that are not completed do not count.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UserUsage {
+    pub name: String,
+    pub buckets: usize,
+    /// Current objects.
+    pub objects: u64,
+    /// Versions that are not current, delete markers among them.
+    pub noncurrent_versions: u64,
+    /// The length of all objects and versions.
+    pub bytes: u64,
 }
 
 /// An access key without its secret key.

@@ -58,7 +58,7 @@ pub use identity::{
     AccountInfo, AccountUsage, CreatedKey, Definition, GroupDefinition, GroupInfo, Identities,
     IdentityRequest, KeyInfo, LimitHolder, OpenIdProviderDefinition, PolicyDefinition, PolicyDraft,
     PolicyHolder, PolicyInfo, PublicAccessBlock, RateLimits, RoleDefinition, SessionCredentials, Simulation,
-    UserDefinition, UserInfo,
+    UserDefinition, UserInfo, UserUsage,
 };
 pub use measurements::{
     BYTES_PARAMETER, CpuProfile, DISK_SPEED_PATH, DiskSpeed, FunctionTime, LogWarning, NETWORK_SPEED_PATH,

@@ -83,6 +83,11 @@ def test_everybody_sees_what_is_theirs_on_every_node(tmp_path):
         limited = third.client(*keys(second, "key", "add", "--user", "alice", "--policy-file", policy))
         assert (read(limited), read(limited, "k")) == (b"x", "AccessDenied")
 
+        # What is in the buckets that she creates counts for her.
+        first.client(*alice).create_bucket(Bucket="hers")
+        root.put_object(Bucket="hers", Key="k", Body=b"abc")
+        assert first.control("user", "usage", check=True).stdout.splitlines()[1].split()[:5] == ["alice", "1", "1", "0", "3"]
+
         # Temporary credentials do what their user may do, on all nodes and gateways, until the user may no longer.
         temporary = session(first, *alice)
         assert temporary["AccessKeyId"].startswith("ASIA")

@@ -18,12 +18,15 @@ MARKER = "<!-- Everything below is written by tools/tests/e2e/test_metrics_page.
 # Section titles and the beginnings of the names; a metric belongs to the first section that fits.
 SECTIONS = {
     "Requests of clients": ("s3_",),
-    "Buckets": ("buckets_bucket_", "buckets_account_"),
+    "Buckets": ("buckets_bucket_", "buckets_account_", "buckets_user_"),
     "Disks": ("buckets_disk_",),
     "Nodes and data": ("buckets_",),
 }
 # These may have no samples in a new deployment; with their labels.
 WITHOUT_SAMPLES = {
+    "buckets_user_objects": ["account", "user"],
+    "buckets_user_noncurrent_versions": ["account", "user"],
+    "buckets_user_bytes": ["account", "user"],
     "buckets_tls_certificate_expiry_timestamp_seconds": [],
     "buckets_https_certificate_expiry_timestamp_seconds": [],
     "buckets_disk_temperature_celsius": ["disk", "path"],

@@ -289,7 +289,8 @@ impl BucketAccess {
             | BucketDocument::Notification
             | BucketDocument::MfaDelete
             | BucketDocument::Acceleration
-            | BucketDocument::Abac => {}
+            | BucketDocument::Abac
+            | BucketDocument::Creator => {}
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use crate::s3::error::Code;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};
 use crate::server::identity_change::{ChangeError, change};
+use crate::server::quota;
 use crate::server::request_body::RequestBody;
 use crate::server::session_key::seal_session;
 use buckets_admin_api::{
@@ -118,6 +119,10 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
                 .await?;
         }
         IdentityRequest::ListUsers { .. } => return Ok(Some(to_json(&users(&records, account)))),
+        IdentityRequest::ListUserUsages { .. } => {
+            let usages = quota::user_usages(&call.store, &records, account).await.map_err(Refused::from)?;
+            return Ok(Some(to_json(&usages)));
+        }
         IdentityRequest::AddUser { name, secret_key, policies, groups, .. } => {
             call.check_may_create_key(false)?;
             if !policies.is_empty() {
@@ -290,6 +295,7 @@ fn change_for_log(request: &IdentityRequest) -> Option<serde_json::Value> {
         request,
         IdentityRequest::ListAccounts {}
             | IdentityRequest::ListUsers { .. }
+            | IdentityRequest::ListUserUsages { .. }
             | IdentityRequest::ListKeys { .. }
             | IdentityRequest::ListGroups { .. }
             | IdentityRequest::ListPolicies { .. }
@@ -314,6 +320,7 @@ fn action_of(request: &IdentityRequest) -> Action {
         | IdentityRequest::BlockPublicAccess { .. } => Action::ConfigUpdate,
         IdentityRequest::AssumeRoot { .. } => Action::AssumeRoot,
         IdentityRequest::ListUsers { .. } => Action::ListUsers,
+        IdentityRequest::ListUserUsages { .. } => Action::DataUsageInfo,
         IdentityRequest::Limit { limits: None, .. } => Action::ListUsers,
         IdentityRequest::AddUser { .. } | IdentityRequest::Limit { of: LimitHolder::User(_), .. } => {
             Action::CreateUser
@@ -349,6 +356,7 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
         | IdentityRequest::Limit { of: LimitHolder::Account(account), .. } => Some(account),
         IdentityRequest::BlockPublicAccess { account, .. }
         | IdentityRequest::ListUsers { account }
+        | IdentityRequest::ListUserUsages { account }
         | IdentityRequest::AddUser { account, .. }
         | IdentityRequest::RemoveUser { account, .. }
         | IdentityRequest::EnableUser { account, .. }

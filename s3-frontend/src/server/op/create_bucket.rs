@@ -12,7 +12,7 @@ use crate::server::op::acl;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{AccountId, BucketDocument, NewBucket, ObjectError};
-use buckets_identity::account_record;
+use buckets_identity::{Caller, account_record};
 use bytes::Bytes;
 
 pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
@@ -59,6 +59,9 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     }
     if let Some(tagging) = tagging {
         documents.push((BucketDocument::Tagging, tagging.into()));
+    }
+    if let Some(user) = call.caller.as_deref().and_then(Caller::user_id) {
+        documents.push((BucketDocument::Creator, Bytes::copy_from_slice(user.as_bytes())));
     }
     let owner = call.account();
     // Otherwise a bucket could outlive an account that is removed now.

@@ -4,8 +4,9 @@ use super::limit::{self, LimitArgs};
 use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
+use crate::size::ByteSize;
 use crate::verdict::Exit;
-use buckets_admin_api::{IdentityRequest, LimitHolder, UserInfo};
+use buckets_admin_api::{IdentityRequest, LimitHolder, UserInfo, UserUsage};
 use std::io::Write;
 
 #[derive(Debug, clap::Subcommand)]
@@ -14,6 +15,8 @@ pub(in crate::ctl) enum UserCommand {
     Add(AddArgs),
     /// List the users with their policies, groups and access keys
     List(IdentityArgs),
+    /// Show what the buckets hold that each user has created
+    Usage(IdentityArgs),
     /// Remove a user and its access keys; its requests are then refused
     Remove(NamedArgs),
     /// Refuse all requests of a user until it is enabled again
@@ -81,6 +84,21 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
                     joined(&user.groups),
                     joined(&user.access_keys),
                     date(user.created_unix_ms),
+                ]);
+            }
+            out.show(&users, |out| table.write(out))
+        }
+        UserCommand::Usage(common) => {
+            let (account, client) = common.connect()?;
+            let users: Vec<UserUsage> = client.identities(&IdentityRequest::ListUserUsages { account })?;
+            let mut table = Table::new(&["USER", ">BUCKETS", ">OBJECTS", ">OLD VERSIONS", ">SIZE"]);
+            for user in &users {
+                table.row(vec![
+                    user.name.clone(),
+                    user.buckets.to_string(),
+                    user.objects.to_string(),
+                    user.noncurrent_versions.to_string(),
+                    ByteSize(user.bytes).to_string(),
                 ]);
             }
             out.show(&users, |out| table.write(out))

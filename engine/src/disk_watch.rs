@@ -104,7 +104,7 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
             continue;
         }
         let disk = core.disks.borrow().get(&index).cloned();
-        let is_dispensable = core.options.maintains
+        let is_dispensable = core.options.heals
             && disk.as_ref().is_some_and(Disk::is_old_copy)
             && old_copy::is_dispensable(&core.map, index);
         dispensable_since = is_dispensable.then(|| dispensable_since.unwrap_or(core.env.now()));

@@ -211,6 +211,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
             day_ms: (options.lifecycle_day.as_millis() as u64).max(1),
             drops_events: options.drops_events,
             maintains: options.maintains,
+            heals: options.maintains && options.heal_after.is_some(),
         },
     });
     *link.core.borrow_mut() = Rc::downgrade(&core);

@@ -2,7 +2,8 @@
 //!
 //! What must hold:
 //! - An old copy may have forgotten votes. Once a leader has noticed it, it never votes again with its identity, also after restarts.
-//! - Its chunks can be read until it is formatted. That happens only while it is the only disk that its partitions lack.
+//! - Its chunks can be read until it is formatted. That happens only while it is the only disk that its partitions lack, and if they have two or
+//!   more parity chunks: with one, any damage on another disk could then no longer be repaired.
 
 use crate::core::Core;
 use crate::format::format_disk;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 /// Why such a disk is not in service.
 pub(crate) const REASON: &str =
-    "it is an old copy of itself, and is formatted and rebuilt once all other disks are in service";
+    "it is an old copy of itself; replace it, unless its node does so once all other disks are in service";
 /// How long the other disks must be complete first. By then this node knows of those that have failed at the same time.
 pub(crate) const FORMAT_AFTER: Duration = Duration::from_secs(10);
 
@@ -33,10 +34,12 @@ pub(crate) async fn mark(core: &Core, index: DiskIndex) {
 /// Whether other disks can rebuild all that a disk has. One that was declared lost may have the last chunks of objects that nobody could rebuild.
 pub(crate) fn is_dispensable(map: &NodeMap, disk: DiskIndex) -> bool {
     let are_others_complete = |group: GroupId| {
-        map.places(group.as_partition().unwrap_or_default()).all(|(_, place)| {
-            place.moving.is_none()
-                && (place.disk == disk || map.disk(place.disk).state() == DiskState::InService)
-        })
+        let partition = group.as_partition().unwrap_or_default();
+        map.disks_for(partition).coding.m() >= 2
+            && map.places(partition).all(|(_, place)| {
+                place.moving.is_none()
+                    && (place.disk == disk || map.disk(place.disk).state() == DiskState::InService)
+            })
     };
     !map.disk(disk).is_lost()
         && map.groups().all(|group| map.surely_has_majority(group))

@@ -140,6 +140,8 @@ pub(crate) struct CoreOptions {
     pub(crate) drops_events: bool,
     /// Whether it works by itself. Otherwise it only answers requests.
     pub(crate) maintains: bool,
+    /// Whether disks are rebuilt without an operator.
+    pub(crate) heals: bool,
 }
 
 /// The components of a core.

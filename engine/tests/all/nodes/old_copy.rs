@@ -5,9 +5,11 @@ use crate::model::nodes::{Nodes, Plan};
 use crate::model::{Content, check_content, put};
 use buckets_engine::api::WriteCondition;
 use buckets_engine::map::DiskState;
+use buckets_env::Env;
 use buckets_env::sim::sweep;
 use buckets_ring::coding::Coding;
 use buckets_ring::format::FormatJson;
+use buckets_ring::id::DiskUuid;
 use futures::channel::oneshot;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,38 +35,61 @@ async fn put_back(nodes: &Nodes, node: usize, copy: Vec<(PathBuf, Vec<u8>)>) {
     wait.await.unwrap();
 }
 
+/// Puts an old copy of its disk back on a node, after writing objects that the copy lacks.
+async fn restore(nodes: &Nodes, env: &Env, node: usize) {
+    let (sim, store) = (&nodes.nodes[node], with_bucket(nodes, env).await);
+    wait_until_complete(env, nodes).await;
+    nodes.crash(node);
+    let files = sim.files(PATH).into_iter();
+    let copy = files.map(|file| (file.clone(), sim.peek_file(&file).unwrap())).collect();
+    nodes.start(node);
+    env.sleep(Duration::from_secs(10)).await;
+    for number in 0..OBJECTS {
+        put(&store, &format!("k{number}"), content(number), WriteCondition::Always).await.unwrap();
+    }
+    env.sleep(Duration::from_secs(2)).await;
+    nodes.crash(node);
+    put_back(nodes, node, copy).await;
+    nodes.start(node);
+    env.sleep(Duration::from_secs(5)).await;
+}
+
+fn content(number: u64) -> Content {
+    Content { seed: number, len: 20_000 }
+}
+
+fn identity_of(nodes: &Nodes, node: usize) -> DiskUuid {
+    let file = nodes.nodes[node].peek_file(format!("{PATH}/.buckets.sys/format.json")).unwrap();
+    FormatJson::parse(&file).unwrap().disk
+}
+
+fn state_of(nodes: &Nodes, node: usize) -> DiskState {
+    let map = nodes.life(node).unwrap().map;
+    map.disk(map.disk_of(identity_of(nodes, node)).unwrap()).state()
+}
+
+#[test]
+fn an_old_copy_is_kept_with_one_parity_chunk_or_if_healing_is_off() {
+    for (coding, heals) in [(Coding::new(2, 1).unwrap(), true), (Coding::new(1, 2).unwrap(), false)] {
+        run(0, Plan { nodes: 3, cores: 1, disks_per_node: 1, coding }, async |_, nodes, env| {
+            nodes.heal_after.set(nodes.heal_after.get().filter(|_| heals));
+            let old = identity_of(nodes, 2);
+            restore(nodes, &env, 2).await;
+            env.sleep(Duration::from_secs(30)).await;
+            assert_eq!((state_of(nodes, 2), identity_of(nodes, 2)), (DiskState::ReadOnly, old));
+        });
+    }
+}
+
 #[test]
 fn an_old_copy_is_rebuilt_with_a_new_identity_once_all_other_disks_are_there() {
     let plan = Plan { nodes: 5, cores: 1, disks_per_node: 1, coding: Coding::new(3, 2).unwrap() };
-    let content = |number: u64| Content { seed: number, len: 20_000 };
     sweep(0..2, |seed| {
         run(seed, plan, async |_, nodes, env| {
             let (copied, away) = (4, 3);
-            let sim = &nodes.nodes[copied];
-            let identity = || {
-                let file = sim.peek_file(format!("{PATH}/.buckets.sys/format.json")).unwrap();
-                FormatJson::parse(&file).unwrap().disk
-            };
+            let (identity, state) = (|| identity_of(nodes, copied), || state_of(nodes, copied));
             let old = identity();
-            let state = || {
-                let map = nodes.life(copied).unwrap().map;
-                map.disk(map.disk_of(old).unwrap()).state()
-            };
-            let store = with_bucket(nodes, &env).await;
-            wait_until_complete(&env, nodes).await;
-            nodes.crash(copied);
-            let files = sim.files(PATH).into_iter();
-            let copy = files.map(|file| (file.clone(), sim.peek_file(&file).unwrap())).collect();
-            nodes.start(copied);
-            env.sleep(Duration::from_secs(10)).await;
-            for number in 0..OBJECTS {
-                put(&store, &format!("k{number}"), content(number), WriteCondition::Always).await.unwrap();
-            }
-            env.sleep(Duration::from_secs(2)).await;
-            nodes.crash(copied);
-            put_back(nodes, copied, copy).await;
-            nodes.start(copied);
-            env.sleep(Duration::from_secs(5)).await;
+            restore(nodes, &env, copied).await;
             assert_eq!(state(), DiskState::ReadOnly);
 
             // Its chunks may be needed now.

@@ -22,6 +22,7 @@ mod disk_replacement;
 mod disk_sizes;
 pub mod disk_speed;
 mod disk_watch;
+mod divert;
 pub mod encryption;
 pub mod exchange;
 pub mod format;

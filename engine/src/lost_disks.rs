@@ -11,6 +11,7 @@
 //! - A disk that fails again soon after each return is declared lost, too: it counts as gone since the first time.
 
 use crate::core::Core;
+use crate::divert::Diverter;
 use crate::map::{DiskIndex, DiskState, MappedNode, NodeIndex, NodeMap, NodeState};
 use crate::message::Refusal;
 use crate::report::HealDelay;
@@ -41,6 +42,7 @@ pub(crate) async fn declare_lost_disks(core: Rc<Core>, after: Option<Duration>) 
     let mut gone: BTreeMap<DiskIndex, (Instant, Instant)> = BTreeMap::new();
     let back_after = after.unwrap_or_default() / BACK_AFTER_PART;
     let mut nodes_up = BTreeSet::new();
+    let mut diverter = Diverter::default();
     loop {
         core.env.sleep(after.map_or(CHECK_INTERVAL, |after| CHECK_INTERVAL.min(after))).await;
         let now = core.env.now();
@@ -82,7 +84,10 @@ pub(crate) async fn declare_lost_disks(core: Rc<Core>, after: Option<Duration>) 
                 Err(refusal) => tracing::debug!(%refusal, "cannot declare disks lost yet"),
             }
         }
-        level_sets(&core).await;
+        // Otherwise a partition that has returned from a full disk would move there again.
+        if !diverter.check(&core).await {
+            level_sets(&core).await;
+        }
     }
 }
 

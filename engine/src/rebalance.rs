@@ -112,11 +112,7 @@ pub(crate) async fn plan(
     }
     let mut steps = Vec::new();
     if !topology.is_level(&disks) {
-        let mut bodies = Vec::new();
-        for group in core.map.all_partitions() {
-            bodies.push(bytes_in(core, group).await?);
-        }
-        let stored = Stored::estimate(&topology, disks, &bodies);
+        let stored = Stored::estimate(&topology, disks, &bytes_in_partitions(core).await?);
         let resting = resting.clone();
         // With thousands of disks this takes longer than a core may be busy.
         let planned = core.env.compute(0, move || topology.rebalance(&stored, &resting)).await;
@@ -132,9 +128,18 @@ pub(crate) async fn plan(
 }
 
 /// How full a disk is with objects: what an empty one takes does not count.
-fn used(core: &Core, DiskSpace { free_bytes, total_bytes }: DiskSpace) -> DiskUse {
+pub(crate) fn used(core: &Core, DiskSpace { free_bytes, total_bytes }: DiskSpace) -> DiskUse {
     let total_bytes = total_bytes.saturating_sub(core.options.disk_sizes.overhead_bytes());
     DiskUse { used_bytes: total_bytes.saturating_sub(free_bytes), total_bytes }
+}
+
+/// See [`bytes_in`], for each partition.
+pub(crate) async fn bytes_in_partitions(core: &Rc<Core>) -> Result<Vec<u64>, Refusal> {
+    let mut bytes = Vec::new();
+    for group in core.map.all_partitions() {
+        bytes.push(bytes_in(core, group).await?);
+    }
+    Ok(bytes)
 }
 
 /// The length of all bodies in a partition, also of those that are parts of uploads in progress.

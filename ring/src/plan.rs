@@ -2,7 +2,7 @@
 //!
 //! What must hold:
 //! - The next topology depends only on the current one and the change, so that all nodes compute the same.
-//! - A new set gets its share of the partitions, according to its capacity. No other partitions move.
+//! - A new set gets its share of the partitions, according to its capacity. No other partitions move, unless moves wait for space: see [`divert`].
 //! - [`crate::spread`] assigns the partitions of a set to its disks. A place that stays on its disk keeps its slot.
 //! - Each set is spread over its disks by one rule, whatever has changed: see [`shares`].
 //! - There is one change at a time. While places move, only lost disks have theirs moved, too. New disks wait until that has ended, and until there is
@@ -12,6 +12,7 @@
 //! - [`recode`] says what happens if a set gets another erasure code.
 
 mod cancel;
+mod divert;
 mod error;
 mod lost_disks;
 mod rebalance;
@@ -158,6 +159,15 @@ pub enum Change {
     },
     /// Moves places within sets so that disks are evenly full.
     Rebalance(Rebalancing),
+    /// Moves a partition to another set, because moves wait for space. See [`TopologyJson::diversion`].
+    Divert {
+        /// The topology that this was planned for.
+        generation: u64,
+        /// The partition.
+        partition: u16,
+        /// The set; `None`: the partition is moving, and first returns to its former disks.
+        set: Option<u16>,
+    },
 }
 
 impl TopologyJson {
@@ -307,6 +317,7 @@ impl TopologyJson {
             }
             Change::RaiseLevel { level } => next.level = *level,
             Change::Rebalance(rebalancing) => next.move_places(rebalancing)?,
+            Change::Divert { generation, partition, set } => next.divert(*generation, *partition, *set)?,
         }
         let codes = self.partitions.iter().zip(&next.partitions).map(|(was, now)| (was.coding, now.coding));
         if !matches!(change, Change::Recode { .. })
@@ -357,6 +368,7 @@ impl TopologyJson {
             Change::Rebalance(_) => !is_moving || !self.waiting_disks().is_empty(),
             // Nor does what a set still has of them, if it goes as a whole: a disk that has failed never removes it.
             Change::RemoveSet { set } => self.is_only_emptied(*set),
+            Change::Divert { .. } => true,
             _ => false,
         };
         if !is_idle_enough {

@@ -60,6 +60,7 @@ wire! { enum Change "topology change" {
     21 => RelieveDisks { disks, room },
     22 => KeepReserve(is_kept),
     23 => NoteFull { sets },
+    24 => Divert { generation, partition, set },
 } }
 
 wire! {

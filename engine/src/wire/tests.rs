@@ -956,6 +956,13 @@ fn changes_of_the_reserve_survive() {
 }
 
 #[test]
+fn diversions_survive() {
+    let changes = [None, Some(514)].map(|set| Change::Divert { generation: 1 << 40, partition: 513, set });
+    let requests = changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change))));
+    check(&requests, encode_request, decode_request);
+}
+
+#[test]
 fn replaced_documents_survive() {
     let requests = [None, Some(DocumentId(7))].map(|replaces| {
         Request::Root(RootOp::ReplaceDocument {

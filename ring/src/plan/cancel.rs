@@ -68,9 +68,7 @@ impl TopologyJson {
         }
         // What has left a node that stays may be too much on the others: their loss would lose data.
         for set in keeping {
-            let coding = self.sets[set].coding;
-            let (domain, disks) = self.best_spread(set, coding);
-            let could_be_better = (domain, disks.of_domain_max()) < self.present_limit(set, coding);
+            let could_be_better = self.could_be_spread_better(set);
             self.sets[set].is_uneven |= could_be_better;
         }
         Ok(())
@@ -109,7 +107,7 @@ impl Partition {
 
 impl Place {
     /// The disk from which it moves, or else its own.
-    fn former_disk(&self) -> u16 {
+    pub(super) fn former_disk(&self) -> u16 {
         self.moving.and_then(|moving| moving.from).unwrap_or(self.disk)
     }
 }

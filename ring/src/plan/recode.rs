@@ -47,7 +47,7 @@ impl TopologyJson {
         let are_alike = active().all(|(_, set)| active().all(|(_, other)| other.coding == set.coding));
         let may_go_on = match change {
             Change::Recode { .. } => true,
-            Change::Rebalance(_) => false,
+            Change::Rebalance(_) | Change::Divert { .. } => false,
             _ => are_alike,
         };
         let mut of_sets = self.partitions.iter().zip(self.homes());

@@ -205,6 +205,13 @@ impl TopologyJson {
         (domain, disks.of_domain_max())
     }
 
+    /// Whether the partitions of a set have more places in a failure domain than necessary.
+    pub(super) fn could_be_spread_better(&self, set: usize) -> bool {
+        let coding = self.sets[set].coding;
+        let (domain, disks) = self.best_spread(set, coding);
+        (domain, disks.of_domain_max()) < self.present_limit(set, coding)
+    }
+
     /// Whether more nodes, racks or zones of a set could fail if all of them had about as much space.
     pub fn is_limited_by_space(&self, set: usize) -> bool {
         let coding = self.sets[set].coding;
@@ -269,7 +276,7 @@ impl TopologyJson {
     }
 
     /// A lost disk that still has places of a set.
-    fn lost_disk_to_replace(&self, set: usize) -> Option<u16> {
+    pub(super) fn lost_disk_to_replace(&self, set: usize) -> Option<u16> {
         let lost: BTreeSet<u16> =
             self.sets[set].disks.iter().filter(|disk| disk.is_lost).map(|disk| disk.number).collect();
         let mut places = self.partitions.iter().flat_map(|partition| &partition.places);

@@ -1,3 +1,4 @@
+mod divert;
 mod space;
 
 use super::*;

@@ -6,7 +6,7 @@ use crate::model::{BUCKET, Content, check_content, put};
 use buckets_engine::api::{ObjectError, WriteCondition};
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
-use buckets_env::sim::{Simulation, sweep};
+use buckets_env::sim::{Simulation, sweep, sweep_with_found};
 use buckets_ring::coding::Coding;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::{MemberState, NewDisk, Throttle};
@@ -205,24 +205,29 @@ async fn read_bytes(nodes: &Nodes) -> u64 {
 /// New disks get their share when nothing moves any more, and these moves do not end without them.
 #[test]
 fn new_disks_relieve_those_that_are_full_while_data_moves_to_them() {
-    with_full_disks(0..2, 12, |disks| Change::AddDisks { set: 0, disks });
+    with_full_disks(0..2, &[], 12, |disks| Change::AddDisks { set: 0, disks });
 }
 
 #[test]
 fn a_new_set_relieves_disks_that_are_full_while_data_moves_to_them() {
-    with_full_disks(0..4, 12, |disks| Change::AddSet { disks });
+    with_full_disks(0..4, &[], 12, |disks| Change::AddSet { disks });
 }
 
-/// Each of them is on two disks, and one of these is being removed.
+/// Each of them is on two disks, and one of these is being removed. With the seeds that were found, one is too large for its new disk.
 #[test]
 fn a_new_set_relieves_full_disks_although_all_partitions_are_moving() {
-    with_full_disks(0..1, 2, |disks| Change::AddSet { disks });
+    with_full_disks(0..1, &[1_899_311_639, 1_695_761_323], 2, |disks| Change::AddSet { disks });
 }
 
 /// The disks that take over the data of others are full before they have it. Then `grow` adds two disks. Nothing moves that nobody has asked for.
-fn with_full_disks(seeds: Range<u64>, partitions: u16, grow: impl Fn(Vec<NewDisk>) -> Change + Sync) {
+fn with_full_disks(
+    seeds: Range<u64>,
+    found: &[u64],
+    partitions: u16,
+    grow: impl Fn(Vec<NewDisk>) -> Change + Sync,
+) {
     const REFUSED_IN_A_ROW: usize = 50;
-    sweep(seeds, |seed| {
+    sweep_with_found(seeds, found, |seed| {
         let simulation = Simulation::new(seed);
         let plan = Plan { nodes: 1, cores: 1, disks_per_node: 4, coding: Coding::new(1, 1).unwrap() };
         let topology = plan.with_one_set(partitions, &mut simulation.rng());
@@ -263,18 +268,10 @@ fn with_full_disks(seeds: Range<u64>, partitions: u16, grow: impl Fn(Vec<NewDisk
             let disks = nodes.format_added(0, &["/d5", "/d6"]).await;
             store.change_topology(grow(disks)).await.unwrap();
             let began = env.now();
-            // A new set takes only its share, which may not be on the disks that need space. A new plan uses the space that it has freed.
-            let mut may_need_new_plan = store.topology().sets.len() > 1 && partitions > 2 && seed > 0;
             while removed
                 .iter()
                 .any(|disk| store.topology().disk(*disk).unwrap().state != MemberState::Removed)
             {
-                if may_need_new_plan && env.now().since(began) > Duration::from_secs(200) {
-                    may_need_new_plan = false;
-                    store.change_topology(Change::CancelMoves).await.unwrap();
-                    wait_until_quiet(nodes, &env).await;
-                    store.change_topology(Change::RemoveDisks { disks: removed.clone() }).await.unwrap();
-                }
                 let left = || store.topology().moves().collect::<Vec<_>>();
                 assert!(env.now().since(began) < Duration::from_secs(600), "still moving: {:?}", left());
                 env.sleep(Duration::from_secs(1)).await;

@@ -20,9 +20,12 @@ use std::sync::Arc;
 /// See [`crate::core::Serve`].
 pub(crate) fn boxed(core: &Rc<Core>, request: Request) -> LocalBoxFuture<'_, Answer> {
     // Clients need these. Others, such as the removal of chunks, follow from background work.
-    if matches!(request, Request::Partition { .. } | Request::ChunkAppend { .. } | Request::ChunkRead { .. })
-    {
-        core.current.note_work();
+    match &request {
+        Request::Partition { op, .. } if op.is_of_client() => core.current.note_client_work(),
+        Request::Partition { .. } | Request::ChunkAppend { .. } | Request::ChunkRead { .. } => {
+            core.current.note_work();
+        }
+        _ => {}
     }
     // Separate, because reads of objects are frequent, and the futures of other requests are larger.
     match request {

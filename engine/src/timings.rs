@@ -169,10 +169,28 @@ pub type SharedTimings = Rc<RefCell<Timings>>;
 #[derive(Default)]
 pub(crate) struct CurrentRequest {
     timings: RefCell<Option<SharedTimings>>,
-    /// Whether the core has worked for a request since [`CurrentRequest::is_idle`] was called.
+    /// Work for any request that a client may wait for.
+    any_work: RecentWork,
+    /// The same without reads and writes of chunks, which repairs and moves request, too.
+    client_work: RecentWork,
+}
+
+/// When a core last did some kind of work.
+#[derive(Default)]
+struct RecentWork {
+    /// Whether it has done some since [`RecentWork::is_idle`] was called.
     has_worked: Cell<bool>,
     /// When that was last found.
     worked_at: Cell<Instant>,
+}
+
+impl RecentWork {
+    fn is_idle(&self, now: Instant) -> bool {
+        if self.has_worked.replace(false) {
+            self.worked_at.set(now);
+        }
+        now.since(self.worked_at.get()) >= IDLE_AFTER
+    }
 }
 
 impl CurrentRequest {
@@ -202,7 +220,7 @@ impl CurrentRequest {
         let mut work = pin!(work);
         poll_fn(|cx| {
             if timings.is_some() {
-                self.note_work();
+                self.note_client_work();
             }
             let outer = self.timings.replace(timings.take());
             let polled = work.as_mut().poll(cx);
@@ -214,15 +232,23 @@ impl CurrentRequest {
 
     /// Notes that the core works for a request. Without a clock, because it does so all the time.
     pub(crate) fn note_work(&self) {
-        self.has_worked.set(true);
+        self.any_work.has_worked.set(true);
+    }
+
+    /// The same for a request that is known to come from a client.
+    pub(crate) fn note_client_work(&self) {
+        self.note_work();
+        self.client_work.has_worked.set(true);
+    }
+
+    /// Whether the core has worked for such a request lately.
+    pub(crate) fn has_clients(&self, now: Instant) -> bool {
+        !self.client_work.is_idle(now)
     }
 
     /// Whether the core has not worked for any request lately.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
-        if self.has_worked.replace(false) {
-            self.worked_at.set(now);
-        }
-        now.since(self.worked_at.get()) >= IDLE_AFTER
+        self.any_work.is_idle(now)
     }
 }
 
@@ -292,5 +318,14 @@ mod tests {
         assert_eq!([1001, 1100, 1101].map(is_idle), [false, false, true]);
         current.note_work();
         assert_eq!([1102, 1202].map(is_idle), [false, true]);
+    }
+
+    #[test]
+    fn work_that_moves_request_does_not_count_as_that_of_clients() {
+        let current = CurrentRequest::default();
+        current.note_work();
+        assert!(!current.has_clients(at(1000)) && !current.is_idle(at(1000)));
+        current.note_client_work();
+        assert_eq!([2000, 2099, 2100].map(|at_ms| current.has_clients(at(at_ms))), [true, true, false]);
     }
 }

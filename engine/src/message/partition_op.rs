@@ -281,4 +281,17 @@ impl PartitionOp {
                 | PartitionOp::GetKept { .. }
         )
     }
+
+    /// Whether it is one of the operations that clients request most, and moves never.
+    pub(crate) fn is_of_client(&self) -> bool {
+        matches!(
+            self,
+            PartitionOp::Get { .. }
+                | PartitionOp::Put { .. }
+                | PartitionOp::Delete { .. }
+                | PartitionOp::List { .. }
+                | PartitionOp::PutPart { .. }
+                | PartitionOp::Append { .. }
+        )
+    }
 }

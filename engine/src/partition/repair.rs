@@ -9,6 +9,7 @@
 //!   retried, also by later leaders.
 //! - Several parts are repaired in parallel, because each mostly waits for reads, flushes and a commit. A part is never
 //!   repaired twice at the same time.
+//! - While the core serves clients, parts that only move yield to them: few move at a time, with pauses. Parts that lack chunks do not.
 //! - Each row says how many chunks are lost, so that also a new leader repairs the most endangered parts first.
 //! - The row of a part that is lost says which chunks cannot be written. It stays, and the part is tried again: a disk may return.
 //! - A chunk is not lost as long as one of its disks fails to read, or does not answer: that disk may have the last copy, and must keep it.
@@ -38,6 +39,11 @@ use std::time::Duration;
 
 /// Number of parts that one core repairs in parallel.
 const AT_ONCE: usize = 8;
+/// While a core serves clients, a part that only moves begins if fewer than this are in progress.
+const MOVES_AT_ONCE: usize = 2;
+/// It is then followed by a pause that is so many times as long as it took, up to the maximum.
+const MOVE_PAUSE_FACTOR: u32 = 2;
+const MOVE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often an empty queue is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause before a part is tried again that cannot be repaired now; longer by `RETRY_EACH` for each part in the queue.
@@ -86,15 +92,22 @@ pub(super) async fn report_bad_chunk(
 pub(crate) async fn repair_chunks(core: Rc<Core>) {
     let mut under_way = FuturesUnordered::new();
     loop {
-        while under_way.len() < AT_ONCE
-            && may_write(&core)
-            && let Some(part) = core.partitions.repairs.begin(core.env.now())
-        {
+        while under_way.len() < AT_ONCE && may_write(&core) {
+            let now = core.env.now();
+            let yields = core.current.has_clients(now) && core.partitions.repairs.is_move_next(now);
+            if yields && under_way.len() >= MOVES_AT_ONCE {
+                break;
+            }
+            let Some(part) = core.partitions.repairs.begin(now) else { break };
             let core = &core;
             under_way.push(async move {
                 let began = core.env.now();
                 let outcome = repair(core, part.0, part.1).await;
-                (part, outcome, core.env.now().since(began))
+                let took = core.env.now().since(began);
+                if yields && matches!(outcome, Ok(Outcome::Done)) {
+                    core.env.sleep((took * MOVE_PAUSE_FACTOR).min(MOVE_PAUSE_MAX)).await;
+                }
+                (part, outcome, took)
             });
         }
         if under_way.is_empty() {

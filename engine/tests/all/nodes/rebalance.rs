@@ -11,6 +11,7 @@ use buckets_ring::coding::Coding;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::{MemberState, NewDisk, Throttle};
 use futures::future::{join, join_all};
+use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -195,6 +196,46 @@ fn data_moves_by_itself_at_its_times_only() {
         wait_until_quiet(nodes, &env).await;
         assert!(difference(store).await < 0.1, "{}", difference(store).await);
     });
+}
+
+/// How long it takes to move the chunks of a disk that is being removed, from the first one on.
+fn time_to_move(has_client: bool) -> Duration {
+    let simulation = Simulation::new(0);
+    let plan = Plan { nodes: 1, cores: 1, disks_per_node: 4, coding: Coding::new(1, 1).unwrap() };
+    let nodes = Nodes::format_as(&simulation, plan, plan.with_one_set(4, &mut simulation.rng()), 0);
+    let took = Cell::new(None);
+    run_nodes(simulation, nodes, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        for number in 0..160 {
+            put(&store, &key(number), content(number), WriteCondition::Always).await.unwrap();
+        }
+        // So that all parts are queued before the first one moves.
+        let paused = Throttle { paused: true, ..Throttle::default() };
+        store.change_topology(Change::SetThrottle(paused)).await.unwrap();
+        store.change_topology(Change::RemoveDisks { disks: vec![3] }).await.unwrap();
+        env.sleep(Duration::from_secs(10)).await;
+        let before = counters(nodes).await;
+        assert!(before.parts_to_move > 40, "{}", before.parts_to_move);
+        store.change_topology(Change::SetThrottle(Throttle::default())).await.unwrap();
+        let (resumed, mut first) = (env.now(), None);
+        while took.get().is_none() {
+            assert!(env.now().since(resumed) < Duration::from_secs(60), "the moves starve");
+            if has_client {
+                put(&store, "small", Content { seed: 1, len: 100 }, WriteCondition::Always).await.unwrap();
+            }
+            env.sleep(Duration::from_millis(2)).await;
+            let moved = counters(nodes).await.chunks_repaired - before.chunks_repaired;
+            first = first.or((moved > 0).then(|| env.now()));
+            took.set(first.filter(|_| moved >= before.parts_to_move).map(|first| env.now().since(first)));
+        }
+    });
+    took.get().unwrap()
+}
+
+#[test]
+fn moves_yield_to_clients_and_still_end() {
+    let [alone, with_client] = [false, true].map(time_to_move);
+    assert!(with_client > 2 * alone, "{with_client:?} with a client, {alone:?} without");
 }
 
 /// What all disks have read of chunks.

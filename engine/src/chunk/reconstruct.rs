@@ -44,7 +44,7 @@ pub(crate) async fn reconstruct(
         start = window.end;
         // For the blocks that are read, and those that are reconstructed.
         let bytes = 2 * reader.bytes_of(&window);
-        let _held = core.wait_for(&core.budgets.repair_bytes, bytes).await;
+        let _held = core.repair_memory(bytes).await;
         let wanted: BTreeSet<u8> = left.iter().map(|(chunk, _)| *chunk).collect();
         let blocks = reader.read_chunks(window.clone(), &wanted).await?;
         for stripe in window {
@@ -100,7 +100,7 @@ pub(crate) async fn copy_chunk(
     let stripes = reader.stripes(&(0..part.size));
     for block in stripes.clone() {
         let window = block..block + 1;
-        let _held = core.wait_for(&core.budgets.repair_bytes, reader.bytes_of(&window)).await;
+        let _held = core.repair_memory(reader.bytes_of(&window)).await;
         let read = Request::ChunkRead { disk: from, chunk, block, count: 1 };
         let Ok(Reply::Blocks(mut blocks)) = core.ask_disk(from, read).await else { return Ok(false) };
         if !reader.fits(&window, &blocks) {
@@ -130,7 +130,7 @@ pub(crate) async fn is_intact(
     while start < stripes.end {
         let window = start..stripes.end.min(start + per_window);
         start = window.end;
-        let _held = core.wait_for(&core.budgets.repair_bytes, reader.bytes_of(&window)).await;
+        let _held = core.repair_memory(reader.bytes_of(&window)).await;
         let count = window.end - window.start;
         match core.ask_disk(disk, Request::ChunkRead { disk, chunk, block: window.start, count }).await {
             Ok(Reply::Blocks(blocks)) if reader.fits(&window, &blocks) => {}
@@ -150,7 +150,7 @@ pub(crate) async fn find_unrepairable(core: &Rc<Core>, part: &Part, chunks: u32)
             break;
         }
         let window = stripe..stripe + 1;
-        let _held = core.wait_for(&core.budgets.repair_bytes, reader.bytes_of(&window)).await;
+        let _held = core.repair_memory(reader.bytes_of(&window)).await;
         let (mut lost, mut left) = (0_u32, 0_u8);
         for number in 0..part.placement.disks.len() as u8 {
             match are_lost(core, &reader, part, number, &window).await? {

@@ -29,9 +29,10 @@ const SMALL_COPIES_MAX: usize = 64;
 const AHEAD_MAX: usize = 16;
 /// Memory of one core for blocks that are compressed, in bytes. Whoever has some may wait for other memory, but not the reverse.
 const COMPRESSION_BYTES_MAX: usize = 64 << 20;
-/// Memory of one core for chunks that are repaired, in bytes: many small parts, or one window of a large one. More would let clients wait longer, and
-/// repair little faster.
-const REPAIR_BYTES_MAX: usize = 2 << 20;
+/// Memory of one core for chunks that are repaired, in bytes: windows of four large parts, so that some are read while others are written.
+const REPAIR_BYTES_MAX: usize = 8 << 20;
+/// While the core serves clients, each byte counts so many times. That leaves many small parts, or one window: more would let clients wait longer.
+const REPAIR_WEIGHT_WITH_CLIENTS: usize = 4;
 /// Listings of one core at the same time. Each collects the entries of all partitions: some MB, if keys are long.
 const LISTINGS_MAX: usize = 64;
 /// How long a request waits for a share of this memory.
@@ -53,7 +54,7 @@ pub(crate) struct Budgets {
     /// See [`AHEAD_MAX`].
     pub(crate) second_windows: Budget,
     compression_bytes: Budget,
-    pub(crate) repair_bytes: Budget,
+    repair_bytes: Budget,
     /// See [`LISTINGS_MAX`].
     listings: Budget,
     pub(crate) hedges: Hedges,
@@ -79,7 +80,18 @@ impl Budgets {
     }
 }
 
+/// What a repair takes of [`REPAIR_BYTES_MAX`] for so many bytes.
+fn repair_cost(bytes: usize, has_clients: bool) -> usize {
+    if has_clients { bytes * REPAIR_WEIGHT_WITH_CLIENTS } else { bytes }
+}
+
 impl Core {
+    /// Waits for memory for blocks that are repaired.
+    pub(crate) async fn repair_memory(&self, bytes: usize) -> Reservation {
+        let cost = repair_cost(bytes, self.current.has_clients(self.env.now()));
+        self.wait_for(&self.budgets.repair_bytes, cost).await
+    }
+
     /// Reserves memory for the next bytes of a body. Fails with `SlowDown` after a timeout. That is longer if it `has_begun`: the client has already sent
     /// or received some of it.
     pub(crate) async fn reserve_body_memory(
@@ -130,5 +142,17 @@ impl Core {
         let held = self.env.timeout(timeout, self.wait_for(budget, bytes)).await;
         self.current.note(|timings| timings.waited(Wait::Memory, start, self.env.now()));
         held.ok_or(ObjectError::SlowDown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn several_large_parts_are_repaired_at_once_only_without_clients() {
+        // A window that is read, and what is reconstructed from it.
+        let at_once = |has_clients| REPAIR_BYTES_MAX / repair_cost(2 << 20, has_clients);
+        assert_eq!([false, true].map(at_once), [4, 1]);
     }
 }

@@ -253,7 +253,8 @@ async fn enqueue_repairs(
     Ok(())
 }
 
-async fn are_repairs_pending(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> bool {
+/// Whether chunks that a disk lacks are queued for repair in a partition. True if that is not known.
+pub(crate) async fn are_repairs_pending(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> bool {
     let mut next = Some(rows::all_repairs().start);
     while let Some(from) = next {
         match core.ask_group(group, PartitionOp::RepairsPending { disk, from }).await {

@@ -125,10 +125,10 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
                     reopen_at = core.env.now().after(reopen_pause);
                     reopen_pause = (reopen_pause * 2).min(REOPEN_PAUSE_MAX);
                     let _ = disk.close().await;
-                } else if dispensable_since.is_some_and(|since| core.env.now().since(since) >= old_copy::FORMAT_AFTER)
-                    // The disk may have taken long to answer.
-                    && old_copy::is_dispensable(&core.map, index)
+                } else if dispensable_since
+                    .is_some_and(|since| core.env.now().since(since) >= old_copy::FORMAT_AFTER)
                 {
+                    dispensable_since = None;
                     old_copy::format_as_replacement(&core, index, &disk).await;
                 } else if mapped.state() != DiskState::ReadOnly
                     && let Some(error) = disk.chunk_table_failure(UNREADABLE_FOR)

@@ -4,13 +4,16 @@
 //! - An old copy may have forgotten votes. Once a leader has noticed it, it never votes again with its identity, also after restarts.
 //! - Its chunks can be read until it is formatted. That happens only while it is the only disk that its partitions lack, and if they have two or
 //!   more parity chunks: with one, any damage on another disk could then no longer be repaired.
+//! - Nor is it formatted while chunks of other disks wait for repair: that may need its chunks.
 
 use crate::core::Core;
+use crate::disk_rebuild::are_repairs_pending;
 use crate::format::format_disk;
 use crate::map::{DiskIndex, DiskState, NodeMap};
 use buckets_disk::{Disk, FormatMode};
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DiskUuid, GroupId};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// Why such a disk is not in service.
@@ -41,13 +44,33 @@ pub(crate) fn is_dispensable(map: &NodeMap, disk: DiskIndex) -> bool {
                     && (place.disk == disk || map.disk(place.disk).state() == DiskState::InService)
             })
     };
-    !map.disk(disk).is_lost()
+    map.disk(disk).state() == DiskState::ReadOnly
+        && !map.disk(disk).is_lost()
         && map.groups().all(|group| map.surely_has_majority(group))
         && map.partitions_with_chunks_on(disk).into_iter().all(are_others_complete)
 }
 
-/// Closes a disk, and formats it with a new identity. It is then found like any other replacement.
-pub(crate) async fn format_as_replacement(core: &Core, index: DiskIndex, disk: &Disk) {
+/// Whether other disks of its partitions are known to lack chunks. True if a partition does not answer.
+async fn do_others_lack_chunks(core: &Rc<Core>, disk: DiskIndex) -> bool {
+    for group in core.map.partitions_with_chunks_on(disk) {
+        let places = core.map.places(group.as_partition().unwrap_or_default());
+        let others: Vec<DiskIndex> =
+            places.map(|(_, place)| place.disk).filter(|other| *other != disk).collect();
+        for other in others {
+            if are_repairs_pending(core, group, other).await {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// Closes a disk, and formats it with a new identity, unless its chunks may be needed. It is then found like any other replacement.
+pub(crate) async fn format_as_replacement(core: &Rc<Core>, index: DiskIndex, disk: &Disk) {
+    // In this order, because the partitions may take long to answer.
+    if do_others_lack_chunks(core, index).await || !is_dispensable(&core.map, index) {
+        return;
+    }
     let mapped = core.map.disk(index);
     core.retire(index, DiskState::Absent, "it was an old copy of itself, and is being formatted");
     let _ = disk.close().await;

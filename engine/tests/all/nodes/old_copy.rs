@@ -10,6 +10,8 @@ use buckets_env::sim::sweep;
 use buckets_ring::coding::Coding;
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::DiskUuid;
+use buckets_ring::plan::Change;
+use buckets_ring::topology::Throttle;
 use futures::channel::oneshot;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -79,6 +81,35 @@ fn an_old_copy_is_kept_with_one_parity_chunk_or_if_healing_is_off() {
             assert_eq!((state_of(nodes, 2), identity_of(nodes, 2)), (DiskState::ReadOnly, old));
         });
     }
+}
+
+#[test]
+fn an_old_copy_is_kept_while_chunks_of_other_disks_wait_for_repair() {
+    let plan = Plan { nodes: 5, cores: 1, disks_per_node: 1, coding: Coding::new(3, 2).unwrap() };
+    run(0, plan, async |_, nodes, env| {
+        // The disk must not be declared lost meanwhile.
+        nodes.heal_after.set(Some(Duration::from_secs(600)));
+        nodes.store(&env, 0, 0).await;
+        (0..plan.nodes).for_each(|node| nodes.crash(node));
+        nodes.start_all();
+        let old = identity_of(nodes, 4);
+        restore(nodes, &env, 4).await;
+
+        // Node 0 has what it wrote in its cache.
+        let store = nodes.store(&env, 1, 0).await;
+        let slow = Throttle { bytes_per_second: Some(1), ..Throttle::default() };
+        store.change_topology(Change::SetThrottle(slow)).await.unwrap();
+        nodes.damage_chunks(3, PATH);
+        for number in 0..OBJECTS {
+            check_content(&store, &format!("k{number}"), content(number)).await;
+        }
+        env.sleep(Duration::from_secs(25)).await;
+        assert_eq!(identity_of(nodes, 4), old);
+
+        store.change_topology(Change::SetThrottle(Throttle::default())).await.unwrap();
+        wait_until_complete(&env, nodes).await;
+        assert_ne!(identity_of(nodes, 4), old);
+    });
 }
 
 #[test]

@@ -20,10 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn wait_to_write(core: &Core, bytes: u64) -> Duration {
     let throttle = || core.map.topology().throttle.bytes_per_second;
     let (limit, began) = (throttle(), core.env.now());
-    let pause = core.map.block_limit.pause(limit, began).saturating_sub(BURST);
-    if limit.is_some() {
-        core.map.block_limit.note_written(bytes);
-    }
+    let pause = core.map.block_limit.pause_before_block(limit, bytes, began).saturating_sub(BURST);
     loop {
         let waited = core.env.now().since(began);
         if waited >= pause || throttle() != limit {

@@ -103,9 +103,8 @@ impl NodeMap {
         let pause = self.rows_limit.pause(Some(limit / 2), now);
         self.rows_limit.note_written(bytes);
         self.write_limit.note_written(bytes);
-        // The time since the last block must not pay for them.
-        self.block_limit.pause(Some(limit), now);
-        self.block_limit.note_written(bytes);
+        // Blocks wait for them, too.
+        self.block_limit.pause_before_block(Some(limit), bytes, now);
         Some(pause)
     }
 

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 /// Parts that wait for the limit ask this often, so they may write ahead what is permitted in that time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Blocks of a part that has begun are written at least this fast, in bytes per second: disks give up a chunk whose next block is late. A lower
+/// limit holds on average.
+const BLOCK_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
 
 /// What the cores of a node have written beyond the limit.
 #[derive(Default)]
@@ -36,6 +39,20 @@ impl WriteLimit {
         Duration::try_from_secs_f64(ahead / limit).unwrap_or(Duration::MAX)
     }
 
+    /// Counts a block of a part that has begun. Returns how long it has to wait for earlier ones.
+    pub(crate) fn pause_before_block(
+        &self,
+        bytes_per_second: Option<u64>,
+        bytes: u64,
+        now: Instant,
+    ) -> Duration {
+        let pause = self.pause(bytes_per_second.map(|limit| limit.max(BLOCK_BYTES_PER_SECOND_MIN)), now);
+        if bytes_per_second.is_some() {
+            self.note_written(bytes);
+        }
+        pause
+    }
+
     pub(crate) fn note_written(&self, bytes: u64) {
         self.add(bytes as f64);
     }
@@ -58,6 +75,13 @@ impl WriteLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blocks_do_not_wait_long_with_a_tiny_limit() {
+        let limit = WriteLimit::default();
+        let pause = || limit.pause_before_block(Some(1000), 1 << 20, Instant(0));
+        assert_eq!([pause(), pause()], [Duration::ZERO, Duration::from_secs(1)]);
+    }
 
     #[test]
     fn the_limit_applies_while_it_is_set() {

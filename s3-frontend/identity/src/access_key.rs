@@ -99,6 +99,8 @@ impl Edit<'_> {
     pub fn change_key(&mut self, access_key: &str, change: KeyChange) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
         check_policy(change.policy.as_deref().filter(|policy| !policy.is_empty()))?;
+        // Each secret key has another version, whatever the clocks say.
+        let replaced_unix_ms = self.now_unix_ms.max(key.secret_version() + 1);
         let policy = change.policy.or(key.policy).filter(|policy| !policy.is_empty());
         check_description(&[
             change.name.as_deref().unwrap_or_default(),
@@ -107,7 +109,7 @@ impl Edit<'_> {
         let (sealed_secret, secret_since_unix_ms) = match &change.secret_key {
             Some(secret_key) => {
                 check_secret_key(secret_key)?;
-                (STANDARD.encode((self.seal)(access_key, secret_key)), Some(self.now_unix_ms))
+                (STANDARD.encode((self.seal)(access_key, secret_key)), Some(replaced_unix_ms))
             }
             None => (key.sealed_secret, key.secret_since_unix_ms),
         };

@@ -76,6 +76,8 @@ impl PartialEq for LastUse {
 struct Lineage {
     /// See [`Session::parent_key`].
     parent_key: Option<String>,
+    /// See [`Session::parent_version`].
+    parent_version: Option<u64>,
     /// Whose permissions the caller has.
     of: SessionOf,
     /// Policies of the caller and of the sessions before it.
@@ -135,7 +137,12 @@ impl Caller {
             boundary: None,
             session_policies: Vec::new(),
             limits: Vec::new(),
-            lineage: Lineage { parent_key: Some(access_key.to_owned()), of, policies: Vec::new() },
+            lineage: Lineage {
+                parent_key: Some(access_key.to_owned()),
+                parent_version: None,
+                of,
+                policies: Vec::new(),
+            },
         }
     }
 
@@ -162,6 +169,7 @@ impl Caller {
         }
         (caller.expires_unix_ms, caller.key_expires_unix_ms) = (key.expires_unix_ms, key.expires_unix_ms);
         caller.account_limits = account_limits(records, &key.account)?;
+        caller.lineage.parent_version = Some(key.secret_version());
         let sealed = STANDARD.decode(&key.sealed_secret);
         Ok((caller, sealed.map_err(|_| CallerError::Unreadable("the secret key".to_owned()))?))
     }
@@ -275,9 +283,8 @@ impl Caller {
         caller.expires_unix_ms = Some(session.expires_unix_ms);
         if let Some(key) = session.parent_key.as_deref().filter(|key| *key != root_key) {
             let (parent, _) = Caller::of_key(records, key)?;
-            let secret_since = get::<AccessKey>(records, key).and_then(|key| key.secret_since_unix_ms);
-            if secret_since.is_some_and(|since| session.issued_unix_ms <= since) {
-                // Whoever had the former secret key could have begun it.
+            if parent.lineage.parent_version != session.parent_version {
+                // It was begun with a former secret key, or with another key of this name.
                 return Err(CallerError::Unknown);
             }
             caller.key_expires_unix_ms = parent.key_expires_unix_ms;
@@ -291,6 +298,7 @@ impl Caller {
         }
         caller.issued_unix_ms = Some(session.issued_unix_ms);
         caller.lineage.parent_key = session.parent_key.clone();
+        caller.lineage.parent_version = session.parent_version;
         let own = Some(&session.policies).filter(|policies| !policies.is_empty());
         caller.lineage.policies = session.inherited.iter().chain(own).cloned().collect();
         caller.account_limits = account_limits(records, account)?;
@@ -456,6 +464,7 @@ impl Caller {
         let mut session = Session::new(account, of, policies, now_unix_ms, seconds, random);
         session.expires_unix_ms = session.expires_unix_ms.min(self.expires_unix_ms.unwrap_or(u64::MAX));
         session.parent_key = self.lineage.parent_key.clone();
+        session.parent_version = self.lineage.parent_version;
         session.inherited = self.lineage.policies.clone();
         Some(session)
     }

@@ -242,6 +242,13 @@ pub struct AccessKey {
     pub description: String,
 }
 
+impl AccessKey {
+    /// Tells its secret key from those that the same name had before: when it was set, in Unix milliseconds.
+    pub(crate) fn secret_version(&self) -> u64 {
+        self.secret_since_unix_ms.unwrap_or(self.created_unix_ms)
+    }
+}
+
 /// The key that protects session tokens, encrypted like the secret keys of users; in Base64.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SessionSecret(pub(crate) String);

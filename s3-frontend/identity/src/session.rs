@@ -25,6 +25,10 @@ pub struct Session {
     /// The lasting access key at its beginning. The session ends with it, and has its limits. `None`: an identity provider signed somebody in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_key: Option<String>,
+    /// The version of that key's secret key, with which the session ends: anybody can create a key with the name of one that was removed.
+    /// `None` if the key is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_version: Option<u64>,
     /// Of sessions of root: a fingerprint of the secret key, with which they end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub root_secret: Option<u64>,
@@ -111,6 +115,7 @@ impl Session {
             account: account.to_owned(),
             of,
             parent_key: None,
+            parent_version: None,
             root_secret: None,
             policies,
             inherited: Vec::new(),
@@ -198,6 +203,7 @@ mod tests {
             account: "000000000000".into(),
             of: SessionOf::User { name: "alice".into(), id: "AIDA".into() },
             parent_key: Some("AKIA".into()),
+            parent_version: Some(2),
             root_secret: Some(7),
             policies: SessionPolicies::default(),
             inherited: Vec::new(),

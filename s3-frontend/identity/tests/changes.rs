@@ -350,6 +350,22 @@ fn the_limits_of_a_user_count_for_the_roles_that_it_assumes() {
 }
 
 #[test]
+fn a_session_ends_with_the_secret_key_whatever_the_clocks_say() {
+    let mut store = Store::default();
+    let key = store.add_user("alice");
+    for secret_key in ["second-secret", "third-secret"] {
+        let (alice, _) = Caller::of_key(&store.records, &key).unwrap();
+        // It begins after the time of the change, which this node does not know yet.
+        let session =
+            alice.start_session(NewSession::OfCaller, SessionPolicies::default(), 100, 900, &|| 7).unwrap();
+        assert_eq!(Caller::of_session(&store.records, &session, ROOT).map(drop), Ok(()));
+        let change = KeyChange { secret_key: Some(secret_key.to_owned()), ..KeyChange::default() };
+        store.edit(|edit| edit.change_key(&key, change)).unwrap();
+        assert_eq!(Caller::of_session(&store.records, &session, ROOT).map(drop), Err(CallerError::Unknown));
+    }
+}
+
+#[test]
 fn a_bucket_policy_shows_who_is_gone() {
     let mut store = Store::default();
     let key = store.add_user("alice");

@@ -244,6 +244,20 @@ fn temporary_credentials_follow_their_user_until_they_expire() {
 }
 
 #[test]
+fn a_new_key_with_the_name_of_a_removed_one_does_not_bring_its_sessions_back() {
+    with_server(|fixture| async move {
+        with_object(&fixture).await;
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        let mut alice = user(&fixture, "alice", &["readonly"]).await;
+        let mut session = holder(&fixture, alice.query("sts", "GetSessionToken", &[]).await).await;
+        session.get("/bucket/key").await.expect(200);
+        identities(&fixture, json!({ "removeKey": { "accessKey": "alice" } })).await;
+        tenant.post(IDENTITIES, json!({ "addKey": { "accessKey": "alice" } }).to_string()).await.expect(200);
+        session.get("/bucket/key").await.expect_error(403, "InvalidAccessKeyId");
+    });
+}
+
+#[test]
 fn a_session_counts_as_begun_without_a_second_factor() {
     with_server(|fixture| async move {
         with_object(&fixture).await;

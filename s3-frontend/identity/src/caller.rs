@@ -414,6 +414,11 @@ impl Caller {
         }
     }
 
+    /// Whether both have the same secret key, if they have the same access key.
+    pub fn has_same_secret_key(&self, other: &Caller) -> bool {
+        self.lineage.parent_version == other.lineage.parent_version
+    }
+
     /// Whether it is a root user whose access key is not limited.
     pub fn is_unlimited_root(&self) -> bool {
         self.identity.kind == IdentityKind::Root && !self.is_limited()

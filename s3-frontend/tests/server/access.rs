@@ -610,6 +610,26 @@ fn a_permission_that_ends_while_the_body_arrives_does_not_count() {
 }
 
 #[test]
+fn a_request_in_progress_does_not_become_that_of_the_next_holder_of_its_key() {
+    with_server(|fixture| async move {
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        let key = json!({ "addKey": { "accessKey": "bob", "secretKey": "secret-of-tenant" } });
+        tenant.post(IDENTITIES, key.to_string()).await.expect(200);
+        let mut mallory = fixture.client_of("bob", "secret-of-tenant").await;
+        let add = json!({ "addUser": { "name": "backdoor", "policies": ["consoleAdmin"] } }).to_string();
+        let signed = mallory.sign(&Request::new("POST", IDENTITIES).body(add.clone()));
+        mallory.write(signed.head).await;
+        fixture.env.sleep(Duration::from_secs(1)).await;
+        tenant.post(IDENTITIES, json!({ "removeKey": { "accessKey": "bob" } }).to_string()).await.expect(204);
+        user(&fixture, "bob", &["consoleAdmin"]).await;
+        mallory.write(add).await;
+        mallory.reply("POST").await.expect(403);
+        let users = identities(&fixture, json!({ "listUsers": {} })).await;
+        assert_eq!(users.as_array().map(Vec::len), Some(1), "{users}");
+    });
+}
+
+#[test]
 fn a_request_in_progress_does_not_bring_back_a_permission_that_is_taken_away() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;

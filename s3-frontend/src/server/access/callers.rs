@@ -127,6 +127,18 @@ impl Callers {
         }
     }
 
+    /// As [`Callers::find`], for the sender of a request whose signature was verified earlier. Fails if the access key has another secret key
+    /// by now: it may be that of somebody else.
+    pub(crate) fn find_again(
+        &self,
+        caller: &Caller,
+        token: Option<&str>,
+        unix_ms: u64,
+    ) -> S3Result<(Rc<Caller>, String)> {
+        let found = self.find(&caller.access_key, token, unix_ms)?;
+        if found.0.has_same_secret_key(caller) { Ok(found) } else { Err(unknown(&caller.access_key)) }
+    }
+
     /// As [`Callers::find`], with the signing key for a scope in place of the secret key, which is only decrypted after a change.
     pub(crate) fn find_signer(
         &self,

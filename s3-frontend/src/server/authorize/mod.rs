@@ -163,7 +163,7 @@ impl<'a> Call<'a> {
         let newest = match &self.caller {
             Some(caller) => {
                 let token = self.header("x-amz-security-token");
-                Some(self.access.callers.find(&caller.access_key, token, self.env.unix_millis())?.0)
+                Some(self.access.callers.find_again(caller, token, self.env.unix_millis())?.0)
             }
             None => None,
         };

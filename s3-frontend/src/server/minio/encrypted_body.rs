@@ -44,7 +44,7 @@ pub(super) async fn encrypt(call: &Call<'_>, key: Option<Box<BodyKey>>, text: &[
 async fn derive_key(call: &Call<'_>, algorithm: Algorithm, salt: Salt) -> MinioResult<Box<BodyKey>> {
     let Some(caller) = &call.caller else { return Err(S3Error::from(Code::AccessDenied).into()) };
     let token = call.header("x-amz-security-token");
-    let (_, secret_key) = call.access.callers.find(&caller.access_key, token, call.context.unix_ms)?;
+    let (_, secret_key) = call.access.callers.find_again(caller, token, call.context.unix_ms)?;
     let derived = call.store.compute(move || Box::new(BodyKey::derive(algorithm, salt, &secret_key))).await;
     Ok(derived.map_err(|_| S3Error::from(Code::SlowDown))?)
 }

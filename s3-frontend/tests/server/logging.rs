@@ -1,5 +1,6 @@
 //! Logs of buckets.
 
+use crate::access::{account, tags_of_bucket};
 use crate::client::Request;
 use crate::fixture::{Fixture, with_options};
 use buckets_engine::api::{ListEntry, ListRequest};
@@ -97,5 +98,25 @@ fn the_requests_of_a_bucket_are_logged_in_another_one() {
         let written = logs(&fixture).await;
         assert_eq!(written.len(), 3, "the log of photos was switched off");
         assert!(written.iter().any(|lines| requests(lines) == ["logs REST.PUT.OBJECT"]), "{written:?}");
+    });
+}
+
+#[test]
+fn a_bucket_named_like_a_path_of_s3_control_does_not_log_the_requests_of_others() {
+    let limits = Limits { access_log_every: EVERY, ..Limits::default() };
+    with_options(0, Options { limits, ..Options::default() }, |fixture| async move {
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        for bucket in ["/v20180820", "/logs"] {
+            tenant.put(bucket, "").await.expect(200);
+        }
+        tenant.put("/v20180820?logging", to_bucket("logs")).await.expect(200);
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        root.send(tags_of_bucket("GET", "")).await.expect(200);
+
+        fixture.env.sleep(EVERY + Duration::from_secs(5)).await;
+        let lines = logs(&fixture).await.concat();
+        let operations: Vec<&str> = lines.iter().map(|line| field(line, 7)).collect();
+        assert_eq!(operations, ["REST.PUT.LOGGING_STATUS"], "{lines:?}");
     });
 }

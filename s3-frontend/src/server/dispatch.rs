@@ -320,7 +320,7 @@ async fn authorize_and_perform(
     body.set_throttle(permit.throttle());
     let mut result = op::perform(call, body).await;
     if result.as_ref().is_err_and(|error| error.code == Code::SlowDown) {
-        call.admission.note_overload();
+        call.admission.note_overload(permit.sender());
     }
     // Copies look at the keys of another bucket.
     let is_copy = matches!(operation, Operation::CopyObject | Operation::UploadPartCopy);

@@ -128,9 +128,9 @@ impl AdaptiveLimit {
         }
     }
 
-    /// Counts a request that failed because something is overloaded.
-    pub(super) fn note_overload(&mut self) {
-        self.overloads = self.overloads.saturating_add(1);
+    /// Counts a request that failed because something is overloaded, unless it is unsigned: anybody can cause that in a public bucket.
+    pub(super) fn note_overload(&mut self, sender: SenderId) {
+        self.overloads = self.overloads.saturating_add(u32::from(sender.account != NO_ACCOUNT));
     }
 }
 
@@ -208,6 +208,11 @@ mod tests {
         assert_eq!(Core::new(1).run(12, AFFECTED_REQUESTS_MIN - 1, delayed), FULL);
         assert_eq!(Core::new(1).run(12, 100, |limit, now| limit.start(unsigned, now, true)), FULL);
         assert_eq!(Core::new(1).run(12, 100, |limit, now| limit.start(QUIET, now, false)), FULL);
+        let started = Core::new(1).run(12, 100, |limit, now| {
+            limit.start(QUIET, now, false);
+            limit.note_overload(unsigned);
+        });
+        assert_eq!(started, FULL);
     }
 
     #[test]
@@ -221,10 +226,10 @@ mod tests {
     #[test]
     fn overload_errors_only_limit_a_caller_who_is_not_alone() {
         let mut core = Core::new(50);
-        assert_eq!(core.run(12, 100, |limit, _| limit.note_overload()), FULL);
+        assert_eq!(core.run(12, 100, |limit, _| limit.note_overload(BUSY)), FULL);
         let started = core.run(12, 100, |limit, now| {
             limit.start(QUIET, now, false);
-            limit.note_overload();
+            limit.note_overload(BUSY);
         });
         assert!(started.abs_diff(FULL / 2) <= 2, "{started}");
     }

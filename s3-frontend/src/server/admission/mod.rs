@@ -89,8 +89,8 @@ pub(super) struct Admission {
 
 impl Admission {
     /// Notes that an admitted request has failed because something is overloaded.
-    pub(super) fn note_overload(&self) {
-        self.adaptive_limit.borrow_mut().note_overload();
+    pub(super) fn note_overload(&self, sender: SenderId) {
+        self.adaptive_limit.borrow_mut().note_overload(sender);
     }
 }
 

@@ -1,25 +1,30 @@
-//! Keeps so much space free that the chunks of a lost node can be rebuilt on the others, if an operator has asked for that.
+//! Keeps so much space free that the chunks of a lost node can be rebuilt on the others, unless an operator has turned that off.
 //!
 //! What must hold:
 //! - Clients get 507 for uploads before the objects of a set would no longer fit on its disks without one of its nodes. Repairs, moves and deletions
 //!   go on.
 //! - A lost disk counts as if it was there, until it is removed. So the loss of a node stops no uploads, and these leave space for its chunks.
-//! - A set that could not be rebuilt in any case, because it has too few disks, keeps nothing free.
+//! - No set refuses uploads while it is less than half full: if it would need more than half of its space for a lost node, it keeps nothing free.
+//! - Nor does a set that has too few disks to be rebuilt in any case, or whose disks share a file system: their free space does not add up.
+//! - Data that moves is on two disks for a while. That stops no uploads.
 
 use crate::core::Core;
 use crate::map::DiskIndex;
 use crate::message::Refusal;
-use crate::report::{FULL_BYTES, NodeReport};
+use crate::report::{self, FULL_BYTES};
 use buckets_env::DiskSpace;
+use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
-use buckets_ring::topology::{MemberState, MovePhase, Partition, Place, TopologyDisk, TopologyJson};
-use std::collections::BTreeMap;
+use buckets_ring::topology::{MemberState, MovePhase, Partition, Place, TopologyJson, TopologySet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How often it is checked which sets are full. Even clients that write as fast as the disks permit do not fill a hundredth of them in this time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// A check asks every node for its report. With many nodes, checks are so far apart for each node, so that their cost stays the same.
+const CHECK_INTERVAL_PER_NODE: Duration = Duration::from_secs(1);
 /// When a disk takes over places of lost ones, one in so many of its bytes stays free for clients. Where less than a tenth is free, the chunks wait
 /// ([`NodeMap::waits_for_space`](crate::map::NodeMap)).
 const BYTES_PER_FREE: u64 = 8;
@@ -31,75 +36,133 @@ pub fn kept_free(total_bytes: u64, is_urgent: bool) -> u64 {
     FULL_BYTES.max(total_bytes / if is_urgent { BYTES_PER_FREE_MAX } else { BYTES_PER_FREE })
 }
 
+/// What a disk in service has reported.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskUsage {
+    /// The size of its file system, and the free space for objects.
+    pub space: DiskSpace,
+    /// The same, divided by the disks that are on that file system.
+    pub share: DiskSpace,
+    /// What chunks take on it.
+    pub stored_bytes: u64,
+}
+
 /// How full a set is that keeps space free for the chunks of a lost node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reserve {
     /// How many bytes of objects fit on its disks if the node is lost without which least fits.
     fitting_bytes: u64,
-    /// How many bytes of objects it has.
-    stored_bytes: u64,
+    /// How many bytes of objects it has at least.
+    stored_bytes_min: u64,
+    /// How many it has at most. The two only differ while data moves or gets another erasure code.
+    stored_bytes_max: u64,
 }
 
 impl Reserve {
-    /// `None` if a set keeps nothing free, or if too little is known. `spaces`: those of its disks that are in service. `stored`: what chunks take on
-    /// its disks.
-    pub fn of(
-        topology: &TopologyJson,
-        set: usize,
-        partitions: usize,
-        spaces: &BTreeMap<DiskIndex, DiskSpace>,
-        stored: &BTreeMap<DiskIndex, u64>,
-    ) -> Option<Reserve> {
-        let of_set = topology.sets.get(set).filter(|of_set| of_set.state == MemberState::Active);
-        let of_set = of_set.filter(|_| topology.keeps_reserve)?;
-        let size = |disk: &TopologyDisk| match (spaces.get(&disk.number), stored.get(&disk.number)) {
-            (Some(space), Some(stored)) => {
-                Some((stored + space.free_bytes).saturating_sub(kept_free(space.total_bytes, true)))
-            }
-            _ if disk.capacity_bytes == 0 => None,
-            _ => Some(disk.capacity_bytes.saturating_sub(kept_free(disk.capacity_bytes, true))),
+    /// That of each set. `None` if a set keeps nothing free, or if too little is known.
+    pub fn of_sets(topology: &TopologyJson, usages: &BTreeMap<DiskIndex, DiskUsage>) -> Vec<Option<Reserve>> {
+        let of_set = |(set, partitions): (usize, usize)| {
+            let fitting_bytes = fitting_bytes(topology, set, partitions, usages)?;
+            let (stored_bytes_min, stored_bytes_max) = stored_bytes(topology, &topology.sets[set], usages)?;
+            Some(Reserve { fitting_bytes, stored_bytes_min, stored_bytes_max })
         };
-        let active = of_set.disks.iter().filter(|disk| disk.state == MemberState::Active);
-        let sizes: Option<BTreeMap<DiskIndex, u64>> =
-            active.map(|disk| Some((disk.number, size(disk)?))).collect();
-        let fitting_bytes = topology.fitting_bytes_after_loss(set, partitions, &sizes?).ok()?;
-
-        let is_of_set = |place: &Place| of_set.disks.iter().any(|disk| disk.number == place.disk);
-        let places = || {
-            let partitions = topology.partitions.iter().filter(|partition| is_of_set(&partition.places[0]));
-            partitions.flat_map(Partition::numbered_places).map(|(_, place)| place)
-        };
-        let is_complete = |place: &&Place| {
-            let is_copying = place.moving.is_some_and(|moving| moving.phase == MovePhase::Copying);
-            stored.contains_key(&place.disk) && !is_copying
-        };
-        // Others have, or will have, about as much.
-        let (all, complete) = (places().count() as u128, places().filter(is_complete).count() as u128);
-        let of_disks = of_set.disks.iter().filter_map(|disk| stored.get(&disk.number));
-        let chunks = u128::from(of_disks.sum::<u64>()) * all / complete.max(1);
-        let coding = of_set.coding;
-        let objects = chunks * u128::from(coding.k()) / u128::from(coding.n());
-        let stored_bytes = u64::try_from(objects).unwrap_or(u64::MAX);
-        (complete > 0).then_some(Reserve { fitting_bytes, stored_bytes })
+        topology.partitions_of_sets().into_iter().enumerate().map(of_set).collect()
     }
 
     /// How many more bytes of objects the set takes.
     pub fn free_bytes(self) -> u64 {
-        self.fitting_bytes.saturating_sub(self.stored_bytes)
+        self.fitting_bytes.saturating_sub(self.stored_bytes_min)
     }
 
-    /// Whether the set takes no uploads now. With hysteresis, so that this does not change with every object.
-    fn is_full(self, was_full: bool) -> bool {
-        let limit = if was_full { self.fitting_bytes / 50 * 49 } else { self.fitting_bytes };
-        self.stored_bytes >= limit
+    /// How many bytes of its objects may not fit after the loss of a node.
+    pub fn lacking_bytes(self) -> u64 {
+        self.stored_bytes_max.saturating_sub(self.fitting_bytes)
     }
+
+    /// Whether the set takes no uploads now. With hysteresis, so that this does not change with every object, nor because data moves.
+    fn is_full(self, was_full: bool) -> bool {
+        match was_full {
+            true => self.stored_bytes_max >= self.fitting_bytes / 50 * 49,
+            false => self.stored_bytes_min >= self.fitting_bytes,
+        }
+    }
+}
+
+/// Whether a set has more disks than its partitions have places.
+fn has_spare_disks(set: &TopologySet) -> bool {
+    let active = set.disks.iter().filter(|disk| disk.state == MemberState::Active);
+    set.state == MemberState::Active && active.count() > usize::from(set.coding.n())
+}
+
+/// See [`Reserve::fitting_bytes`]. `None` if the set keeps nothing free.
+fn fitting_bytes(
+    topology: &TopologyJson,
+    set: usize,
+    partitions: usize,
+    usages: &BTreeMap<DiskIndex, DiskUsage>,
+) -> Option<u64> {
+    let of_set = &topology.sets[set];
+    if !topology.keeps_reserve || !has_spare_disks(of_set) {
+        return None;
+    }
+    // What chunks can take on each disk, and how much of that rebuilding may fill.
+    let (mut sizes, mut fillable) = (BTreeMap::new(), BTreeMap::new());
+    for disk in of_set.disks.iter().filter(|disk| disk.state == MemberState::Active) {
+        let (size, total_bytes) = match usages.get(&disk.number) {
+            Some(usage) if usage.share.total_bytes < usage.space.total_bytes => return None,
+            Some(usage) => (usage.stored_bytes + usage.space.free_bytes, usage.space.total_bytes),
+            None if disk.capacity_bytes == 0 => return None,
+            None => (disk.capacity_bytes, disk.capacity_bytes),
+        };
+        sizes.insert(disk.number, size);
+        fillable.insert(disk.number, size.saturating_sub(total_bytes / BYTES_PER_FREE_MAX));
+    }
+    let after_loss = topology.fitting_bytes_after_loss(set, partitions, &fillable).ok()?;
+    (after_loss > topology.fitting_bytes_on(set, partitions, &sizes) / 2).then_some(after_loss)
+}
+
+/// How many bytes of objects a set has, at least and at most. Disks only know what all their chunks take, not how far a move has come.
+fn stored_bytes(
+    topology: &TopologyJson,
+    set: &TopologySet,
+    usages: &BTreeMap<DiskIndex, DiskUsage>,
+) -> Option<(u64, u64)> {
+    let disks: BTreeSet<DiskIndex> = set.disks.iter().map(|disk| disk.number).collect();
+    let has_reported = |disk: &DiskIndex| disks.contains(disk) && usages.contains_key(disk);
+    let reported: u64 =
+        disks.iter().filter_map(|disk| usages.get(disk)).map(|usage| usage.stored_bytes).sum();
+
+    // How many places these disks have all chunks of, and how many they may have any chunks of. Some may be leaving for another set.
+    let places = || topology.partitions.iter().flat_map(Partition::numbered_places).map(|(_, place)| place);
+    let complete_disk = |place: &Place| match place.moving {
+        Some(moving) if moving.phase == MovePhase::Copying => moving.from,
+        _ => Some(place.disk),
+    };
+    let complete = places().filter_map(complete_disk).filter(has_reported).count();
+    let begun = places().flat_map(Place::disks).filter(has_reported).count();
+    if complete == 0 {
+        return None;
+    }
+
+    // Other places have, or will have, about as much.
+    let partitions =
+        || topology.partitions.iter().filter(|partition| disks.contains(&partition.places[0].disk));
+    let all = partitions().flat_map(Partition::numbered_places).count();
+    let objects = |counted: usize, coding: Coding| {
+        let chunks = u128::from(reported) * all as u128 / counted as u128;
+        u64::try_from(chunks * u128::from(coding.k()) / u128::from(coding.n())).unwrap_or(u64::MAX)
+    };
+    let codings = || partitions().flat_map(Partition::layouts).map(|(coding, _)| coding);
+    let least = codings().map(|coding| objects(begun, coding)).min()?;
+    let most = codings().map(|coding| objects(complete, coding)).max()?;
+    Some((least, most))
 }
 
 /// Runs as long as the core. The leader of the root group records which sets are full.
 pub(crate) async fn keep_reserve(core: Rc<Core>) {
     loop {
-        core.env.sleep(CHECK_INTERVAL).await;
-        if core.map.topology().keeps_reserve
+        core.env.sleep(CHECK_INTERVAL.max(CHECK_INTERVAL_PER_NODE * core.map.node_count() as u32)).await;
+        if may_be_full(&core.map.topology())
             && core.host.leader_term(GroupId::ROOT).is_some()
             && let Err(refusal) = note_full_sets(&core).await
         {
@@ -108,18 +171,34 @@ pub(crate) async fn keep_reserve(core: Rc<Core>) {
     }
 }
 
+/// Whether there is anything to check.
+fn may_be_full(topology: &TopologyJson) -> bool {
+    topology.keeps_reserve && topology.sets.iter().any(|set| set.is_full || has_spare_disks(set))
+}
+
+/// What the disks in service report now, by number.
+async fn disk_usages(core: &Rc<Core>) -> Result<BTreeMap<DiskIndex, DiskUsage>, Refusal> {
+    let own = core.node_report().await?;
+    let mut reports = core.other_node_reports().await;
+    reports.insert(core.map.own, own);
+    let usage = |(disk, share): (DiskIndex, DiskSpace)| {
+        let report = reports.get(&core.map.disk(disk).node).filter(|_| core.map.in_service(disk))?;
+        let (space, stored_bytes) = (*report.spaces.get(&disk)?, *report.stored.get(&disk)?);
+        Some((disk, DiskUsage { space, share, stored_bytes }))
+    };
+    Ok(report::shares(&reports).into_iter().filter_map(usage).collect())
+}
+
 async fn note_full_sets(core: &Rc<Core>) -> Result<(), Refusal> {
-    let NodeReport { mut spaces, stored, .. } = core.deployment_report().await?;
-    spaces.retain(|disk, _| core.map.in_service(*disk));
+    let usages = disk_usages(core).await?;
     let topology = core.map.topology();
     let present = topology.clone();
     let find_full = move || -> Vec<u16> {
-        let (partitions, sets) = (present.partitions_of_sets(), (0u16..).zip(&present.sets));
-        let is_full = |set: u16, was_full| {
-            let set = usize::from(set);
-            let reserve = Reserve::of(&present, set, partitions[set], &spaces, &stored);
-            reserve.is_some_and(|reserve| reserve.is_full(was_full))
+        let reserves = Reserve::of_sets(&present, &usages);
+        let is_full = |set: u16, was_full: bool| {
+            reserves[usize::from(set)].is_some_and(|reserve| reserve.is_full(was_full))
         };
+        let sets = (0u16..).zip(&present.sets);
         sets.filter(|(set, of_set)| is_full(*set, of_set.is_full)).map(|(set, _)| set).collect()
     };
     let full = core.env.compute(0, find_full).await.map_err(|_| Refusal::Overloaded)?;
@@ -133,7 +212,8 @@ async fn note_full_sets(core: &Rc<Core>) -> Result<(), Refusal> {
         match full.contains(&set) {
             true => tracing::error!(
                 set,
-                "the set is full, except for the space that the chunks of a lost node need: uploads are refused (507)"
+                "the set is full, except for the space that the chunks of a lost node need: uploads are refused (507); delete objects \
+                 or add disks, or give this space to clients: bucketsctl set reserve off"
             ),
             false => tracing::info!(set, "the set has space for objects again"),
         }
@@ -145,28 +225,45 @@ async fn note_full_sets(core: &Rc<Core>) -> Result<(), Refusal> {
 mod tests {
     use super::*;
     use buckets_ring::id::{DeploymentId, DiskUuid};
-    use buckets_ring::topology::{NewDisk, TopologySet};
+    use buckets_ring::topology::NewDisk;
 
     const GIB: u64 = 1 << 30;
 
-    /// So many nodes with a disk of 1000 GiB each, in one set of 2+1.
-    fn founded(nodes: u8) -> TopologyJson {
-        let disk = |number: u8| NewDisk {
+    fn new_disk(number: u8, node: u8) -> NewDisk {
+        NewDisk {
             uuid: DiskUuid::from_bytes([number; 16]),
-            endpoint: format!("http://n{number}:9100/d").parse().unwrap(),
+            endpoint: format!("http://n{node}:9100/d{number}").parse().unwrap(),
             capacity_bytes: 1000 * GIB,
-        };
-        let set = TopologySet::new(0, "2+1".parse().unwrap(), (0..nodes).map(disk).collect());
+        }
+    }
+
+    /// One set of 2+1, with a disk of 1000 GiB for each entry, on that node.
+    fn founded_on(nodes: &[u8]) -> TopologyJson {
+        let disks = (0..).zip(nodes).map(|(number, node)| new_disk(number, *node));
+        let set = TopologySet::new(0, "2+1".parse().unwrap(), disks.collect());
         let founded = TopologyJson::found(DeploymentId::from_bytes([1; 16]), vec![set], Some(12));
         founded.after(&Change::KeepReserve(true)).unwrap()
     }
 
-    /// What a set of these disks keeps, if so much is stored on each.
+    /// So many nodes with a disk each.
+    fn founded(nodes: u8) -> TopologyJson {
+        founded_on(&(0..nodes).collect::<Vec<_>>())
+    }
+
+    fn usage(stored_bytes: u64, total_bytes: u64) -> DiskUsage {
+        let space = DiskSpace { free_bytes: total_bytes - stored_bytes, total_bytes };
+        DiskUsage { space, share: space, stored_bytes }
+    }
+
+    /// What the set keeps if its first disks report this.
+    fn reserve_with(topology: &TopologyJson, usages: &[DiskUsage]) -> Option<Reserve> {
+        Reserve::of_sets(topology, &(0..).zip(usages.iter().copied()).collect())[0]
+    }
+
+    /// What the set keeps if these disks report, and so much is stored on each.
     fn reserve(topology: &TopologyJson, disks: &[DiskIndex], stored_gib: u64) -> Option<Reserve> {
-        let space = DiskSpace { free_bytes: (1000 - stored_gib) * GIB, total_bytes: 1000 * GIB };
-        let spaces = disks.iter().map(|disk| (*disk, space)).collect();
-        let stored = disks.iter().map(|disk| (*disk, stored_gib * GIB)).collect();
-        Reserve::of(topology, 0, 12, &spaces, &stored)
+        let usages = disks.iter().map(|disk| (*disk, usage(stored_gib * GIB, 1000 * GIB)));
+        Reserve::of_sets(topology, &usages.collect())[0]
     }
 
     #[test]
@@ -188,11 +285,61 @@ mod tests {
         let before = reserve(&topology, &[0, 1, 2, 3, 4], 740).unwrap();
         let about_the_same = |now: Reserve| {
             assert!(now.fitting_bytes.abs_diff(before.fitting_bytes) < 50 * GIB, "{now:?}, {before:?}");
-            assert!(now.stored_bytes.abs_diff(before.stored_bytes) < 50 * GIB, "{now:?}, {before:?}");
+            assert!(now.stored_bytes_max.abs_diff(before.stored_bytes_max) < 50 * GIB, "{now:?}, {before:?}");
+            assert!(!now.is_full(false), "{now:?}");
         };
         about_the_same(reserve(&topology, &[0, 1, 2, 3], 740).unwrap());
         // Others take over its places, and have nothing of them yet.
         let lost = topology.after(&Change::LoseDisks { disks: vec![4] }).unwrap();
         about_the_same(reserve(&lost, &[0, 1, 2, 3], 740).unwrap());
+    }
+
+    #[test]
+    fn no_set_refuses_uploads_while_it_is_mostly_empty() {
+        let (five, empty) = (founded(5), usage(0, 1000 * GIB));
+        let tiny = reserve_with(&five, &[usage(1 << 20, 32 << 20); 5]).unwrap();
+        assert!(!tiny.is_full(true), "{tiny:?}");
+        assert_eq!(reserve_with(&founded_on(&[0; 5]), &[empty; 5]), None, "there is no other node");
+
+        let crowded = DiskSpace { free_bytes: 60 * GIB, total_bytes: 1000 * GIB };
+        let crowded = DiskUsage { space: crowded, share: crowded, stored_bytes: 0 };
+        assert_eq!(reserve_with(&five, &[crowded; 5]), None, "other files take nearly all space");
+        let directory = DiskUsage { share: usage(0, 200 * GIB).space, ..empty };
+        assert_eq!(reserve_with(&five, &[directory; 5]), None, "they share a file system");
+        assert_eq!(reserve_with(&founded_on(&[0, 0, 0, 1, 1, 1]), &[empty; 6]), None, "two nodes");
+        let small = usage(0, 100 * GIB);
+        let uneven = [empty, empty, empty, small, small, small];
+        let disks = (3..6).map(|number| NewDisk { capacity_bytes: 100 * GIB, ..new_disk(number, number) });
+        let grown = founded_on(&[0; 3]).after(&Change::AddDisks { set: 0, disks: disks.collect() }).unwrap();
+        assert_eq!(reserve_with(&grown, &uneven), None, "one node has most of the space");
+        let mut unknown = five;
+        unknown.sets[0].disks[4].capacity_bytes = 0;
+        assert_eq!(reserve_with(&unknown, &[empty; 4]), None, "the size of a missing disk is not known");
+    }
+
+    #[test]
+    fn data_that_moves_stops_no_uploads() {
+        // A node that is nearly full gets two more.
+        let disks = (3..9).map(|number| new_disk(number, number / 3)).collect();
+        let growing = founded_on(&[0; 3]).after(&Change::AddDisks { set: 0, disks }).unwrap();
+        assert!(growing.moves_under_way().count() >= 20);
+        let with_copied = |copied_gib: u64| {
+            let stored_gib = |disk: u8| if disk < 3 { 900 } else { copied_gib };
+            let usages: Vec<_> = (0..9).map(|disk| usage(stored_gib(disk) * GIB, 1000 * GIB)).collect();
+            reserve_with(&growing, &usages).unwrap()
+        };
+        assert!(!with_copied(0).is_full(true) && !with_copied(300).is_full(false));
+        assert_eq!(with_copied(0).stored_bytes_max, 1800 * GIB);
+
+        // One of six nodes leaves, and the others have nearly all of its chunks.
+        let shrinking = founded(6).after(&Change::RemoveDisks { disks: vec![5] }).unwrap();
+        let mut usages = [usage(660 * GIB, 1000 * GIB); 6];
+        usages[5] = usage(550 * GIB, 1000 * GIB);
+        assert!(!reserve_with(&shrinking, &usages).unwrap().is_full(false));
+    }
+
+    #[test]
+    fn nodes_are_not_asked_if_no_set_has_a_spare_disk() {
+        assert_eq!([3, 4].map(|nodes| may_be_full(&founded(nodes))), [false, true]);
     }
 }

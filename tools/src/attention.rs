@@ -129,7 +129,7 @@ fn of_set(info: &ServerInfo, set: &SetInfo) -> Vec<Concern> {
             format!("{} are missing; add disks or delete objects", ByteSize(lacking_bytes)),
         ));
     } else if let AfterLoss::Possible { free_bytes } = set.after_loss
-        && info.keeps_reserve
+        && set.keeps_reserve
     {
         let objects = set.space.stored_bytes / u64::from(set.erasure.n()) * u64::from(set.erasure.k());
         // As for a disk.
@@ -637,13 +637,13 @@ mod tests {
         let mut titles_with = |free_mib: u64| {
             info.sets[0].after_loss = AfterLoss::Possible { free_bytes: free_mib << 20 };
             [false, true].map(|keeps_reserve| {
-                info.keeps_reserve = keeps_reserve;
+                info.sets[0].keeps_reserve = keeps_reserve;
                 titles(&info).join(", ")
             })
         };
         assert_eq!(titles_with(60), ["", ""]);
         assert_eq!(titles_with(50), ["", "set 0 is nearly full"]);
-        (info.keeps_reserve, info.sets[0].full) = (true, true);
+        info.sets[0].full = true;
         info.sets[0].after_loss = AfterLoss::TooLittleSpace { lacking_bytes: 1 };
         let full = concerns(&info);
         assert_eq!((full.len(), full[0].severity), (1, Severity::Critical));

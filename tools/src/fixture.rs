@@ -102,6 +102,7 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
             verdict: health.verdict,
             failures_tolerated: health.failures_tolerated,
             writable: well >= erasure.needed_for_writes(0),
+            keeps_reserve: false,
             full: false,
             degraded_objects: None,
             disks: (0..).zip(conditions).map(disk).collect(),

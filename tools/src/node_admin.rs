@@ -2,7 +2,7 @@
 
 use crate::last_answer::{Answer, Asker, LastAnswer};
 use crate::metrics::{certificate_expiry, metrics};
-use crate::server_info::server_info;
+use crate::server_info::{disk_usages, server_info};
 use crate::{attention, recode, stop_check, topology_change};
 use buckets_admin_api::{
     Activity, LatencyCount, NodeActivity, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
@@ -215,14 +215,8 @@ impl NodeAdmin for StoreAdmin {
             let before = self.store.topology();
             let after = before.after(&change).map_err(|error| ObjectError::Conflict(error.to_string()))?;
             recode::check_space(&before, &after, &spaces).map_err(ObjectError::Conflict)?;
-            if after.keeps_reserve && !before.keeps_reserve {
-                let mut status = self.store.status_of_all().await?;
-                // As the engine decides: each disk can use its whole file system.
-                let disks = status.sets.iter_mut().flat_map(|set| &mut set.disks);
-                disks.for_each(|disk| disk.share = disk.space);
-                topology_change::check_reserve(&server_info(&status, &after))
-                    .map_err(ObjectError::Conflict)?;
-            }
+            topology_change::check_reserve(&change, &before, &after, &disk_usages(&before, &disks))
+                .map_err(ObjectError::Conflict)?;
             let mut moves = match &change {
                 Change::Rebalance(plan) => topology_change::moves_of_plan(&after, plan, &missing),
                 _ => topology_change::moves_of_change(&after, &stored, &missing),

@@ -14,7 +14,7 @@ use buckets_engine::counters::{CoreCounters, RefusedConnections};
 use buckets_engine::map::{DiskState, NodeState};
 use buckets_engine::object::status::{DiskStatus, NodeStatus, PeerStatus, SetStatus};
 use buckets_engine::report::{self, Fullness, NodeReport, WaitingEvents};
-use buckets_engine::reserve::{Reserve, kept_free};
+use buckets_engine::reserve::{DiskUsage, Reserve, kept_free};
 use buckets_env::DiskSpace;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::topology::{Move, MovePhase, Partition, TopologyDisk};
@@ -268,21 +268,30 @@ fn takes_chunks(disk: &&DiskInfo) -> bool {
     disk.condition.is_in_service() && !disk.draining && !disk.lost
 }
 
-/// How many more bytes of objects fit in each set. Disks out of service are expected back, or will be replaced.
-fn free_for_objects(topology: &TopologyJson, sets: &[SetInfo]) -> Vec<u64> {
-    let disks = || sets.iter().flat_map(|set| &set.disks);
-    let known = disks().filter(takes_chunks).filter_map(|disk| Some((disk.number, disk.free_bytes?)));
+/// What those of these disks that are in service have reported, by number.
+pub(crate) fn disk_usages<'a>(
+    topology: &TopologyJson,
+    disks: impl IntoIterator<Item = &'a DiskStatus>,
+) -> BTreeMap<u16, DiskUsage> {
+    let numbers: BTreeMap<DiskUuid, u16> =
+        topology.disks().map(|(.., disk)| (disk.uuid, disk.number)).collect();
+    let usage = |disk: &DiskStatus| {
+        let usage = DiskUsage { space: disk.space?, share: disk.share?, stored_bytes: disk.stored_bytes? };
+        Some((*numbers.get(&disk.uuid)?, usage))
+    };
+    disks.into_iter().filter(|disk| disk.state.is_in_service()).filter_map(usage).collect()
+}
+
+/// How many more bytes of objects fit in each set. Disks out of service are expected back, or will be replaced. `reserves`: by set.
+fn free_for_objects(topology: &TopologyJson, sets: &[SetInfo], reserves: &[Option<Reserve>]) -> Vec<u64> {
+    let disks = sets.iter().flat_map(|set| &set.disks);
+    let known = disks.filter(takes_chunks).filter_map(|disk| Some((disk.number, disk.free_bytes?)));
     let mut free = topology.fitting_bytes(&known.collect());
-    let in_service = disks().filter(|disk| disk.condition.is_in_service());
-    let spaces: BTreeMap<u16, DiskSpace> =
-        in_service.filter_map(|disk| Some((disk.number, space(disk)?))).collect();
-    let stored: BTreeMap<u16, u64> =
-        disks().filter_map(|disk| Some((disk.number, disk.stored_bytes?))).collect();
     let partitions = topology.partitions_of_sets();
     // Objects are spread over all partitions, so the set that is full first limits the others.
     let in_partition = |set: &SetInfo| {
         let number = usize::from(set.set);
-        let reserve = Reserve::of(topology, number, partitions[number], &spaces, &stored)?;
+        let reserve = reserves[number]?;
         let free_bytes = if set.full { 0 } else { reserve.free_bytes() };
         free_bytes.checked_div(partitions[number] as u64)
     };
@@ -338,6 +347,7 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
     let places = topology.partitions.iter().flat_map(Partition::numbered_places).map(|(_, place)| place);
     let lacking = places.filter(|place| place.moving.is_some_and(|moving| moving.from.is_none()));
     let take_over: BTreeSet<u16> = lacking.map(|place| place.disk).collect();
+    let reserves = Reserve::of_sets(topology, &disk_usages(topology, disks()));
     let set_info = |set: &SetStatus| {
         let number = usize::from(set.set);
         let coding = topology.sets[number].coding;
@@ -366,6 +376,7 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
             verdict: health.verdict,
             failures_tolerated: health.failures_tolerated,
             writable: accepts_writes(topology, number, |disk| in_service.contains(&disk)),
+            keeps_reserve: reserves[number].is_some(),
             full: topology.sets[number].is_full,
             degraded_objects: None,
             space: SpaceInfo {
@@ -382,7 +393,7 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
         }
     };
     let mut sets: Vec<SetInfo> = status.sets.iter().map(set_info).collect();
-    let free = free_for_objects(topology, &sets);
+    let free = free_for_objects(topology, &sets, &reserves);
     sets.iter_mut().for_each(|set| set.space.free_bytes = free[usize::from(set.set)]);
     sets
 }
@@ -701,7 +712,7 @@ mod tests {
         let empty = disks([(0, 1), (0, 1), (0, 1), (0, 10)]);
         // Each disk has three places of four partitions, and each partition has a K-th of its objects in each.
         let mut set = SetInfo { disks: empty.clone(), ..set };
-        assert_eq!(free_for_objects(&topology, slice::from_ref(&set)), [8 * TIB / 3]);
+        assert_eq!(free_for_objects(&topology, slice::from_ref(&set), &[None]), [8 * TIB / 3]);
         // An eighth of each disk is left to clients.
         assert_eq!(after_loss(&topology, 0, 4, &empty), AfterLoss::Possible { free_bytes: 7 * TIB / 4 });
         // 8 TiB of objects, of which 5.25 TiB fit on three of the disks.
@@ -711,7 +722,12 @@ mod tests {
         // Clients get no more than what leaves space for a lost node, and then a twentieth is left.
         let keeps_reserve = topology.after(&Change::KeepReserve(true)).unwrap();
         let AfterLoss::Possible { free_bytes } = after_loss(&keeps_reserve, 0, 4, &empty) else { panic!() };
-        let free = |set: &SetInfo| free_for_objects(&keeps_reserve, slice::from_ref(set))[0];
+        let usage = |disk: &DiskInfo| {
+            let space = space(disk).unwrap();
+            (disk.number, DiskUsage { space, share: space, stored_bytes: 0 })
+        };
+        let reserves = Reserve::of_sets(&keeps_reserve, &empty.iter().map(usage).collect());
+        let free = |set: &SetInfo| free_for_objects(&keeps_reserve, slice::from_ref(set), &reserves)[0];
         assert_eq!((free_bytes / GIB, free(&set) / GIB), (1945, 1945));
         set.full = true;
         assert_eq!(free(&set), 0);

@@ -4,9 +4,9 @@ use crate::node_loss::{self, FailureDomains, live_sets};
 use crate::recode::{FULL_PERCENT_MAX, recoded_sets};
 use crate::size::ByteSize;
 use buckets_admin_api::{
-    AddedDisk, AfterLoss, DiskMoves, DomainFailures, NodeFailures, Outcome, Placements, ServerInfo,
-    TopologyChange, TopologyMoves,
+    AddedDisk, DiskMoves, DomainFailures, NodeFailures, Outcome, Placements, TopologyChange, TopologyMoves,
 };
+use buckets_engine::reserve::{DiskUsage, Reserve};
 use buckets_env::DiskSpace;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::DiskUuid;
@@ -131,15 +131,33 @@ pub(crate) fn check_moves(
     check_room(moves.moves.iter().filter(is_there), after, spaces, is_new)
 }
 
-/// Fails if a set would take no uploads from now on. `info`: the state with space kept free for the chunks of a lost node.
-pub(crate) fn check_reserve(info: &ServerInfo) -> Result<(), String> {
-    let lacking = info.sets.iter().find_map(|set| match set.after_loss {
-        AfterLoss::TooLittleSpace { lacking_bytes } => Some((set.set, ByteSize(lacking_bytes))),
-        _ => None,
-    });
-    match lacking {
-        Some((set, lacking)) => Err(format!(
-            "set {set} already lacks {lacking} to be rebuilt after a loss, so uploads would be refused; first delete objects or add disks"
+/// Fails if a set would take no uploads because of a change. That can also happen if disks are added: with its first spare node, a set begins to keep
+/// space free for the chunks of a lost one.
+pub(crate) fn check_reserve(
+    change: &Change,
+    before: &TopologyJson,
+    after: &TopologyJson,
+    usages: &BTreeMap<u16, DiskUsage>,
+) -> Result<(), String> {
+    let advice = match change {
+        Change::KeepReserve(true) => "first delete objects or add disks",
+        Change::AddDisks { .. } => {
+            "add more disks at once, or keep no space free: bucketsctl set reserve off"
+        }
+        Change::RemoveDisks { .. } => {
+            "first delete objects or add disks, or keep no space free: bucketsctl set reserve off"
+        }
+        _ => return Ok(()),
+    };
+    let lacking = |topology: &TopologyJson| -> Vec<u64> {
+        let reserves = Reserve::of_sets(topology, usages).into_iter();
+        reserves.map(|reserve| reserve.map_or(0, Reserve::lacking_bytes)).collect()
+    };
+    let mut of_sets = lacking(before).into_iter().zip(lacking(after)).enumerate();
+    match of_sets.find(|(_, (now, then))| *now == 0 && *then > 0) {
+        Some((set, (_, bytes))) => Err(format!(
+            "set {set} would lack {} to be rebuilt after a loss, so uploads would be refused; {advice}",
+            ByteSize(bytes)
         )),
         None => Ok(()),
     }
@@ -350,8 +368,8 @@ fn moves(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{self, topology};
-    use buckets_admin_api::{DiskCondition, ThrottleChange};
+    use crate::fixture::topology;
+    use buckets_admin_api::ThrottleChange;
     use buckets_ring::plan::PlaceMove;
     use buckets_ring::topology::NodeLabels;
 
@@ -410,11 +428,26 @@ mod tests {
 
     #[test]
     fn only_space_that_is_there_can_be_kept_free() {
-        let mut info = fixture::info([DiskCondition::Ok; 4]);
-        assert_eq!(check_reserve(&info), Ok(()));
-        info.sets[0].after_loss = AfterLoss::TooLittleSpace { lacking_bytes: 3 * GIB };
-        let refusal = check_reserve(&info).unwrap_err();
-        assert!(refusal.starts_with("set 0 already lacks 3 GiB to be rebuilt after a loss"), "{refusal}");
+        // So much is stored on each disk.
+        let check = |before: &TopologyJson, change: Change, stored_gib: u64| {
+            let space = DiskSpace { free_bytes: (60 - stored_gib) * GIB, total_bytes: 60 * GIB };
+            let usage = DiskUsage { space, share: space, stored_bytes: stored_gib * GIB };
+            let usages = before.disks().map(|(.., disk)| (disk.number, usage)).collect();
+            check_reserve(&change, before, &before.after(&change).unwrap(), &usages)
+        };
+        let (keep, four) = (|| Change::KeepReserve(true), founded("2+1", 4, 12));
+        assert_eq!(check(&four, keep(), 40), Ok(()));
+        let refusal = check(&four, keep(), 45).unwrap_err();
+        assert!(refusal.starts_with("set 0 would lack 6 GiB to be rebuilt after a loss"), "{refusal}");
+
+        let three = founded("2+1", 3, 12).after(&keep()).unwrap();
+        let add = |gib| Change::AddDisks { set: 0, disks: new_disks(vec![sized(3, gib)]).unwrap() };
+        assert_eq!(check(&three, add(60), 54), Ok(()));
+        let refusal = check(&three, add(50), 54).unwrap_err();
+        assert!(refusal.ends_with("bucketsctl set reserve off"), "{refusal}");
+        let five = founded("2+1", 5, 12).after(&keep()).unwrap();
+        let remove = || Change::RemoveDisks { disks: vec![4] };
+        assert_eq!([30, 40].map(|stored_gib| check(&five, remove(), stored_gib).is_ok()), [true, false]);
     }
 
     #[test]

@@ -376,7 +376,7 @@ impl TopologyJson {
     }
 
     /// How many bytes of objects fit in a set if so many partitions are spread over these disks only, which have so much space, by number.
-    pub(super) fn fitting_bytes_on(&self, set: usize, partitions: usize, space: &BTreeMap<u16, u64>) -> u64 {
+    pub fn fitting_bytes_on(&self, set: usize, partitions: usize, space: &BTreeMap<u16, u64>) -> u64 {
         let coding = self.sets[set].coding;
         let disks = self.sets[set].disks.iter();
         let disks = disks.filter_map(|disk| Some((disk, *space.get(&disk.number)?)));

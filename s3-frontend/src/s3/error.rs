@@ -55,7 +55,7 @@ codes! {
     IdempotencyParameterMismatch 400 "Parameters on this idempotent request are inconsistent with parameters used in previous request(s)."
     IllegalVersioningConfigurationException 400 "The Versioning element must be specified"
     IncompleteBody 400 "You did not provide the number of bytes specified by the Content-Length HTTP header"
-    InsufficientStorage 507 "There is no space left on the disks."
+    InsufficientStorage 507 "The disks are full, or the space that is left is kept in case a node is lost. Delete objects or add disks; bucketsctl info shows the cause."
     InternalError 500 "We encountered an internal error. Please try again."
     InvalidAccessKeyId 403 "The AWS Access Key Id you provided does not exist in our records."
     InvalidArgument 400 "Invalid Argument"

@@ -515,7 +515,10 @@ pub struct SetInfo {
     /// How many more disks may fail while everything stays readable; `null` if some data is not readable now.
     pub failures_tolerated: Option<u8>,
     pub writable: bool,
-    /// Whether uploads are refused because only the space is left that [`ServerInfo::keeps_reserve`] keeps free.
+    /// Whether it keeps space free for the chunks of a lost node. In spite of [`ServerInfo::keeps_reserve`] it does not if it has too few disks, if that
+    /// would take half of its space or more, or if its disks share a file system.
+    pub keeps_reserve: bool,
+    /// Whether uploads are refused because only the space is left that it keeps free.
     pub full: bool,
     /// Objects that lack chunks; `null` if not known.
     pub degraded_objects: Option<u64>,

@@ -160,7 +160,13 @@ fn loss_line(info: &ServerInfo, set: &SetInfo) -> Option<String> {
     let lost = if set.disks.iter().any(|disk| disk.node.is_some()) { "a node" } else { "a disk" };
     Some(match set.after_loss {
         AfterLoss::Possible { free_bytes } => {
-            let then = if info.keeps_reserve { "; then uploads are refused" } else { "" };
+            let then = match (set.keeps_reserve, info.keeps_reserve) {
+                (true, _) => "; then uploads are refused",
+                (false, true) => {
+                    "; this space is not kept free, because it is at least half of the set, or disks share a file system"
+                }
+                (false, false) => "; `bucketsctl set reserve on` keeps this space free",
+            };
             format!(
                 "if {lost} is lost, its chunks are rebuilt on the others, which have space for them until another {} of objects is stored{then}",
                 ByteSize(free_bytes)
@@ -221,6 +227,19 @@ space: objects take 768 MiB with their parity, and 1 GiB more of them fit (1 dis
         assert!(healthy.contains("\ndamage found since the nodes started: 12 ("), "{healthy}");
         let missing = [DiskCondition::Ok, DiskCondition::Ok, DiskCondition::Missing, DiskCondition::Ok];
         assert!(!text(info(missing)).contains("if a node is lost"));
+    }
+
+    #[test]
+    fn a_set_says_whether_it_keeps_space_for_a_lost_node() {
+        let line = |is_on: bool, is_kept: bool| {
+            let mut info = info([DiskCondition::Ok; 4]);
+            (info.keeps_reserve, info.sets[0].keeps_reserve) = (is_on, is_kept);
+            info.sets[0].after_loss = AfterLoss::Possible { free_bytes: 1 << 30 };
+            loss_line(&info, &info.sets[0]).unwrap()
+        };
+        assert!(line(true, true).ends_with("1 GiB of objects is stored; then uploads are refused"));
+        assert!(line(true, false).contains("this space is not kept free, because"));
+        assert!(line(false, false).contains("bucketsctl set reserve on"));
     }
 
     #[test]

@@ -21,7 +21,8 @@ pub(super) enum SetCommand {
     Recode(RecodeArgs),
     /// Show or set whether uploads are refused before the other disks could no longer take the chunks of a lost node [default: off]
     ///
-    /// This applies to all sets that have enough disks for it. Repairs, moves and deletions may use the space that is kept free.
+    /// A set keeps nothing free if it has too few disks to be rebuilt, if that would take half of its space or more, or if its disks share a file system.
+    /// Repairs, moves and deletions may use the space that is kept free.
     Reserve(ReserveArgs),
 }
 
@@ -75,12 +76,13 @@ pub(super) fn run(command: SetCommand, out: &mut Output<'_>) -> Result<Exit, Ctl
 
 fn keep_reserve(ReserveArgs { state, server }: ReserveArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let client = server.connect()?;
-    let info = client.info()?;
     let Some(state) = state else {
+        let info = client.info()?;
         return out.show(&info.keeps_reserve, |out| write_reserve(out, info.keeps_reserve, &info.sets));
     };
     let is_kept = state == Switch::On;
     client.change_topology(&TopologyChange::KeepReserve(is_kept), false)?;
+    let info = client.info()?;
     out.show(&Confirmation::Changed("reserve"), |out| write_reserve(out, is_kept, &info.sets))
 }
 
@@ -89,14 +91,17 @@ fn write_reserve(out: &mut dyn Write, is_kept: bool, sets: &[SetInfo]) -> io::Re
         return writeln!(out, "no space is kept free for the chunks of a lost node");
     }
     writeln!(out, "uploads are refused when only the space is left that the chunks of a lost node need")?;
-    for set in sets {
-        if let AfterLoss::TooFewDisks { disks_to_add } = set.after_loss {
-            let number = set.set;
-            writeln!(
-                out,
-                "set {number} keeps nothing free: it could only be rebuilt with more disks (at least {disks_to_add})"
-            )?;
-        }
+    for set in sets.iter().filter(|set| !set.keeps_reserve) {
+        let reason = match set.after_loss {
+            AfterLoss::TooFewDisks { disks_to_add } => {
+                format!("it could only be rebuilt with more disks (at least {disks_to_add})")
+            }
+            AfterLoss::Possible { .. } | AfterLoss::TooLittleSpace { .. } => {
+                "that would take half of its space or more, or its disks share a file system".to_owned()
+            }
+            AfterLoss::Unknown => "the sizes of its disks are not known".to_owned(),
+        };
+        writeln!(out, "set {} keeps nothing free: {reason}", set.set)?;
     }
     Ok(())
 }

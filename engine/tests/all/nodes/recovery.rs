@@ -523,13 +523,39 @@ fn nearly_full_disks_take_chunks_of_lost_ones_when_they_have_space() {
 
 #[test]
 fn uploads_leave_space_for_the_chunks_of_a_lost_node() {
-    run(1, four_nodes(), async |_, nodes, env| {
-        let store = with_second_disks(nodes, &env, 4).await;
-        add_other_files(nodes).await;
-        leave_free(nodes, 100 << 20);
-        put_all(&store).await;
+    const DISK_BYTES: u64 = 16 << 20;
+    const CHECKED_AFTER: Duration = Duration::from_secs(12);
+    let simulation = Simulation::new(1);
+    let plan = Plan { coding: Coding::new(2, 1).unwrap(), ..four_nodes() };
+    let topology = plan.with_one_set(16, &mut simulation.rng());
+    let nodes = Nodes::format_as(&simulation, plan, topology, 0);
+    let resize =
+        |nodes: &Nodes, bytes: u64| nodes.nodes.iter().for_each(|node| node.disk("/d1").set_capacity(bytes));
+    resize(&nodes, DISK_BYTES);
+    run_nodes(simulation, nodes, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
         store.change_topology(Change::KeepReserve(true)).await.unwrap();
-        env.sleep(Duration::from_secs(30)).await;
+        put_all(&store).await;
+        let is_full = || store.topology().sets[0].is_full;
+        // Neither compressed nor encrypted.
+        let filler = Content { seed: 1, len: 100_000 };
+        let put_more = async |round: usize| {
+            for number in 0..8 {
+                let result =
+                    put(&store, &format!("more{round}/{number}"), filler, WriteCondition::Always).await;
+                assert!(result.is_ok() || is_full(), "{result:?}");
+            }
+            env.sleep(CHECKED_AFTER).await;
+        };
+        let mut rounds = 0;
+        while !is_full() {
+            rounds += 1;
+            put_more(rounds).await;
+        }
+        let status = store.status_of_all().await.unwrap();
+        let stored: u64 = status.sets[0].disks.iter().map(|disk| disk.stored_bytes.unwrap()).sum();
+        let free: u64 = status.sets[0].disks.iter().map(|disk| disk.space.unwrap().free_bytes).sum();
+        assert!(free < stored && free > stored / 4, "{stored} bytes are stored, and {free} are free");
         for node in 0..4 {
             let store = nodes.store(&env, node, 0).await;
             for number in 0..3 {
@@ -539,12 +565,15 @@ fn uploads_leave_space_for_the_chunks_of_a_lost_node() {
             assert_eq!(upload(&store, "new", content(1)).await.map(drop), Err(ObjectError::NoSpace));
         }
         store.delete(BUCKET, "k0", None, WriteCondition::Always).await.unwrap();
-        leave_free(nodes, 1 << 30);
-        put_with_retries(&env, &store, "k0", content(0)).await;
+        resize(nodes, 2 * DISK_BYTES);
+        env.sleep(CHECKED_AFTER).await;
+        put(&store, "k0", content(0), WriteCondition::Always).await.unwrap();
+        put_more(rounds + 1).await;
+        put_more(rounds + 2).await;
 
-        leave_free(nodes, 100 << 20);
-        env.sleep(Duration::from_secs(30)).await;
-        assert!(store.topology().sets[0].is_full);
+        resize(nodes, DISK_BYTES);
+        env.sleep(CHECKED_AFTER).await;
+        assert!(is_full());
         store.change_topology(Change::KeepReserve(false)).await.unwrap();
         put_with_retries(&env, &store, "k1", content(1)).await;
         check_all(&store).await;

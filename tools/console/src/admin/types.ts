@@ -162,6 +162,8 @@ export interface SetInfo {
   /** `null` if some data is not readable now. */
   failuresTolerated: number | null;
   writable: boolean;
+  /** Whether uploads are refused before a lost node could no longer be rebuilt. */
+  keepsReserve: boolean;
   disks: DiskInfo[];
   space: SpaceInfo;
   afterLoss: AfterLoss;

@@ -90,11 +90,12 @@ function aboutSet({ erasure: { data, parity }, failuresTolerated, writable, stat
   return `${data}+${parity}: ${data} data and ${parity} parity chunks. ${tolerated}${refused}.${removal}`;
 }
 
-function afterLossText({ disks, afterLoss }: SetInfo): string | undefined {
+function afterLossText({ disks, afterLoss, keepsReserve }: SetInfo): string | undefined {
   const lost = disks.some(disk => disk.node) ? "a node" : "a disk";
+  const beyond = keepsReserve ? "Then uploads are refused." : "This space is not kept free.";
   switch (afterLoss.rebuild) {
     case "possible":
-      return `If ${lost} is lost, its chunks are rebuilt on the others, which have space for them until another ${formatBytes(afterLoss.freeBytes)} of objects is stored.`;
+      return `If ${lost} is lost, its chunks are rebuilt on the others, which have space for them until another ${formatBytes(afterLoss.freeBytes)} of objects is stored. ${beyond}`;
     case "tooLittleSpace":
       return `If ${lost} is lost, its chunks cannot all be rebuilt on the others: ${formatBytes(afterLoss.lackingBytes)} are missing. Add disks or delete objects.`;
     case "tooFewDisks":

@@ -279,7 +279,9 @@ pub fn plan(request: &FormatRequest) -> Result<FormatPlan, FormatDisksError> {
         })
         .collect();
     let set_of = |disks: &[NewDisk]| TopologySet::new(0, request.coding, disks.to_vec());
-    let topology = TopologyJson::found(deployment, known.chunks(n).map(set_of).collect(), request.partitions);
+    let mut topology =
+        TopologyJson::found(deployment, known.chunks(n).map(set_of).collect(), request.partitions);
+    topology.keeps_reserve = true;
     if let Err(error) = topology.check() {
         unreachable!("a new topology is consistent: {error}");
     }

@@ -161,6 +161,7 @@ impl ClusterFile {
         // Not the level of this build: a node or gateway that starts with this topology must be able to connect to nodes that are not upgraded
         // yet.
         topology.level = written.level;
+        topology.keeps_reserve = true;
         topology.check().map_err(|error| invalid("pools".to_owned(), error.to_string()))?;
         if let Some(node) = endpoints[0].node().filter(|_| written.pools[0].formatted.is_some()) {
             topology = topology

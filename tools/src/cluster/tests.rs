@@ -106,6 +106,7 @@ fn the_topology_is_spread_over_nodes_and_numbered_by_pools() {
     let topology = parse(&two_pools).unwrap().topology();
     assert_eq!(TopologyJson::parse(&topology.to_bytes()).unwrap(), topology);
     assert_eq!(topology.generation, 1);
+    assert!(topology.keeps_reserve);
     let pools: Vec<u16> = topology.sets.iter().map(|set| set.pool).collect();
     assert_eq!(pools, [0, 0, 1]);
     let first: Vec<String> = topology.sets[0].disks.iter().map(|disk| disk.endpoint.to_string()).collect();

@@ -19,7 +19,7 @@ pub(super) enum SetCommand {
     /// All requests are served meanwhile. Objects keep their versions, ETags, times and locks. `bucketsctl job list --watch` shows the progress;
     /// `job pause`, `resume` and `throttle` apply. To revert the change, use the old code.
     Recode(RecodeArgs),
-    /// Show or set whether uploads are refused before the other disks could no longer take the chunks of a lost node [default: off]
+    /// Show or set whether uploads are refused before the other disks could no longer take the chunks of a lost node [default: on]
     ///
     /// A set keeps nothing free if it has too few disks to be rebuilt, if that would take half of its space or more, or if its disks share a file system.
     /// Repairs, moves and deletions may use the space that is kept free.

@@ -117,8 +117,10 @@ def test_what_moves_is_paused_and_goes_on():
         spare.mkdir()
         pattern = ",".join(str(disk) for disk in server.disks)
         assert "has to be replaced; with 1 more disk" in server.control("info").stdout
-        assert "set 0 keeps nothing free" in server.control("set", "reserve", "on", check=True).stdout
+        # It is on by default.
         assert "set 0 keeps nothing free" in server.control("set", "reserve", check=True).stdout
+        assert "no space is kept free" in server.control("set", "reserve", "off", check=True).stdout
+        assert "set 0 keeps nothing free" in server.control("set", "reserve", "on", check=True).stdout
         assert "moves are paused" in server.control("job", "pause", check=True).stdout
         shown = server.control("disk", "add", spare, "--disks", pattern, check=True).stdout
         # With three partitions, one of the other disks still has a chunk of each object.

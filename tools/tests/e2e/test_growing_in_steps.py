@@ -194,8 +194,8 @@ def stored_ratio(node, large):
 def test_more_disks_are_lost_one_after_the_other_than_may_fail_at_once():
     with Deployment(nodes=1, disks=4, ec="2+2", partitions=12) as deployment:
         usage = shutil.disk_usage(deployment.directory)
-        if usage.free < usage.total / 7:
-            pytest.skip("the other disks only take over what leaves an eighth of them free")
+        if usage.free < usage.total / 15:
+            pytest.skip("the other disks only take over what leaves a twentieth of them free")
         (node,) = deployment.nodes
         node.arguments += ["--heal-after", "3s"]
         steps = Steps(deployment)

@@ -134,13 +134,12 @@ pub(crate) fn own_heartbeat(core: &Core) -> Heartbeat {
 async fn send_all_heartbeats(core: Rc<Core>) {
     let mut watched = BTreeSet::new();
     loop {
-        for node in core.map.other_nodes() {
-            if watched.insert(node) {
-                core.env.spawn(send_heartbeats(core.clone(), node));
-            }
+        let others: BTreeSet<NodeIndex> = core.map.other_nodes().collect();
+        for node in others.difference(&watched) {
+            core.env.spawn(send_heartbeats(core.clone(), *node));
         }
-        // A removed node may return.
-        watched.retain(|node| core.map.other_nodes().any(|other| other == *node));
+        // Without removed nodes, which may return.
+        watched = others;
         core.env.sleep(HEARTBEAT_INTERVAL).await;
     }
 }

@@ -25,6 +25,8 @@ pub(crate) const REPORT_MIN: Duration = Duration::from_millis(2);
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips {
     nodes: BTreeMap<NodeIndex, NodeRoundTrips>,
+    /// Of the round trips to all nodes. Each reply to a heartbeat contains it.
+    median_round_trip: Option<Duration>,
     is_distant: bool,
     is_overloaded: bool,
 }
@@ -33,6 +35,8 @@ pub(crate) struct RoundTrips {
 struct NodeRoundTrips {
     /// Of the last heartbeats.
     took: VecDeque<Duration>,
+    /// The same, the quickest first. Those of all nodes are compared after each heartbeat.
+    sorted: Vec<Duration>,
     /// The other node's median round trip.
     reported_median: Option<Duration>,
     /// The round trip as measured by the other node: longer than measured here if this node is overloaded. The other
@@ -45,9 +49,7 @@ struct NodeRoundTrips {
 impl NodeRoundTrips {
     /// The quickest round trip except the `ignored` quickest ones, once there are enough heartbeats.
     fn measured(&self, ignored: usize) -> Option<Duration> {
-        let mut took: Vec<Duration> = self.took.iter().copied().collect();
-        took.sort_unstable();
-        (took.len() == SAMPLES).then(|| took[ignored])
+        (self.sorted.len() == SAMPLES).then(|| self.sorted[ignored])
     }
 
     fn round_trip(&self) -> Option<Duration> {
@@ -69,6 +71,8 @@ impl RoundTrips {
             link.took.pop_front();
         }
         link.took.push_back(took);
+        link.sorted = link.took.iter().copied().collect();
+        link.sorted.sort_unstable();
         link.reported_median = reported_median;
         link.heartbeats_since += 1;
         if link.heartbeats_since > SAMPLES {
@@ -102,7 +106,7 @@ impl RoundTrips {
 
     /// The median round trip to the other nodes; `None` until known.
     pub(crate) fn median_round_trip(&self) -> Option<Duration> {
-        median(self.nodes.values().filter_map(NodeRoundTrips::round_trip))
+        self.median_round_trip
     }
 
     /// Whether this node is far from the others or overloaded.
@@ -111,9 +115,10 @@ impl RoundTrips {
     }
 
     fn update(&mut self) {
+        self.median_round_trip = median(self.nodes.values().filter_map(NodeRoundTrips::round_trip));
         let of_others = median(self.nodes.values().filter_map(|link| link.reported_median));
         let quickest = median(self.nodes.values().filter_map(|link| link.measured(0)));
-        let (Some(quickest), Some(own), Some(of_others)) = (quickest, self.median_round_trip(), of_others)
+        let (Some(quickest), Some(own), Some(of_others)) = (quickest, self.median_round_trip, of_others)
         else {
             return;
         };

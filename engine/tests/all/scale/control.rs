@@ -4,6 +4,7 @@ use super::{plan, processor_time, resident_bytes, sizes};
 use crate::model::nodes::Nodes;
 use crate::model::{BUCKET, Content, put};
 use buckets_engine::api::{ListRequest, WriteCondition};
+use buckets_env::Env;
 use buckets_env::sim::{NetworkCounts, Simulation};
 use futures::stream::{self, StreamExt};
 use std::time::Duration;
@@ -60,25 +61,29 @@ impl Taken {
     }
 }
 
+/// Starts all nodes, and measures what they use without requests.
+fn start_idle(simulation: &Simulation, deployment: &Nodes, env: &Env) -> Taken {
+    deployment.start_all();
+    simulation.run_until(async {
+        for node in 0..deployment.plan.nodes {
+            deployment.store(env, node, 0).await;
+        }
+    });
+    simulation.run_for(LEADERS_PLACED_AFTER);
+    let meter = Meter::start(simulation);
+    simulation.run_for(WATCHED);
+    meter.stop()
+}
+
 #[test]
-fn idle_traffic_and_listings_grow_at_most_linearly_with_the_nodes() {
+fn idle_traffic_grows_at_most_linearly_with_the_nodes() {
     let (sizes, is_measured) = sizes();
     for nodes in sizes {
         let simulation = Simulation::new(1);
         let deployment = Nodes::format(&simulation, plan(nodes));
         let before = resident_bytes();
-        deployment.start_all();
-        let operator = simulation.node("operator");
-        let env = operator.env(0);
-        simulation.run_until(async {
-            for node in 0..nodes {
-                deployment.store(&env, node, 0).await;
-            }
-        });
-        simulation.run_for(LEADERS_PLACED_AFTER);
-        let meter = Meter::start(&simulation);
-        simulation.run_for(WATCHED);
-        let idle = meter.stop();
+        let env = simulation.node("operator").env(0);
+        let idle = start_idle(&simulation, &deployment, &env);
         let resident = resident_bytes().saturating_sub(before) / nodes as u64;
         let node_seconds = nodes as u64 * WATCHED.as_secs();
         if is_measured {
@@ -95,7 +100,17 @@ fn idle_traffic_and_listings_grow_at_most_linearly_with_the_nodes() {
         // cores. So the cost of all nodes grows with their number, not with its square.
         let bytes_max = (nodes as u64 - 1).min(20) * 12_000 + 150_000;
         assert!(idle.bytes / node_seconds < bytes_max, "{} bytes per second", idle.bytes / node_seconds);
+    }
+}
 
+#[test]
+fn listings_grow_at_most_linearly_with_the_nodes() {
+    let (sizes, is_measured) = sizes();
+    for nodes in sizes {
+        let simulation = Simulation::new(1);
+        let deployment = Nodes::format(&simulation, plan(nodes));
+        let env = simulation.node("operator").env(0);
+        let idle = start_idle(&simulation, &deployment, &env);
         // Each group has more keys than its share of a page.
         let (keys, pages) = if is_measured { ((1500 * nodes).min(60_000), 10) } else { (PAGE_KEYS + 100, 1) };
         let page = simulation.run_until(async {

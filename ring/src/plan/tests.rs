@@ -167,6 +167,22 @@ fn a_new_set_takes_its_share_and_leaders_stay_spread() {
 }
 
 #[test]
+fn a_set_that_is_added_to_n_gets_one_in_n_plus_one_partitions() {
+    for sets in 1..=6u8 {
+        for partitions in [12, 25, 39] {
+            let before = TopologyJson::found(deployment(), topology(sets).sets, Some(partitions));
+            let next = before.after(&Change::AddSet { disks: new_disks(sets, 0..4) }).unwrap();
+            let pairs = before.partitions.iter().zip(&next.partitions);
+            let moved = pairs.filter(|(was, now)| was != now).count();
+            let (all, of_new_set) = (usize::from(partitions), usize::from(sets));
+            assert_eq!(moved, next.partitions_of_sets()[of_new_set], "nothing moves between the other sets");
+            let share = all / (of_new_set + 1)..=all.div_ceil(of_new_set + 1);
+            assert!(share.contains(&moved), "{moved} of {all} partitions move from {sets} sets");
+        }
+    }
+}
+
+#[test]
 fn a_place_that_stays_keeps_its_slot() {
     let before = topology(1);
     let next = before.after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..5) }).unwrap();

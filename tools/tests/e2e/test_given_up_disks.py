@@ -51,9 +51,10 @@ def test_half_of_the_disks_is_lost_and_the_deployment_goes_on():
         for dry_run in ([], ["--dry-run"]):
             refused = server.control("recover", *lost, *dry_run)
             assert refused.returncode == 1 and "is in service" in refused.stderr, refused
-        for disk in lost:
-            damage.empty(disk)
-            until(server, "missing", disk)
+        with reading(server, dict(bodies)):
+            for disk in lost:
+                damage.empty(disk)
+                until(server, "missing", disk)
         check(server, bodies)
         with Wire(server) as wire:
             assert wire.put(BUCKET, "new", b"new").status == 503

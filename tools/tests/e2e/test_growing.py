@@ -78,6 +78,16 @@ def conditions(node):
     return {disk["path"]: disk["condition"] for of_set in node.info()["sets"] for disk in of_set["disks"]}
 
 
+def wait_until_freed(node, seconds=120):
+    """Waits until all chunks are where they belong, and the former disks keep none that has moved."""
+
+    def is_freed():
+        verified = node.control("verify", "--json")
+        return verified.returncode == 0 and json.loads(verified.stdout)["unreferencedChunks"] == 0
+
+    wait_until(is_freed, seconds, lambda: node.control("verify").stdout)
+
+
 @pytest.mark.seconds(300)
 def test_a_new_node_takes_over_from_the_first_and_no_request_fails():
     with Deployment(nodes=1, disks=4, ec="2+2") as deployment:
@@ -264,6 +274,7 @@ def test_local_disks_of_one_machine_become_a_deployment_of_three_nodes():
         deployment.wait_whole()
         clients.check()
         assert not any(clients.failed.values()), clients.failed
+        wait_until_freed(first)
         # The deployment does not depend on the first node any more.
         first.kill()
         check(joined[0], bodies)

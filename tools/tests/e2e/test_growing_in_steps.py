@@ -20,7 +20,7 @@ from bucketsd import wait_until
 from clients import Clients
 from deployment import Deployment
 from test_full_disks import DISK_BYTES, loop_mounted
-from test_growing import NewNode
+from test_growing import NewNode, wait_until_freed
 from wire import Wire
 
 BUCKET = "steps"
@@ -116,11 +116,6 @@ def partitions_of_sets(known):
     return [count[number] for number in range(len(known["sets"]))]
 
 
-def has_no_unreferenced_chunks(node):
-    verified = node.control("verify", "--json")
-    return verified.returncode == 0 and json.loads(verified.stdout)["unreferencedChunks"] == 0
-
-
 @pytest.mark.long
 @pytest.mark.seconds(3600)
 def test_one_set_becomes_three_and_one_again():
@@ -139,8 +134,7 @@ def test_one_set_becomes_three_and_one_again():
                 # The sizes of file systems may differ a little.
                 reach(new, lambda known: not known["moves"] and min(partitions_of_sets(known)) >= 12 // sets - 1)
                 steps.check(new)
-            # The former disks keep no chunk that has moved.
-            wait_until(lambda: has_no_unreferenced_chunks(steps.node), SECONDS_MAX, lambda: steps.node.control("verify").stdout)
+            wait_until_freed(steps.node, SECONDS_MAX)
             *leaving, last = deployment.nodes
             for number, node in enumerate(leaving):
                 change(last, "set", "remove", number, has_begun=lambda known: known["sets"][number]["state"] != "active")
@@ -168,6 +162,7 @@ def test_disks_of_double_size_store_twice_as_much():
             add_disks(node, large)
             reach(node, are_in_proportion)
             steps.check(node)
+        wait_until_freed(node, SECONDS_MAX)
         # What was deleted is removed a little later.
         wait_until(lambda: 1.5 < stored_ratio(node, large) < 2.5, SECONDS_MAX, lambda: node.control("disk", "list").stdout)
         assert node.terminate(timeout=SECONDS_MAX) == 0

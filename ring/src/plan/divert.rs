@@ -4,7 +4,7 @@
 //! - Nothing is diverted while any move can go on: that may free the space.
 //! - A partition only goes to a set in which nothing moves, and whose disks stay below [`USED_PERCENT_MAX`]. So it does not wait there, too.
 //! - A place has two disks at most, so a partition that moves first returns to its former disks. That is the last resort, because it discards what was
-//!   copied. If no set takes it then, [`Change::LevelSet`] continues the removal of its disks.
+//!   copied, so one partition returns at a time. If no set takes it then, [`Change::LevelSet`] continues the removal of its disks.
 
 use super::{Change, PlanError, Stored, WAITS};
 use crate::topology::{MemberState, MovePhase, Partition, Place, TopologyJson};
@@ -51,6 +51,10 @@ impl TopologyJson {
         let (generation, disks) = (self.generation, self.numbered_disks());
         if let Some((partition, set)) = self.best_diversion(stored, rank) {
             return Some(Change::Divert { generation, partition, set: Some(set) });
+        }
+        // It may take long, and its former disks may be full. The other set may have space for only this one.
+        if self.moves_under_way().any(|(.., moving)| moving.goes_back) {
+            return None;
         }
         // As if all were back that can return to a disk that is being removed.
         let (mut back, mut returned) = (self.clone(), BTreeSet::new());

@@ -112,6 +112,16 @@ fn nothing_is_diverted_while_a_move_can_go_on() {
 }
 
 #[test]
+fn one_partition_returns_at_a_time() {
+    let sizes = Sizes(vec![1, 0, 1, 0, 2, 2]);
+    let next =
+        |of: &TopologyJson| of.diversion(&of.blocking_disks(&sizes.full(of)).unwrap(), &sizes.stored(of));
+    let moving = removing(2, &[0, 2]);
+    let returning = moving.after(&next(&moving).unwrap()).unwrap();
+    assert_eq!(next(&returning), None);
+}
+
+#[test]
 fn a_diversion_is_made_once_and_only_of_a_partition_that_does_not_move() {
     let moving = removing(2, &[0, 2]);
     let divert = |of: &TopologyJson, set| Change::Divert { generation: of.generation, partition: 0, set };

@@ -16,7 +16,7 @@ use crate::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 pub(super) async fn delete(
@@ -128,13 +128,6 @@ async fn delete_current(
         }
         current => current?,
     };
-    // As AWS documents it: `If-Match: *` fails for a delete marker, while a key without versions is not found.
-    if current.is_none()
-        && matches!(condition, WriteCondition::IfMatch(etag) if etag == "*")
-        && key.newest_noncurrent(&BTreeSet::new()).await?.is_some()
-    {
-        return Ok(Err(ObjectError::PreconditionFailed));
-    }
     if let Err(error) = check_deletion(condition, current.as_ref()) {
         return Ok(Err(error));
     }

@@ -40,7 +40,8 @@ def test_a_delete_marker_does_not_match_any_etag(s3, bucket):
         s3.delete_object(Bucket=bucket, Key="k", IfMatch="*")
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     s3.delete_object(Bucket=bucket, Key="k", IfMatch="*")
-    with refused(412, "PreconditionFailed"):
+    # AWS answers this, although its user guide says 412: https://github.com/ministackorg/ministack/issues/1475
+    with refused(404, "NoSuchKey"):
         s3.delete_object(Bucket=bucket, Key="k", IfMatch="*")
     assert len(s3.list_object_versions(Bucket=bucket)["DeleteMarkers"]) == 1
 

@@ -92,6 +92,7 @@ codes! {
     MethodNotAllowed 405 "The specified method is not allowed against this resource."
     MissingContentLength 411 "You must provide the Content-Length HTTP header."
     MissingRequestBodyError 400 "Request Body is empty"
+    MissingSecurityHeader 400 "Your request was missing a required header"
     NoSuchBucket 404 "The specified bucket does not exist"
     NoSuchBucketPolicy 404 "The bucket policy does not exist"
     NoSuchCORSConfiguration 404 "The CORS configuration does not exist"
@@ -120,6 +121,7 @@ codes! {
     SlowDown 503 "Please reduce your request rate."
     TooManyBuckets 400 "You have attempted to create more buckets than allowed"
     TooManyParts 400 "You have attempted to add more parts than the maximum of 10000 that are allowed for this object. You can use the CopyObject operation to copy this object to another and then add more data to the newly copied object."
+    UnexpectedContent 400 "This request does not support content"
     UnresolvableGrantByEmailAddress 400 "The email address that you provided does not match any account on record."
     XAmzContentSHA256Mismatch 400 "The provided 'x-amz-content-sha256' header does not match what was computed."
 }

@@ -72,10 +72,12 @@ fn of_object(bucket: &BucketAccess, headers: &ObjectHeaders) -> Acl {
 fn requested(call: &Call<'_>, document: &[u8], owner: AccountId, bucket_owner: AccountId) -> S3Result<Acl> {
     let find = |id: &str| call.access.callers.account_of_canonical_id(id);
     match Acl::from_headers(call.head, owner, bucket_owner, &find)? {
-        Some(_) if !document.is_empty() => Err(Code::InvalidRequest
+        Some(_) if !document.is_empty() => Err(Code::UnexpectedContent
             .with_message("An access control list can be in the headers or in the body, but not in both.")),
         Some(acl) => Ok(acl),
-        None if document.is_empty() => Err(Code::MissingRequestBodyError.into()),
+        None if document.is_empty() => {
+            Err(Code::MissingSecurityHeader.with_detail("MissingHeaderName", "x-amz-acl"))
+        }
         None => Acl::from_xml(document, owner, &find),
     }
 }

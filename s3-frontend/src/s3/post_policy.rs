@@ -61,7 +61,8 @@ impl PostPolicy {
         match kind.as_str()?.to_ascii_lowercase().as_str() {
             "content-length-range" => {
                 let number = |value: &Value| value.as_u64().or_else(|| value.as_str()?.parse().ok());
-                self.length = number(first)?..=number(second)?;
+                let (least, most) = (number(first)?, number(second)?);
+                self.length = least.max(*self.length.start())..=most.min(*self.length.end());
             }
             kind @ ("eq" | "starts-with") => {
                 let field = first.as_str()?.strip_prefix('$')?.to_ascii_lowercase();
@@ -178,6 +179,14 @@ mod tests {
         let conditions = policy.unwrap().conditions;
         let values: Vec<_> = conditions.iter().map(|condition| condition.value.as_str()).collect();
         assert_eq!(values, ["$\u{b}\"\\,]", "user/eric/"]);
+    }
+
+    #[test]
+    fn every_range_of_lengths_applies() {
+        let policy = parse(
+            r#"{"expiration":"2030-01-01T12:00:00.000Z","conditions":[["content-length-range",5,10],["content-length-range",0,99]]}"#,
+        );
+        assert_eq!(policy.unwrap().length, 5..=10);
     }
 
     #[test]

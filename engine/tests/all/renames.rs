@@ -263,6 +263,8 @@ fn conditions_and_tokens_decide_about_a_rename() {
             let content = Content { len, ..LARGE };
             for name in ["b", "a"] {
                 put(&store, name, content, WriteCondition::Always).await.unwrap();
+                // An object keeps its time only if it is of a later second than the one that it replaces.
+                store.env().sleep(Duration::from_secs(1)).await;
             }
             let with = |condition, token: &str| RenameRequest {
                 condition,

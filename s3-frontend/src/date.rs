@@ -194,7 +194,7 @@ fn clock(text: &str) -> Option<[u16; 3]> {
 }
 
 fn is_utc(zone: &str) -> Option<()> {
-    matches!(zone, "GMT" | "UTC" | "+0000").then_some(())
+    matches!(zone, "GMT" | "UTC" | "+0000" | "-0000").then_some(())
 }
 
 #[cfg(test)]

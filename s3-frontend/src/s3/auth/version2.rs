@@ -131,8 +131,7 @@ pub(crate) fn authenticate_header<U>(
         (Some(date), _) => (date, ""),
         (None, date) => (date.unwrap_or_default(), date.unwrap_or_default()),
     };
-    let unix_seconds =
-        date::parse_http_date(&date.replace("+0000", "GMT")).or_else(|| date::parse_amz_date(date));
+    let unix_seconds = date::parse_http_date(date).or_else(|| date::parse_amz_date(date));
     // As on AWS, dates before 1970 are not valid.
     let Some(unix_seconds) = unix_seconds.filter(|seconds| *seconds >= 0) else {
         return Err(
@@ -386,6 +385,7 @@ mod tests {
         for (from, to, expected) in [
             ("puppy", "kitty", Code::SignatureDoesNotMatch),
             ("19:36:42", "19:36:43", Code::SignatureDoesNotMatch),
+            ("+0000", "-0000", Code::SignatureDoesNotMatch),
             ("\r\nDate:", "\r\nx-amz-date:", Code::SignatureDoesNotMatch),
             ("\r\nDate:", "\r\nNo-Date:", Code::AccessDenied),
             ("2007", "1907", Code::AccessDenied),

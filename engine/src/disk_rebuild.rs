@@ -62,6 +62,10 @@ pub(crate) async fn maintain(core: Rc<Core>, index: DiskIndex, disk: Disk, damag
         mapped.set_state(DiskState::Starting, &why_new(&core, index));
         core.env.sleep(FOUNDING_CHECK_INTERVAL).await;
     }
+    // A disk that has failed meanwhile has no replicas left to wait for.
+    if !core.is_open(index, &disk) {
+        return;
+    }
     if let Some(rebuild) = damaged {
         mapped.set_state(DiskState::Rebuilding, "its chunk table was damaged: its chunks are being rebuilt");
         restore(&core, index, &disk, rebuild).await;

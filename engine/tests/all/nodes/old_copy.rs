@@ -6,7 +6,7 @@ use crate::model::{Content, check_content, put};
 use buckets_engine::api::WriteCondition;
 use buckets_engine::map::DiskState;
 use buckets_env::Env;
-use buckets_env::sim::sweep;
+use buckets_env::sim::{Simulation, sweep};
 use buckets_ring::coding::Coding;
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::DiskUuid;
@@ -68,6 +68,22 @@ fn identity_of(nodes: &Nodes, node: usize) -> DiskUuid {
 fn state_of(nodes: &Nodes, node: usize) -> DiskState {
     let map = nodes.life(node).unwrap().map;
     map.disk(map.disk_of(identity_of(nodes, node)).unwrap()).state()
+}
+
+#[test]
+fn a_disk_that_fails_before_its_rebuild_begins_stays_out_of_service() {
+    let simulation = Simulation::new(0);
+    let plan = Plan { nodes: 3, cores: 1, disks_per_node: 1, coding: Coding::new(2, 1).unwrap() };
+    let nodes = Nodes::format(&simulation, plan);
+    simulation.run_until(nodes.mark_emptied(0, PATH));
+    // Its replicas wait for the other nodes.
+    let map = nodes.start(0).map;
+    let disk = map.disk_of(identity_of(&nodes, 0)).unwrap();
+    simulation.run_for(Duration::from_secs(2));
+    assert_eq!(map.disk(disk).state(), DiskState::Starting);
+    nodes.nodes[0].disk(PATH).remove();
+    simulation.run_for(Duration::from_secs(2));
+    assert!(!map.disk(disk).state().is_in_service());
 }
 
 #[test]

@@ -16,7 +16,9 @@ use buckets_env::DiskSpace;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
-use buckets_ring::topology::{MemberState, MovePhase, Partition, Place, TopologyJson, TopologySet};
+use buckets_ring::topology::{
+    MemberState, MovePhase, PARTITIONS_MAX, Partition, Place, TopologyJson, TopologySet,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -118,7 +120,8 @@ fn fitting_bytes(
         fillable.insert(disk.number, size.saturating_sub(total_bytes / BYTES_PER_FREE_MAX));
     }
     let after_loss = topology.fitting_bytes_after_loss(set, partitions, &fillable).ok()?;
-    (after_loss > topology.fitting_bytes_on(set, partitions, &sizes) / 2).then_some(after_loss)
+    // With few partitions, less fits on all disks, too. Then even a set of two nodes would seem to need less than half.
+    (after_loss > topology.fitting_bytes_on(set, PARTITIONS_MAX, &sizes) / 2).then_some(after_loss)
 }
 
 /// How many bytes of objects a set has, at least and at most. Disks only know what all their chunks take, not how far a move has come.
@@ -239,9 +242,13 @@ mod tests {
 
     /// One set of 2+1, with a disk of 1000 GiB for each entry, on that node.
     fn founded_on(nodes: &[u8]) -> TopologyJson {
+        founded_with(nodes, 12)
+    }
+
+    fn founded_with(nodes: &[u8], partitions: u16) -> TopologyJson {
         let disks = (0..).zip(nodes).map(|(number, node)| new_disk(number, *node));
         let set = TopologySet::new(0, "2+1".parse().unwrap(), disks.collect());
-        let founded = TopologyJson::found(DeploymentId::from_bytes([1; 16]), vec![set], Some(12));
+        let founded = TopologyJson::found(DeploymentId::from_bytes([1; 16]), vec![set], Some(partitions));
         founded.after(&Change::KeepReserve(true)).unwrap()
     }
 
@@ -315,6 +322,13 @@ mod tests {
         let mut unknown = five;
         unknown.sets[0].disks[4].capacity_bytes = 0;
         assert_eq!(reserve_with(&unknown, &[empty; 4]), None, "the size of a missing disk is not known");
+    }
+
+    #[test]
+    fn a_second_node_adds_space_also_with_few_partitions() {
+        let disks = (3..6).map(|number| new_disk(number, 1)).collect();
+        let grown = founded_with(&[0; 3], 3).after(&Change::AddDisks { set: 0, disks }).unwrap();
+        assert_eq!(reserve(&grown, &[0, 1, 2, 3, 4, 5], 0), None);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use crate::size::ByteSize;
 use buckets_admin_api::{
     AddedDisk, DiskMoves, DomainFailures, NodeFailures, Outcome, Placements, TopologyChange, TopologyMoves,
 };
+use buckets_engine::report::Fullness;
 use buckets_engine::reserve::{DiskUsage, Reserve};
 use buckets_env::DiskSpace;
 use buckets_ring::endpoint::NodeAddress;
@@ -141,6 +142,7 @@ pub(crate) fn check_reserve(
 ) -> Result<(), String> {
     let advice = match change {
         Change::KeepReserve(true) => "first delete objects or add disks",
+        Change::AddDisks { set, .. } if needs_disks(before, *set, usages) => return Ok(()),
         Change::AddDisks { .. } => {
             "add more disks at once, or keep no space free: bucketsctl set reserve off"
         }
@@ -161,6 +163,14 @@ pub(crate) fn check_reserve(
         )),
         None => Ok(()),
     }
+}
+
+/// Whether a disk of a set is out of service or full. Then repairs, moves or uploads wait for new disks, and nodes can only join one at a time.
+fn needs_disks(topology: &TopologyJson, set: u16, usages: &BTreeMap<u16, DiskUsage>) -> bool {
+    let mut active =
+        topology.sets[usize::from(set)].disks.iter().filter(|disk| disk.state == MemberState::Active);
+    active
+        .any(|disk| usages.get(&disk.number).is_none_or(|usage| Fullness::of(usage.space) == Fullness::Full))
 }
 
 /// Fails if data would move to a disk that is `missing`: the change could not end, and others could not take over what the missing disk had.
@@ -448,6 +458,19 @@ mod tests {
         let five = founded("2+1", 5, 12).after(&keep()).unwrap();
         let remove = || Change::RemoveDisks { disks: vec![4] };
         assert_eq!([30, 40].map(|stored_gib| check(&five, remove(), stored_gib).is_ok()), [true, false]);
+    }
+
+    #[test]
+    fn disks_can_be_added_to_a_set_with_full_or_missing_disks() {
+        let three = founded("2+1", 3, 12).after(&Change::KeepReserve(true)).unwrap();
+        let add = Change::AddDisks { set: 0, disks: new_disks(vec![sized(3, 60)]).unwrap() };
+        let is_accepted = |in_service: u16, stored_gib: u64| {
+            let space = DiskSpace { free_bytes: (60 - stored_gib) * GIB, total_bytes: 60 * GIB };
+            let usage = DiskUsage { space, share: space, stored_bytes: stored_gib * GIB };
+            let usages = (0..in_service).map(|disk| (disk, usage)).collect();
+            check_reserve(&add, &three, &three.after(&add).unwrap(), &usages).is_ok()
+        };
+        assert_eq!([is_accepted(3, 58), is_accepted(3, 60), is_accepted(2, 58)], [false, true, true]);
     }
 
     #[test]

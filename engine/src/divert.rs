@@ -3,12 +3,12 @@
 //! What must hold: one partition is diverted at a time, and then the moves get time to use the space. Moves that are paused do not count as waiting.
 
 use crate::core::Core;
-use crate::map::{DiskIndex, DiskState};
+use crate::map::{DiskIndex, DiskState, spares_clients};
 use crate::message::Refusal;
 use crate::rebalance::{bytes_in_partitions, used};
 use buckets_env::Instant;
 use buckets_ring::plan::{Change, Stored};
-use buckets_ring::topology::TopologyJson;
+use buckets_ring::topology::{MovePhase, TopologyJson};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// How long no move has to end before a partition is diverted. Repairs try a full disk again in less than this.
 const BLOCKED_FOR: Duration = Duration::from_secs(45);
+/// No chunk is larger: a part has 5 GiB at most, and encryption adds a little.
+const CHUNK_BYTES_MAX: u64 = 6 << 30;
 
 /// Decides when the leader of the root group diverts a partition.
 #[derive(Default)]
@@ -50,7 +52,7 @@ impl Diverter {
     }
 }
 
-/// The full disks that all moves wait for; none if only a partition waits that has returned. `None` if nothing has to be diverted.
+/// The nearly full disks that all moves may wait for; none if only a partition waits that has returned. `None` if nothing has to be diverted.
 fn blocking_disks(core: &Core, topology: &TopologyJson) -> Option<BTreeSet<DiskIndex>> {
     let full = core.map.disks().filter(|(_, disk)| disk.is_nearly_full()).map(|(number, _)| number);
     let blocking = topology.blocking_disks(&full.collect())?;
@@ -60,13 +62,30 @@ fn blocking_disks(core: &Core, topology: &TopologyJson) -> Option<BTreeSet<DiskI
     (is_needed && !are_held).then_some(blocking)
 }
 
-/// False if no other set has space.
+/// Whether moves to a nearly full disk can be waiting for space. They go on until a chunk does not fit, except for those from lost disks
+/// ([`NodeMap::waits_for_space`](crate::map::NodeMap)).
+fn may_lack_space(topology: &TopologyJson, disk: DiskIndex, free_bytes: u64) -> bool {
+    let is_lost = |from: DiskIndex| topology.disk(from).is_some_and(|from| from.is_lost);
+    let takes_over = topology.moves_under_way().any(|(partition, place, moving)| {
+        let place = topology.partitions[usize::from(partition)].place(place);
+        moving.phase == MovePhase::Copying
+            && moving.from.is_some_and(is_lost)
+            && place.is_some_and(|place| place.disk == disk)
+    });
+    free_bytes < CHUNK_BYTES_MAX || takes_over && spares_clients(topology)
+}
+
+/// False if moves can go on after all, or if no other set has space.
 async fn divert(
     core: &Rc<Core>,
     topology: Arc<TopologyJson>,
-    blocking: BTreeSet<DiskIndex>,
+    mut nearly_full: BTreeSet<DiskIndex>,
 ) -> Result<bool, Refusal> {
     let report = core.deployment_report().await?;
+    nearly_full.retain(|disk| {
+        report.spaces.get(disk).is_none_or(|space| may_lack_space(&topology, *disk, space.free_bytes))
+    });
+    let Some(blocking) = topology.blocking_disks(&nearly_full) else { return Ok(false) };
     let takes_part = |disk: DiskIndex| {
         topology.disk(disk).is_some_and(|disk| !disk.is_lost)
             && core.map.disk(disk).state() == DiskState::InService
@@ -86,4 +105,27 @@ async fn divert(
         ),
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_ring::id::{DeploymentId, DiskUuid};
+    use buckets_ring::topology::{NewDisk, TopologySet};
+
+    #[test]
+    fn moves_to_a_nearly_full_disk_go_on_while_any_chunk_fits() {
+        let disk = |number: u8| NewDisk {
+            uuid: DiskUuid::from_bytes([number; 16]),
+            endpoint: format!("http://n{number}:9100/d").parse().unwrap(),
+            capacity_bytes: 1000 << 30,
+        };
+        let set = TopologySet::new(0, "2+1".parse().unwrap(), (0..4).map(disk).collect());
+        let founded = TopologyJson::found(DeploymentId::from_bytes([1; 16]), vec![set], Some(12));
+        let lacks = |topology: &TopologyJson| [1, 50].map(|gib: u64| may_lack_space(topology, 0, gib << 30));
+        assert_eq!(lacks(&founded.after(&Change::RemoveDisks { disks: vec![3] }).unwrap()), [true, false]);
+        let lost = founded.after(&Change::LoseDisks { disks: vec![3] }).unwrap();
+        assert_eq!(lacks(&lost), [true, true], "the rest belongs to clients");
+        assert_eq!(lacks(&lost.after(&Change::KeepReserve(true)).unwrap()), [true, false]);
+    }
 }

@@ -22,7 +22,7 @@ use buckets_ring::endpoint::{Endpoint, NodeAddress};
 use buckets_ring::id::{BucketId, DeploymentId, DiskUuid, GroupId};
 use buckets_ring::key::KeyHash;
 use buckets_ring::topology::{MemberState, TopologyJson};
-pub(crate) use chunk_disks::{FormerCode, NewPlacement};
+pub(crate) use chunk_disks::{FormerCode, NewPlacement, spares_clients};
 pub use disk::{DiskState, MappedDisk};
 pub use node::{MappedNode, NodeState};
 use places::MappedPartition;

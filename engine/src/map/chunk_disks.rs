@@ -253,6 +253,6 @@ impl NodeMap {
 
 /// Whether what lost disks had waits where space is short. Not if clients leave space for it. Nor if disks were added: these get their share only when
 /// nothing moves any more.
-fn spares_clients(topology: &TopologyJson) -> bool {
+pub(crate) fn spares_clients(topology: &TopologyJson) -> bool {
     !topology.keeps_reserve && topology.waiting_disks().is_empty()
 }

@@ -57,6 +57,9 @@ const FEED_MARGIN: u64 = 24;
 /// Not more often, because that reads the first entries of every feed.
 const FEED_TRIMS_PER_DAY: u64 = 48;
 
+/// A page of a change feed ends once it has so many bytes: it must fit a message between nodes.
+const FEED_PAGE_BYTES: usize = 1 << 20;
+
 /// How long the removal of a bucket waits for the notifications of its last events.
 const LAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -703,13 +706,14 @@ pub(super) async fn read_feed(
     let view = core.read_view(group, from).await?;
     let start = Bound::Excluded(rows::change(feed, after));
     let mut scan = view.scan(start, Bound::Included(rows::change(feed, u128::MAX)));
-    let (mut changes, mut last) = (Vec::new(), after);
+    let (mut changes, mut bytes, mut last) = (Vec::new(), 0, after);
     while let Some((row, record)) = next_row(core, group, &mut scan).await? {
-        if changes.len() == max {
+        if changes.len() == max || bytes >= FEED_PAGE_BYTES {
             return Ok(Reply::Feed { changes, last, has_more: true });
         }
         let damaged = || ObjectError::Internal("an entry of a change feed is damaged".into());
         last = rows::parse_change(&row).ok_or_else(damaged)?;
+        bytes += record.len();
         changes.push(record);
         core.env.yield_if_needed().await;
     }

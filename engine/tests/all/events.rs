@@ -553,6 +553,27 @@ fn a_change_feed_keeps_seven_days() {
     });
 }
 
+/// Otherwise the reply of a partition may not fit a message between nodes.
+#[test]
+fn a_page_of_a_change_feed_has_fewer_entries_if_they_are_long() {
+    const CHANGES: u64 = 200;
+    on_one_partition(async |store| {
+        store.handle_events(Rc::new(Target::default()));
+        store.create_bucket(BUCKET, "").await.unwrap();
+        notify(&store, true).await;
+        // Each of these characters takes six bytes in JSON.
+        let key = "\u{1}".repeat(1024);
+        for len in 0..CHANGES {
+            put(&store, &key, Content { seed: 1, len }, WriteCondition::Always).await.unwrap();
+        }
+        store.env().sleep(Duration::from_secs(10)).await;
+        let first = store.feed(BUCKET, None, 1000).await.unwrap().unwrap();
+        let rest = store.feed(BUCKET, Some(&first.next), 1000).await.unwrap().unwrap();
+        assert_eq!((first.has_more, rest.has_more), (true, false));
+        assert!(first.changes.iter().chain(&rest.changes).map(|change| change.size).eq(0..CHANGES));
+    });
+}
+
 /// The oldest entries are kept a little longer than positions in them are valid.
 #[test]
 fn a_change_feed_of_more_than_seven_days_can_be_read_from_its_start() {

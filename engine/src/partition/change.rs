@@ -18,6 +18,9 @@ use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+/// The most bytes that a byte of a text takes in JSON.
+const ESCAPED_BYTES_MAX: usize = "\\u0000".len();
+
 #[derive(Default)]
 pub(super) struct Change {
     pub(super) batch: WriteBatch,
@@ -27,6 +30,8 @@ pub(super) struct Change {
     usage: Option<(BucketId, UsageChange)>,
     /// What buckets with notifications tell. Without numbers: these are given out at the end.
     events: Vec<Event>,
+    /// The most bytes that their keys and principals take. The rest of the event of a removal is short.
+    event_bytes: usize,
     /// Whether the events are added even if too many wait: an earlier change has made sure that there is room.
     pub(super) adds_all_events: bool,
     /// What packs need not keep any more: for each of them one of the versions whose bodies it had, and the size of all.
@@ -63,6 +68,11 @@ impl Change {
         usage
     }
 
+    /// About the size of its proposal, with the events.
+    pub(super) fn bytes(&self) -> usize {
+        self.batch.bytes() + self.event_bytes
+    }
+
     /// Adds an event if the bucket has notifications.
     pub(super) fn add_event(
         &mut self,
@@ -72,6 +82,8 @@ impl Change {
     ) {
         if let Some(rules) = settings.notification {
             let details = EventDetails { requester: self.requester.as_deref().cloned(), ..details() };
+            let principal = details.requester.as_ref().map_or(0, |requester| requester.principal.len());
+            self.event_bytes += ESCAPED_BYTES_MAX * (details.key.len() + principal);
             self.events.push(Event { bucket, details, rules, feed: settings.feed, number: 0 });
         }
     }

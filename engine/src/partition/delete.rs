@@ -95,7 +95,7 @@ async fn delete_in_pieces(
             results[at] = delete_current(key, &mut change, &lead, &open, &deletions[at].condition).await?;
         }
         // The garbage of many keys may exceed the size of a log entry.
-        if change.batch.bytes() >= PROPOSAL_BYTES {
+        if change.bytes() >= PROPOSAL_BYTES {
             change.commit(core, group, lead.term).await?;
             has_begun.set(true);
         }

@@ -270,7 +270,7 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
         expired += u64::from(check.expire_current(&open, current, &mut change, next).await?);
         check.schedule_next(&mut change, *next);
         // The garbage of many keys may exceed the size of a log entry.
-        if change.batch.bytes() >= PROPOSAL_BYTES {
+        if change.bytes() >= PROPOSAL_BYTES {
             first.commit(&mut change).await?;
             count(&core.counters.objects_expired, std::mem::take(&mut expired));
         }

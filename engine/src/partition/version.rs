@@ -275,7 +275,7 @@ impl Key<'_> {
         let mut is_current_gone = false;
         let mut results = Vec::with_capacity(removals.len());
         for (id, Deletion { condition, bypasses_governance, .. }) in removals {
-            if !results.is_empty() && change.batch.bytes() >= PROPOSAL_BYTES {
+            if !results.is_empty() && change.bytes() >= PROPOSAL_BYTES {
                 break;
             }
             let found = self.version(*id).await?.filter(|found| !gone.contains(&found.manifest.order));

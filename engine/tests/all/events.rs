@@ -3,8 +3,8 @@
 
 use crate::model::{self, BUCKET, Content, Layout, keep_versions, put, put_into};
 use buckets_engine::api::{
-    ConfirmLead, Event, EventDetails, EventHandler, EventKind, ListEntry, ListRequest, Notifications,
-    ObjectError, SettingsChange, Versioning, WriteCondition,
+    ConfirmLead, Deletion, Event, EventDetails, EventHandler, EventKind, ListEntry, ListRequest,
+    Notifications, ObjectError, Requester, SettingsChange, Versioning, WriteCondition,
 };
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule, NoncurrentExpiration};
 use buckets_engine::node::NodeOptions;
@@ -571,6 +571,29 @@ fn a_page_of_a_change_feed_has_fewer_entries_if_they_are_long() {
         let rest = store.feed(BUCKET, Some(&first.next), 1000).await.unwrap().unwrap();
         assert_eq!((first.has_more, rest.has_more), (true, false));
         assert!(first.changes.iter().chain(&rest.changes).map(|change| change.size).eq(0..CHANGES));
+    });
+}
+
+#[test]
+fn deletions_succeed_whose_events_do_not_fit_one_log_entry() {
+    on_one_partition(async |store| {
+        let target = Rc::new(Target::default());
+        store.handle_events(target.clone());
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let mut deletions = Vec::new();
+        for number in 0..20 {
+            let key = format!("k{number}");
+            put(&store, &key, Content { seed: 1, len: 0 }, WriteCondition::Always).await.unwrap();
+            deletions.push(Deletion { key, ..Deletion::default() });
+        }
+        notify(&store, false).await;
+        // Long keys would do in a release build. Here their rows alone fill a proposal.
+        let requester = Requester { principal: "\u{1}".repeat(40_000), ..Requester::default() };
+        for deleted in store.delete_many(BUCKET, deletions, Some(Box::new(requester))).await {
+            deleted.unwrap();
+        }
+        store.env().sleep(Duration::from_secs(10)).await;
+        assert_eq!(target.accepted.get(), 20);
     });
 }
 

@@ -17,6 +17,9 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::vec::IntoIter;
 
+/// The longest key of an object, in bytes (AWS: 1,024).
+const KEY_BYTES_MAX: usize = 1024;
+
 impl Store {
     /// A page of a bucket's listing.
     pub async fn list(&self, bucket: &str, request: ListRequest) -> Result<ListPage, ObjectError> {
@@ -127,7 +130,8 @@ impl Store {
             request.after.take_if(|(key, upload)| upload.is_none() && is_rolled_up(key))
         {
             // The previous page returned this prefix for all its keys.
-            request.after = Some((format!("{key}{}", char::MAX), None));
+            let greatest = char::MAX.to_string().repeat(KEY_BYTES_MAX / char::MAX.len_utf8());
+            request.after = Some((format!("{key}{greatest}"), None));
         }
         let bucket = self.known_bucket(bucket).await?;
         let _turn = self.core.reserve_listing().await?;

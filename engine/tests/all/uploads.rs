@@ -265,6 +265,27 @@ fn only_the_last_page_of_uploads_has_fewer_than_requested() {
     });
 }
 
+#[test]
+fn a_listing_of_uploads_continues_after_all_keys_of_a_common_prefix() {
+    let (_simulation, node) = model::new_node(1, layout());
+    model::start(&node, layout()).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for key in [format!("a/{}x", char::MAX.to_string().repeat(255)), "b".to_owned()] {
+            upload(&store, &key, Content { seed: 1, len: 1 }).await.unwrap();
+        }
+        let list = async |after| {
+            let delimiter = Some("/".to_owned());
+            let request = ListUploadsRequest { prefix: String::new(), delimiter, after, max_uploads: 1 };
+            store.list_uploads(BUCKET, request).await.unwrap()
+        };
+        let first = list(None).await;
+        assert_eq!(first.prefixes, ["a/"]);
+        let second = list(first.next).await;
+        assert_eq!(second.uploads.iter().map(|upload| upload.key.as_str()).collect::<Vec<_>>(), ["b"]);
+        assert_eq!(second.next, None);
+    });
+}
+
 /// They are removed together when the upload is completed.
 #[test]
 fn an_upload_is_never_listed_without_its_parts() {

@@ -11,6 +11,7 @@ use crate::request::{ANONYMOUS, Request};
 use crate::value::{Value, parse_date, parse_flag, parse_number};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use std::collections::HashSet;
 
 /// Values of a request that are counted in the time of a step of a comparison.
 const VALUES_PER_STEP: usize = 32;
@@ -53,10 +54,10 @@ impl Condition {
                 return Err(Problem::Duplicate(name.clone()).expected("each operator once", name));
             }
             operators.push(name);
-            let first = conditions.len();
+            let mut seen = HashSet::new();
             for (key, values) in keys.as_object()? {
                 let condition = Condition::parse(operator, name, key, values, has_variables)?;
-                if conditions[first..].iter().any(|earlier: &Condition| earlier.key == condition.key) {
+                if !seen.insert(condition.key.clone()) {
                     return Err(Problem::Duplicate(key.clone()).expected("each key once", key));
                 }
                 conditions.push(condition);

@@ -283,15 +283,14 @@ impl KeyName {
         KEYS.iter().find(|(name, ..)| *name == self).map_or("", |(_, text, _)| text)
     }
 
-    /// Whether requests for an action can have the key.
-    pub(crate) fn is_supported_by(self, action: Action) -> bool {
-        let support = KEYS.iter().find(|(name, ..)| *name == self).and_then(|(.., support)| *support);
-        support.is_none_or(|actions| actions.contains(&action))
+    /// The actions whose requests can have the key. `None` where all can.
+    pub(crate) fn supporting_actions(self) -> Option<&'static [Action]> {
+        KEYS.iter().find(|(name, ..)| *name == self).and_then(|(.., support)| *support)
     }
 }
 
 /// A condition key: what policies ask of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConditionKey {
     /// Which one.
     pub name: KeyName,
@@ -383,9 +382,9 @@ mod tests {
 
     #[test]
     fn keys_know_their_actions() {
-        assert!(KeyName::S3Prefix.is_supported_by(Action::ListBucket));
-        assert!(!KeyName::S3Prefix.is_supported_by(Action::GetObject));
-        assert!(KeyName::AwsSourceIp.is_supported_by(Action::GetObject));
-        assert!(KeyName::Other.is_supported_by(Action::GetObject));
+        let of_prefix = KeyName::S3Prefix.supporting_actions().unwrap();
+        assert_eq!(of_prefix, [Action::ListBucket, Action::ListBucketVersions]);
+        assert_eq!(KeyName::AwsSourceIp.supporting_actions(), None);
+        assert_eq!(KeyName::Other.supporting_actions(), None);
     }
 }

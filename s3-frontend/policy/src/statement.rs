@@ -8,6 +8,7 @@ use crate::key::KeyName;
 use crate::principal::{PrincipalMatch, Principals};
 use crate::request::Request;
 use crate::resource::{Fingerprint, Resources};
+use std::collections::HashSet;
 
 /// What a policy belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -296,16 +297,43 @@ fn check_conditions(
     if !matches!(kind, PolicyKind::Bucket(_)) {
         return Ok(conditions);
     }
+    let mut checked = HashSet::new();
     for condition in &conditions {
         let key = &condition.key;
         if key.name == KeyName::Other {
             return Err(Problem::ConditionKey.expected("a key of aws: or s3:", format!("{:?}", key.detail)));
         }
-        let is_supported = |action| key.name.is_supported_by(action);
-        if let Some(entry) = entries.iter().find(|entry| !entry.actions.iter().any(is_supported)) {
+        // Each name once: a statement can have thousands of actions, and conditions on hundreds of tags.
+        if !checked.insert(key.name) {
+            continue;
+        }
+        let Some(supporting) = key.name.supporting_actions() else { continue };
+        let supports_key =
+            |entry: &ActionEntry<'_>| supporting.iter().any(|action| entry.actions.contains(*action));
+        if let Some(entry) = entries.iter().find(|entry| !supports_key(entry)) {
             let found = format!("{} with {:?}", key.name.text(), entry.text);
             return Err(Problem::ConditionNotApplicable.expected("keys that every action supports", found));
         }
     }
     Ok(conditions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// This would take minutes if each condition were compared with each action, or with each other condition.
+    #[test]
+    fn many_actions_and_conditions_take_no_quadratic_time() {
+        let actions = vec![r#""*""#; 5000].join(",");
+        let keys: Vec<_> = (0..100_000).map(|tag| format!(r#""s3:ExistingObjectTag/{tag}": true"#)).collect();
+        let keys = keys.join(",");
+        let text = format!(
+            r#"{{"Effect": "Allow", "Principal": "*", "Action": [{actions}], "Resource": "arn:aws:s3:::b/*",
+                "Condition": {{"Null": {{{keys}}}}}}}"#
+        );
+        let json = Json::Object(Json::parse_object(&text).unwrap());
+        let statement = Statement::parse(&json, PolicyKind::Bucket("b"), true).unwrap();
+        assert_eq!(statement.conditions.len(), 100_000);
+    }
 }

@@ -1,6 +1,7 @@
 //! The actions that policies name, and sets of them.
 
-use crate::wildcard::matches_name;
+use crate::wildcard::Name;
+use std::sync::LazyLock;
 
 /// What an action is done to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -300,6 +301,11 @@ impl std::fmt::Display for Action {
     }
 }
 
+/// The service and the name of each action.
+static NAMES: LazyLock<Vec<(Name, Name)>> = LazyLock::new(|| {
+    Action::ALL.iter().map(|action| (Name::new(action.service()), Name::new(action.name()))).collect()
+});
+
 const WORDS: usize = Action::ALL.len().div_ceil(64);
 
 /// A set of actions, one bit each.
@@ -309,8 +315,11 @@ pub(crate) struct ActionSet([u64; WORDS]);
 impl ActionSet {
     /// Those whose service and name match the patterns.
     pub(crate) fn matching(service: &str, name: &str) -> ActionSet {
-        let is_meant =
-            |action: &Action| matches_name(service, action.service()) && matches_name(name, action.name());
+        let names = NAMES.as_slice();
+        let is_meant = |action: &Action| {
+            let (own_service, own_name) = &names[*action as usize];
+            own_service.matches(service) && own_name.matches(name)
+        };
         Action::ALL.iter().copied().filter(is_meant).collect()
     }
 
@@ -356,6 +365,7 @@ mod tests {
         for action in Action::ALL {
             assert_eq!(Action::from_name(&action.to_string()), Some(*action));
             assert_eq!(Action::from_name(&action.to_string().to_uppercase()), Some(*action));
+            assert!(ActionSet::matching(action.service(), action.name()).iter().eq([*action]), "{action}");
         }
         assert_eq!(Action::from_name("s3:getobject"), Some(Action::GetObject));
         assert_eq!(Action::from_name("admin:CreateUser"), Some(Action::CreateUser));

@@ -1,7 +1,7 @@
 //! Texts of policies with wildcards and variables, taken apart when the policy is parsed.
 
 use crate::key::{ConditionKey, KeyName};
-use crate::request::Request;
+use crate::request::{Effort, Request};
 use crate::value::Value;
 use crate::wildcard::{self, Step, char_len};
 use std::borrow::Cow;
@@ -27,6 +27,8 @@ pub(crate) struct Pattern(Option<Box<[Part]>>);
 
 /// Bytes of a variable's value that take as long as a step of a comparison.
 const BYTES_PER_STEP: usize = 8;
+/// Bytes that are compared in the time of a step. After a `*`, a long text is compared at each position.
+const COMPARED_BYTES_PER_STEP: usize = 256;
 
 const ANYTHING: &[Part] = &[Part::Any];
 
@@ -83,7 +85,7 @@ impl Pattern {
 
     /// Whether the whole text matches. `None` where that depends on a variable that the request does not have.
     pub(crate) fn matches<'p>(&'p self, text: &[u8], request: &'p Request<'_>) -> Option<bool> {
-        let may_go_on = || request.effort.step();
+        let effort = Some(request.effort);
         // Once, not at each step: the value of a variable may be long.
         let value = |part: &'p Part| match part {
             Part::Variable(key, default) => resolve(key, default.as_deref(), request),
@@ -93,15 +95,15 @@ impl Pattern {
         // Few patterns have several, and only those need memory.
         if let (first, None) = (variables.next(), variables.next()) {
             let value = first.and_then(value);
-            return match_parts(self.parts(), |part| (part, value.as_deref()), text, may_go_on);
+            return match_parts(self.parts(), |part| (part, value.as_deref()), text, effort);
         }
         let parts: Vec<_> = self.parts().iter().map(|part| (part, value(part))).collect();
-        match_parts(&parts, |(part, value)| (*part, value.as_deref()), text, may_go_on)
+        match_parts(&parts, |(part, value)| (*part, value.as_deref()), text, effort)
     }
 
     /// Whether the whole text matches, whatever the request says.
     pub(crate) fn accepts(&self, text: &str) -> bool {
-        match_parts(self.parts(), |part| (part, None), text.as_bytes(), || true) == Some(true)
+        match_parts(self.parts(), |part| (part, None), text.as_bytes(), None) == Some(true)
     }
 
     /// Whether the text is the same but for upper and lower case. Wildcards have no meaning here. `None` as in [`Pattern::matches`].
@@ -148,15 +150,17 @@ fn match_parts<'a, T>(
     parts: &'a [T],
     with_value: impl Fn(&'a T) -> (&'a Part, Option<&'a str>),
     text: &[u8],
-    may_go_on: impl Fn() -> bool,
+    effort: Option<&Effort>,
 ) -> Option<bool> {
     let is_unresolved = Cell::new(false);
-    let take = |text: &str, rest: &[u8]| match rest.starts_with(text.as_bytes()) {
-        true => Step::Take(text.len()),
-        false => Step::Fail,
+    let take = |text: &str, rest: &[u8]| {
+        if let Some(effort) = effort {
+            effort.spend(text.len().min(rest.len()) / COMPARED_BYTES_PER_STEP);
+        }
+        if rest.starts_with(text.as_bytes()) { Step::Take(text.len()) } else { Step::Fail }
     };
     let is_match = wildcard::matches(parts, text, |part, rest| match with_value(part) {
-        _ if !may_go_on() => Step::Stop,
+        _ if effort.is_some_and(|effort| !effort.step()) => Step::Stop,
         (Part::Text(text), _) => take(text, rest),
         (Part::Any, _) => Step::Star,
         (Part::One, _) if rest.is_empty() => Step::Fail,
@@ -185,6 +189,10 @@ fn resolve<'a>(
     default: Option<&'a str>,
     request: &'a Request<'_>,
 ) -> Option<Cow<'a, str>> {
+    // The request is denied then, whatever the value is.
+    if request.effort.is_used_up() {
+        return None;
+    }
     let value = request.value(key, 0).filter(|_| request.value(key, 1).is_none());
     let value = value.map(Value::text);
     // Headers can be long, and a policy can name them often.

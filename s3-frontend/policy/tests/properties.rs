@@ -2,11 +2,12 @@
 
 use buckets_policy::{
     Action, BUILTIN_POLICIES, ConditionKey, Context, Decision, Document, Effort, Identity, IdentityKind,
-    Policies, PolicyError, PolicyKind, PolicyRef, Principal, Reason, Request, Resource, StatementRef,
+    Policies, PolicyError, PolicyKind, PolicyRef, Principal, Reason, Request, Resource, StatementRef, Value,
     builtin_policy, decide,
 };
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
+use std::cell::Cell;
 use std::net::IpAddr;
 
 const KINDS: [PolicyKind<'_>; 4] =
@@ -189,6 +190,44 @@ fn long_headers_are_compared_up_to_the_first_difference() {
     for _ in 0..20 {
         assert!(!decide_by_bucket(&policy, &context, &Effort::default()).is_allowed());
     }
+}
+
+#[test]
+fn long_texts_after_a_star_count_by_their_length() {
+    let condition = format!(r#"{{"StringNotLike": {{"aws:UserAgent": "*{}b"}}}}"#, "a".repeat(16_000));
+    let policy = bucket_policy("Allow", &condition).unwrap();
+    let key = ConditionKey::parse("aws:UserAgent").unwrap();
+    let decide_for =
+        |bytes| decide_by_bucket(&policy, &vec![(key.clone(), "a".repeat(bytes))], &Effort::default());
+    assert_eq!(decide_for(1000), Decision::Allowed { by: FIRST_OF_BUCKET });
+    assert_eq!(decide_for(30_000), Decision::Denied { by: Reason::TooManyWildcards });
+}
+
+/// Has the same text for every key, and counts how often it is read.
+struct CountedText {
+    text: String,
+    reads: Cell<usize>,
+}
+
+impl Context for CountedText {
+    fn value(&self, _: &ConditionKey, nth: usize) -> Option<Value<'_>> {
+        self.reads.set(self.reads.get() + usize::from(nth == 0));
+        (nth == 0).then_some(Value::Text(&self.text))
+    }
+}
+
+#[test]
+fn variables_are_not_read_after_the_effort_is_used_up() {
+    let texts = vec![r#""x${aws:Referer}""#; 1000].join(",");
+    let text = format!(
+        r#"{{"Version": "2012-10-17", "Statement": {{"Effect": "Allow", "Principal": "*", "Action": "s3:*",
+            "Resource": "arn:aws:s3:::b/*", "Condition": {{"StringNotEqualsIgnoreCase": {{"aws:Referer": [{texts}]}}}}}}}}"#
+    );
+    let policy = Document::parse(&text, PolicyKind::Bucket("b")).unwrap();
+    let context = CountedText { text: "a".repeat(30_000), reads: Cell::new(0) };
+    let decision = decide_by_bucket(&policy, &context, &Effort::default());
+    assert_eq!(decision, Decision::Denied { by: Reason::TooManyWildcards });
+    assert!(context.reads.get() < 500, "{} reads", context.reads.get());
 }
 
 const FIRST_OF_BUCKET: Reason = Reason::Statement(StatementRef { policy: PolicyRef::Resource, number: 1 });

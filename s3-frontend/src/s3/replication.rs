@@ -168,18 +168,18 @@ impl ReplicationRules {
         let applies = move |rule: &&ReplicationRule| {
             rule.is_enabled && key.starts_with(&rule.prefix) && rule.tags.iter().all(has_tag)
         };
-        let is_first = move |(at, rule): &(usize, &ReplicationRule)| {
-            let others = self
-                .rules
-                .iter()
-                .enumerate()
-                .filter(|(_, other)| other.target == rule.target && applies(other));
-            others
-                .max_by_key(|(at, other)| (other.priority.unwrap_or(0), std::cmp::Reverse(*at)))
-                .is_some_and(|(first, _)| first == *at)
-        };
-        let all = self.rules.iter().enumerate().filter(move |(_, rule)| applies(rule));
-        all.filter(is_first).map(|(_, rule)| rule)
+        // One pass: there can be a thousand rules, but only as many targets as the operator has configured.
+        let mut chosen: Vec<&ReplicationRule> = Vec::new();
+        for rule in self.rules.iter().filter(applies) {
+            let is_preferred = |earlier: &&ReplicationRule| {
+                earlier.target == rule.target && earlier.priority.unwrap_or(0) >= rule.priority.unwrap_or(0)
+            };
+            if !chosen.iter().any(is_preferred) {
+                chosen.retain(|earlier| earlier.target != rule.target);
+                chosen.push(rule);
+            }
+        }
+        chosen.into_iter()
     }
 
     pub(crate) fn to_xml(&self) -> XmlWriter {
@@ -273,6 +273,19 @@ mod tests {
         assert_eq!(of_key("logs/a"), [("backup".to_owned(), false), ("other".to_owned(), true)]);
         let again = ReplicationRules::from_xml(&rules.to_xml().into_bytes(), |_| true);
         assert_eq!(again.unwrap(), rules);
+    }
+
+    /// This would take minutes if each rule were compared with each other one.
+    #[test]
+    fn the_first_of_many_equal_rules_is_found_in_one_pass() {
+        let numbered = |number: u32| ReplicationRule {
+            id: number.to_string(),
+            is_enabled: true,
+            ..ReplicationRule::default()
+        };
+        let rules = ReplicationRules { role: String::new(), rules: (0..200_000).map(numbered).collect() };
+        let ids: Vec<&str> = rules.of_object("key", None).map(|rule| rule.id.as_str()).collect();
+        assert_eq!(ids, ["0"]);
     }
 
     #[test]

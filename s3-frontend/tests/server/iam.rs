@@ -530,6 +530,9 @@ fn simulations_say_what_policies_allow() {
 
         let other = [("PolicySourceArn", "arn:aws:iam::000000000000:user/anna"), question[1]];
         root.query("iam", "SimulatePrincipalPolicy", &other).await.expect_error(404, "NoSuchEntity");
+        let long_arn = format!("arn:{}", "a".repeat(2045));
+        let too_long = [source, question[1], ("ResourceArns.member.1", long_arn.as_str())];
+        root.query("iam", "SimulatePrincipalPolicy", &too_long).await.expect_error(400, "ValidationError");
         let of_organization =
             "OrderedOrganizationPolicyInputList.member.1.ServiceControlPolicyInputList.member.1";
         for other in ["ResourcePolicy", of_organization] {

@@ -14,6 +14,8 @@ use std::rc::Rc;
 
 /// Decisions of one answer.
 const DECISIONS_MAX: usize = 1000;
+/// Bytes of the ARN of a resource. The answer repeats it for each action.
+const ARN_BYTES_MAX: usize = 2048;
 
 /// Parameters that would change the decisions.
 const UNSUPPORTED: [&str; 6] = [
@@ -133,6 +135,9 @@ fn decide(call: &Call<'_>, action: &str, arn: &str) -> QueryResult<Outcome> {
 
 /// What an ARN names. `*` stands for the account.
 fn resource_of(arn: &str) -> QueryResult<Resource<'_>> {
+    if arn.len() > ARN_BYTES_MAX {
+        return Err(QueryError::invalid(format!("An ARN has at most {ARN_BYTES_MAX} bytes.")));
+    }
     match arn.strip_prefix("arn:aws:s3:::").map(|name| (name, name.split_once('/'))) {
         Some((_, Some((bucket, key)))) => Ok(Resource::Object { bucket, key }),
         Some((bucket, None)) => Ok(Resource::Bucket(bucket)),

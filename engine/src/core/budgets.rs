@@ -29,10 +29,10 @@ const SMALL_COPIES_MAX: usize = 64;
 const AHEAD_MAX: usize = 16;
 /// Memory of one core for blocks that are compressed, in bytes. Whoever has some may wait for other memory, but not the reverse.
 const COMPRESSION_BYTES_MAX: usize = 64 << 20;
-/// Memory of one core for chunks that are repaired, in bytes: windows of four large parts, so that some are read while others are written.
-const REPAIR_BYTES_MAX: usize = 8 << 20;
+/// Memory of one core for chunks that are repaired, in bytes: windows of eight large parts, so that some are read while others are written.
+const REPAIR_BYTES_MAX: usize = 16 << 20;
 /// While the core serves clients, each byte counts so many times. That leaves many small parts, or one window: more would let clients wait longer.
-const REPAIR_WEIGHT_WITH_CLIENTS: usize = 4;
+const REPAIR_WEIGHT_WITH_CLIENTS: usize = 8;
 /// Listings of one core at the same time. Each collects the entries of all partitions: some MB, if keys are long.
 const LISTINGS_MAX: usize = 64;
 /// How long a request waits for a share of this memory.
@@ -153,6 +153,6 @@ mod tests {
     fn several_large_parts_are_repaired_at_once_only_without_clients() {
         // A window that is read, and what is reconstructed from it.
         let at_once = |has_clients| REPAIR_BYTES_MAX / repair_cost(2 << 20, has_clients);
-        assert_eq!([false, true].map(at_once), [4, 1]);
+        assert_eq!([false, true].map(at_once), [8, 1]);
     }
 }

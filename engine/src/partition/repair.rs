@@ -37,8 +37,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Number of parts that one core repairs in parallel.
-const AT_ONCE: usize = 8;
+/// Number of parts that one core repairs in parallel. A small part mostly waits for flushes, which many of them can share.
+const AT_ONCE: usize = 32;
+/// The same while the core serves clients.
+const AT_ONCE_WITH_CLIENTS: usize = 8;
 /// While a core serves clients, a part that only moves begins if fewer than this are in progress.
 const MOVES_AT_ONCE: usize = 2;
 /// It is then followed by a pause that is so many times as long as it took, up to the maximum.
@@ -94,8 +96,10 @@ pub(crate) async fn repair_chunks(core: Rc<Core>) {
     loop {
         while under_way.len() < AT_ONCE && may_write(&core) {
             let now = core.env.now();
-            let yields = core.current.has_clients(now) && core.partitions.repairs.is_move_next(now);
-            if yields && under_way.len() >= MOVES_AT_ONCE {
+            let has_clients = core.current.has_clients(now);
+            let yields = has_clients && core.partitions.repairs.is_move_next(now);
+            let with_clients = if yields { MOVES_AT_ONCE } else { AT_ONCE_WITH_CLIENTS };
+            if has_clients && under_way.len() >= with_clients {
                 break;
             }
             let Some(part) = core.partitions.repairs.begin(now) else { break };

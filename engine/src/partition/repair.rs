@@ -39,8 +39,8 @@ use std::time::Duration;
 
 /// Number of parts that one core repairs in parallel. A small part mostly waits for flushes, which many of them can share.
 const AT_ONCE: usize = 32;
-/// The same while the core serves clients.
-const AT_ONCE_WITH_CLIENTS: usize = 8;
+/// The same while the core serves clients, or with a throttle: parts that have begun and wait for that may no longer be needed afterwards.
+const AT_ONCE_LIMITED: usize = 8;
 /// While a core serves clients, a part that only moves begins if fewer than this are in progress.
 const MOVES_AT_ONCE: usize = 2;
 /// It is then followed by a pause that is so many times as long as it took, up to the maximum.
@@ -98,8 +98,8 @@ pub(crate) async fn repair_chunks(core: Rc<Core>) {
             let now = core.env.now();
             let has_clients = core.current.has_clients(now);
             let yields = has_clients && core.partitions.repairs.is_move_next(now);
-            let with_clients = if yields { MOVES_AT_ONCE } else { AT_ONCE_WITH_CLIENTS };
-            if has_clients && under_way.len() >= with_clients {
+            let is_limited = has_clients || core.map.topology().throttle.bytes_per_second.is_some();
+            if is_limited && under_way.len() >= if yields { MOVES_AT_ONCE } else { AT_ONCE_LIMITED } {
                 break;
             }
             let Some(part) = core.partitions.repairs.begin(now) else { break };

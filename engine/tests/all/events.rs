@@ -581,19 +581,19 @@ fn deletions_succeed_whose_events_do_not_fit_one_log_entry() {
         store.handle_events(target.clone());
         store.create_bucket(BUCKET, "").await.unwrap();
         let mut deletions = Vec::new();
-        for number in 0..20 {
+        for number in 0..60 {
             let key = format!("k{number}");
             put(&store, &key, Content { seed: 1, len: 0 }, WriteCondition::Always).await.unwrap();
             deletions.push(Deletion { key, ..Deletion::default() });
         }
         notify(&store, false).await;
         // Long keys would do in a release build. Here their rows alone fill a proposal.
-        let requester = Requester { principal: "\u{1}".repeat(40_000), ..Requester::default() };
+        let requester = Requester { principal: "\u{1}".repeat(15_000), ..Requester::default() };
         for deleted in store.delete_many(BUCKET, deletions, Some(Box::new(requester))).await {
             deleted.unwrap();
         }
         store.env().sleep(Duration::from_secs(10)).await;
-        assert_eq!(target.accepted.get(), 20);
+        assert_eq!(target.accepted.get(), 60);
     });
 }
 

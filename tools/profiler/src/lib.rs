@@ -264,7 +264,8 @@ mod tests {
             assert_eq!(node, "n1");
             let cpu: f64 = threads.iter().map(|thread| thread.cpu).sum();
             for (thread, name) in [("spin-1", "spin_in_the_test"), ("allocate-1", "allocate_in_the_test")] {
-                let found = functions.iter().find(|function| function.name.contains(name));
+                // Its name is also part of those of its closures, and of generic functions that get them.
+                let found = functions.iter().find(|function| function.name.ends_with(name));
                 let found = found.unwrap_or_else(|| panic!("{name} is not in {functions:#?}"));
                 // The two threads may have got very different times.
                 let part = cpu_of(&profile, thread) / cpu;

@@ -163,10 +163,14 @@ impl Nodes {
             let host = &disk.endpoint.node().unwrap().host;
             let node = nodes.iter().find(|node| node.name() == *host).unwrap();
             node.disk(disk.endpoint.path());
+            // The root group is on the disks of the first partition. The topology of so many disks does not fit in a record of a tiny log.
+            let has_root = topology.partitions[0].places.iter().any(|place| place.disk == disk.number);
+            let is_large = has_root && plan.nodes * plan.disks_per_node > 300;
+            let sizes = if is_large { format::DiskSizes::Dev } else { format::DiskSizes::Tiny };
             let (topology, disk) = (topology.clone(), disk.clone());
             let format = format_of(&topology, disk.uuid);
             node.run(0, |env| async move {
-                let (path, sizes) = (disk.endpoint.path().as_ref(), format::DiskSizes::Tiny);
+                let path = disk.endpoint.path().as_ref();
                 format::format_disk(&env, path, &format, Some(&topology), FormatMode::New, sizes)
                     .await
                     .unwrap();

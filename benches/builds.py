@@ -4,7 +4,7 @@
     ./benches/builds.py OLD/target/release target/release [DIRECTORY]
 
 Each build runs a node with four disks, which are directories in DIRECTORY (default: here), coded 2+2. They do the same jobs in turns, so that other
-load affects both. The servers have CPU 0 and the client, which is that of the second build, has CPU 1. That takes eight minutes.
+load affects both. The servers have CPU 0 and the client, which is that of the second build, has CPU 1. That takes a quarter of an hour.
 """
 
 import contextlib
@@ -19,11 +19,12 @@ from rebuild import Node
 ROUNDS = 7
 TURN_SECONDS = 2
 # In short turns, compactions of the index mostly happen while the other build is measured.
-LONG_JOB, LONG_TURN_SECONDS = "PUT 4 KiB, 32 clients, long turns", 12
+LONG_TURN_SECONDS = 12
 JOBS = {
     "PUT 4 KiB, 1 client": ("--rw", "put"),
+    "PUT 4 KiB, 1 client, long turns": ("--rw", "put"),
     "PUT 4 KiB, 32 clients": ("--rw", "put", "--iodepth", "32"),
-    LONG_JOB: ("--rw", "put", "--iodepth", "32"),
+    "PUT 4 KiB, 32 clients, long turns": ("--rw", "put", "--iodepth", "32"),
     "GET 4 KiB, 32 clients": ("--rw", "get", "--iodepth", "32"),
     "HEAD, 32 clients": ("--rw", "head", "--iodepth", "32"),
     "LIST, pages of 1,000 keys, 32 clients": ("--rw", "list", "--iodepth", "32"),
@@ -49,7 +50,7 @@ def compare(name, options, old, new):
     for bench in (old, new):
         bench(*options, "--runtime", "1s")
     pairs = []
-    runtime = f"{LONG_TURN_SECONDS if name == LONG_JOB else TURN_SECONDS}s"
+    runtime = f"{LONG_TURN_SECONDS if name.endswith('long turns') else TURN_SECONDS}s"
     for turn in range(ROUNDS):
         order = (old, new) if turn % 2 == 0 else (new, old)
         measured = {bench: figures(bench(*options, "--runtime", runtime, "--prepare=no")) for bench in order}

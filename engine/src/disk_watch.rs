@@ -176,7 +176,7 @@ async fn look_for_disk(core: &Rc<Core>, index: DiskIndex, again: Opening) -> boo
     // A disk that was added later has no topology before it is opened for the first time.
     let came_later = found.as_ref().is_ok_and(|format| format.sets.is_empty());
     // The disk may be being formatted right now.
-    let is_there = wrong_disk(found, mapped.uuid).is_none()
+    let is_there = wrong_disk(found.as_ref(), mapped.uuid).is_none()
         && (came_later || Disk::is_formatted(&core.env, &mapped.path).await);
     if !is_there {
         return false;
@@ -317,7 +317,7 @@ async fn why_gone(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Option<Stri
         found = core.env.timeout(HANGING_AFTER - LATE_AFTER, check).await;
     }
     match found {
-        Some(found) => wrong_disk(found, core.map.disk(index).uuid),
+        Some(found) => wrong_disk(found.as_deref(), core.map.disk(index).uuid),
         None => Some(not_responding(HANGING_AFTER)),
     }
 }
@@ -335,7 +335,7 @@ fn compare_with_voters(core: &Rc<Core>, disk: DiskIndex) {
 }
 
 /// Why the disk found at a path is not the expected one; `None` if it is.
-fn wrong_disk(found: Result<FormatJson, DiskOpenError>, expected: DiskUuid) -> Option<String> {
+fn wrong_disk(found: Result<&FormatJson, &DiskOpenError>, expected: DiskUuid) -> Option<String> {
     match found {
         Ok(format) if format.disk == expected => None,
         Ok(format) => Some(format!(

@@ -3,17 +3,16 @@
 use crate::chunk::Chunks;
 use crate::counters::Counters;
 use crate::fence::Fence;
+use crate::identity::Identity;
 use crate::limits::DiskOptions;
 use crate::locks::Locks;
 use crate::replica::ReplicaStore;
 use crate::reserve::Reserve;
-use crate::superblock::Superblock;
 use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::record::Checkpoint;
 use crate::wal::segment::Segments;
 use buckets_env::{Env, FileLock, WaitList};
-use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DiskUuid, GroupId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,8 +25,8 @@ pub(crate) struct DiskCore {
     /// Held until the last handle of the disk is dropped.
     pub(crate) _lock: FileLock,
     pub(crate) uuid: DiskUuid,
-    /// As they were when the disk was opened.
-    pub(crate) identity: (FormatJson, Superblock),
+    /// As it was when the disk was opened.
+    pub(crate) identity: Identity,
     pub(crate) options: DiskOptions,
     pub(crate) fence: Fence,
     pub(crate) counters: Counters,

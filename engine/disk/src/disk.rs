@@ -46,12 +46,12 @@ impl Disk {
 
     /// The identity of the disk in `path`, without opening it.
     pub async fn identify(env: &Env, path: &Path) -> Result<FormatJson, DiskOpenError> {
-        identity::read(env, path).await.map(|(format, _)| format)
+        identity::read(env, path, None).await.map(|found| Rc::unwrap_or_clone(found.format))
     }
 
     /// The identity in the disk's directory, which may be another disk now. If `format.json` or the superblock is damaged while the other one is
     /// still that of this disk, it is written again.
-    pub async fn check_identity(&self) -> Result<FormatJson, DiskOpenError> {
+    pub async fn check_identity(&self) -> Result<Rc<FormatJson>, DiskOpenError> {
         identity::check(&self.core.env, &self.core.path, &self.core.identity).await
     }
 

@@ -33,6 +33,7 @@ use bytes::BufMut;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 /// Whether a formatted disk may be formatted again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +42,15 @@ pub enum FormatMode {
     New,
     /// Also a formatted disk. All its data is destroyed.
     Overwrite,
+}
+
+/// What says which disk this is.
+#[derive(Clone)]
+pub(crate) struct Identity {
+    pub(crate) format: Rc<FormatJson>,
+    /// The bytes that `format` was parsed from.
+    format_file: Vec<u8>,
+    pub(crate) superblock: Superblock,
 }
 
 pub(crate) fn system_dir(disk: &Path) -> PathBuf {
@@ -243,8 +253,13 @@ async fn create_log(env: &Env, path: &Path, format: &FormatJson, options: &DiskO
     Ok(())
 }
 
-/// Reads the disk's identity, and checks that its files belong together.
-pub(crate) async fn read(env: &Env, path: &Path) -> Result<(FormatJson, Superblock), DiskOpenError> {
+/// Reads the disk's identity, and checks that its files belong together. `format.json` names all founding disks of the deployment, so it is not parsed
+/// again if it has not changed since `known` was read.
+pub(crate) async fn read(
+    env: &Env,
+    path: &Path,
+    known: Option<&Identity>,
+) -> Result<Identity, DiskOpenError> {
     let file = system_dir(path).join(FORMAT_FILE);
     let bytes = match env.read_file(&file).await {
         Ok(bytes) => bytes,
@@ -253,8 +268,13 @@ pub(crate) async fn read(env: &Env, path: &Path) -> Result<(FormatJson, Superblo
         }
         Err(source) => return Err(DiskOpenError::Io { path: file, doing: "read it", source }),
     };
-    let format = FormatJson::parse(&bytes)
-        .map_err(|error| DiskOpenError::FormatDamaged { path: path.to_owned(), what: error.to_string() })?;
+    let format = match known.filter(|known| known.format_file == bytes) {
+        Some(known) => known.format.clone(),
+        None => FormatJson::parse(&bytes).map(Rc::new).map_err(|error| DiskOpenError::FormatDamaged {
+            path: path.to_owned(),
+            what: error.to_string(),
+        })?,
+    };
     let superblock = read_superblock(env, path).await?;
     if (superblock.disk, superblock.deployment) != (format.disk, format.deployment) {
         return Err(DiskOpenError::Swapped {
@@ -263,32 +283,28 @@ pub(crate) async fn read(env: &Env, path: &Path) -> Result<(FormatJson, Superblo
             superblock: superblock.disk.to_string(),
         });
     }
-    Ok((format, superblock))
+    Ok(Identity { format, format_file: bytes, superblock })
 }
 
 /// The identity in the directory of an open disk, which was `known` when it was opened. `format.json` or the superblock is written again if it
 /// is damaged while the other one is unchanged.
-pub(crate) async fn check(
-    env: &Env,
-    path: &Path,
-    known: &(FormatJson, Superblock),
-) -> Result<FormatJson, DiskOpenError> {
-    let damage = match read(env, path).await {
-        Ok((found, _)) => return Ok(found),
+pub(crate) async fn check(env: &Env, path: &Path, known: &Identity) -> Result<Rc<FormatJson>, DiskOpenError> {
+    let damage = match read(env, path, Some(known)).await {
+        Ok(found) => return Ok(found.format),
         Err(damage) => damage,
     };
-    let (format, superblock) = known;
+    let Identity { format, superblock, .. } = known;
     let format_file = system_dir(path).join(FORMAT_FILE);
     let written = match damage {
         DiskOpenError::FormatDamaged { .. } | DiskOpenError::Io { .. } => {
             if read_superblock(env, path).await.ok().as_ref() != Some(superblock) {
                 return Err(damage);
             }
-            env.write_file_durably(&format_file, &format.to_bytes()).await
+            env.write_file_durably(&format_file, &known.format_file).await
         }
         DiskOpenError::SuperblockDamaged { .. } => {
             let found = env.read_file(&format_file).await.ok();
-            if found.and_then(|bytes| FormatJson::parse(&bytes).ok()).as_ref() != Some(format) {
+            if found.and_then(|bytes| FormatJson::parse(&bytes).ok()).as_ref() != Some(&**format) {
                 return Err(damage);
             }
             env.write_file_durably(&system_dir(path).join(SUPERBLOCK_FILE), &superblock.encode()).await
@@ -309,16 +325,12 @@ pub(crate) async fn check(
 
 /// Writes `format.json` and the superblock again, unless another disk is there now, or [`check`] has to repair one of them. While a disk is open, reads of
 /// `format.json` do not show what the disk has: the kernel returns it from memory. Of the superblock, one copy may be damaged.
-pub(crate) async fn rewrite(
-    env: &Env,
-    path: &Path,
-    (format, superblock): &(FormatJson, Superblock),
-) -> io::Result<()> {
-    match read(env, path).await {
-        Ok((found, _)) if found == *format => {
+pub(crate) async fn rewrite(env: &Env, path: &Path, known: &Identity) -> io::Result<()> {
+    match read(env, path, Some(known)).await {
+        Ok(found) if found.format == known.format => {
             let dir = system_dir(path);
-            env.write_file_durably(&dir.join(FORMAT_FILE), &format.to_bytes()).await?;
-            env.write_file_durably(&dir.join(SUPERBLOCK_FILE), &superblock.encode()).await
+            env.write_file_durably(&dir.join(FORMAT_FILE), &known.format_file).await?;
+            env.write_file_durably(&dir.join(SUPERBLOCK_FILE), &known.superblock.encode()).await
         }
         _ => Ok(()),
     }

@@ -12,14 +12,13 @@ use crate::counters::{CounterCells, Counters, add};
 use crate::disk::Disk;
 use crate::error::DiskOpenError;
 use crate::fence::Fence;
-use crate::identity;
+use crate::identity::{self, Identity};
 use crate::limits::DiskOptions;
 use crate::locks::Locks;
 use crate::read_again::read_again;
 use crate::replica::replay::ReplicaReplay;
 use crate::replica::{ReplicaStore, group_key, index_identity};
 use crate::reserve::Reserve;
-use crate::superblock::Superblock;
 use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::record::{Checkpoint, Record};
@@ -28,7 +27,6 @@ use crate::wal::segment::{self, Segments};
 use crate::{flusher, housekeeping};
 use buckets_env::{Env, FileLock, WaitList};
 use buckets_index::{Index, IndexError, IndexOptions, Position};
-use buckets_ring::format::FormatJson;
 use buckets_ring::id::GroupId;
 use buckets_ring::rebuild_progress::RebuildProgress;
 use std::cell::{Cell, RefCell};
@@ -44,7 +42,7 @@ impl Disk {
     pub async fn open(env: &Env, path: &Path, options: DiskOptions) -> Result<Disk, DiskOpenError> {
         options.check()?;
         // Its errors say best what is wrong.
-        identity::read(env, path).await?;
+        let before = identity::read(env, path, None).await?;
         let lock = env.lock_directory(path).await;
         let lock = lock.map_err(|source| DiskOpenError::Io {
             path: path.to_owned(),
@@ -52,13 +50,12 @@ impl Disk {
             source,
         })?;
         // Until now another process could format it.
-        let (format, superblock) = identity::read(env, path).await?;
+        let identity = identity::read(env, path, Some(&before)).await?;
         let opening = Opening {
             env: env.clone(),
             path: path.to_owned(),
             lock,
-            format,
-            superblock,
+            identity,
             options,
             fence: Fence::new(),
             counters: Rc::new(CounterCells::default()),
@@ -91,8 +88,7 @@ struct Opening {
     env: Env,
     path: PathBuf,
     lock: FileLock,
-    format: FormatJson,
-    superblock: Superblock,
+    identity: Identity,
     options: DiskOptions,
     fence: Fence,
     counters: Counters,
@@ -131,8 +127,12 @@ impl Opening {
         let Replayed { mut replicas, chunks, damaged, end } = replayed?;
         self.flush_log(&end).await.map_err(|source| self.io("flush the log", source))?;
         let next_lsn = chunks.last_lsn + 1;
-        let wal =
-            Wal::new(self.fence.clone(), self.counters.clone(), next_lsn, self.superblock.wal_segment_bytes);
+        let wal = Wal::new(
+            self.fence.clone(),
+            self.counters.clone(),
+            next_lsn,
+            self.identity.superblock.wal_segment_bytes,
+        );
         let mut stores = BTreeMap::new();
         for (group, opened) in groups {
             let OpenedGroup { index, lost } = opened;
@@ -158,9 +158,9 @@ impl Opening {
         let any_damage = damaged || table_lost || stores.values().any(ReplicaStore::damaged);
         let base = ChunkBase {
             env: self.env.clone(),
-            uuid: self.format.disk,
-            deployment: self.format.deployment,
-            kind: self.format.block_checksum,
+            uuid: self.identity.format.disk,
+            deployment: self.identity.format.deployment,
+            kind: self.identity.format.block_checksum,
             options: self.options.clone(),
             fence: self.fence.clone(),
             counters: self.counters.clone(),
@@ -175,12 +175,11 @@ impl Opening {
             written.map_err(|source| self.io("record that the chunks are lost", source))?;
         }
         let space_dir = identity::space_dir(&self.path);
-        let chunks =
-            recover(&space_dir, self.superblock.space_file_bytes, base, chunks).await.map_err(|error| {
-                match error {
-                    RecoverError::Io(source) => self.io("open chunk space", source),
-                    RecoverError::Table(what) => self.io("recover the chunk table", io::Error::other(what)),
-                }
+        let chunks = recover(&space_dir, self.identity.superblock.space_file_bytes, base, chunks)
+            .await
+            .map_err(|error| match error {
+                RecoverError::Io(source) => self.io("open chunk space", source),
+                RecoverError::Table(what) => self.io("recover the chunk table", io::Error::other(what)),
             })?;
         if table_lost {
             self.remove_old_chunk_tables().await?;
@@ -191,12 +190,12 @@ impl Opening {
             env: self.env.clone(),
             path: self.path.clone(),
             _lock: self.lock.clone(),
-            uuid: self.format.disk,
-            identity: (self.format.clone(), self.superblock),
+            uuid: self.identity.format.disk,
+            identity: self.identity.clone(),
             options: self.options.clone(),
             fence: self.fence.clone(),
             counters: self.counters.clone(),
-            seal: BatchSeal::new(self.format.disk),
+            seal: BatchSeal::new(self.identity.format.disk),
             wal,
             segments: RefCell::new(self.segments(end)),
             replicas: RefCell::new(stores),
@@ -302,7 +301,7 @@ impl Opening {
     }
 
     async fn open_index(&self, dir: PathBuf, key: &[u8]) -> Result<Index, IndexError> {
-        let identity = index_identity(self.format.disk, key);
+        let identity = index_identity(self.identity.format.disk, key);
         let index = Index::open(&self.env, dir, identity, self.index_options(key)).await?;
         self.indexes.borrow_mut().push(index.clone());
         Ok(index)
@@ -328,8 +327,8 @@ impl Opening {
         groups: &BTreeMap<GroupId, OpenedGroup>,
     ) -> Result<Replayed, DiskOpenError> {
         let dir = identity::wal_dir(&self.path);
-        let seal = BatchSeal::new(self.format.disk);
-        let replay = Replay::begin(&self.env, &dir, seal, self.superblock.wal_segment_bytes).await;
+        let seal = BatchSeal::new(self.identity.format.disk);
+        let replay = Replay::begin(&self.env, &dir, seal, self.identity.superblock.wal_segment_bytes).await;
         let mut replay = replay.map_err(|source| self.io("read the log", source))?;
         let mut reading = ReplayState {
             flushed: groups.iter().map(|(group, opened)| (*group, opened.index.flushed())).collect(),
@@ -419,7 +418,8 @@ impl Opening {
     }
 
     fn segments(&self, end: LogEnd) -> Segments {
-        let mut segments = Segments::new(identity::wal_dir(&self.path), self.superblock.wal_segment_bytes);
+        let mut segments =
+            Segments::new(identity::wal_dir(&self.path), self.identity.superblock.wal_segment_bytes);
         segments.number_used(end.newest_number);
         for live in end.live {
             segments.slot_used(live.segment.slot);

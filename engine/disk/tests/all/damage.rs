@@ -328,6 +328,18 @@ fn a_damaged_log_is_left_behind_while_the_disk_is_open() {
     });
 }
 
+/// It is checked twice per second, and its size grows with the deployment.
+#[test]
+fn an_unchanged_identity_is_not_parsed_again() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        let first = disk.check_identity().await.unwrap();
+        let second = disk.check_identity().await.unwrap();
+        assert!(Rc::ptr_eq(&first, &second));
+    });
+}
+
 #[test]
 fn a_damaged_identity_is_written_again_while_the_other_one_is_intact() {
     let (_simulation, node) = crate::rig::formatted(1);

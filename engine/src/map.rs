@@ -77,6 +77,8 @@ pub struct NodeMap {
     disks: boxcar::Vec<MappedDisk>,
     by_uuid: ArcSwap<BTreeMap<DiskUuid, DiskIndex>>,
     partitions: Vec<MappedPartition>,
+    /// See [`NodeMap::partitions_of`].
+    partitions_by_disk: ArcSwap<BTreeMap<DiskIndex, Vec<u16>>>,
     topology: ArcSwap<TopologyJson>,
     /// Its format level, which handshakes check.
     pub(crate) level: Arc<AtomicU16>,
@@ -115,6 +117,7 @@ impl NodeMap {
             disks: boxcar::Vec::new(),
             by_uuid: ArcSwap::default(),
             partitions: topology.partitions.iter().map(MappedPartition::new).collect(),
+            partitions_by_disk: ArcSwap::from_pointee(partitions_by_disk(topology)),
             topology: ArcSwap::from_pointee(topology.clone()),
             level: Arc::new(topology.level.into()),
             write_limit: WriteLimit::default(),
@@ -150,6 +153,8 @@ impl NodeMap {
         }
         // Disks first, because places refer to them.
         self.add_disks(topology, true, |_, _| (None, None));
+        // Before the places, so that whoever sees a move also finds it through its disks.
+        self.partitions_by_disk.store(Arc::new(partitions_by_disk(topology)));
         for (mapped, partition) in self.partitions.iter().zip(&topology.partitions) {
             mapped.set(partition);
         }
@@ -247,6 +252,12 @@ impl NodeMap {
     /// All groups, the root group first.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
         [GroupId::ROOT].into_iter().chain((0..self.partitions.len() as u16).map(GroupId::partition))
+    }
+
+    /// The partitions with a place that is on a disk, or moves away from it, in ascending order. Periodic work of a disk looks only at these, so that
+    /// its cost does not grow with the deployment.
+    pub(crate) fn partitions_of(&self, disk: DiskIndex) -> Vec<u16> {
+        self.partitions_by_disk.load().get(&disk).cloned().unwrap_or_default()
     }
 
     /// Whether the set of a key takes no uploads, because its space is kept for the chunks of a lost node ([`crate::reserve`]).
@@ -384,6 +395,18 @@ impl NodeMap {
     }
 }
 
+fn partitions_by_disk(topology: &TopologyJson) -> BTreeMap<DiskIndex, Vec<u16>> {
+    let mut by_disk: BTreeMap<DiskIndex, Vec<u16>> = BTreeMap::new();
+    for (number, partition) in (0u16..).zip(&topology.partitions) {
+        for disk in partition.numbered_places().flat_map(|(_, place)| place.disks()) {
+            by_disk.entry(disk).or_default().push(number);
+        }
+    }
+    // A disk may also have a place of the former erasure code.
+    by_disk.values_mut().for_each(Vec::dedup);
+    by_disk
+}
+
 /// Why a disk of this node is absent from the start.
 fn why_absent(assembly: &Assembly, disk: DiskUuid) -> String {
     let refused = assembly.refused.iter().find(|refused| refused.expected == Some(disk));
@@ -507,5 +530,29 @@ mod tests {
         map.apply_topology(&Arc::new(joined));
         assert_eq!(map.reachable_voters(GroupId::ROOT).all, 2);
         assert!(map.surely_has_majority(GroupId::ROOT));
+    }
+
+    #[test]
+    fn a_disk_has_only_the_partitions_that_are_on_it_or_move_away_from_it() {
+        const PARTITIONS: u16 = 12;
+        let map = map_of(Coding::new(2, 1).unwrap(), 6, Some(PARTITIONS));
+        let check = || {
+            for (disk, _) in map.disks() {
+                let is_of_disk = |partition: &u16| {
+                    map.places(*partition).any(|(_, place)| {
+                        place.disk == disk || place.moving.is_some_and(|moving| moving.from == Some(disk))
+                    })
+                };
+                assert_eq!(map.partitions_of(disk), (0..PARTITIONS).filter(is_of_disk).collect::<Vec<u16>>());
+            }
+        };
+        check();
+        let leaving = map.voters(GroupId::ROOT).next().unwrap();
+        let removed = map.topology().after(&Change::RemoveDisks { disks: vec![leaving] }).unwrap();
+        map.apply_topology(&Arc::new(removed));
+        check();
+        let incoming: usize = map.disks().map(|(disk, _)| map.incoming_moves(disk).len()).sum();
+        assert!(incoming > 0);
+        assert_eq!(incoming, map.topology().moves().count());
     }
 }

@@ -131,7 +131,10 @@ impl From<AddReplicaError> for NoReplica {
 /// Adds the replicas that a disk should have. One that fails does not keep the others from starting; damage is reported first.
 pub(crate) async fn add_replicas(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Result<(), NoReplica> {
     let mut failed: Option<NoReplica> = None;
-    for group in core.map.groups() {
+    let mut groups = BTreeSet::from([GroupId::ROOT]);
+    groups.extend(core.map.partitions_of(index).into_iter().map(GroupId::partition));
+    groups.extend(disk.groups());
+    for group in groups {
         let is_voter = core.map.voters(group).any(|voter| voter == index);
         let is_due = is_voter || disk.existing_replica(group).is_some();
         // A replica that was started a moment ago may have found the disk to be an old copy.

@@ -160,12 +160,12 @@ impl NodeMap {
 
     /// Moves to a disk that does not have all chunks of the place yet.
     pub(crate) fn incoming_moves(&self, disk: DiskIndex) -> Vec<PlaceMove> {
-        self.moves(|place, moving| place.disk == disk && moving.is_copying)
+        self.moves(disk, |place, moving| place.disk == disk && moving.is_copying)
     }
 
     /// Moves from a disk whose chunks can be removed now.
     pub(crate) fn outgoing_moves(&self, disk: DiskIndex) -> Vec<PlaceMove> {
-        let mut given = self.moves(|_, moving| moving.from == Some(disk) && !moving.is_copying);
+        let mut given = self.moves(disk, |_, moving| moving.from == Some(disk) && !moving.is_copying);
         given.retain(|place| !self.is_copying(place.partition));
         given
     }
@@ -201,9 +201,10 @@ impl NodeMap {
         holders.into_iter().filter(|disk| self.in_service(*disk)).collect()
     }
 
-    fn moves(&self, is_wanted: impl Fn(&PlaceNow, &MoveNow) -> bool) -> Vec<PlaceMove> {
+    /// Some of the moves in the partitions of a disk.
+    fn moves(&self, disk: DiskIndex, is_wanted: impl Fn(&PlaceNow, &MoveNow) -> bool) -> Vec<PlaceMove> {
         let mut moves = Vec::new();
-        for partition in 0..self.partitions.len() as u16 {
+        for partition in self.partitions_of(disk) {
             for (number, place) in self.places(partition) {
                 let moving = place.moving.filter(|moving| is_wanted(&place, moving));
                 moves.extend(moving.map(|moving| PlaceMove { partition, place: number, moving }));
@@ -247,7 +248,7 @@ impl NodeMap {
 
     /// Moves to a disk that has all chunks, while the former disk still has to remove its own.
     pub(crate) fn undropped_moves(&self, disk: DiskIndex) -> Vec<PlaceMove> {
-        self.moves(|place, moving| place.disk == disk && !moving.is_copying)
+        self.moves(disk, |place, moving| place.disk == disk && !moving.is_copying)
     }
 }
 

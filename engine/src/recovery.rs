@@ -118,11 +118,12 @@ async fn next_root_era(core: &Rc<Core>, present: u64, lost: &[DiskIndex]) -> Res
 
 /// Tries to recover the groups of this core that have no leader, if disks are lost.
 pub(crate) async fn recover_all(core: &Rc<Core>) {
-    if core.map.former_voters().is_empty() {
+    let mut leaderless = core.host.groups();
+    leaderless.retain(|group| core.host.leader(*group).is_none());
+    if leaderless.is_empty() || core.map.former_voters().is_empty() {
         return;
     }
-    let leaderless = core.map.groups().filter(|group| core.host.leader(*group).is_none());
-    let recovering = leaderless.map(|group| async move {
+    let recovering = leaderless.into_iter().map(|group| async move {
         if let Err(refusal) = recover(core, group, &[]).await {
             tracing::debug!(%group, %refusal, "cannot recover a group yet");
         }

@@ -46,7 +46,7 @@ pub(crate) async fn apply_topology(core: Rc<Core>) {
             write_topology_to_disks(&core, &written);
         }
         if followed != generation {
-            for group in core.map.groups() {
+            for group in core.host.groups() {
                 core.host.prefer(group, &preference(&core, group));
             }
             followed = generation;
@@ -254,7 +254,7 @@ async fn remove_replica(core: &Rc<Core>, index: DiskIndex, disk: &Disk, group: G
 /// Changes the members of every group that this core leads by one step. Returns true if all groups have the right members.
 async fn update_members(core: &Rc<Core>) -> bool {
     let (mut is_done, mut joined) = (true, Vec::new());
-    for group in core.map.groups() {
+    for group in core.host.groups() {
         let Ok(lead) = core.lead(group) else { continue };
         // With an older topology the members would move back.
         let is_known = match group {

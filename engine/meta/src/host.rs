@@ -208,6 +208,13 @@ impl GroupHost {
         self.core.replica((group, disk)).is_some()
     }
 
+    /// The groups with a replica on this core, in ascending order.
+    pub fn groups(&self) -> Vec<GroupId> {
+        let mut groups: Vec<GroupId> = self.core.replicas.borrow().keys().map(|(group, _)| *group).collect();
+        groups.dedup();
+        groups
+    }
+
     /// Sets the voters that the group should have, in the order in which they should lead. It must be the same on all cores, except for a
     /// moment after a change.
     pub fn prefer(&self, group: GroupId, preference: &[DiskUuid]) {

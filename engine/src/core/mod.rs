@@ -100,6 +100,8 @@ pub(crate) struct Core {
     pub(crate) host: GroupHost,
     /// The newest known leader of each group.
     leaders: RefCell<BTreeMap<GroupId, Leadership>>,
+    /// Those of them that are on this node. Heartbeats and periodic tasks need them, and must not go through all groups.
+    leaders_here: RefCell<BTreeMap<GroupId, Leadership>>,
     /// `leaders` has changed.
     leader_found: NotifyAll,
     /// The partitions that this core leads.
@@ -177,6 +179,7 @@ impl Core {
             scrubs: RefCell::default(),
             host: parts.host,
             leaders: RefCell::default(),
+            leaders_here: RefCell::default(),
             leader_found: NotifyAll::default(),
             partitions: LedPartitions::new(parts.events_waiting_max, parts.unpacked_bytes_max),
             root: RootView::new(parts.root),

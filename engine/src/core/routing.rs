@@ -354,6 +354,10 @@ impl Core {
         if is_news {
             leaders.insert(leadership.group, leadership);
             drop(leaders);
+            match self.map.is_disk_of(leadership.disk, self.map.own) {
+                true => self.leaders_here.borrow_mut().insert(leadership.group, leadership),
+                false => self.leaders_here.borrow_mut().remove(&leadership.group),
+            };
             self.leader_found.notify();
         }
         is_news
@@ -366,15 +370,14 @@ impl Core {
 
     /// Partitions whose leader is on one of this core's disks, as far as this core knows.
     pub(crate) fn led_groups(&self) -> Vec<GroupId> {
-        let leaders = self.leaders.borrow();
+        let leaders = self.leaders_here.borrow();
         let is_here = |l: &&Leadership| self.owns(l.disk);
         leaders.values().filter(is_here).map(|l| l.group).filter(|g| *g != GroupId::ROOT).collect()
     }
 
     /// Leaderships of disks of this node, as far as this core knows.
     pub(crate) fn own_leaders(&self) -> Vec<Leadership> {
-        let leaders = self.leaders.borrow();
-        leaders.values().filter(|known| self.map.disk(known.disk).node == self.map.own).copied().collect()
+        self.leaders_here.borrow().values().copied().collect()
     }
 
     /// If this core does not lead the group, adds to the refusal who does, if known.

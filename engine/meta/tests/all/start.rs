@@ -155,3 +155,13 @@ fn leadership_follows_a_change_of_preference() {
         });
     });
 }
+
+#[test]
+fn a_core_names_each_of_its_groups_once() {
+    let cluster = Cluster::new(1, Layout::new(1, 1, 3, 2));
+    let all_lead = || cluster.groups().all(|group| cluster.leader(group).is_some());
+    cluster.until(Duration::from_secs(10), "leaders", all_lead);
+    for (_, _, host) in cluster.hosts() {
+        assert_eq!(host.groups(), cluster.groups().collect::<Vec<_>>());
+    }
+}

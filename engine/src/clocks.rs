@@ -26,21 +26,39 @@ pub(crate) enum ClockVerdict {
 pub(crate) struct Clocks {
     /// How far each is behind this node's, in milliseconds.
     behind_ms: BTreeMap<NodeIndex, i64>,
+    /// How many of them are not [`is_near`].
+    far: usize,
+}
+
+/// Clocks that are this near to this node's also agree with each other.
+fn is_near(behind_ms: i64) -> bool {
+    behind_ms.abs() <= AGREE_MS / 2
 }
 
 impl Clocks {
     /// Records the clock of another node, and what this node's clock showed then.
     pub(crate) fn record(&mut self, node: NodeIndex, unix_ms: u64, own_unix_ms: u64) {
         let millis = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
-        self.behind_ms.insert(node, millis(own_unix_ms) - millis(unix_ms));
+        let behind_ms = millis(own_unix_ms) - millis(unix_ms);
+        self.remove(node);
+        self.behind_ms.insert(node, behind_ms);
+        self.far += usize::from(!is_near(behind_ms));
     }
 
     /// Removes a node that does not reply.
     pub(crate) fn remove(&mut self, node: NodeIndex) {
-        self.behind_ms.remove(&node);
+        if self.behind_ms.remove(&node).is_some_and(|behind_ms| !is_near(behind_ms)) {
+            self.far -= 1;
+        }
     }
 
+    /// It is needed after each heartbeat, so the usual case does not go through all nodes.
     pub(crate) fn verdict(&self) -> ClockVerdict {
+        // More than half of all clocks, including this node's, are near it.
+        if self.far * 2 <= self.behind_ms.len() { ClockVerdict::Right } else { self.compare_all() }
+    }
+
+    fn compare_all(&self) -> ClockVerdict {
         let mut clocks: Vec<i64> = self.behind_ms.values().copied().chain([0]).collect();
         clocks.sort_unstable();
         // If more than half agree, the median is one of them.
@@ -109,5 +127,22 @@ mod tests {
         assert_eq!(clocks.verdict(), ClockVerdict::Undecided(HOUR));
         clocks.remove(1);
         assert_eq!(clocks.verdict(), ClockVerdict::Right);
+    }
+
+    #[test]
+    fn the_usual_case_has_the_verdict_of_a_comparison_of_all_clocks() {
+        let steps = [0, AGREE_MS / 2, -AGREE_MS / 2, AGREE_MS / 2 + 1, -AGREE_MS, HOUR];
+        for others in 1..=4_u16 {
+            let mut clocks = Clocks::default();
+            for mix in 0..steps.len().pow(others.into()) {
+                for node in 0..others {
+                    let behind_ms = steps[mix / steps.len().pow(node.into()) % steps.len()];
+                    clocks.record(node, (2 * HOUR - behind_ms) as u64, 2 * HOUR as u64);
+                }
+                assert_eq!(clocks.verdict(), clocks.compare_all(), "{clocks:?}");
+            }
+            (0..others).for_each(|node| clocks.remove(node));
+            assert_eq!(clocks.far, 0);
+        }
     }
 }

@@ -3,6 +3,7 @@
 //! What must hold:
 //! - Every node periodically asks every other one for its state: its disks, the groups it leads, its version of the
 //!   root group's state. If a node does not reply, only the node that asked considers its disks absent.
+//! - The work for one heartbeat does not grow with the number of nodes, disks or groups of the deployment.
 //! - A node is believed only about its own disks.
 //! - Requests for a whole node ([`Request::NodeReport`], [`Request::Drain`]) cover all its cores.
 
@@ -77,7 +78,7 @@ impl Service for ServeNodes {
             }
         };
         if matches!(request, Request::Heartbeat)
-            && let Some((_, node)) = core.map.nodes().find(|(_, node)| node.id == from.node)
+            && let Some(node) = core.map.node_with_id(from.node)
             && node.state() != NodeState::Up
         {
             node.set_found(core.env.now());
@@ -134,13 +135,16 @@ pub(crate) fn own_heartbeat(core: &Core) -> Heartbeat {
 async fn send_all_heartbeats(core: Rc<Core>) {
     let mut watched = BTreeSet::new();
     loop {
+        let generation = core.map.generation();
         let others: BTreeSet<NodeIndex> = core.map.other_nodes().collect();
         for node in others.difference(&watched) {
             core.env.spawn(send_heartbeats(core.clone(), *node));
         }
         // Without removed nodes, which may return.
         watched = others;
-        core.env.sleep(HEARTBEAT_INTERVAL).await;
+        while core.map.generation() == generation {
+            core.env.sleep(HEARTBEAT_INTERVAL).await;
+        }
     }
 }
 
@@ -149,7 +153,7 @@ async fn send_heartbeats(core: Rc<Core>, node: NodeIndex) {
     let to = CoreId { node, core: 0 };
     let mapped = core.map.node(node);
     for turn in 0.. {
-        if !core.map.other_nodes().any(|other| other == node) {
+        if !core.map.is_other_node(node) {
             core.note_round_trips(|round_trips| round_trips.remove(node));
             core.note_clocks(|clocks| clocks.remove(node));
             return;
@@ -181,7 +185,7 @@ async fn send_heartbeats(core: Rc<Core>, node: NodeIndex) {
                 }
             }
         }
-        let nodes = core.map.other_nodes().count();
+        let nodes = core.map.other_node_count();
         let is_silent = mapped.silent_for(now) > Duration::ZERO;
         core.env.sleep(heartbeat_pause(turn, if is_silent { 0 } else { nodes })).await;
     }

@@ -72,6 +72,8 @@ pub struct NodeMap {
     /// Maximum size of a body stored inline with its manifest, in bytes.
     pub inline_bytes_max: usize,
     nodes: boxcar::Vec<MappedNode>,
+    /// Those of them that have disks.
+    by_id: ArcSwap<BTreeMap<NodeId, NodeIndex>>,
     /// This node, if it has no disks.
     gateway: MappedNode,
     disks: boxcar::Vec<MappedDisk>,
@@ -113,6 +115,7 @@ impl NodeMap {
             own: GATEWAY,
             inline_bytes_max,
             nodes: boxcar::Vec::new(),
+            by_id: ArcSwap::default(),
             gateway: MappedNode::new(node_id(assembly.deployment, &own_name), own_name.clone()),
             disks: boxcar::Vec::new(),
             by_uuid: ArcSwap::default(),
@@ -209,6 +212,7 @@ impl NodeMap {
             by_uuid.insert(disk.uuid, disk.number);
         }
         self.by_uuid.store(Arc::new(by_uuid));
+        self.by_id.store(Arc::new(self.nodes().map(|(index, node)| (node.id, index)).collect()));
     }
 
     /// The node with this name, added if missing.
@@ -365,7 +369,12 @@ impl NodeMap {
 
     /// The number of nodes that have disks.
     pub fn node_count(&self) -> usize {
-        self.nodes().count()
+        self.by_id.load().len()
+    }
+
+    /// A node that has disks, by the id that it proves.
+    pub(crate) fn node_with_id(&self, id: NodeId) -> Option<&MappedNode> {
+        self.by_id.load().get(&id).map(|index| self.node(*index))
     }
 
     /// Whether there is, or was, another node.
@@ -376,6 +385,18 @@ impl NodeMap {
     /// All nodes except this one.
     pub fn other_nodes(&self) -> impl Iterator<Item = NodeIndex> + '_ {
         self.nodes().map(|(index, _)| index).filter(|node| *node != self.own)
+    }
+
+    /// Whether this is the number of one of them.
+    pub(crate) fn is_other_node(&self, index: NodeIndex) -> bool {
+        let is_known = self.nodes.get(usize::from(index)).is_some();
+        is_known && index != self.own && self.disks_of(index).next().is_some()
+    }
+
+    /// How many they are.
+    pub(crate) fn other_node_count(&self) -> usize {
+        let by_id = self.by_id.load();
+        by_id.len() - usize::from(by_id.contains_key(&self.own_node().id))
     }
 
     /// Whether this node can trust its clock: every other node has replied or is unreachable, and a majority agrees.
@@ -554,5 +575,21 @@ mod tests {
         let incoming: usize = map.disks().map(|(disk, _)| map.incoming_moves(disk).len()).sum();
         assert!(incoming > 0);
         assert_eq!(incoming, map.topology().moves().count());
+    }
+
+    #[test]
+    fn a_node_whose_disks_were_removed_is_not_found_and_does_not_count() {
+        let map = map_of(Coding::new(1, 1).unwrap(), 4, Some(1));
+        let last = map.node(3).id;
+        assert_eq!([0, 3, 4, GATEWAY].map(|node| map.is_other_node(node)), [false, true, false, false]);
+        assert_eq!((map.node_count(), map.other_node_count()), (4, 3));
+        assert!(map.node_with_id(last).is_some_and(|node| node.id == last));
+        let mut next = TopologyJson::clone(&map.topology());
+        next.generation += 1;
+        let removed = next.sets[0].disks.iter_mut().find(|disk| map.is_disk_of(disk.number, 3)).unwrap();
+        removed.state = MemberState::Removed;
+        map.apply_topology(&Arc::new(next));
+        assert_eq!((map.node_count(), map.other_node_count()), (3, 2));
+        assert!(!map.is_other_node(3) && map.node_with_id(last).is_none());
     }
 }

@@ -21,7 +21,7 @@ use buckets_peer::{
     Handoff, Identity, Peer, PeerAddress, PeerOptions, PeerServer, RequestError, SharedSecrets, Target,
 };
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -184,7 +184,6 @@ impl Nodes {
     /// Closes connections that are of no use any more, and those for requests to nodes that are unreachable. Connects to nodes that are
     /// reachable again, before elections need it. To be called often.
     pub(crate) fn tidy(&self) {
-        let used: BTreeSet<NodeIndex> = self.map.other_nodes().collect();
         self.peers.borrow_mut().retain(|(to, traffic), (peer, known)| {
             let node = self.map.node(to.node);
             retry_if_found(peer, known, node.found_at());
@@ -193,7 +192,7 @@ impl Nodes {
             }
             // The node may have returned with fewer cores, or at another address, or it was removed.
             let has_core = node.cores().is_none_or(|cores| to.core < usize::from(cores));
-            let is_used = used.contains(&to.node);
+            let is_used = self.map.is_other_node(to.node);
             has_core && is_used && node.address() == Some(peer.address().address)
         });
     }

@@ -18,6 +18,8 @@ const DISTANT_MIN: Duration = Duration::from_millis(3);
 /// Or if its round trips, without the quickest ones, take longer than this; a busy core takes a few milliseconds. The
 /// state ends at a quarter.
 const OVERLOADED_MIN: Duration = Duration::from_millis(10);
+/// While each other node gets one heartbeat, all are compared at most this often. So the work for one heartbeat does not grow with their number.
+const UPDATES_PER_ROUND: usize = 8;
 /// Shorter round trips are not reported to the other node.
 pub(crate) const REPORT_MIN: Duration = Duration::from_millis(2);
 
@@ -27,6 +29,8 @@ pub(crate) struct RoundTrips {
     nodes: BTreeMap<NodeIndex, NodeRoundTrips>,
     /// Of the round trips to all nodes. Each reply to a heartbeat contains it.
     median_round_trip: Option<Duration>,
+    /// Round trips that were recorded since all nodes were compared.
+    uncompared: usize,
     is_distant: bool,
     is_overloaded: bool,
 }
@@ -35,7 +39,7 @@ pub(crate) struct RoundTrips {
 struct NodeRoundTrips {
     /// Of the last heartbeats.
     took: VecDeque<Duration>,
-    /// The same, the quickest first. Those of all nodes are compared after each heartbeat.
+    /// The same, the quickest first. Those of all nodes are compared often.
     sorted: Vec<Duration>,
     /// The other node's median round trip.
     reported_median: Option<Duration>,
@@ -78,7 +82,7 @@ impl RoundTrips {
         if link.heartbeats_since > SAMPLES {
             link.measured_by_other = None;
         }
-        self.update();
+        self.update_if_due();
     }
 
     /// The round trip to another node, as measured here.
@@ -95,7 +99,7 @@ impl RoundTrips {
     pub(crate) fn note_reported(&mut self, node: NodeIndex, took: Duration) {
         let link = self.nodes.entry(node).or_default();
         (link.measured_by_other, link.heartbeats_since) = (Some(took), 0);
-        self.update();
+        self.update_if_due();
     }
 
     /// Removes a node that does not reply.
@@ -114,7 +118,15 @@ impl RoundTrips {
         self.is_distant || self.is_overloaded
     }
 
+    fn update_if_due(&mut self) {
+        self.uncompared += 1;
+        if self.uncompared * UPDATES_PER_ROUND >= self.nodes.len() {
+            self.update();
+        }
+    }
+
     fn update(&mut self) {
+        self.uncompared = 0;
         self.median_round_trip = median(self.nodes.values().filter_map(NodeRoundTrips::round_trip));
         let of_others = median(self.nodes.values().filter_map(|link| link.reported_median));
         let quickest = median(self.nodes.values().filter_map(|link| link.measured(0)));
@@ -245,5 +257,20 @@ mod tests {
         assert!(of_slow.is_node_slow());
         of_slow.note_heartbeat(1, SHORT, Some(SHORT));
         assert!(!of_slow.is_node_slow());
+    }
+
+    #[test]
+    fn many_nodes_are_compared_only_a_few_times_in_each_round() {
+        let mut round_trips = RoundTrips::default();
+        let mut updates = 0;
+        for _ in 0..=SAMPLES {
+            updates = 0;
+            for node in 0..100 {
+                round_trips.note_heartbeat(node, LONG, Some(SHORT));
+                updates += usize::from(round_trips.uncompared == 0);
+            }
+        }
+        assert!((1..=UPDATES_PER_ROUND).contains(&updates), "{updates}");
+        assert!(round_trips.is_node_slow());
     }
 }

@@ -75,7 +75,7 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         Request::Heartbeat => Ok(Reply::Heartbeat(Box::new(heartbeat::own_heartbeat(core)))),
         Request::ReportSlowNode { by, took } => {
             // Gateways have numbers, too, but are not in the topology.
-            if core.map.other_nodes().any(|node| node == by) {
+            if core.map.is_other_node(by) {
                 core.note_round_trips(|round_trips| round_trips.note_reported(by, took));
             }
             Ok(Reply::Done)

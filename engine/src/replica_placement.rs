@@ -86,6 +86,8 @@ fn write_topology_to_disks(core: &Core, written: &Rc<RefCell<BTreeMap<DiskIndex,
     let topology = core.map.topology();
     let disks = core.disks.borrow().clone();
     written.borrow_mut().retain(|index, of_disk| disks.contains_key(index) || *of_disk == Written::UnderWay);
+    // Encoded once for all disks: that of a large deployment takes long.
+    let mut encoded: Option<Rc<Vec<u8>>> = None;
     for (index, disk) in disks {
         let before = written.borrow().get(&index).copied();
         match before {
@@ -95,10 +97,11 @@ fn write_topology_to_disks(core: &Core, written: &Rc<RefCell<BTreeMap<DiskIndex,
         }
         let has_failed = before == Some(Written::Failed);
         written.borrow_mut().insert(index, Written::UnderWay);
-        let (topology, written) = (topology.clone(), written.clone());
+        let file = encoded.get_or_insert_with(|| Rc::new(topology.to_bytes())).clone();
+        let (generation, written) = (topology.generation, written.clone());
         core.env.spawn(async move {
-            let now = match disk.write_topology(&topology).await {
-                Ok(()) => Written::Generation(topology.generation),
+            let now = match disk.write_topology_file(&file).await {
+                Ok(()) => Written::Generation(generation),
                 Err(error) => {
                     // It is tried again and again, and reported once.
                     if !has_failed {

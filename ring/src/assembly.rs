@@ -275,14 +275,20 @@ pub fn assemble_with(
         found.iter().map(|disk| format_of(&disk.format)).collect();
     let (deployment, block_checksum) =
         majority(found, &formats, described.map(|described| described.deployment))?;
-    let topologies: Vec<Result<TopologyJson, String>> = found
-        .iter()
-        .zip(&formats)
-        .map(|(disk, format)| match format {
-            Ok(format) if format.deployment == deployment => topology_of(disk, deployment),
-            _ => Ok(Err("not of this deployment".to_owned())),
-        })
-        .collect::<Result<_, AssemblyError>>()?;
+    let mut topologies: Vec<Result<TopologyJson, String>> = Vec::new();
+    for (disk, format) in found.iter().zip(&formats) {
+        // Usually all disks have the same file, and that of a large deployment takes long to parse.
+        let same =
+            (0..topologies.len()).find(|i| topologies[*i].is_ok() && found[*i].topology == disk.topology);
+        let topology = match format {
+            Ok(format) if format.deployment == deployment => match same {
+                Some(earlier) => topologies[earlier].clone(),
+                None => topology_of(disk, deployment)?,
+            },
+            _ => Err("not of this deployment".to_owned()),
+        };
+        topologies.push(topology);
+    }
     let topology = newest(found, &formats, &topologies, deployment, described)?;
 
     let mut members: Vec<Member> = Vec::new();

@@ -222,7 +222,12 @@ impl Disk {
 
     /// Writes the topology, durably.
     pub async fn write_topology(&self, topology: &TopologyJson) -> std::io::Result<()> {
-        identity::write_topology(&self.core.env, &self.core.path, topology).await
+        self.write_topology_file(&topology.to_bytes()).await
+    }
+
+    /// The same with the result of [`TopologyJson::to_bytes`], which several disks can share.
+    pub async fn write_topology_file(&self, file: &[u8]) -> std::io::Result<()> {
+        identity::write_topology(&self.core.env, &self.core.path, file).await
     }
 
     /// The progress of the disk's rebuild; `None` where none is under way.

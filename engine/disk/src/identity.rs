@@ -405,6 +405,6 @@ pub(crate) async fn write_scrub(env: &Env, path: &Path, scrub: &ScrubJson) -> io
     env.write_file_durably(&system_dir(path).join(SCRUB_FILE), &scrub.to_bytes()).await
 }
 
-pub(crate) async fn write_topology(env: &Env, path: &Path, topology: &TopologyJson) -> io::Result<()> {
-    env.write_file_durably(&system_dir(path).join(TOPOLOGY_FILE), &topology.to_bytes()).await
+pub(crate) async fn write_topology(env: &Env, path: &Path, file: &[u8]) -> io::Result<()> {
+    env.write_file_durably(&system_dir(path).join(TOPOLOGY_FILE), file).await
 }

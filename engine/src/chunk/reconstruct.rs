@@ -4,7 +4,7 @@
 //! flushed and recorded; until then an older chunk with the same name stays readable.
 
 use super::inventory::chunk_sizes;
-use super::pace::wait_to_write;
+use super::pace::{Turn, wait_to_write};
 use super::read::{PartReader, WINDOW_BYTES};
 use crate::api::ObjectError;
 use crate::core::Core;
@@ -14,9 +14,11 @@ use crate::message::{Block, ChunkId, Refusal, Reply, Request};
 use buckets_env::{AlignedBuf, AlignedBytes};
 use bytes::Bytes;
 use futures::future::join_all;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// A block received from another node has no padding.
 fn for_disk(data: AlignedBytes) -> AlignedBytes {
@@ -24,13 +26,14 @@ fn for_disk(data: AlignedBytes) -> AlignedBytes {
 }
 
 /// Reconstructs `chunks` of a part without reading those in `unread` (bit `i` is chunk `i`). Returns the numbers of the
-/// chunks that are durable.
+/// chunks that are durable. `in_turns` is for a part that only moves, and sums up the time that its [`Turn`]s took.
 pub(crate) async fn reconstruct(
     core: &Rc<Core>,
     part: &Part,
     unread: u32,
     chunks: &[(u8, DiskIndex)],
     owner: Bytes,
+    in_turns: Option<&Cell<Duration>>,
 ) -> Result<Vec<u8>, Refusal> {
     let mut readable = part.clone();
     readable.placement.missing |= unread;
@@ -40,17 +43,20 @@ pub(crate) async fn reconstruct(
     let per_window = reader.stripes_per(WINDOW_BYTES);
     let mut start = stripes.start;
     while start < stripes.end && !left.is_empty() {
-        let window = start..stripes.end.min(start + per_window);
+        let turn = if in_turns.is_some() && stripes.len() > 1 { Turn::take(core).await } else { None };
+        let at_once = if turn.is_some() { 1 } else { per_window };
+        let window = start..stripes.end.min(start + at_once);
         start = window.end;
         // For the blocks that are read, and those that are reconstructed.
         let bytes = 2 * reader.bytes_of(&window);
-        let _held = core.repair_memory(bytes).await;
+        let held = core.repair_memory(bytes).await;
         let wanted: BTreeSet<u8> = left.iter().map(|(chunk, _)| *chunk).collect();
         let blocks = reader.read_chunks(window.clone(), &wanted).await?;
+        let mut throttled = Duration::ZERO;
         for stripe in window {
             let bytes_of = |chunk: u8| blocks.get(&(chunk, stripe)).map_or(0, |block| u64::from(block.len));
             let bytes_to_write: u64 = left.iter().map(|(chunk, _)| bytes_of(*chunk)).sum();
-            wait_to_write(core, bytes_to_write).await;
+            throttled += wait_to_write(core, bytes_to_write).await;
             let appends = left.iter().map(|(chunk, disk)| {
                 let block = blocks.get(&(*chunk, stripe)).cloned();
                 let (disk, owner) = (*disk, owner.clone());
@@ -82,6 +88,12 @@ pub(crate) async fn reconstruct(
                 }
                 None => false,
             });
+        }
+        // Parts that lack chunks need this memory during the pause.
+        drop((blocks, held));
+        if let (Some(turn), Some(in_turns)) = (turn, in_turns) {
+            let took = turn.end(throttled).await;
+            in_turns.set(in_turns.get() + took);
         }
     }
     Ok(left.into_iter().map(|(chunk, _)| chunk).collect())

@@ -55,6 +55,8 @@ pub(crate) struct Budgets {
     pub(crate) second_windows: Budget,
     compression_bytes: Budget,
     repair_bytes: Budget,
+    /// Stripes of large parts that are moved while the core serves clients.
+    pub(crate) moving_stripes: Budget,
     /// See [`LISTINGS_MAX`].
     listings: Budget,
     pub(crate) hedges: Hedges,
@@ -74,6 +76,7 @@ impl Budgets {
             second_windows: Budget::new(AHEAD_MAX),
             compression_bytes: Budget::new(COMPRESSION_BYTES_MAX),
             repair_bytes: Budget::new(REPAIR_BYTES_MAX),
+            moving_stripes: Budget::new(1),
             listings: Budget::new(LISTINGS_MAX),
             hedges: Hedges::new(),
         }

@@ -33,6 +33,7 @@ use buckets_ring::id::{GroupId, ObjectId};
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -43,7 +44,8 @@ const AT_ONCE: usize = 32;
 const AT_ONCE_LIMITED: usize = 8;
 /// While a core serves clients, a part that only moves begins if fewer than this are in progress.
 const MOVES_AT_ONCE: usize = 2;
-/// It is then followed by a pause that is so many times as long as it took, up to the maximum.
+/// It is then followed by a pause that is so many times as long as it took, up to the maximum. Stripes of large parts have pauses of their own,
+/// and do not count.
 const MOVE_PAUSE_FACTOR: u32 = 2;
 const MOVE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often an empty queue is checked.
@@ -106,8 +108,9 @@ pub(crate) async fn repair_chunks(core: Rc<Core>) {
             let core = &core;
             under_way.push(async move {
                 let began = core.env.now();
-                let outcome = repair(core, part.0, part.1).await;
-                let took = core.env.now().since(began);
+                let in_turns = Cell::new(Duration::ZERO);
+                let outcome = repair(core, part.0, part.1, &in_turns).await;
+                let took = core.env.now().since(began).saturating_sub(in_turns.get());
                 if yields && matches!(outcome, Ok(Outcome::Done)) {
                     core.env.sleep((took * MOVE_PAUSE_FACTOR).min(MOVE_PAUSE_MAX)).await;
                 }
@@ -249,7 +252,13 @@ enum Outcome {
     Lost,
 }
 
-async fn repair(core: &Rc<Core>, group: GroupId, object: ObjectId) -> Result<Outcome, Refusal> {
+/// `in_turns`: see [`reconstruct`].
+async fn repair(
+    core: &Rc<Core>,
+    group: GroupId,
+    object: ObjectId,
+    in_turns: &Cell<Duration>,
+) -> Result<Outcome, Refusal> {
     let lead = core.lead(group)?;
     let Some(record) = read_repair(core, &lead, group, object).await? else { return Ok(Outcome::Done) };
     let latches = references::lock(core, group, &record.owner).await;
@@ -307,13 +316,15 @@ async fn repair(core: &Rc<Core>, group: GroupId, object: ObjectId) -> Result<Out
     }
     core.map.write_limit.note_written(bytes_to_write);
     let owner = record.owner.encode();
-    let reconstructed = match reconstruct(core, part, wanted & !moving, &lacking, owner.clone()).await {
-        // The reported chunks may be intact, so read them, too; blocks are verified in any case.
-        Err(_) if record.bad_chunks != 0 => {
-            reconstruct(core, part, part.placement.missing, &lacking, owner).await
-        }
-        reconstructed => reconstructed,
-    };
+    let in_turns = (work.lost_chunks == 0).then_some(in_turns);
+    let reconstructed =
+        match reconstruct(core, part, wanted & !moving, &lacking, owner.clone(), in_turns).await {
+            // The reported chunks may be intact, so read them, too; blocks are verified in any case.
+            Err(_) if record.bad_chunks != 0 => {
+                reconstruct(core, part, part.placement.missing, &lacking, owner, None).await
+            }
+            reconstructed => reconstructed,
+        };
     let bytes_written =
         reconstructed.as_ref().map_or(0, |chunks| bytes_of(part, bits_of(chunks.iter().copied())));
     core.map.write_limit.note_unwritten(bytes_to_write - bytes_written);
@@ -392,7 +403,7 @@ async fn repair_some(
     record_unrepairable(core, group, part.object, unrepairable).await?;
     // The others can be written, but not together with these. If there are none of these, perhaps disks were only too busy to answer before.
     lacking.retain(|(chunk, _)| unrepairable >> *chunk & 1 == 0);
-    let repaired = reconstruct(core, part, part.placement.missing, &lacking, owner.encode()).await;
+    let repaired = reconstruct(core, part, part.placement.missing, &lacking, owner.encode(), None).await;
     // Enough can be read again, but the disks that lack chunks do not take them now.
     if unrepairable == 0 && repaired.as_ref().is_ok_and(Vec::is_empty) {
         return Err(refusal);

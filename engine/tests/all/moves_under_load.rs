@@ -1,4 +1,4 @@
-//! Moves between the disks of one simulated node end although clients keep deleting what was there before.
+//! Moves between the disks of one simulated node end although clients keep deleting what was there before, and yield to them.
 
 use crate::model::nodes::format_of_new;
 use crate::model::{self, BUCKET, Content, Layout, check_content, path, put};
@@ -6,11 +6,21 @@ use crate::verify::stop;
 use buckets_disk::FormatMode;
 use buckets_engine::api::WriteCondition;
 use buckets_engine::format::{DiskSizes, format_disk};
+use buckets_engine::object::store::Store;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::NewDisk;
 use std::time::Duration;
+
+async fn add_fourth_disk(store: &Store) {
+    let uuid = DiskUuid::from_random(store.env().random_id());
+    let format = format_of_new(&store.topology(), uuid, None);
+    let (path, sizes) = (path(3), DiskSizes::Tiny);
+    format_disk(store.env(), path.as_ref(), &format, None, FormatMode::New, sizes).await.unwrap();
+    let disks = vec![NewDisk { uuid, endpoint: path.parse().unwrap(), capacity_bytes: 1 << 40 }];
+    store.change_topology(Change::AddDisks { set: 0, disks }).await.unwrap();
+}
 
 /// A deleted object is garbage for ten seconds, so there always is some.
 #[test]
@@ -27,12 +37,7 @@ fn a_move_ends_while_old_objects_are_deleted() {
         for number in 0..OBJECTS {
             put(&store, &number.to_string(), content(number), WriteCondition::Always).await.unwrap();
         }
-        let uuid = DiskUuid::from_random(store.env().random_id());
-        let format = format_of_new(&store.topology(), uuid, None);
-        let (path, sizes) = (path(3), DiskSizes::Tiny);
-        format_disk(store.env(), path.as_ref(), &format, None, FormatMode::New, sizes).await.unwrap();
-        let disks = vec![NewDisk { uuid, endpoint: path.parse().unwrap(), capacity_bytes: 1 << 40 }];
-        store.change_topology(Change::AddDisks { set: 0, disks }).await.unwrap();
+        add_fourth_disk(&store).await;
         let mut deleted = 0;
         while deleted == 0 || store.topology().moves().next().is_some() {
             assert!(deleted < OBJECTS / 2, "the moves have not ended after {deleted} s");
@@ -52,4 +57,49 @@ fn a_move_ends_while_old_objects_are_deleted() {
     // A layout with the new disk. The former ones have kept nothing.
     let grown = Layout { coding: Coding::new(2, 2).unwrap(), ..founded };
     assert_eq!(model::chunks(&node, grown).len() as u64, left * CHUNKS_PER_OBJECT);
+}
+
+/// One chunk of a part moves. A simulated disk reads and writes a block of it in a third of a millisecond or more, and a pause follows.
+#[test]
+fn large_parts_move_one_stripe_at_a_time_beside_clients() {
+    const OBJECTS: u64 = 8;
+    const BLOCK_BYTES: u64 = 256 << 10;
+    let founded = Layout { cores: 1, coding: Coding::new(2, 1).unwrap(), partitions: 4 };
+    let (_simulation, node) = model::new_node(1, founded);
+    node.disk(path(3));
+    let cluster = model::start(&node, founded);
+    // Four stripes.
+    let (large, small) = (Content { seed: 2, len: 8 * BLOCK_BYTES }, Content { seed: 2, len: 10 });
+    let bytes_read = || (0..3).map(|disk| node.disk(path(disk)).io_counts().bytes_read).sum::<u64>();
+    let most_per_millisecond = cluster.run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for number in 0..OBJECTS {
+            put(&store, &number.to_string(), large, WriteCondition::Always).await.unwrap();
+        }
+        add_fourth_disk(&store).await;
+        let began = store.env().now();
+        let is_moving = || store.topology().moves().next().is_some();
+        let client = async {
+            while is_moving() {
+                assert!(store.env().now().since(began) < Duration::from_secs(60), "the moves have not ended");
+                put(&store, "small", small, WriteCondition::Always).await.unwrap();
+                store.env().sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let watcher = async {
+            let mut most = 0_u64;
+            while is_moving() {
+                let before = bytes_read();
+                store.env().sleep(Duration::from_millis(1)).await;
+                most = most.max(bytes_read() - before);
+            }
+            most
+        };
+        let ((), most) = futures::future::join(client, watcher).await;
+        for number in 0..OBJECTS {
+            check_content(&store, &number.to_string(), large).await;
+        }
+        most
+    });
+    assert!((BLOCK_BYTES..2 * BLOCK_BYTES).contains(&most_per_millisecond), "{most_per_millisecond} bytes");
 }

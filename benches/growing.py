@@ -43,7 +43,9 @@ def main():
             moving = []
             while node.info()["moves"]:
                 moving.append(node.bench(*LOAD, "--prepare=no"))
-            show(f"while data moves, for {time.monotonic() - began:.0f} s", moving)
+            # Opening a disk reads its log. Clients only wait for that where the disks share a device.
+            show("while the new disks are opened", moving[:1])
+            show(f"while data moves, for {time.monotonic() - began:.0f} s", moving[1:] or moving)
             show("afterwards", [node.bench(*LOAD, "--prepare=no") for _ in range(3)])
         finally:
             node.stop()

@@ -23,6 +23,8 @@ const KNOWN_MAX: usize = 1000;
 const ACCOUNTS_PAUSE_MIN: Duration = Duration::from_secs(10);
 const ACCOUNTS_PAUSE_MAX: Duration = Duration::from_secs(60);
 const ACCOUNTS_TIMEOUT: Duration = Duration::from_secs(60);
+/// Only writes ask. If none has come for so long after the pause, the last answer may be of any age, and the next write waits for a new one.
+const ACCOUNTS_OVERDUE_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) struct UsageCache {
     store: Store,
@@ -94,9 +96,10 @@ impl AccountUsages {
     where
         F: Future<Output = Result<HashMap<AccountId, Usage>, ObjectError>> + 'static,
     {
-        if self.due.get() <= env.now() {
+        let (now, due) = (env.now(), self.due.get());
+        if due <= now {
             let answered = self.refresh(env, ask());
-            if self.last.borrow().is_none() {
+            if self.last.borrow().is_none() || now.since(due) > ACCOUNTS_OVERDUE_MAX {
                 env.timeout(TIMEOUT, answered).await;
             }
         }
@@ -161,6 +164,20 @@ mod tests {
             env.sleep(Duration::from_secs(4)).await;
             assert_eq!(get(other).await, (Some(2), 0));
             assert_eq!(asked.get(), 2);
+        };
+        Simulation::new(0).node("node").run(0, work);
+    }
+
+    #[test]
+    fn the_first_write_after_a_quiet_time_is_decided_with_a_new_answer() {
+        let work = async |env: Env| {
+            let accounts = Rc::new(AccountUsages::default());
+            for bytes in [100, 0] {
+                let usage = Usage { bytes, ..Usage::default() };
+                let ask = || std::future::ready(Ok(HashMap::from([(AccountId::DEFAULT, usage)])));
+                assert_eq!(accounts.get(&env, AccountId::DEFAULT, ask).await, Some(usage));
+                env.sleep(Duration::from_secs(3600)).await;
+            }
         };
         Simulation::new(0).node("node").run(0, work);
     }

@@ -47,7 +47,7 @@ pub use policy::{
 };
 pub use record::{
     AccessKey, Account, Group, OpenIdProvider, Permissions, Policy, PolicyVersion, PublicAccessBlock,
-    RateLimits, Record, Records, ResourcePolicy, Role, User, access_key_record, account_of_record,
+    RateLimits, Record, Records, ResourcePolicy, Role, User, UserQuota, access_key_record, account_of_record,
     account_record, find_account, get, get_of_account, list, list_of_account, list_of_account_from,
     other_spelling,
 };

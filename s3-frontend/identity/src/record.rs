@@ -35,6 +35,7 @@ macro_rules! records {
 records! {
     Account "account" "Account";
     User "user" "User";
+    UserQuota "user-quota" "Quota";
     Group "group" "Group";
     Role "role" "Role";
     Policy "policy" "Policy";
@@ -59,6 +60,9 @@ pub struct Account {
     pub limits: RateLimits,
     /// How many bytes its buckets may hold together.
     pub quota_bytes: Option<u64>,
+    /// How many objects, with their old versions and delete markers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_objects: Option<u64>,
     /// The access keys of its root user.
     pub keys: BTreeSet<String>,
 }
@@ -137,6 +141,35 @@ pub struct User {
     /// Of all its access keys together.
     pub limits: RateLimits,
     pub keys: BTreeSet<String>,
+}
+
+impl User {
+    /// By this, all nodes know which buckets it has created: it is the id of the document that names their creator.
+    pub fn id_hash(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(self.id.as_bytes())
+    }
+}
+
+/// How much the buckets that a user has created may hold together. What is `None` is not limited.
+///
+/// Each write to such a bucket needs it, and only knows a hash of the user's id. So it is a record of its own, with that hash as its name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UserQuota {
+    pub bytes: Option<u64>,
+    /// With their old versions and delete markers.
+    pub objects: Option<u64>,
+}
+
+impl UserQuota {
+    /// That of the user with this [`User::id_hash`].
+    pub fn of(records: &Records, account: &str, id_hash: u64) -> UserQuota {
+        get(records, &UserQuota::path(account, id_hash)).unwrap_or_default()
+    }
+
+    pub(crate) fn path(account: &str, id_hash: u64) -> String {
+        format!("{account}/{id_hash:016x}")
+    }
 }
 
 /// A group of users.

@@ -4,7 +4,7 @@ use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::{check_name, check_path};
 use crate::permissions::Holder;
-use crate::record::{AccessKey, Group, RateLimits, User, in_account};
+use crate::record::{AccessKey, Group, RateLimits, User, UserQuota, in_account};
 use crate::tags::check_identity_tags;
 use std::collections::BTreeMap;
 
@@ -65,7 +65,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Removes a user with everything that belongs to it: access keys, group memberships and policies of its own.
+    /// Removes a user with everything that belongs to it: access keys, group memberships, its quota and policies of its own.
     pub fn delete_user(&mut self, account: &str, name: &str) -> Result<(), IdentityError> {
         let path = in_account(account, name);
         let user: User = self.get(&path)?;
@@ -76,6 +76,7 @@ impl Edit<'_> {
         for key in &user.keys {
             self.remove::<AccessKey>(key);
         }
+        self.remove::<UserQuota>(&UserQuota::path(account, user.id_hash()));
         self.remove::<User>(&path);
         Ok(())
     }
@@ -118,6 +119,22 @@ impl Edit<'_> {
             user.limits = limits;
             Ok(())
         })
+    }
+
+    /// Replaces the quota of a user.
+    pub fn set_user_quota(
+        &mut self,
+        account: &str,
+        name: &str,
+        quota: UserQuota,
+    ) -> Result<(), IdentityError> {
+        let user: User = self.get(&in_account(account, name))?;
+        let path = UserQuota::path(account, user.id_hash());
+        match quota == UserQuota::default() {
+            true => self.remove::<UserQuota>(&path),
+            false => self.set(&path, &quota),
+        }
+        Ok(())
     }
 
     /// Puts a user into a group. Nothing changes if it is in it already.

@@ -4,8 +4,8 @@
 
 use buckets_identity::{
     Caller, CallerError, DEFAULT_ACCOUNT, Edit, Holder, IdentityError, KeyChange, NewAccessKey, NewSession,
-    Problem, RateLimits, Record, Records, ResourcePolicy, Role, SessionPolicies, User, managed_policy,
-    other_spelling,
+    Problem, RateLimits, Record, Records, ResourcePolicy, Role, SessionPolicies, User, UserQuota,
+    get_of_account, managed_policy, other_spelling,
 };
 use buckets_policy::{Action, Document, Effort, PolicyKind, Principal, Request, Resource, decide};
 use bytes::Bytes;
@@ -412,4 +412,19 @@ fn a_bucket_policy_shows_who_is_gone() {
     assert_eq!(policy.text(&store.records), text(&shown));
     // So that an export can be applied.
     stored(&store, &shown).unwrap();
+}
+
+#[test]
+fn a_quota_stays_with_a_renamed_user_and_is_removed_with_it() {
+    let mut store = Store::default();
+    let quota = UserQuota { bytes: Some(1000), objects: None };
+    let set = |edit: &mut Edit<'_>| edit.set_user_quota(DEFAULT_ACCOUNT, "alice", quota);
+    assert_eq!(store.edit(set), Err(Problem::NoSuchEntity));
+    store.add_user("alice");
+    store.edit(set).unwrap();
+    store.edit(|edit| edit.move_user(DEFAULT_ACCOUNT, "alice", Some("alicia"), None)).unwrap();
+    let user: User = get_of_account(&store.records, DEFAULT_ACCOUNT, "alicia").unwrap();
+    assert_eq!(UserQuota::of(&store.records, DEFAULT_ACCOUNT, user.id_hash()), quota);
+    store.edit(|edit| edit.delete_user(DEFAULT_ACCOUNT, "alicia")).unwrap();
+    assert!(store.records.is_empty());
 }

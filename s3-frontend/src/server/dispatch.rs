@@ -345,11 +345,7 @@ async fn authorize_and_perform(
 async fn metrics(shared: &Shared, with_buckets: bool) -> String {
     let audit = shared.options.audit.as_ref().map_or_else(String::new, AuditLog::metrics);
     let metrics = shared.metrics.to_text() + &audit + &shared.node_admin.metrics().await;
-    if with_buckets {
-        metrics + &quota::metrics(&shared.store, &shared.access.callers.records()).await
-    } else {
-        metrics
-    }
+    if with_buckets { metrics + &quota::metrics(&shared.store, &shared.access).await } else { metrics }
 }
 
 fn plain_text(context: &RequestContext<'_>, status: u16, text: String) -> Response {

@@ -1,7 +1,8 @@
-//! Quotas of buckets and accounts: when they refuse a write, and the usage that administrators and metrics see.
+//! Quotas of buckets, users and accounts: when they refuse a write, and the usage that administrators and metrics see.
 
 use super::access::Access;
 use super::access::bucket::BucketAccess;
+use super::access::usage::QuotaHolder;
 use super::call::Call;
 use super::metrics::metric_header;
 use crate::s3::error::{Code, S3Result};
@@ -12,7 +13,7 @@ use buckets_engine::api::{
 };
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
-use buckets_identity::{Records, User, list_of_account};
+use buckets_identity::{Records, User, UserQuota, list_of_account};
 use buckets_policy::Action;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -25,8 +26,8 @@ const BUCKETS_IN_METRICS_MAX: usize = 1000;
 /// Metrics do not wait longer for partitions without a leader.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Refuses operations that store something if the bucket or its account is full. `bytes`: what the request adds, if that is known. Copies
-/// call this again when they know it. What the completion of an upload adds is known later, too: see [`check_room_for`].
+/// Refuses operations that store something if the bucket, its creator or its account has no room. `bytes`: what the request adds, if that is
+/// known. Copies call this again when they know it. What the completion of an upload adds is known later, too: see [`check_room_for`].
 pub(super) async fn check_quota(call: &Call<'_>, bytes: Option<u64>) -> S3Result<()> {
     let is_write = matches!(
         call.operation,
@@ -44,16 +45,16 @@ pub(super) async fn check_quota(call: &Call<'_>, bytes: Option<u64>) -> S3Result
     check_room(&call.access, &bucket, bytes.unwrap_or(0)).await
 }
 
-/// Whether the bucket of a request or its account has a quota.
+/// Whether the bucket of a request, its creator or its account has a quota.
 pub(super) fn has_quota(call: &Call<'_>) -> bool {
     let has_quota = call.look_at_bucket(|bucket| {
-        let of_account = || call.access.callers.account(bucket.owner).quota_bytes;
-        bucket.document(BucketDocument::Quota).is_some() || of_account().is_some()
+        bucket.document(BucketDocument::Quota).is_some()
+            || QuotaHolder::of(bucket).any(|holder| call.access.callers.quota(holder) != Quota::default())
     });
     has_quota == Some(true)
 }
 
-/// Fails if the bucket of a request or its account has no room for an object of so many bytes, whose parts are uploaded already.
+/// Fails if a quota of the request's bucket leaves no room for an object of so many bytes, whose parts are uploaded already.
 pub(super) async fn check_room_for(call: &Call<'_>, bytes: u64) -> S3Result<()> {
     if !has_quota(call) {
         return Ok(());
@@ -62,7 +63,7 @@ pub(super) async fn check_room_for(call: &Call<'_>, bytes: u64) -> S3Result<()> 
     check(&call.access, &bucket, bytes, |usage| usage.bytes).await
 }
 
-/// Fails if a bucket or its account has no room for another object of so many bytes. Uploads in progress count: otherwise somebody could fill
+/// Fails if a quota of a bucket leaves no room for another object of so many bytes. Uploads in progress count: otherwise somebody could fill
 /// the disks with parts of which nothing is ever made.
 pub(super) async fn check_room(access: &Access, bucket: &BucketAccess, bytes: u64) -> S3Result<()> {
     check(access, bucket, bytes, |usage| usage.bytes.saturating_add(usage.upload_bytes)).await
@@ -78,20 +79,27 @@ async fn check(
     let is_full = |limit: Option<u64>, used: u64, more: u64| {
         limit.is_some_and(|limit| used >= limit || used.saturating_add(more) > limit)
     };
+    let is_exceeded = |quota: &Quota, usage: &Usage| {
+        is_full(quota.bytes, used(usage), bytes)
+            || is_full(quota.objects, usage.objects + usage.noncurrent_versions, 0)
+    };
     if *quota != Quota::default()
         && let Some(usage) = access.usages.get(info).await
-        && (is_full(quota.bytes, used(&usage), bytes)
-            || is_full(quota.objects, usage.objects + usage.noncurrent_versions, 0))
+        && is_exceeded(quota, &usage)
     {
         return Err(Code::QuotaExceeded.into());
     }
-    let of_account = access.callers.account(info.owner).quota_bytes;
-    if of_account.is_some()
-        && let Some(usage) = access.usages.of_account(info.owner).await
-        && is_full(of_account, used(&usage), bytes)
-    {
-        let message = "The quota of the account that owns the bucket is exceeded.";
-        return Err(Code::QuotaExceeded.with_message(message));
+    for holder in QuotaHolder::of(info) {
+        let quota = access.callers.quota(holder);
+        if quota != Quota::default()
+            && let Some(usage) = access.usages.of_holder(holder).await
+            && is_exceeded(&quota, &usage)
+        {
+            return Err(Code::QuotaExceeded.with_message(match holder {
+                QuotaHolder::Account(_) => "The quota of the account that owns the bucket is exceeded.",
+                QuotaHolder::User(..) => "The quota of the user who created the bucket is exceeded.",
+            }));
+        }
     }
     Ok(())
 }
@@ -156,14 +164,21 @@ pub(super) async fn user_usages(
     let mut buckets = buckets_with_usage(store).await?;
     buckets.retain(|(bucket, _)| bucket.owner.as_str() == account);
     let creators = creators(store.env(), records, &buckets).await;
-    let usages = creators.into_iter().map(|Creator { name, buckets, usage, .. }| UserUsage {
+    let usages = creators.into_iter().map(|Creator { name, buckets, usage, quota, .. }| UserUsage {
         name,
         buckets,
         objects: usage.objects,
         noncurrent_versions: usage.noncurrent_versions,
         bytes: usage.bytes,
+        quota,
     });
     Ok(usages.collect())
+}
+
+/// The quota of a user as the API shows it.
+pub(super) fn of_user(records: &Records, account: &str, user: &User) -> Quota {
+    let UserQuota { bytes, objects } = UserQuota::of(records, account, user.id_hash());
+    Quota { bytes, objects }
 }
 
 /// A user, and what the buckets hold that it has created.
@@ -172,6 +187,7 @@ struct Creator {
     name: String,
     buckets: usize,
     usage: Usage,
+    quota: Quota,
 }
 
 /// The users who have created these buckets, by account and name. Those who were removed since are missing.
@@ -188,8 +204,9 @@ async fn creators(env: &Env, records: &Records, buckets: &[(Arc<BucketInfo>, Usa
     let mut creators = Vec::new();
     for (account, sums) in of_accounts {
         for (name, user) in list_of_account::<User>(records, account.as_str()) {
-            if let Some(&(buckets, usage)) = sums.get(&DocumentId::of(user.id.as_bytes()).0) {
-                creators.push(Creator { account, name: name.to_owned(), buckets, usage });
+            if let Some(&(buckets, usage)) = sums.get(&user.id_hash()) {
+                let quota = of_user(records, account.as_str(), &user);
+                creators.push(Creator { account, name: name.to_owned(), buckets, usage, quota });
             }
             env.yield_if_needed().await;
         }
@@ -197,46 +214,65 @@ async fn creators(env: &Env, records: &Records, buckets: &[(Arc<BucketInfo>, Usa
     creators
 }
 
-/// What accounts and the largest buckets and users hold, in Prometheus' text format. Every node says the same. Nothing if a partition does not
-/// answer.
-pub(super) async fn metrics(store: &Store, records: &Records) -> String {
+/// What accounts and the largest buckets and users hold, and their quotas, in Prometheus' text format. Every node says the same. Nothing if a
+/// partition does not answer.
+pub(super) async fn metrics(store: &Store, access: &Access) -> String {
     let mut out = String::new();
     let asked = Box::pin(buckets_with_usage(store));
     let Some(Ok(mut buckets)) = store.env().timeout(METRICS_TIMEOUT, asked).await else { return out };
     let mut accounts: BTreeMap<AccountId, Usage> = BTreeMap::new();
     buckets.iter().for_each(|(bucket, usage)| *accounts.entry(bucket.owner).or_default() += *usage);
-    let mut users = creators(store.env(), records, &buckets).await;
+    let mut users = creators(store.env(), &access.callers.records(), &buckets).await;
     users.sort_by_key(|user| Reverse(user.usage.bytes));
     users.truncate(BUCKETS_IN_METRICS_MAX);
     buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
     buckets.truncate(BUCKETS_IN_METRICS_MAX);
-    let buckets: Vec<_> =
-        buckets.iter().map(|(bucket, usage)| (format!("bucket=\"{}\"", bucket.name), *usage)).collect();
-    let accounts: Vec<_> =
-        accounts.iter().map(|(account, usage)| (format!("account=\"{account}\""), *usage)).collect();
-    let users: Vec<_> = users
+    let mut quotas = vec![Quota::default(); buckets.len()];
+    let read_quotas = async {
+        for ((bucket, _), quota) in buckets.iter().zip(&mut quotas) {
+            *quota = access.usages.quota(bucket).await.unwrap_or_default();
+        }
+    };
+    // Those that were read are remembered, so the next request gets further.
+    store.env().timeout(METRICS_TIMEOUT, Box::pin(read_quotas)).await;
+    let buckets: Vec<_> = buckets
         .iter()
-        .map(|Creator { account, name, usage, .. }| {
-            (format!("account=\"{account}\",user=\"{name}\""), *usage)
+        .zip(quotas)
+        .map(|((bucket, usage), quota)| (format!("bucket=\"{}\"", bucket.name), *usage, quota))
+        .collect();
+    let accounts: Vec<_> = accounts
+        .into_iter()
+        .map(|(account, usage)| {
+            (format!("account=\"{account}\""), usage, access.callers.quota(QuotaHolder::Account(account)))
         })
         .collect();
-    for (holder, whose, usages) in [
+    let users: Vec<_> = users
+        .into_iter()
+        .map(|Creator { account, name, usage, quota, .. }| {
+            (format!("account=\"{account}\",user=\"{name}\""), usage, quota)
+        })
+        .collect();
+    for (holder, whose, samples) in [
         ("bucket", "a bucket", buckets),
         ("account", "all buckets of an account", accounts),
         ("user", "the buckets that a user has created", users),
     ] {
-        let mut write = |name: &str, help: &str, value: fn(&Usage) -> u64| {
+        let mut write = |name: &str, help: &str, value: fn(&Usage, &Quota) -> Option<u64>| {
             let name = format!("buckets_{holder}_{name}");
             metric_header(&mut out, &name, &format!("{help} of {whose}."), "gauge");
-            for (labels, usage) in &usages {
-                let _ = writeln!(out, "{name}{{{labels}}} {}", value(usage));
+            for (labels, usage, quota) in &samples {
+                if let Some(value) = value(usage, quota) {
+                    let _ = writeln!(out, "{name}{{{labels}}} {value}");
+                }
             }
         };
-        write("objects", "Current objects", |usage| usage.objects);
-        write("noncurrent_versions", "Noncurrent versions and delete markers", |usage| {
-            usage.noncurrent_versions
+        write("objects", "Current objects", |usage, _| Some(usage.objects));
+        write("noncurrent_versions", "Noncurrent versions and delete markers", |usage, _| {
+            Some(usage.noncurrent_versions)
         });
-        write("bytes", "Length of all objects and versions", |usage| usage.bytes);
+        write("bytes", "Length of all objects and versions", |usage, _| Some(usage.bytes));
+        write("quota_objects", "Quota for the number of objects and versions", |_, quota| quota.objects);
+        write("quota_bytes", "Quota for the length of all objects and versions", |_, quota| quota.bytes);
     }
     out
 }

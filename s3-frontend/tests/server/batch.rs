@@ -27,13 +27,13 @@ fn json_of(reply: &Reply) -> Value {
 }
 
 /// Starts a job, and returns its id.
-async fn start(client: &mut Client, task: Value) -> String {
+pub async fn start(client: &mut Client, task: Value) -> String {
     let job = client.post(JOBS, json!({ "start": task }).to_string()).await.expect(200);
     json_of(&job)["id"].as_str().unwrap().to_owned()
 }
 
 /// The last job, once it has ended.
-async fn ended(fixture: &Fixture, client: &mut Client) -> Value {
+pub async fn ended(fixture: &Fixture, client: &mut Client) -> Value {
     for _ in 0..2000 {
         let job = json_of(&client.get(JOBS).await.expect(200)).as_array().unwrap().last().unwrap().clone();
         if job["state"] != "running" {

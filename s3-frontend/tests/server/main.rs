@@ -27,6 +27,7 @@ mod multipart;
 mod objects;
 mod permissions;
 mod presigned;
+mod quotas;
 mod replication;
 mod slow_requests;
 mod sts;

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 const PART_BYTES_MIN: usize = 5 << 20;
 
-async fn create(client: &mut Client, target: &str) -> String {
+pub async fn create(client: &mut Client, target: &str) -> String {
     let reply = client.post(&format!("{target}?uploads"), "").await.expect(200);
     reply.element("UploadId").unwrap()
 }
 
-fn list(parts: &[(u16, &str)]) -> String {
+pub fn list(parts: &[(u16, &str)]) -> String {
     let parts: String = parts
         .iter()
         .map(|(number, etag)| format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"))

@@ -39,6 +39,9 @@ pub enum IdentityRequest {
         /// How much its buckets may hold together. Without a limit if left out.
         #[serde(skip_serializing_if = "Option::is_none")]
         bytes: Option<u64>,
+        /// The same for objects, with their old versions and delete markers.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        objects: Option<u64>,
     },
     /// Nothing. Says which public access to the buckets of an account is blocked.
     BlockPublicAccess {
@@ -56,6 +59,14 @@ pub enum IdentityRequest {
     ListUserUsages {
         #[serde(skip_serializing_if = "Option::is_none")]
         account: Option<String>,
+    },
+    /// Nothing. Says how much the buckets that a user has created may hold together.
+    SetUserQuota {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+        name: String,
+        /// Replaces the present one.
+        quota: Quota,
     },
     /// [`CreatedKey`].
     AddUser {
@@ -277,6 +288,9 @@ pub struct UserDefinition {
     /// Of all its access keys together.
     #[serde(skip_serializing_if = "is_default")]
     pub limits: RateLimits,
+    /// Of the buckets that it has created, together.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quota: Quota,
 }
 
 impl Default for UserDefinition {
@@ -290,6 +304,7 @@ impl Default for UserDefinition {
             tags: BTreeMap::new(),
             groups: BTreeSet::new(),
             limits: RateLimits::default(),
+            quota: Quota::default(),
         }
     }
 }
@@ -407,6 +422,18 @@ pub struct RateLimits {
     pub bytes_per_second: Option<NonZeroU64>,
 }
 
+/// How much a bucket may hold, or all buckets of a user or account. What is left out is not limited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Quota {
+    /// The length of all objects and versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+    /// Objects, with their old versions and delete markers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects: Option<u64>,
+}
+
 /// Which public access to the buckets of an account is blocked, as in S3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -468,6 +495,9 @@ pub struct AccountInfo {
     /// How many bytes they may hold together.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota_bytes: Option<u64>,
+    /// How many objects, with their old versions and delete markers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_objects: Option<u64>,
     /// Which public access to its buckets is blocked.
     pub public_access_block: PublicAccessBlock,
     /// Of all its users together.
@@ -489,6 +519,9 @@ pub struct UserInfo {
     pub access_keys: Vec<String>,
     /// Of all its access keys together.
     pub limits: RateLimits,
+    /// Of the buckets that it has created, together.
+    #[serde(default)]
+    pub quota: Quota,
 }
 
 /// What the buckets hold that a user has created, whoever has written to them. Uploads that are not completed do not count.
@@ -503,6 +536,8 @@ pub struct UserUsage {
     pub noncurrent_versions: u64,
     /// The length of all objects and versions.
     pub bytes: u64,
+    #[serde(default)]
+    pub quota: Quota,
 }
 
 /// An access key without its secret key.

@@ -57,8 +57,8 @@ pub use batch::{
 pub use identity::{
     AccountInfo, AccountUsage, CreatedKey, Definition, GroupDefinition, GroupInfo, Identities,
     IdentityRequest, KeyInfo, LimitHolder, OpenIdProviderDefinition, PolicyDefinition, PolicyDraft,
-    PolicyHolder, PolicyInfo, PublicAccessBlock, RateLimits, RoleDefinition, SessionCredentials, Simulation,
-    UserDefinition, UserInfo, UserUsage,
+    PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, RateLimits, RoleDefinition, SessionCredentials,
+    Simulation, UserDefinition, UserInfo, UserUsage,
 };
 pub use measurements::{
     BYTES_PARAMETER, CpuProfile, DISK_SPEED_PATH, DiskSpeed, FunctionTime, LogWarning, NETWORK_SPEED_PATH,
@@ -305,18 +305,6 @@ pub struct UsageSample {
     pub noncurrent_versions: u64,
     /// The length of all objects and versions.
     pub bytes: u64,
-}
-
-/// How much a bucket may hold. What is left out is not limited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub struct Quota {
-    /// The length of all objects and versions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub bytes: Option<u64>,
-    /// Objects, with their old versions and delete markers.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub objects: Option<u64>,
 }
 
 /// Which new objects of a bucket are compressed: those with one of the suffixes, and those with one of the types. Without both: none.

@@ -47,6 +47,15 @@ def wait_allowed(*clients):
             time.sleep(0.05)
 
 
+def wait_full(s3, bucket, body):
+    """Waits until the bucket has no room for the body, without storing it. A node that does not know the usage yet accepts writes."""
+    code = None
+    while code != "QuotaExceeded":
+        with pytest.raises(ClientError, match="NoSuchKey|QuotaExceeded") as refusal:
+            s3.put_object(Bucket=bucket, Key="missing", Body=body, IfMatch="*")
+        code = refusal.value.response["Error"]["Code"]
+
+
 def check_refused_within_a_second(*clients):
     """No read that begins a second from now is allowed."""
     end = time.monotonic() + 1
@@ -87,6 +96,17 @@ def test_everybody_sees_what_is_theirs_on_every_node(tmp_path):
         first.client(*alice).create_bucket(Bucket="hers")
         root.put_object(Bucket="hers", Key="k", Body=b"abc")
         assert first.control("user", "usage", check=True).stdout.splitlines()[1].split()[:5] == ["alice", "1", "1", "0", "3"]
+
+        # Her quota holds on all nodes and gateways, for all her buckets together.
+        first.client(*alice).create_bucket(Bucket="empty")
+        second.control("user", "quota", "alice", "--size", "10", "--objects", "5", check=True)
+        assert third.control("user", "quota", "alice", check=True).stdout == "alice: 10 B, 5 objects\n"
+        assert third.control("user", "usage", check=True).stdout.rstrip().endswith("10 B, 5 objects")
+        for node in [*deployment.nodes, gateway]:
+            wait_full(node.client(*alice), "empty", b"x" * 8)
+        root.put_object(Bucket="ours", Key="large", Body=b"x" * 20)
+        second.control("user", "quota", "alice", "--unlimited", check=True)
+        second.client(*alice).put_object(Bucket="empty", Key="k", Body=b"x" * 20)
 
         # Temporary credentials do what their user may do, on all nodes and gateways, until the user may no longer.
         temporary = session(first, *alice)

@@ -167,9 +167,10 @@ def test_an_export_restores_everybody_with_the_same_rights(server, root, name, t
 
     # Another account of the same name, with a bucket and a user.
     tenant = json.loads(server.control("account", "add", name, "--json", check=True).stdout)
-    server.control("account", "quota", name, "--size", "1GiB", check=True)
-    assert server.control("account", "quota", name, check=True).stdout == f"{name}: 1 GiB\n"
+    server.control("account", "quota", name, "--size", "1GiB", "--objects", "9", check=True)
+    assert server.control("account", "quota", name, check=True).stdout == f"{name}: 1 GiB, 9 objects\n"
     server.control("user", "add", "bob", "--account", name, "--policy", "readonly", check=True)
+    server.control("user", "quota", "bob", "--account", name, "--size", "1MiB", check=True)
     Session(server, tenant["accessKey"], tenant["secretKey"]).s3.create_bucket(Bucket=name)
     control = boto3.session.Session(tenant["accessKey"], tenant["secretKey"], region_name="us-east-1").client(
         "s3control", endpoint_url=f"http://{DOMAIN}:{server.port}", config=Config(proxies={"http": server.endpoint})
@@ -192,9 +193,10 @@ def test_an_export_restores_everybody_with_the_same_rights(server, root, name, t
     account = exported["accounts"][name]
     kinds = ("blockPublicAcls", "ignorePublicAcls", "blockPublicPolicy", "restrictPublicBuckets")
     block = {kind: kind == "ignorePublicAcls" for kind in kinds}
-    settings = {"id": tenant["account"], "quotaBytes": 2**30, "publicAccessBlock": block, "limits": {}}
+    settings = {"id": tenant["account"], "quotaBytes": 2**30, "quotaObjects": 9, "publicAccessBlock": block, "limits": {}}
     assert account["settings"] == settings
     assert account["buckets"].keys() == {name} and account["users"]["bob"]["policies"] == ["readonly"]
+    assert account["users"]["bob"]["quota"] == {"bytes": 2**20} and "quota" not in exported["users"][name]
     assert exported["users"][name]["boundary"] == name and exported["users"][name]["policies"] == []
     assert exported["users"][name]["inlinePolicies"]["own"]["Statement"][0]["Action"] == "s3:*"
     assert exported["policies"][name]["path"] == "/e2e/" and exported["policies"][name]["description"] == "reads"

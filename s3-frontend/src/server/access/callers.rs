@@ -4,16 +4,19 @@
 //! counts at once. Secret keys are not remembered, only the signing keys that were derived from them. When a key was used last is not
 //! forgotten before it was reported.
 
+use super::usage::QuotaHolder;
 use crate::limits::{CALLER_POLICIES_BYTES_MAX, CALLERS_MAX};
 use crate::s3::auth::signing::SigningKey;
 use crate::s3::error::{Code, S3Error, S3Result};
 use crate::server::log_limit::{Line, LogLimit};
 use crate::server::options::RootKey;
 use arc_swap::ArcSwap;
+use buckets_admin_api::Quota;
 use buckets_engine::api::{AccountId, IdentityRecords};
 use buckets_engine::object::store::Store;
 use buckets_identity::{
-    Account, Caller, CallerError, DEFAULT_ACCOUNT, PublicAccessBlock, SessionKey, canonical_id, get, list,
+    Account, Caller, CallerError, DEFAULT_ACCOUNT, PublicAccessBlock, SessionKey, UserQuota, canonical_id,
+    get, list,
 };
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -49,6 +52,8 @@ struct Known {
     /// All accounts, once somebody asks for one.
     by_canonical_id: Option<HashMap<String, AccountId>>,
     accounts: HashMap<AccountId, Rc<Account>>,
+    /// Of the owners and creators of buckets, also of those who have none.
+    quotas: HashMap<QuotaHolder, Quota>,
 }
 
 /// Who sent a signed request.
@@ -247,6 +252,23 @@ impl Callers {
             .entry(id)
             .or_insert_with(|| Rc::new(get::<Account>(records, id.as_str()).unwrap_or_default()));
         found.clone()
+    }
+
+    /// The quota of a user or account.
+    pub(crate) fn quota(&self, holder: QuotaHolder) -> Quota {
+        self.update();
+        let mut known = self.known.borrow_mut();
+        let Known { records, quotas, .. } = &mut *known;
+        *quotas.entry(holder).or_insert_with(|| match holder {
+            QuotaHolder::Account(id) => {
+                let account = get::<Account>(records, id.as_str()).unwrap_or_default();
+                Quota { bytes: account.quota_bytes, objects: account.quota_objects }
+            }
+            QuotaHolder::User(account, id_hash) => {
+                let UserQuota { bytes, objects } = UserQuota::of(records, account.as_str(), id_hash);
+                Quota { bytes, objects }
+            }
+        })
     }
 
     /// The account with a canonical user id.

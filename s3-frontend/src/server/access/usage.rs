@@ -1,10 +1,11 @@
-//! What buckets and accounts with a quota hold.
+//! What buckets, users and accounts with a quota hold.
 //!
 //! What must hold: a quota never holds up writes. A core asks for the usage of a bucket once a second, and decides with the last answer
-//! meanwhile. So clients can exceed a quota by what they write in a second or two. For accounts it asks every ten seconds, because the answer
-//! is about all buckets, and less often where that takes long.
+//! meanwhile. So clients can exceed a quota by what they write in a second or two. For users and accounts it asks every ten seconds, because
+//! the answer is about all buckets, and less often where that takes long.
 
-use buckets_engine::api::{AccountId, BucketInfo, ObjectError, Usage};
+use buckets_admin_api::Quota;
+use buckets_engine::api::{AccountId, BucketDocument, BucketInfo, DocumentId, ObjectError, Usage};
 use buckets_engine::object::store::Store;
 use buckets_env::{Env, Instant};
 use buckets_ring::id::BucketId;
@@ -17,19 +18,38 @@ use std::time::Duration;
 const AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a write waits for partitions without a leader.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Buckets whose usage is remembered.
+/// Buckets whose usage is remembered, and as many different quotas.
 const KNOWN_MAX: usize = 1000;
-/// The pause after an answer about all accounts is a hundred times as long as the answer took, within these limits.
-const ACCOUNTS_PAUSE_MIN: Duration = Duration::from_secs(10);
-const ACCOUNTS_PAUSE_MAX: Duration = Duration::from_secs(60);
-const ACCOUNTS_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause after an answer about all users and accounts is a hundred times as long as the answer took, within these limits.
+const HOLDERS_PAUSE_MIN: Duration = Duration::from_secs(10);
+const HOLDERS_PAUSE_MAX: Duration = Duration::from_secs(60);
+const HOLDERS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Only writes ask. If none has come for so long after the pause, the last answer may be of any age, and the next write waits for a new one.
-const ACCOUNTS_OVERDUE_MAX: Duration = Duration::from_secs(2);
+const HOLDERS_OVERDUE_MAX: Duration = Duration::from_secs(2);
+
+/// Who can have one quota for several buckets.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum QuotaHolder {
+    Account(AccountId),
+    /// With the hash of its id.
+    User(AccountId, u64),
+}
+
+impl QuotaHolder {
+    /// Those for whom a bucket counts: the user who has created it, and its account.
+    pub(crate) fn of(bucket: &BucketInfo) -> impl Iterator<Item = QuotaHolder> + use<> {
+        let creator = bucket.document(BucketDocument::Creator);
+        let user = creator.map(|DocumentId(id_hash)| QuotaHolder::User(bucket.owner, id_hash));
+        user.into_iter().chain([QuotaHolder::Account(bucket.owner)])
+    }
+}
 
 pub(crate) struct UsageCache {
     store: Store,
     buckets: RefCell<HashMap<BucketId, Known>>,
-    accounts: Rc<AccountUsages>,
+    holders: Rc<HolderUsages>,
+    /// Those of buckets, by the ids of their documents.
+    quotas: RefCell<HashMap<u64, Quota>>,
 }
 
 #[derive(Clone, Copy)]
@@ -41,7 +61,7 @@ struct Known {
 
 impl UsageCache {
     pub(super) fn new(store: Store) -> UsageCache {
-        UsageCache { store, buckets: RefCell::default(), accounts: Rc::default() }
+        UsageCache { store, buckets: RefCell::default(), holders: Rc::default(), quotas: RefCell::default() }
     }
 
     /// What a bucket holds; `None` if that is not known yet, or some partitions do not answer.
@@ -69,60 +89,83 @@ impl UsageCache {
         known.insert(bucket, new);
     }
 
-    /// What all buckets of an account hold together; `None` if that is not known yet.
-    pub(crate) async fn of_account(&self, account: AccountId) -> Option<Usage> {
-        self.accounts.get(self.store.env(), account, || usage_of_accounts(self.store.clone())).await
+    /// What all buckets of a user or account hold together; `None` if that is not known yet.
+    pub(crate) async fn of_holder(&self, holder: QuotaHolder) -> Option<Usage> {
+        self.holders.get(self.store.env(), holder, || usage_of_holders(self.store.clone())).await
+    }
+
+    /// The quota of a bucket, for metrics. These are about so many buckets that their other documents would displace those that requests need.
+    /// `None` if it has none, or that cannot be read now.
+    pub(crate) async fn quota(&self, bucket: &BucketInfo) -> Option<Quota> {
+        let DocumentId(id) = bucket.document(BucketDocument::Quota)?;
+        let known = self.quotas.borrow().get(&id).copied();
+        if known.is_some() {
+            return known;
+        }
+        let text = self.store.document(&bucket.name, BucketDocument::Quota).await.ok()??;
+        let quota: Quota = serde_json::from_slice(&text).ok()?;
+        let mut quotas = self.quotas.borrow_mut();
+        if quotas.len() >= KNOWN_MAX {
+            quotas.clear();
+        }
+        // It may have been changed meanwhile.
+        quotas.insert(DocumentId::of(&text).0, quota);
+        Some(quota)
     }
 }
 
-async fn usage_of_accounts(store: Store) -> Result<HashMap<AccountId, Usage>, ObjectError> {
-    let (usages, mut accounts) = (store.usage_of_all().await?, HashMap::<_, Usage>::new());
+async fn usage_of_holders(store: Store) -> Result<HashMap<QuotaHolder, Usage>, ObjectError> {
+    let (usages, mut holders) = (store.usage_of_all().await?, HashMap::<_, Usage>::new());
     for bucket in store.buckets().await? {
-        *accounts.entry(bucket.owner).or_default() += usages.get(&bucket.id).copied().unwrap_or_default();
+        let Some(usage) = usages.get(&bucket.id) else { continue };
+        for holder in QuotaHolder::of(&bucket) {
+            *holders.entry(holder).or_default() += *usage;
+        }
+        store.env().yield_if_needed().await;
     }
-    Ok(accounts)
+    Ok(holders)
 }
 
-/// What the accounts hold. One answer is about all of them.
+/// What users and accounts hold. One answer is about all of them.
 #[derive(Default)]
-struct AccountUsages {
-    last: RefCell<Option<HashMap<AccountId, Usage>>>,
+struct HolderUsages {
+    last: RefCell<Option<HashMap<QuotaHolder, Usage>>>,
     /// When to ask again.
     due: Cell<Instant>,
 }
 
-impl AccountUsages {
-    async fn get<F>(self: &Rc<Self>, env: &Env, account: AccountId, ask: impl FnOnce() -> F) -> Option<Usage>
+impl HolderUsages {
+    async fn get<F>(self: &Rc<Self>, env: &Env, holder: QuotaHolder, ask: impl FnOnce() -> F) -> Option<Usage>
     where
-        F: Future<Output = Result<HashMap<AccountId, Usage>, ObjectError>> + 'static,
+        F: Future<Output = Result<HashMap<QuotaHolder, Usage>, ObjectError>> + 'static,
     {
         let (now, due) = (env.now(), self.due.get());
         if due <= now {
             let answered = self.refresh(env, ask());
-            if self.last.borrow().is_none() || now.since(due) > ACCOUNTS_OVERDUE_MAX {
+            if self.last.borrow().is_none() || now.since(due) > HOLDERS_OVERDUE_MAX {
                 env.timeout(TIMEOUT, answered).await;
             }
         }
-        Some(self.last.borrow().as_ref()?.get(&account).copied().unwrap_or_default())
+        Some(self.last.borrow().as_ref()?.get(&holder).copied().unwrap_or_default())
     }
 
     /// Asks in the background. The result tells when that has ended.
     fn refresh(
         self: &Rc<Self>,
         env: &Env,
-        ask: impl Future<Output = Result<HashMap<AccountId, Usage>, ObjectError>> + 'static,
+        ask: impl Future<Output = Result<HashMap<QuotaHolder, Usage>, ObjectError>> + 'static,
     ) -> oneshot::Receiver<()> {
         let (ended, end) = oneshot::channel();
-        let (accounts, task_env, start) = (self.clone(), env.clone(), env.now());
+        let (holders, task_env, start) = (self.clone(), env.clone(), env.now());
         // Others do not ask meanwhile.
-        self.due.set(start.after(ACCOUNTS_TIMEOUT));
+        self.due.set(start.after(HOLDERS_TIMEOUT));
         env.spawn(async move {
-            if let Some(Ok(usages)) = task_env.timeout(ACCOUNTS_TIMEOUT, ask).await {
-                accounts.last.replace(Some(usages));
+            if let Some(Ok(usages)) = task_env.timeout(HOLDERS_TIMEOUT, ask).await {
+                holders.last.replace(Some(usages));
             }
             let now = task_env.now();
-            let pause = (now.since(start) * 100).clamp(ACCOUNTS_PAUSE_MIN, ACCOUNTS_PAUSE_MAX);
-            accounts.due.set(now.after(pause));
+            let pause = (now.since(start) * 100).clamp(HOLDERS_PAUSE_MIN, HOLDERS_PAUSE_MAX);
+            holders.due.set(now.after(pause));
             let _ = ended.send(());
         });
         end
@@ -134,11 +177,13 @@ mod tests {
     use super::*;
     use buckets_env::sim::Simulation;
 
+    const DEFAULT: QuotaHolder = QuotaHolder::Account(AccountId::DEFAULT);
+
     #[test]
     fn an_answer_that_takes_long_counts_for_all_accounts_and_holds_up_no_write() {
         let work = async |env: Env| {
-            let (accounts, asked) = (Rc::new(AccountUsages::default()), Cell::new(0));
-            let other = AccountId::parse("123456789012").unwrap();
+            let (accounts, asked) = (Rc::new(HolderUsages::default()), Cell::new(0));
+            let other = QuotaHolder::Account(AccountId::parse("123456789012").unwrap());
             // What a write learns, and how many seconds it waits.
             let get = async |account| {
                 let start = env.now();
@@ -148,7 +193,7 @@ mod tests {
                     async move {
                         env.sleep(Duration::from_secs(3)).await;
                         let usage = Usage { bytes, ..Usage::default() };
-                        Ok(HashMap::from([(AccountId::DEFAULT, usage), (other, usage)]))
+                        Ok(HashMap::from([(DEFAULT, usage), (other, usage)]))
                     }
                 };
                 let usage = accounts.get(&env, account, ask).await;
@@ -158,8 +203,8 @@ mod tests {
             assert_eq!(get(other).await, (None, 0));
             env.sleep(Duration::from_secs(3)).await;
             assert_eq!(get(other).await, (Some(1), 0));
-            assert_eq!(get(AccountId::DEFAULT).await, (Some(1), 0));
-            env.sleep(ACCOUNTS_PAUSE_MAX).await;
+            assert_eq!(get(DEFAULT).await, (Some(1), 0));
+            env.sleep(HOLDERS_PAUSE_MAX).await;
             assert_eq!(get(other).await, (Some(1), 0));
             env.sleep(Duration::from_secs(4)).await;
             assert_eq!(get(other).await, (Some(2), 0));
@@ -171,12 +216,12 @@ mod tests {
     #[test]
     fn the_first_write_after_a_quiet_time_is_decided_with_a_new_answer() {
         let work = async |env: Env| {
-            let accounts = Rc::new(AccountUsages::default());
+            let accounts = Rc::new(HolderUsages::default());
             for bytes in [100, 0] {
                 let usage = Usage { bytes, ..Usage::default() };
-                let ask = || std::future::ready(Ok(HashMap::from([(AccountId::DEFAULT, usage)])));
-                assert_eq!(accounts.get(&env, AccountId::DEFAULT, ask).await, Some(usage));
-                env.sleep(Duration::from_secs(3600)).await;
+                let ask = || std::future::ready(Ok(HashMap::from([(DEFAULT, usage)])));
+                assert_eq!(accounts.get(&env, DEFAULT, ask).await, Some(usage));
+                env.sleep(Duration::from_secs(600)).await;
             }
         };
         Simulation::new(0).node("node").run(0, work);

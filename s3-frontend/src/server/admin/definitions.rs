@@ -2,13 +2,14 @@
 //! one.
 
 use super::limits::{from_record, to_record};
+use crate::server::quota;
 use buckets_admin_api::{
     Definition, GroupDefinition, Identities, OpenIdProviderDefinition, PolicyDefinition, RoleDefinition,
     UserDefinition,
 };
 use buckets_identity::{
     DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, OpenIdProvider, Permissions, Policy, Problem,
-    Records, Role, Tagged, User, get_of_account, list_of_account, openid_provider_name,
+    Records, Role, Tagged, User, UserQuota, get_of_account, list_of_account, openid_provider_name,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,13 +25,14 @@ pub(super) fn export(records: &Records, account: &str) -> Identities {
         policies: policies.map(|(name, policy)| (name.to_owned(), of_policy(policy))).collect(),
         groups: groups.map(|(name, group)| (name.to_owned(), of_group(group))).collect(),
         roles: roles.map(|(name, role)| (name.to_owned(), of_role(records, role))).collect(),
-        users: users.map(|(name, user)| (name.to_owned(), of_user(user))).collect(),
+        users: users.map(|(name, user)| (name.to_owned(), of_user(records, account, user))).collect(),
         open_id_providers: providers.map(|(_, provider)| of_provider(provider)).collect(),
     }
 }
 
-fn of_user(user: User) -> UserDefinition {
+fn of_user(records: &Records, account: &str, user: User) -> UserDefinition {
     UserDefinition {
+        quota: quota::of_user(records, account, &user),
         enabled: !user.is_disabled,
         path: other_path(user.path),
         policies: user.permissions.attached,
@@ -131,6 +133,11 @@ fn define_user(
         edit.remove_from_group(account, name, group)?;
     }
     edit.set_user_limits(account, name, to_record(wanted.limits))?;
+    edit.set_user_quota(
+        account,
+        name,
+        UserQuota { bytes: wanted.quota.bytes, objects: wanted.quota.objects },
+    )?;
     edit.set_user_disabled(account, name, !wanted.enabled)?;
     Ok(is_new)
 }

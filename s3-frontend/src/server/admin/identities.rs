@@ -13,12 +13,12 @@ use crate::server::request_body::RequestBody;
 use crate::server::session_key::seal_session;
 use buckets_admin_api::{
     AccountInfo, AccountUsage, CreatedKey, GroupInfo, IdentityRequest, KeyInfo, LimitHolder, PolicyDraft,
-    PolicyHolder, PolicyInfo, PublicAccessBlock, SessionCredentials, Simulation, UserInfo,
+    PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, Simulation, UserInfo,
 };
 use buckets_engine::api::AccountId;
 use buckets_identity::{
     AccessKey, Account, Caller, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey,
-    NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, access_key_record,
+    NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, UserQuota, access_key_record,
     canonical_id, check_access_key, get, keys_of, list, list_of_account, policies, user_arn,
 };
 use buckets_policy::{Action, ConditionKey, Document, PolicyKind};
@@ -107,9 +107,10 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
             }
             change(call, |edit| edit.delete_account(account)).await?;
         }
-        IdentityRequest::SetAccountQuota { bytes, .. } => {
+        IdentityRequest::SetAccountQuota { bytes, objects, .. } => {
             call.check_deployment_admin()?;
-            change(call, |edit| edit.change_account(account, |account| account.quota_bytes = bytes)).await?;
+            let set = |account: &mut Account| (account.quota_bytes, account.quota_objects) = (bytes, objects);
+            change(call, |edit| edit.change_account(account, set)).await?;
         }
         IdentityRequest::BlockPublicAccess { block, .. } => {
             // Who is denied this by AWS's name must not do it here either.
@@ -122,6 +123,9 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         IdentityRequest::ListUserUsages { .. } => {
             let usages = quota::user_usages(&call.store, &records, account).await.map_err(Refused::from)?;
             return Ok(Some(to_json(&usages)));
+        }
+        IdentityRequest::SetUserQuota { name, quota: Quota { bytes, objects }, .. } => {
+            change(call, |edit| edit.set_user_quota(account, &name, UserQuota { bytes, objects })).await?;
         }
         IdentityRequest::AddUser { name, secret_key, policies, groups, .. } => {
             call.check_may_create_key(false)?;
@@ -322,9 +326,9 @@ fn action_of(request: &IdentityRequest) -> Action {
         IdentityRequest::ListUsers { .. } => Action::ListUsers,
         IdentityRequest::ListUserUsages { .. } => Action::DataUsageInfo,
         IdentityRequest::Limit { limits: None, .. } => Action::ListUsers,
-        IdentityRequest::AddUser { .. } | IdentityRequest::Limit { of: LimitHolder::User(_), .. } => {
-            Action::CreateUser
-        }
+        IdentityRequest::AddUser { .. }
+        | IdentityRequest::SetUserQuota { .. }
+        | IdentityRequest::Limit { of: LimitHolder::User(_), .. } => Action::CreateUser,
         IdentityRequest::Limit { .. } => Action::ConfigUpdate,
         IdentityRequest::RemoveUser { .. } => Action::DeleteUser,
         IdentityRequest::EnableUser { is_enabled: true, .. } => Action::EnableUser,
@@ -357,6 +361,7 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
         IdentityRequest::BlockPublicAccess { account, .. }
         | IdentityRequest::ListUsers { account }
         | IdentityRequest::ListUserUsages { account }
+        | IdentityRequest::SetUserQuota { account, .. }
         | IdentityRequest::AddUser { account, .. }
         | IdentityRequest::RemoveUser { account, .. }
         | IdentityRequest::EnableUser { account, .. }
@@ -442,6 +447,7 @@ async fn accounts(call: &Call<'_>, action: Action, records: &Records) -> AdminRe
         public_access_block: block_from_record(account.public_access_block.unwrap_or_default()),
         limits: from_record(account.limits),
         quota_bytes: account.quota_bytes,
+        quota_objects: account.quota_objects,
         name: account.name,
         id,
     });
@@ -474,6 +480,7 @@ fn users(records: &Records, account: &str) -> Vec<UserInfo> {
         arn: user_arn(account, &user.path, name),
         created_unix_ms: user.created_unix_ms,
         is_enabled: !user.is_disabled,
+        quota: quota::of_user(records, account, &user),
         policies: policy_names(&user.permissions),
         groups: user.groups.into_iter().collect(),
         access_keys: user.keys.into_iter().collect(),

@@ -297,9 +297,9 @@ fn account_differences(name: &str, wanted: &AccountSettings, present: &AccountSe
     }
     let mut changes = Vec::new();
     let whose = format!("account {name}");
-    if wanted.quota_bytes != present.quota_bytes {
-        let (account, bytes) = (name.to_owned(), wanted.quota_bytes);
-        let action = Action::Identity(IdentityRequest::SetAccountQuota { account, bytes });
+    if (wanted.quota_bytes, wanted.quota_objects) != (present.quota_bytes, present.quota_objects) {
+        let (account, bytes, objects) = (name.to_owned(), wanted.quota_bytes, wanted.quota_objects);
+        let action = Action::Identity(IdentityRequest::SetAccountQuota { account, bytes, objects });
         changes.push(Change { what: format!("{whose}: quota"), action });
     }
     block_differences(name, wanted.public_access_block, present.public_access_block, &mut changes);

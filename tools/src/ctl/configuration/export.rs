@@ -86,6 +86,7 @@ pub(super) fn accounts(client: &AdminClient) -> Result<BTreeMap<String, AccountS
         let settings = AccountSettings {
             id: Some(account.id).filter(|_| account.name != DEFAULT_ACCOUNT),
             quota_bytes: account.quota_bytes,
+            quota_objects: account.quota_objects,
             public_access_block: account.public_access_block,
             limits: account.limits,
         };

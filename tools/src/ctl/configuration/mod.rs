@@ -60,6 +60,9 @@ struct AccountSettings {
     /// How much its buckets may hold together.
     #[serde(skip_serializing_if = "Option::is_none")]
     quota_bytes: Option<u64>,
+    /// The same for objects, with their old versions and delete markers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota_objects: Option<u64>,
     /// Which public access to its buckets is blocked.
     public_access_block: PublicAccessBlock,
     /// Of all its users together.

@@ -1,6 +1,7 @@
 //! `bucketsctl account`
 
 use super::limit::{self, LimitArgs};
+use super::quota::{NewQuota, describe};
 use super::{change, create_key, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
@@ -31,12 +32,8 @@ pub(in crate::ctl) struct QuotaArgs {
     /// Name of the account
     #[arg(value_name = "ACCOUNT")]
     name: String,
-    /// Total length of all objects and versions, for example 10TiB; more is refused
-    #[arg(long, value_name = "SIZE")]
-    size: Option<ByteSize>,
-    /// Remove the quota
-    #[arg(long, conflicts_with = "size")]
-    unlimited: bool,
+    #[command(flatten)]
+    new: NewQuota,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -86,7 +83,7 @@ pub(in crate::ctl) fn run(command: AccountCommand, out: &mut Output<'_>) -> Resu
                     objects,
                     versions,
                     size,
-                    describe(account.quota_bytes),
+                    describe(&quota_of(account)),
                     account.users.to_string(),
                     describe_block(account.public_access_block).to_owned(),
                 ]);
@@ -101,25 +98,25 @@ pub(in crate::ctl) fn run(command: AccountCommand, out: &mut Output<'_>) -> Resu
         AccountCommand::BlockPublic(args) => set_block(args, PublicAccessBlock::ALL, out),
         AccountCommand::AllowPublic(args) => set_block(args, PublicAccessBlock::default(), out),
         AccountCommand::Limit(args) => limit::run(args, LimitHolder::Account, out),
-        AccountCommand::Quota(QuotaArgs { name, size, unlimited, server }) => {
+        AccountCommand::Quota(QuotaArgs { name, new, server }) => {
             let client = server.connect()?;
-            let bytes = size.map(|ByteSize(bytes)| bytes);
-            if !unlimited && bytes.is_none() {
+            let Some(quota) = new.given() else {
                 let accounts: Vec<AccountInfo> = client.identities(&IdentityRequest::ListAccounts {})?;
                 let account =
                     accounts.into_iter().find(|account| [&account.name, &account.id].contains(&&name));
                 let account = account.ok_or_else(|| CtlError::NoSuchIdentity(format!("account {name}")))?;
-                let quota = Quota { bytes: account.quota_bytes, objects: None };
-                return out.show(&quota, |out| writeln!(out, "{name}: {}", describe(quota.bytes)));
-            }
-            let request = IdentityRequest::SetAccountQuota { account: name.clone(), bytes };
-            change(out, &client, &request, &name, &format!("{name}: {}", describe(bytes)))
+                let quota = quota_of(&account);
+                return out.show(&quota, |out| writeln!(out, "{name}: {}", describe(&quota)));
+            };
+            let Quota { bytes, objects } = quota;
+            let request = IdentityRequest::SetAccountQuota { account: name.clone(), bytes, objects };
+            change(out, &client, &request, &name, &format!("{name}: {}", describe(&quota)))
         }
     }
 }
 
-fn describe(quota_bytes: Option<u64>) -> String {
-    quota_bytes.map_or_else(|| "unlimited".to_owned(), |bytes| ByteSize(bytes).to_string())
+fn quota_of(account: &AccountInfo) -> Quota {
+    Quota { bytes: account.quota_bytes, objects: account.quota_objects }
 }
 
 fn describe_block(block: PublicAccessBlock) -> &'static str {

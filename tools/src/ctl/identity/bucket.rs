@@ -3,6 +3,7 @@
 mod history;
 
 use super::limit::{self, LimitArgs};
+use super::quota::{NewQuota, describe};
 use super::{ServerArgs, date};
 use crate::admin_client::{AdminClient, AdminClientError, element};
 use crate::ctl::table::Table;
@@ -10,7 +11,7 @@ use crate::ctl::{Confirmation, CtlError, Output, Switch};
 use crate::sigv4::escape_path;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
-use buckets_admin_api::{BucketUsage, Compression, ETags, LimitHolder, Quota};
+use buckets_admin_api::{BucketUsage, Compression, ETags, LimitHolder};
 use serde::Serialize;
 use std::io::Write;
 
@@ -68,15 +69,8 @@ pub(in crate::ctl) struct QuotaArgs {
     /// The bucket
     #[arg(value_name = "BUCKET")]
     name: String,
-    /// Total length of all objects and versions, for example 10TiB; more is refused
-    #[arg(long, value_name = "SIZE")]
-    size: Option<ByteSize>,
-    /// Number of objects, with their old versions and delete markers; more are refused
-    #[arg(long, value_name = "N")]
-    objects: Option<u64>,
-    /// Remove the quota
-    #[arg(long, conflicts_with_all = ["size", "objects"])]
-    unlimited: bool,
+    #[command(flatten)]
+    new: NewQuota,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -215,13 +209,12 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
             out.show(&Confirmation::Removed(&name), |out| writeln!(out, "{name}: removed"))
         }
         BucketCommand::History(args) => history::run(args, out),
-        BucketCommand::Quota(QuotaArgs { name, size, objects, unlimited, server }) => {
+        BucketCommand::Quota(QuotaArgs { name, new, server }) => {
             let client = server.connect()?;
-            let quota = Quota { bytes: size.map(|ByteSize(bytes)| bytes), objects };
-            if !unlimited && quota == Quota::default() {
+            let Some(quota) = new.given() else {
                 let quota = find(&client, &name)?.quota;
                 return out.show(&quota, |out| writeln!(out, "{name}: {}", describe(&quota)));
-            }
+            };
             client.set_quota(&name, &quota)?;
             out.show(&Confirmation::Changed(&name), |out| writeln!(out, "{name}: {}", describe(&quota)))
         }
@@ -334,13 +327,6 @@ fn digest_name(etags: ETags) -> &'static str {
     }
 }
 
-fn describe(Quota { bytes, objects }: &Quota) -> String {
-    let parts =
-        [bytes.map(|bytes| ByteSize(bytes).to_string()), objects.map(|objects| format!("{objects} objects"))];
-    let parts: Vec<String> = parts.into_iter().flatten().collect();
-    if parts.is_empty() { "unlimited".to_owned() } else { parts.join(", ") }
-}
-
 fn describe_compression(Compression { suffixes, types }: &Compression) -> String {
     let parts: Vec<&str> = suffixes.iter().chain(types).map(String::as_str).collect();
     match parts.is_empty() {
@@ -362,11 +348,5 @@ mod tests {
         let off = compression(Switch::Off, Vec::new(), Vec::new()).unwrap();
         assert_eq!(describe_compression(&off), "new objects are not compressed");
         assert!(compression(Switch::Off, Vec::new(), vec!["*".to_owned()]).is_err());
-    }
-
-    #[test]
-    fn quotas_are_described_in_words() {
-        assert_eq!(describe(&Quota::default()), "unlimited");
-        assert_eq!(describe(&Quota { bytes: Some(10 << 40), objects: Some(5) }), "10 TiB, 5 objects");
     }
 }

@@ -6,6 +6,7 @@ pub(super) mod group;
 pub(super) mod key;
 mod limit;
 pub(super) mod policy;
+mod quota;
 pub(super) mod user;
 
 use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown, read_text};

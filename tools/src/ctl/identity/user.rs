@@ -1,6 +1,7 @@
 //! `bucketsctl user`
 
 use super::limit::{self, LimitArgs};
+use super::quota::{NewQuota, describe};
 use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
@@ -25,6 +26,19 @@ pub(in crate::ctl) enum UserCommand {
     Enable(NamedArgs),
     /// Show or set how many requests a user may send to each node
     Limit(LimitArgs),
+    /// Show or set how much the buckets that a user has created may hold in total
+    Quota(QuotaArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct QuotaArgs {
+    /// The user
+    #[arg(value_name = "USER")]
+    name: String,
+    #[command(flatten)]
+    new: NewQuota,
+    #[command(flatten)]
+    common: IdentityArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -91,7 +105,7 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
         UserCommand::Usage(common) => {
             let (account, client) = common.connect()?;
             let users: Vec<UserUsage> = client.identities(&IdentityRequest::ListUserUsages { account })?;
-            let mut table = Table::new(&["USER", ">BUCKETS", ">OBJECTS", ">OLD VERSIONS", ">SIZE"]);
+            let mut table = Table::new(&["USER", ">BUCKETS", ">OBJECTS", ">OLD VERSIONS", ">SIZE", "QUOTA"]);
             for user in &users {
                 table.row(vec![
                     user.name.clone(),
@@ -99,6 +113,7 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
                     user.objects.to_string(),
                     user.noncurrent_versions.to_string(),
                     ByteSize(user.bytes).to_string(),
+                    describe(&user.quota),
                 ]);
             }
             out.show(&users, |out| table.write(out))
@@ -111,6 +126,17 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
         UserCommand::Disable(args) => enable(args, false, out),
         UserCommand::Enable(args) => enable(args, true, out),
         UserCommand::Limit(args) => limit::run(args, LimitHolder::User, out),
+        UserCommand::Quota(QuotaArgs { name, new, common }) => {
+            let (account, client) = common.connect()?;
+            let Some(quota) = new.given() else {
+                let users: Vec<UserInfo> = client.identities(&IdentityRequest::ListUsers { account })?;
+                let user = users.into_iter().find(|user| user.name == name);
+                let quota = user.ok_or_else(|| CtlError::NoSuchIdentity(format!("user {name}")))?.quota;
+                return out.show(&quota, |out| writeln!(out, "{name}: {}", describe(&quota)));
+            };
+            let request = IdentityRequest::SetUserQuota { account, name: name.clone(), quota };
+            change(out, &client, &request, &name, &format!("{name}: {}", describe(&quota)))
+        }
     }
 }
 

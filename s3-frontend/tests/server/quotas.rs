@@ -1,0 +1,140 @@
+//! Quotas of users and accounts, which are about several buckets.
+
+use crate::access::{IDENTITIES, account, identities, user};
+use crate::browsers::{form, signed};
+use crate::client::{Reply, Request};
+use crate::fixture::{Fixture, with_bucket, with_server};
+use crate::{batch, multipart};
+use buckets_s3::server::Serves;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// After this time, a write is decided with the present usage. Idle connections are closed later.
+const USAGE_DELAY: Duration = Duration::from_secs(65);
+
+async fn set_quota_of_alice(fixture: &Fixture, quota: Value) {
+    identities(fixture, json!({ "setUserQuota": { "name": "alice", "quota": quota } })).await;
+}
+
+/// `whose`: `user` or `account`.
+#[track_caller]
+fn expect_exceeded(reply: Reply, whose: &str) {
+    let text = reply.expect_error(403, "QuotaExceeded").text();
+    assert!(text.contains(&format!("The quota of the {whose}")), "{text}");
+}
+
+#[test]
+fn every_way_to_add_bytes_counts_for_the_quota_of_a_user() {
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        let mut alice = user(&fixture, "alice", &["readwrite"]).await;
+        let mut bob = user(&fixture, "bob", &["readwrite"]).await;
+        let body = || "x".repeat(2000);
+        for bucket in ["/bucket", "/second"] {
+            alice.put(bucket, "").await.expect(200);
+        }
+        bob.put("/other", "").await.expect(200);
+        alice.put("/second/a", body()).await.expect(200);
+        bob.put("/bucket/log", "x".repeat(500)).await.expect(200);
+        set_quota_of_alice(&fixture, json!({ "bytes": 4000 })).await;
+
+        // Each bucket alone would have room. It does not matter who writes.
+        for client in [&mut alice, &mut bob, &mut root] {
+            expect_exceeded(client.put("/bucket/b", body()).await, "user");
+        }
+        let append = Request::new("PUT", "/bucket/log").header("x-amz-write-offset-bytes", "500");
+        expect_exceeded(alice.send(append.body(body())).await, "user");
+        let upload = multipart::create(&mut alice, "/bucket/b").await;
+        let part = format!("/bucket/b?partNumber=1&uploadId={upload}");
+        expect_exceeded(alice.put(&part, body()).await, "user");
+        for target in ["/bucket/b", part.as_str()] {
+            let copy = Request::new("PUT", target).header("x-amz-copy-source", "/second/a");
+            expect_exceeded(alice.send(copy).await, "user");
+        }
+        let conditions = r#"{"bucket":"bucket"},{"key":"b"},["starts-with","$x-amz-credential",""]"#;
+        let mut browser = fixture.client().await;
+        browser.write(form(&signed(&[("key", "b")], conditions), &body())).await;
+        expect_exceeded(browser.reply("POST").await, "user");
+        let action = json!({ "copy": { "to": { "bucket": "bucket", "prefix": "copies/" } } });
+        batch::start(&mut root, json!({ "action": action, "objects": { "bucket": "second" } })).await;
+        let job = batch::ended(&fixture, &mut root).await.to_string();
+        assert!(job.contains("QuotaExceeded: The quota of the user"), "{job}");
+        assert_eq!(fixture.stored("bucket", "copies/a").await, None);
+
+        // The buckets of others do not count.
+        alice.put("/other/a", "x".repeat(5000)).await.expect(200);
+
+        set_quota_of_alice(&fixture, json!({})).await;
+        let uploaded = alice.put(&part, body()).await.expect(200);
+        set_quota_of_alice(&fixture, json!({ "bytes": 4000 })).await;
+        let complete = format!("/bucket/b?uploadId={upload}");
+        let parts = multipart::list(&[(1, uploaded.header("etag").unwrap())]);
+        expect_exceeded(alice.post(&complete, parts).await, "user");
+        // Its part counts until the upload is aborted.
+        fixture.env.sleep(USAGE_DELAY).await;
+        expect_exceeded(alice.put("/second/c", "x").await, "user");
+        alice.delete(&complete).await.expect(204);
+        fixture.env.sleep(USAGE_DELAY).await;
+        alice.put("/second/c", "x".repeat(1500)).await.expect(200);
+    });
+}
+
+#[test]
+fn users_and_accounts_have_quotas_of_objects() {
+    with_bucket(|fixture, mut root| async move {
+        let mut alice = user(&fixture, "alice", &["readwrite"]).await;
+        for target in ["/first", "/second", "/first/a", "/second/a", "/bucket/a"] {
+            let client = if target == "/bucket/a" { &mut root } else { &mut alice };
+            client.put(target, "").await.expect(200);
+        }
+        set_quota_of_alice(&fixture, json!({ "objects": 2 })).await;
+        expect_exceeded(alice.put("/first/b", "").await, "user");
+        set_quota_of_alice(&fixture, json!({ "objects": 3 })).await;
+        identities(&fixture, json!({ "setAccountQuota": { "account": "default", "objects": 3 } })).await;
+        expect_exceeded(alice.put("/first/b", "").await, "account");
+        alice.delete("/second/a").await.expect(204);
+        fixture.env.sleep(USAGE_DELAY).await;
+        alice.put("/first/b", "").await.expect(200);
+    });
+}
+
+#[test]
+fn administrators_of_the_account_set_and_see_the_quota_of_a_user() {
+    with_bucket(|fixture, mut root| async move {
+        let mut alice = user(&fixture, "alice", &["readwrite"]).await;
+        alice.put("/hers", "").await.expect(200);
+        let quota = json!({ "bytes": 1000, "objects": 5 });
+        set_quota_of_alice(&fixture, quota.clone()).await;
+        let remove = |name: &str| {
+            json!({ "setUserQuota": { "account": "default", "name": name, "quota": {} } }).to_string()
+        };
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        tenant.post(IDENTITIES, remove("alice")).await.expect(403);
+        alice.post(IDENTITIES, remove("alice")).await.expect(403);
+        root.post(IDENTITIES, remove("nobody")).await.expect(404);
+        assert_eq!(identities(&fixture, json!({ "listUsers": {} })).await[0]["quota"], quota);
+        assert_eq!(identities(&fixture, json!({ "listUserUsages": {} })).await[0]["quota"], quota);
+        assert_eq!(identities(&fixture, json!({ "export": {} })).await["users"]["alice"]["quota"], quota);
+
+        root.post("/buckets/admin/v1/buckets?bucket=bucket", r#"{"bytes": 70}"#).await.expect(204);
+        identities(&fixture, json!({ "setAccountQuota": { "account": "default", "objects": 9 } })).await;
+        let mut prometheus = fixture.client_on(fixture.connect_to(Serves::Metrics).await);
+        prometheus.write("GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n").await;
+        let metrics = prometheus.reply("GET").await.expect(200).text();
+        let is_quota = |line: &&str| line.starts_with("buckets_") && line.contains("_quota_");
+        assert_eq!(
+            metrics.lines().filter(is_quota).collect::<Vec<_>>(),
+            [
+                r#"buckets_bucket_quota_bytes{bucket="bucket"} 70"#,
+                r#"buckets_account_quota_objects{account="000000000000"} 9"#,
+                r#"buckets_user_quota_objects{account="000000000000",user="alice"} 5"#,
+                r#"buckets_user_quota_bytes{account="000000000000",user="alice"} 1000"#,
+            ]
+        );
+
+        // The buckets of a removed user only count for their account.
+        expect_exceeded(root.put("/hers/a", "x".repeat(1001)).await, "user");
+        identities(&fixture, json!({ "removeUser": { "name": "alice" } })).await;
+        root.put("/hers/a", "x".repeat(1001)).await.expect(200);
+    });
+}

@@ -881,13 +881,28 @@ def test_an_account_gets_limits(page, server, bucket_name):
     row.get_by_role("button", name="Limits…").click()
     dialog = page.get_by_role("dialog", name=f"Limits of {bucket_name}")
     dialog.get_by_label("Size of all buckets together").fill("1 TiB")
+    dialog.get_by_label("Objects and old versions").fill("9")
     dialog.get_by_label("Requests per second").fill("50")
     dialog.get_by_role("button", name="Save").click()
     expect(row).to_contain_text("0 B of 1 TiB")
     accounts = json.loads(server.control("account", "list", "--json", check=True).stdout)
     (account,) = [account for account in accounts if account["name"] == bucket_name]
-    assert (account["quotaBytes"], account["limits"]) == (2**40, {"requestsPerSecond": 50})
+    assert (account["quotaBytes"], account["quotaObjects"], account["limits"]) == (2**40, 9, {"requestsPerSecond": 50})
     server.control("account", "remove", bucket_name, check=True)
+
+
+def test_a_user_gets_a_quota(page, server, bucket_name):
+    server.control("user", "add", bucket_name, check=True)
+    sign_in(page, server.access_key, server.secret_key)
+    page.goto(f"{CONSOLE}#/access/users/{bucket_name}")
+    dialog = page.get_by_role("dialog", name=bucket_name)
+    expect(dialog).to_contain_text("Now 0 B")
+    dialog.get_by_label("Size", exact=True).fill("1 TiB")
+    dialog.get_by_label("Objects and old versions").fill("9")
+    dialog.get_by_role("button", name="Save").click()
+    expect(dialog.get_by_role("button", name="Save")).to_be_hidden()
+    assert server.control("user", "quota", bucket_name, check=True).stdout == f"{bucket_name}: 1 TiB, 9 objects\n"
+    server.control("user", "remove", bucket_name, check=True)
 
 
 def confirm(page, secret_key, action):

@@ -72,6 +72,11 @@ export function useUsers(isWanted = true) {
   return useQuery({ queryKey: ["users"], queryFn: () => askIdentities("listUsers", {}), enabled: isWanted });
 }
 
+/** Users who have created no bucket are missing. */
+export function useUserUsages(isWanted: boolean) {
+  return useQuery({ queryKey: ["user usages"], queryFn: () => askIdentities("listUserUsages", {}), enabled: isWanted });
+}
+
 export function useAccounts() {
   return useQuery({ queryKey: ["accounts"], queryFn: () => askIdentities("listAccounts", {}) });
 }

@@ -452,6 +452,7 @@ export interface AccountInfo {
   /** `null` if not known. */
   usage: AccountUsage | null;
   quotaBytes?: number;
+  quotaObjects?: number;
   publicAccessBlock: PublicAccessBlock;
   /** Of all its users together. */
   limits: RateLimits;
@@ -470,6 +471,16 @@ export interface UserInfo {
   policies: string[];
   groups: string[];
   limits: RateLimits;
+  /** Of the buckets that it has created, together. */
+  quota: Quota;
+}
+
+/** What the buckets hold that a user has created. */
+export interface UserUsage {
+  name: string;
+  objects: number;
+  noncurrentVersions: number;
+  bytes: number;
 }
 
 export interface KeyInfo {
@@ -521,9 +532,11 @@ export interface IdentityRequests {
   listAccounts: [Record<string, never>, AccountInfo[]];
   addAccount: [{ name: string }, CreatedKey];
   removeAccount: [{ account: string }, undefined];
-  setAccountQuota: [{ account: string; bytes?: number }, undefined];
+  setAccountQuota: [{ account: string; bytes?: number; objects?: number }, undefined];
   blockPublicAccess: [{ account: string; block: PublicAccessBlock }, undefined];
   listUsers: [Record<string, never>, UserInfo[]];
+  listUserUsages: [Record<string, never>, UserUsage[]];
+  setUserQuota: [{ name: string; quota: Quota }, undefined];
   addUser: [{ name?: string; secretKey?: string; policies?: string[]; groups?: string[] }, CreatedKey];
   removeUser: [{ name: string }, undefined];
   enableUser: [{ name: string; isEnabled: boolean }, undefined];

@@ -7,6 +7,7 @@ import type { AccountInfo, CreatedKey } from "../../admin/types";
 import { currentSession } from "../../session/session";
 import { ActionModal } from "../../ui/action_modal";
 import { BytesInput } from "../../ui/bytes_input";
+import { CountInput } from "../../ui/count_input";
 import { checkUnchanged, hasUnreadableNumber, isSame } from "../../ui/draft";
 import { EmptyState } from "../../ui/empty_state";
 import { formatBytes, formatCount } from "../../ui/format";
@@ -107,20 +108,19 @@ function AccountRow({ account }: { account: AccountInfo }) {
   );
 }
 
-function limitsOf({ quotaBytes, limits }: AccountInfo) {
-  return { quotaBytes, limits };
+function limitsOf({ quotaBytes, quotaObjects, limits }: AccountInfo) {
+  return { quota: { bytes: quotaBytes, objects: quotaObjects }, limits };
 }
 
 function AccountLimits({ account, onClose }: { account: AccountInfo; onClose: () => void }) {
   const [start] = useState(limitsOf(account));
-  const [{ quotaBytes, limits }, setLimits] = useState(start);
+  const [{ quota, limits }, setLimits] = useState(start);
   const accounts = useAccounts();
   const save = async () => {
     const { data } = await accounts.refetch({ throwOnError: true });
     const present = data?.find(({ id }) => id === account.id);
     checkUnchanged(start, present && limitsOf(present));
-    if (quotaBytes !== start.quotaBytes)
-      await askIdentities("setAccountQuota", { account: account.id, bytes: quotaBytes });
+    if (!isSame(quota, start.quota)) await askIdentities("setAccountQuota", { account: account.id, ...quota });
     if (!isSame(limits, start.limits)) await askIdentities("limit", { of: { account: account.id }, limits });
   };
   return (
@@ -128,7 +128,7 @@ function AccountLimits({ account, onClose }: { account: AccountInfo; onClose: ()
       title={`Limits of ${account.name}`}
       action="Save"
       size="lg"
-      isDisabled={hasUnreadableNumber({ quotaBytes, limits })}
+      isDisabled={hasUnreadableNumber({ quota, limits })}
       onConfirm={save}
       onClose={onClose}
     >
@@ -136,13 +136,19 @@ function AccountLimits({ account, onClose }: { account: AccountInfo; onClose: ()
         label="Size of all buckets together"
         description="If it is reached, uploads are rejected. Deleting always works."
         placeholder="No limit"
-        value={quotaBytes}
-        onChange={bytes => setLimits({ quotaBytes: bytes, limits })}
+        value={quota.bytes}
+        onChange={bytes => setLimits({ quota: { ...quota, bytes }, limits })}
+      />
+      <CountInput
+        label="Objects and old versions"
+        placeholder="No limit"
+        value={quota.objects}
+        onChange={objects => setLimits({ quota: { ...quota, objects }, limits })}
       />
       <Text size="sm" c="dimmed">
         All users of the account combined, on each node:
       </Text>
-      <LimitsFields limits={limits} onChange={next => setLimits({ quotaBytes, limits: next })} />
+      <LimitsFields limits={limits} onChange={next => setLimits({ quota, limits: next })} />
     </ActionModal>
   );
 }

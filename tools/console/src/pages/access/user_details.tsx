@@ -1,7 +1,7 @@
 import { Button, Stack, Text, Title } from "@mantine/core";
 import { useState } from "react";
 import { askIdentities } from "../../admin/client";
-import { useGroups, usePolicies, useUsers } from "../../admin/queries";
+import { useGroups, useMay, usePolicies, useUsers, useUserUsages } from "../../admin/queries";
 import type { CreatedKey, UserInfo } from "../../admin/types";
 import { Simulation } from "../../policy/simulation";
 import { ActionModal } from "../../ui/action_modal";
@@ -11,6 +11,7 @@ import { Facts } from "../../ui/facts";
 import { formatDate } from "../../ui/format";
 import { Trash2 } from "../../ui/icons";
 import { LimitsFields } from "../../ui/limits_fields";
+import { QuotaFields } from "../../ui/quota_fields";
 import { SaveBar } from "../../ui/save_bar";
 import { SidePanel } from "../../ui/side_panel";
 import { useDraft } from "../../ui/use_draft";
@@ -84,6 +85,7 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
           </section>
         </Allowed>
         <Allowed to="CreateUser">
+          <UserQuota user={user} />
           <Stack component="section" gap="sm">
             <div>
               <Title order={2}>Request limits</Title>
@@ -119,5 +121,32 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
         </ActionModal>
       )}
     </SidePanel>
+  );
+}
+
+const NO_USAGE = { bytes: 0, objects: 0, noncurrentVersions: 0 };
+
+function UserQuota({ user }: { user: UserInfo }) {
+  const { name } = user;
+  const quota = useDraft(user.quota);
+  const users = useUsers();
+  const usages = useUserUsages(useMay()?.("DataUsageInfo") ?? false).data;
+  const usage = usages && (usages.find(found => found.name === name) ?? NO_USAGE);
+  const save = async () => {
+    const { data } = await users.refetch({ throwOnError: true });
+    checkUnchanged(quota.start, data?.find(found => found.name === name)?.quota);
+    await askIdentities("setUserQuota", { name, quota: quota.value });
+  };
+  return (
+    <Stack component="section" gap="sm">
+      <div>
+        <Title order={2}>Quota</Title>
+        <Text size="sm" c="dimmed">
+          For all buckets that this user has created, whoever writes to them. An empty field means no limit.
+        </Text>
+      </div>
+      <QuotaFields quota={quota.value} usage={usage} onChange={quota.set} />
+      <SaveBar {...quota} save={save} what="the quota" />
+    </Stack>
   );
 }

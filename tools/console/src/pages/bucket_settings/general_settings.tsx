@@ -1,4 +1,4 @@
-import { Group, SegmentedControl, Select, SimpleGrid, Skeleton, Stack, Switch, Text, TextInput } from "@mantine/core";
+import { Group, SegmentedControl, Select, Skeleton, Stack, Switch, Text, TextInput } from "@mantine/core";
 import { lazy, Suspense } from "react";
 import { askIdentities, getUsage, setQuota } from "../../admin/client";
 import { useUsage } from "../../admin/queries";
@@ -14,10 +14,9 @@ import {
 import { useVersioning } from "../../s3/queries";
 import { getVersioning, setVersioning } from "../../s3/versioning";
 import { Allowed } from "../../ui/allowed";
-import { BytesInput } from "../../ui/bytes_input";
 import { CountInput } from "../../ui/count_input";
-import { formatBytes, formatCount } from "../../ui/format";
 import { LimitsFields } from "../../ui/limits_fields";
+import { QuotaFields } from "../../ui/quota_fields";
 import { Section } from "../../ui/section";
 import { TagsEditor } from "../../ui/tags_editor";
 import { CompressionSetting } from "./compression_setting";
@@ -202,23 +201,7 @@ function QuotaSetting({ bucket }: { bucket: string }) {
       load={async name => (await getUsage(name)).quota}
       save={setQuota}
     >
-      {(quota, set) => (
-        <SimpleGrid cols={{ base: 1, xs: 2 }} maw={560}>
-          <BytesInput
-            label="Size"
-            description={usage && `Now ${formatBytes(usage.bytes)}`}
-            value={quota.bytes}
-            onChange={bytes => set({ ...quota, bytes })}
-          />
-          <CountInput
-            label="Objects and old versions"
-            description={usage && `Now ${formatCount(usage.objects + usage.noncurrentVersions)}`}
-            placeholder="For example 1,000,000"
-            value={quota.objects}
-            onChange={objects => set({ ...quota, objects })}
-          />
-        </SimpleGrid>
-      )}
+      {(quota, set) => <QuotaFields quota={quota} usage={usage} onChange={set} />}
     </Setting>
   );
 }

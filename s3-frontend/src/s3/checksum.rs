@@ -200,6 +200,14 @@ pub(crate) fn for_upload(head: &Head) -> S3Result<Option<ChecksumRequest>> {
     }
 }
 
+/// The same for a new object. MinIO's SDK for Go only names the algorithm, as for a copy, and expects the server to compute the value.
+pub(crate) fn for_new_object(head: &Head) -> S3Result<Option<ChecksumRequest>> {
+    match (for_upload(head)?, head.sent_header("x-amz-checksum-algorithm")) {
+        (None, Some(name)) => Ok(Some(ChecksumRequest { algorithm: algorithm_named(name)?, expected: None })),
+        (with_value, _) => Ok(with_value),
+    }
+}
+
 /// An error where the client says that it sends a checksum, and does not.
 fn refuse_missing(head: &Head) -> S3Result<()> {
     match head.sent_header("x-amz-sdk-checksum-algorithm") {

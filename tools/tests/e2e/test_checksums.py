@@ -27,6 +27,17 @@ def test_a_right_checksum_is_kept_and_shown(s3, wire, bucket, algorithm, size):
         assert header(algorithm) not in wire.request(method, f"/{bucket}/k").headers
 
 
+def test_an_algorithm_without_a_value_is_computed(wire, bucket):
+    """As minio-go asks for it."""
+    named = {"x-amz-checksum-algorithm": "CRC32C"}
+    assert wire.put(bucket, "k", b"123456789", **named).headers["x-amz-checksum-crc32c"] == "4waSgw=="
+    stored = wire.request("HEAD", f"/{bucket}/k", headers={"x-amz-checksum-mode": "ENABLED"})
+    assert stored.headers["x-amz-checksum-crc32c"] == "4waSgw=="
+    # A value of another algorithm is still compared.
+    assert wire.put(bucket, "k", b"x", **named, **{"x-amz-checksum-crc32": "AAAAAA=="}).code == "BadDigest"
+    assert wire.put(bucket, "k", b"x", **{"x-amz-checksum-algorithm": "MD4"}).code == "InvalidRequest"
+
+
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_a_wrong_checksum_is_refused_and_leaves_what_was(s3, bucket, algorithm):
     s3.put_object(Bucket=bucket, Key="k", Body=b"old")

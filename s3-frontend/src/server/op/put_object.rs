@@ -72,7 +72,7 @@ pub(crate) async fn new_object(
         length,
         condition: write_condition::for_put(call.head)?,
         content_md5: checksum::content_md5(call.head)?,
-        checksum: checksum::for_upload(call.head)?,
+        checksum: checksum::for_new_object(call.head)?,
         compression: bucket.compression.clone(),
         etags: bucket.etags,
     })

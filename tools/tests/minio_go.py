@@ -28,11 +28,20 @@ from test_https import self_signed  # noqa: E402
 
 # What AWS does where the tests expect something else, by a part of the message. docs/clients.md explains these.
 NOT_AS_AWS = {
-    "ListMultipartUploads-": "AWS lists uploads with their storage class, and only those after the key of the marker",
-    "The bucket does not allow ACLs": "AWS creates buckets without access control lists since 2023",
+    "ListMultipartUploads-": "AWS lists uploads with their owner and storage class, and only those after the key of the marker",
+    "The bucket does not allow ACLs": "AWS refuses or applies an access control list, and never ignores it",
 }
 MODULE = "github.com/minio/minio-go/v7"
 VERSION = "v7.4.1"
+# The test of notification rules needs a target and a bucket, which it removes. It causes no event, so the target gets no request.
+TARGETS = '[events.targets]\ntopic = "http://127.0.0.1:9/"\n'
+NOTIFY = {
+    "NOTIFY_BUCKET": "notified",
+    "NOTIFY_SERVICE": "sns",
+    "NOTIFY_REGION": "us-east-1",
+    "NOTIFY_ACCOUNTID": "000000000000",
+    "NOTIFY_RESOURCE": "topic",
+}
 
 
 def build():
@@ -61,6 +70,7 @@ def run(program, address, https):
     """Runs all tests and counts the results."""
     environment = {
         **os.environ,
+        **NOTIFY,
         "SERVER_ENDPOINT": address,
         "ACCESS_KEY": ACCESS_KEY,
         "SECRET_KEY": SECRET_KEY,
@@ -101,7 +111,7 @@ def main():
         sys.exit("go is not installed: https://go.dev/doc/install")
     program = build()
     failed = 0
-    with Bucketsd(name="minio-go").format() as server:
+    with Bucketsd(name="minio-go").configure(TARGETS).format() as server:
         port = free_port()
         certificate, key = self_signed(server.directory / "tls", "localhost", "127.0.0.1")
         server.arguments += ["--https-listen", f"127.0.0.1:{port}", "--https-certificate", certificate, "--https-key", key]
@@ -114,6 +124,7 @@ def main():
             address = f"localhost:{port}" if https else f"localhost:{server.port}"
             protocol = "HTTPS" if https else "HTTP"
             print(f"\n{protocol}", flush=True)
+            server.client().create_bucket(Bucket=NOTIFY["NOTIFY_BUCKET"])
             results = run(program, address, https)
             print(", ".join(f"{count} {status}" for status, count in sorted(results.items())))
             write_row(f"{protocol}, minio-go {VERSION}", *(str(results[status]) for status in ("PASS", "FAIL", "NA", "AWS")))

@@ -342,6 +342,7 @@ fn read_varint(bytes: &[u8], at: usize) -> Result<(usize, usize), Malformed> {
     Err(Malformed)
 }
 
+#[inline]
 fn write_varint(out: &mut impl BufMut, value: usize) {
     let mut value = u32_of(value);
     while value >= 0x80 {
@@ -501,6 +502,24 @@ impl<B: BufMut + DerefMut<Target = [u8]>> BlockBuilder<B> {
     }
 }
 
+/// A key before which [`BlockIter::advance_before`] stops.
+#[derive(Default)]
+pub(crate) struct KeyLimit {
+    key: Vec<u8>,
+    /// The length of its common prefix with the current key, which is smaller.
+    matched: usize,
+}
+
+impl KeyLimit {
+    /// Sets the limit for a walk that is at `current`. False if that is not before `limit`; the limit must not be used then.
+    pub(crate) fn set(&mut self, current: &[u8], limit: &[u8]) -> bool {
+        self.key.clear();
+        self.key.extend_from_slice(limit);
+        self.matched = common_prefix(current, limit);
+        current.get(self.matched) < limit.get(self.matched)
+    }
+}
+
 /// Walks a block in key order.
 pub(crate) struct BlockIter {
     block: Rc<Block>,
@@ -533,11 +552,41 @@ impl BlockIter {
         if entry.shared > self.key.len() {
             return Err(Malformed);
         }
+        self.move_to(entry);
+        Ok(true)
+    }
+
+    /// Moves to the next entry if its key is before `limit`. Otherwise it stays where it is, also at the end, and before an entry that does not
+    /// parse. Nothing else may have moved it since the limit was set.
+    #[inline]
+    pub(crate) fn advance_before(&mut self, limit: &mut KeyLimit) -> bool {
+        // This also fails after the last entry.
+        let Ok(entry) = Entry::parse(&self.block.bytes, self.next, self.block.entries_end) else {
+            return false;
+        };
+        if entry.shared > self.key.len() {
+            return false;
+        }
+        // Otherwise it has the byte that makes the current key smaller than the limit.
+        if entry.shared <= limit.matched {
+            let (suffix, rest) = (&self.block.bytes[entry.suffix.clone()], &limit.key[entry.shared..]);
+            let common = common_prefix(suffix, rest);
+            if suffix.get(common) >= rest.get(common) {
+                return false;
+            }
+            limit.matched = entry.shared + common;
+        }
+        self.move_to(entry);
+        true
+    }
+
+    /// `entry` is the next one, and shares no more bytes than the current key has.
+    #[inline]
+    fn move_to(&mut self, entry: Entry) {
         self.key.truncate(entry.shared);
         self.key.extend_from_slice(&self.block.bytes[entry.suffix]);
         self.value = entry.value;
         self.next = entry.end;
-        Ok(true)
     }
 
     /// Moves to the first entry at or after `target`; false where there is none.
@@ -650,6 +699,30 @@ mod tests {
     }
 
     #[test]
+    fn a_walk_stops_at_the_last_key_before_its_limit() {
+        for (interval, stretch) in [(1, 1), (3, 1), (16, 1), (16, 9)] {
+            let rows = rows(100, stretch);
+            let block = Rc::new(built(&rows, interval));
+            let near =
+                |key: &Vec<u8>| [key.clone(), key[..key.len() / 2].to_vec(), [key.as_slice(), &[1]].concat()];
+            for end in rows.keys().flat_map(near).chain([vec![255]]) {
+                let (mut iter, mut limit) = (BlockIter::new(block.clone()), KeyLimit::default());
+                assert!(iter.advance().unwrap());
+                let mut walked = BTreeMap::new();
+                let mut is_before = limit.set(iter.key(), &end);
+                while is_before {
+                    walked.insert(iter.key().to_vec(), iter.value().map(<[u8]>::to_vec));
+                    is_before = iter.advance_before(&mut limit);
+                }
+                assert!(walked.iter().eq(rows.iter().take_while(|(key, _)| **key < end)), "{end:?}");
+                // The entry at which it has stopped is still the next one.
+                let next = iter.advance().unwrap().then(|| iter.key().to_vec());
+                assert_eq!(next.as_ref(), rows.keys().nth(walked.len().max(1)));
+            }
+        }
+    }
+
+    #[test]
     fn a_changed_or_misplaced_block_does_not_verify() {
         let mut builder = BlockBuilder::new(16);
         builder.add(b"key", Some(b"value"));
@@ -688,6 +761,12 @@ mod tests {
             let _ = block.lower_bound(b"abc");
             let mut iter = BlockIter::new(block);
             let _ = iter.seek(b"abc");
+            let mut limit = KeyLimit::default();
+            if limit.set(iter.key(), b"xyz") {
+                while iter.advance_before(&mut limit) {
+                    let _ = iter.value();
+                }
+            }
             while iter.advance() == Ok(true) {
                 let _ = iter.value();
             }

@@ -5,7 +5,7 @@
 //! - The future of any `async` step may be dropped and the step called again: a cursor changes only after its read has ended.
 //! - Keys are strictly ascending; a table where they are not is damaged.
 
-use crate::block::{Block, BlockIter, BlockKind, Malformed, Place, claimed_pages};
+use crate::block::{Block, BlockIter, BlockKind, KeyLimit, Malformed, Place, claimed_pages};
 use crate::error::IndexError;
 use crate::limits::{BLOCK_PAGES_MAX, PAGE_BYTES, STREAM_BYTES};
 use crate::memtable::MemtableCursor;
@@ -180,24 +180,10 @@ impl RunCursor {
         Ok(())
     }
 
-    /// Passes the following rows of the current block to `read`, up to `end`, until it returns something.
-    fn find_map<T>(
-        &mut self,
-        end: Option<&[u8]>,
-        read: &mut impl FnMut(&[u8], &[u8]) -> Option<T>,
-    ) -> Result<Option<T>, IndexError> {
-        while self.data_step(BlockIter::advance)? {
-            let Some(data) = &self.data else { break };
-            if end.is_some_and(|end| data.key() >= end) {
-                // Nobody wants the rest.
-                self.state = State::Done;
-                break;
-            }
-            if let Some(found) = data.value().and_then(|value| read(data.key(), value)) {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
+    /// Moves to the next row if it is in the current block and before `limit`. The cursor is at a row.
+    #[inline]
+    fn advance_before(&mut self, limit: &mut KeyLimit) -> bool {
+        self.data.as_mut().is_some_and(|data| data.advance_before(limit))
     }
 
     /// Moves forward to the first row at or after `target`. A streaming cursor can only go to the first row.
@@ -479,6 +465,9 @@ pub(crate) struct Merge {
     top_moved: bool,
     phase: Phase,
     last_key: Vec<u8>,
+    /// The top source, if it is a run and no other source has a row before `limit`. Up to there, its rows need no merging.
+    leading: Option<usize>,
+    limit: KeyLimit,
 }
 
 impl Merge {
@@ -491,6 +480,8 @@ impl Merge {
             top_moved: false,
             phase: Phase::Seeking(start),
             last_key: Vec::new(),
+            leading: None,
+            limit: KeyLimit::default(),
         }
     }
 
@@ -522,21 +513,19 @@ impl Merge {
         };
         if forward {
             self.phase = Phase::Seeking(target.to_vec());
+            self.leading = None;
         }
     }
 
-    /// Passes rows after the current one to `read` until it returns something, if only one source has more rows. Copies none, which makes it much
-    /// faster than [`Merge::step`]. Ends early where a source has to read, and after some rows.
-    pub(crate) fn find_map<T>(
-        &mut self,
-        read: &mut impl FnMut(&[u8], &[u8]) -> Option<T>,
-    ) -> Result<Option<T>, IndexError> {
+    /// Passes rows after the current one to `read` until it returns something, if only a memtable has more rows. Copies none, which makes it much
+    /// faster than [`Merge::step`]. Ends early after some rows.
+    #[inline]
+    pub(crate) fn find_map<T>(&mut self, read: &mut impl FnMut(&[u8], &[u8]) -> Option<T>) -> Option<T> {
         debug_assert!(matches!(self.phase, Phase::AtRow));
-        let [only] = self.heap[..] else { return Ok(None) };
-        let end = self.end.as_deref();
+        let [only] = self.heap[..] else { return None };
         match &mut self.sources[only] {
-            Source::Memtable(cursor) => Ok(cursor.find_map(end, read)),
-            Source::Run(cursor) => cursor.find_map(end, read),
+            Source::Memtable(cursor) => cursor.find_map(self.end.as_deref(), read),
+            Source::Run(_) => None,
         }
     }
 
@@ -558,7 +547,20 @@ impl Merge {
     }
 
     /// Moves to the next key if no source has to read for it. Otherwise, and at the end, it returns false, and [`Merge::advance`] goes on.
+    #[inline]
     pub(crate) fn step(&mut self) -> Result<bool, IndexError> {
+        if let Some(top) = self.leading
+            && let Source::Run(run) = &mut self.sources[top]
+            && run.advance_before(&mut self.limit)
+        {
+            return Ok(true);
+        }
+        self.step_through_heap()
+    }
+
+    /// The same where the next key may be in any source.
+    fn step_through_heap(&mut self) -> Result<bool, IndexError> {
+        self.leading = None;
         match self.phase {
             Phase::Seeking(_) => return Ok(false),
             Phase::AtRow => {
@@ -571,6 +573,7 @@ impl Merge {
             }
             Phase::Skipping => {}
         }
+        let mut is_same_source = false;
         while let Some(&top) = self.heap.first() {
             let source = &mut self.sources[top];
             if self.top_moved {
@@ -583,7 +586,8 @@ impl Merge {
                 self.sift_down(0);
                 self.top_moved = false;
                 // Its keys ascend: it is past the last one.
-                if self.heap.first() == Some(&top) {
+                is_same_source = self.heap.first() == Some(&top);
+                if is_same_source {
                     break;
                 }
             } else if source.key() == Some(&self.last_key) {
@@ -594,7 +598,26 @@ impl Merge {
             }
         }
         self.phase = Phase::AtRow;
-        Ok(!self.heap.is_empty())
+        let Some(&top) = self.heap.first() else { return Ok(false) };
+        // A limit only pays if the next row is likely to be in the same source. The oldest one has most rows.
+        if is_same_source || top + 1 == self.sources.len() {
+            self.set_limit(top);
+        }
+        Ok(true)
+    }
+
+    /// Makes the top source the leading one, if it is a run and no other source is at the same key.
+    fn set_limit(&mut self, top: usize) {
+        let Source::Run(run) = &self.sources[top] else { return };
+        // The children of the top. Their keys are in the range.
+        let others = self.heap.iter().skip(1).take(2).filter_map(|&other| self.sources[other].key());
+        // If there is no limit, any will do: rows after it go through the heap.
+        let limit = others.min().or(self.end.as_deref()).unwrap_or(&[u8::MAX]);
+        if let Some(key) = run.key()
+            && self.limit.set(key, limit)
+        {
+            self.leading = Some(top);
+        }
     }
 
     async fn position(&mut self) -> Result<(), IndexError> {

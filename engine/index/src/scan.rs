@@ -107,7 +107,7 @@ impl Scan {
             let row = self.merge.key().zip(self.merge.value());
             let mut found = row.and_then(|(key, value)| read(key, value));
             if found.is_none() {
-                found = self.index.count_damage(self.merge.find_map(&mut read))?;
+                found = self.merge.find_map(&mut read);
             }
             if found.is_some() {
                 return Ok(found);
@@ -118,6 +118,7 @@ impl Scan {
 
     /// Moves to the next row that is no tombstone, if it needs neither to read nor to pause for that. Otherwise, and at the end, it returns false, and
     /// [`Scan::advance`] goes on.
+    #[inline]
     fn step(&mut self) -> Result<bool, IndexError> {
         match self.merge.step() {
             Ok(is_at_row) => Ok(is_at_row && self.merge.value().is_some()),

@@ -287,7 +287,8 @@ impl Table {
         if let Some(block) = self.cache.lookup(key) {
             return Ok(block);
         }
-        self.cache.get_or_read(key, || self.read_block(place, kind)).await
+        // Boxed, so that a look-up in cached blocks does not need the memory of a read.
+        Box::pin(self.cache.get_or_read(key, || self.read_block(place, kind))).await
     }
 
     /// Verifies bytes read by [`Table::read_pages`] as a data block.

@@ -77,6 +77,17 @@ fn memory_and_reads_stay_bounded_while_the_index_grows() {
     });
 }
 
+/// The future of a look-up is a part of those of all requests, which are allocated and copied.
+#[test]
+fn the_future_of_a_look_up_is_small() {
+    Simulation::new(1).node("a").run(0, |env| async move {
+        let index = open(&env, &IndexOptions::new(BlockCache::new(0))).await.unwrap();
+        let bytes = size_of_val(&index.get(b"key"));
+        assert!(bytes <= 768, "{bytes} bytes");
+        index.close().await;
+    });
+}
+
 /// The memory for a block comes in powers of two, so one more page would double it.
 #[test]
 fn filters_are_not_larger_than_a_block() {

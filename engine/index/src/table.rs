@@ -9,7 +9,7 @@ use crate::cache::{BlockCache, CacheKey};
 use crate::checksum::FileSeed;
 use crate::error::IndexError;
 use crate::filter;
-use crate::limits::{IO_BYTES_MAX, KEY_BYTES_MAX, PAGE_BYTES, TAIL_PAGES_MAX};
+use crate::limits::{FOUND_IN_A_ROW_MIN, IO_BYTES_MAX, KEY_BYTES_MAX, PAGE_BYTES, TAIL_PAGES_MAX};
 use crate::root::TableEntry;
 use crate::table_name;
 use crate::table_writer::TAIL_MAGIC;
@@ -63,6 +63,8 @@ pub(crate) struct Table {
     cache: BlockCache,
     cache_number: u32,
     tail: Tail,
+    /// How many of the last look-ups have found their key.
+    found_in_a_row: Cell<u8>,
     /// A read has found damage, and it is not known yet which rows are lost.
     is_suspect: Cell<bool>,
     /// See [`Table::replace_soon`].
@@ -135,6 +137,7 @@ impl Table {
             cache: cache.clone(),
             cache_number,
             tail: Tail::default(),
+            found_in_a_row: Cell::new(0),
             is_suspect: Cell::new(false),
             is_damaged: Cell::new(false),
             lost: RefCell::default(),
@@ -234,9 +237,25 @@ impl Table {
 
     /// The change of `key` in this table: a value, a deletion, or nothing.
     pub(crate) async fn get(&self, key: &[u8], hash: u64) -> Result<Option<Option<Bytes>>, IndexError> {
+        let found = self.look_up(key, hash).await;
+        let is_found = matches!(found, Ok(Some(_)));
+        self.found_in_a_row.set(if is_found { self.found_in_a_row.get().saturating_add(1) } else { 0 });
+        found
+    }
+
+    /// Whether to read a filter that is not cached. It saves nothing if the key is there. In a damaged table, only the filter may be able to
+    /// tell that it is not.
+    fn is_filter_worth_a_read(&self) -> bool {
+        self.found_in_a_row.get() < FOUND_IN_A_ROW_MIN || self.is_damaged()
+    }
+
+    async fn look_up(&self, key: &[u8], hash: u64) -> Result<Option<Option<Bytes>>, IndexError> {
         let Some(partition) = self.tail.partitions.get(self.partition_at(key)) else { return Ok(None) };
-        let filter = self.block(partition.filter, BlockKind::Filter).await?;
-        if !filter::may_contain(filter.payload(), hash) {
+        let filter = match self.is_filter_worth_a_read() {
+            true => Some(self.block(partition.filter, BlockKind::Filter).await?),
+            false => self.cached(partition.filter),
+        };
+        if filter.is_some_and(|filter| !filter::may_contain(filter.payload(), hash)) {
             return Ok(None);
         }
         let index = self.block(partition.index, BlockKind::Index).await?;

@@ -88,6 +88,32 @@ fn the_future_of_a_look_up_is_small() {
     });
 }
 
+/// The filters of a hundred million keys take 125 MB, and a cache may be smaller.
+#[test]
+fn filters_are_only_read_while_they_save_reads() {
+    const ROWS: u64 = 2000;
+    let simulation = Simulation::new(1);
+    let node = simulation.node("a");
+    let disk = node.disk("/disk");
+    node.run(0, |env| async move {
+        let index = open(&env, &IndexOptions::new(BlockCache::new(0))).await.unwrap();
+        let mut batch = WriteBatch::new();
+        (0..ROWS).for_each(|row| batch.put(key(row), vec![1u8; 20]));
+        index.apply(batch, position(1));
+        index.flush().await.unwrap();
+        // A key that is there takes an index block and a data block, and any other one a filter.
+        for (first, reads_max) in [(0, 210), (ROWS, 120), (100, 210)] {
+            let before = disk.io_counts().reads;
+            for number in first..first + 100 {
+                assert_eq!(index.get(&key(number)).await.unwrap().is_some(), number < ROWS);
+            }
+            let reads = disk.io_counts().reads - before;
+            assert!(reads <= reads_max, "{reads} reads for 100 keys from {first}");
+        }
+        index.close().await;
+    });
+}
+
 /// The memory for a block comes in powers of two, so one more page would double it.
 #[test]
 fn filters_are_not_larger_than_a_block() {

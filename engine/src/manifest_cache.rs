@@ -8,7 +8,8 @@
 //! - Missing keys are not cached.
 //! - Bytes, entries and the age of an entry are limited.
 //!
-//! Eviction uses the clock algorithm: it approximates least recently used, and a hit only sets a flag.
+//! Eviction uses the clock algorithm: it approximates least recently used, and a hit only sets a flag. A full cache only admits some of
+//! the manifests that were read. Those that are read often soon get in. Of many millions, most would be evicted before their next read.
 
 use crate::api::EncryptionScheme;
 use crate::manifest::{Body, ChunkOwner, Manifest, Part, SealedKey};
@@ -31,6 +32,9 @@ const ENTRIES_MAX: usize = 1_000_000;
 const AGE_MAX: Duration = Duration::from_secs(300);
 /// An entry larger than this fraction of the cache is not cached, for example a manifest with ten thousand parts.
 const ENTRY_SHARE_MAX: usize = 64;
+/// A full cache admits one of this many manifests. It is prime, so that reads that alternate, such as of objects and their packs, are
+/// all admitted at times.
+const ADMISSION_INTERVAL: u8 = 7;
 /// The overhead of an allocation, in bytes.
 const ALLOCATION_BYTES: usize = 16;
 
@@ -85,7 +89,7 @@ impl ManifestCache {
         self.cache.borrow_mut().get(rows, bucket, key.as_bytes(), now)
     }
 
-    /// Caches a manifest that was read from `view`. No batch may have been applied since the read began.
+    /// Caches a manifest that was read from `view`, if it is admitted. No batch may have been applied since the read began.
     pub(crate) fn insert(&self, view: &View, row: Bytes, manifest: Arc<Manifest>, now: Instant) {
         if let Some(rows) = view.rows_id() {
             self.insert_of_rows(rows, row, manifest, now);
@@ -93,7 +97,10 @@ impl ManifestCache {
     }
 
     pub(crate) fn insert_of_rows(&self, rows: RowsId, row: Bytes, manifest: Arc<Manifest>, now: Instant) {
-        self.cache.borrow_mut().insert(rows, row, manifest, now);
+        let mut cache = self.cache.borrow_mut();
+        if cache.admit() {
+            cache.insert(rows, row, manifest, now);
+        }
     }
 
     /// Removes the rows that a replica is about to change.
@@ -130,6 +137,8 @@ struct Cache {
     entries: Vec<Option<Entry>>,
     free: Vec<u32>,
     hand: usize,
+    /// Counts the manifests that come while it is full, up to [`ADMISSION_INTERVAL`].
+    refused: u8,
 }
 
 impl Cache {
@@ -142,6 +151,7 @@ impl Cache {
             entries: Vec::new(),
             free: Vec::new(),
             hand: 0,
+            refused: 0,
         }
     }
 
@@ -157,6 +167,16 @@ impl Cache {
         }
         entry.was_used = true;
         Some(entry.manifest.clone())
+    }
+
+    /// Whether the next manifest is to be cached.
+    fn admit(&mut self) -> bool {
+        let has_room = self.bytes + self.bytes_max / ENTRY_SHARE_MAX <= self.bytes_max;
+        if has_room && self.slots.len() < self.entries_max {
+            return true;
+        }
+        self.refused = (self.refused + 1) % ADMISSION_INTERVAL;
+        self.refused == 0
     }
 
     fn insert(&mut self, rows: RowsId, row: Bytes, manifest: Arc<Manifest>, since: Instant) {
@@ -384,6 +404,21 @@ mod tests {
         }
         assert_eq!(cache.slots.len(), 100);
         assert!((910..1000).all(|number| cache.version(&number.to_string()).is_some()));
+    }
+
+    #[test]
+    fn a_full_cache_admits_few_manifests_but_soon_one_that_is_read_often() {
+        let cache = ManifestCache::new(BYTES_MAX);
+        let is_admitted = |key: &str| {
+            cache.insert_of_rows(ROWS, row(key), manifest(1), NOW);
+            cache.of_rows(ROWS, bucket(), key, NOW).is_some()
+        };
+        let admitted = |keys: std::ops::Range<u32>| keys.filter(|key| is_admitted(&key.to_string())).count();
+        assert_eq!(admitted(1000..1020), 20);
+        assert!(admitted(2000..3000) < 1000);
+        assert_eq!(admitted(3000..3700), 700 / usize::from(ADMISSION_INTERVAL));
+        assert!((0..ADMISSION_INTERVAL).any(|_| is_admitted("read")));
+        cache.cache.borrow().check();
     }
 
     #[test]

@@ -125,7 +125,8 @@ struct Head<'a> {
 /// Bytes of a manifest up to the algorithm of its checksum.
 const HEAD_BYTES: usize = 16 + 8 + 1 + 1 + 8 + (16 + 2) + 8;
 
-#[inline]
+// Always, because the compiler otherwise makes it a call: see `summary_with_headers`.
+#[inline(always)]
 fn head<'a>(fields: &mut Fields<'a>) -> Result<Head<'a>, BadField> {
     // Taken at once, because then the compiler leaves out the check of each field. A listing decodes thousands.
     let mut head = Fields::new(fields.take(HEAD_BYTES)?);

@@ -105,7 +105,7 @@ fn add(
 }
 
 /// What the listing shows of a record.
-#[inline]
+#[inline(always)]
 fn summary(request: &ListRequest, record: &[u8]) -> Result<(ManifestSummary, ObjectHeaders), Refusal> {
     let is_shown = |name: &[u8]| {
         request.with_metadata

@@ -281,11 +281,11 @@ impl Order {
         });
         let keys = page.entries.len() as u64;
         let expected = workload.page_keys().min(workload.objects - start);
-        if !workload.listings_change() && keys != expected {
+        if workload.knows_listings() && keys != expected {
             let wrong = format!("list from {}: {keys} keys instead of {expected}", workload.key(start));
             return Ok(Verdict::Wrong(wrong));
         }
-        if self.verify && !workload.listings_change() {
+        if self.verify && workload.knows_listings() {
             for (number, shown) in (start..).zip(shown) {
                 if shown != workload.key(number) {
                     let wrong = format!("list: `{shown}` instead of {}", workload.key(number));

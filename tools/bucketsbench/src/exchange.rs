@@ -111,7 +111,7 @@ impl<'a> Requests<'a> {
             Action::CreateBucket | Action::List => append(path, format_args!("/{}", endpoint.bucket)),
             _ => {
                 path.extend_from_slice(stem_path);
-                append(path, format_args!("{:010}", operation.number));
+                append(path, format_args!("{:010}", workload.number_in_key(operation.number)));
             }
         }
         if operation.action == Action::List {
@@ -311,7 +311,7 @@ impl Exchange {
         if more && self.token.is_none() {
             return wrong("truncated, but without a continuation token".to_owned());
         }
-        if !workload.listings_change() {
+        if workload.knows_listings() {
             let expected = workload.page_keys().min(workload.objects - start);
             if keys != expected {
                 return wrong(format!("{keys} keys instead of {expected}"));
@@ -321,7 +321,7 @@ impl Exchange {
             let mut last = None;
             for (index, at) in memmem::find_iter(&self.document, "<Key>").enumerate() {
                 let shown = element(&self.document[at..], "Key").unwrap_or_default();
-                if !workload.listings_change() && shown != workload.key(start + index as u64) {
+                if workload.knows_listings() && shown != workload.key(start + index as u64) {
                     return wrong(format!("`{shown}` instead of {}", workload.key(start + index as u64)));
                 }
                 if !shown.starts_with(&workload.stem) || last.as_ref().is_some_and(|last| *last >= shown) {

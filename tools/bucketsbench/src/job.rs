@@ -83,6 +83,13 @@ pub(crate) struct JobArgs {
     /// would exceed 1 GiB; delete: 100000]
     #[arg(long, value_name = "N", help_heading = "Workload")]
     objects: Option<u64>,
+    /// Number of the key with which put begins, to add objects to those of an earlier run
+    #[arg(long, value_name = "N", default_value = "0", help_heading = "Workload")]
+    first: u64,
+    /// Name the objects by hashes of their numbers, so that new keys land between the others. Listings may then have any keys
+    #[arg(long, value_name = "YES", num_args = 0..=1, require_equals = true, default_value = "no",
+          default_missing_value = "yes", value_parser = switch!(), help_heading = "Workload")]
+    scatter: bool,
     /// Put the objects before measuring (get, head, list, walk, delete, mixed), unless an earlier job of this run has left them
     #[arg(long, value_name = "YES", num_args = 0..=1, require_equals = true, default_value = "yes",
           default_missing_value = "yes", value_parser = switch!(), help_heading = "Workload")]
@@ -227,6 +234,9 @@ pub(crate) struct Job {
     /// Prefix of all keys of the job.
     pub(crate) stem: String,
     pub(crate) objects: u64,
+    /// Number of the first key that is put.
+    pub(crate) first: u64,
+    pub(crate) is_scattered: bool,
     pub(crate) sizes: SizeRange,
     pub(crate) prepare: bool,
     pub(crate) cleanup: bool,
@@ -382,6 +392,12 @@ impl JobArgs {
         if self.range.is_some() && self.rw != Rw::Get {
             return Err(invalid("--range requires --rw get".to_owned()));
         }
+        if self.first > 0 && self.rw != Rw::Put {
+            return Err(invalid("--first requires --rw put".to_owned()));
+        }
+        if self.scatter && self.rw == Rw::Walk {
+            return Err(invalid("--scatter or --rw walk, not both".to_owned()));
+        }
         if self.range == Some(ByteSize(0)) {
             return Err(invalid("--range must be at least 1 byte".to_owned()));
         }
@@ -407,6 +423,7 @@ impl JobArgs {
         // The run id makes new keys differ between runs and jobs.
         let stem = match flow {
             Flow::PutNew => format!("{}new-{run_id:x}/", self.prefix),
+            _ if self.scatter => format!("{}{size}-scattered/", self.prefix).replace(' ', "-"),
             _ => format!("{}{size}/", self.prefix).replace(' ', "-"),
         };
         if stem.len() > 1000 {
@@ -455,6 +472,8 @@ impl JobArgs {
             flow,
             stem,
             objects,
+            first: self.first,
+            is_scattered: self.scatter,
             sizes: size,
             prepare: self.prepare && !matches!(flow, Flow::PutNew | Flow::PutAround),
             cleanup: self.cleanup,
@@ -613,6 +632,8 @@ mod tests {
             (&["--rw=mixed", "--objects=3", "--iodepth=4"], "each connection"),
             (&["--endpoint=ftp://localhost:1"], "endpoint"),
             (&["--endpoint=https://localhost:1", "--ca=/does/not/exist"], "--ca /does/not/exist"),
+            (&["--first=5"], "--rw put"),
+            (&["--rw=walk", "--scatter"], "not both"),
             (&["--rate=0"], "at least 1"),
             (&["--rate=5", "--ops=5"], "--runtime"),
             (&["--endpoint=http://localhost:1/path"], "endpoint"),

@@ -290,6 +290,7 @@ impl Job {
         let space = (self.stem.clone(), objects);
         let connections = (threads * depth) as u64;
         let workload = Workload::new(flow, space, content, window, connections, operations_max);
+        let workload = workload.with_keys(self.is_scattered, if flow == self.flow { self.first } else { 0 });
         // Preparing and cleaning up may take all that the servers can do.
         let workload = match self.rate.filter(|_| flow == self.flow) {
             Some(per_second) => workload.with_rate(per_second),

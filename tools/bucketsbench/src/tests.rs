@@ -332,6 +332,22 @@ fn every_operation_runs_verified_and_is_counted_exactly() {
 }
 
 #[test]
+fn scattered_keys_are_added_between_those_of_an_earlier_run() {
+    let server = Server::start(Fault::None);
+    server.clean("--scatter --size=10 --rw=put --objects=20 --ops=20");
+    let earlier = server.keys();
+    server.clean("--scatter --size=10 --rw=put --objects=40 --first=20 --ops=20");
+    let all = server.keys();
+    assert_eq!((earlier.len(), all.len()), (20, 40));
+    assert_ne!(all[..20], earlier[..]);
+    for rw in ["get", "list"] {
+        server.clean(&format!(
+            "--scatter --size=10 --rw={rw} --objects=40 --page-keys=5 --ops=100 --prepare=no --verify"
+        ));
+    }
+}
+
+#[test]
 fn signatures_are_correct() {
     let server = Server::start(Fault::None);
     for rw in ["put", "get", "head", "list", "walk", "delete"] {

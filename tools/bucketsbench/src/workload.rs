@@ -189,6 +189,8 @@ pub(crate) struct Workload {
     /// Prefix of all keys.
     pub(crate) stem: String,
     pub(crate) objects: u64,
+    /// Keys have a hash instead of their number.
+    is_scattered: bool,
     pub(crate) content: Content,
     window: Window,
     /// Number of connections in all threads.
@@ -216,6 +218,7 @@ impl Workload {
             flow,
             stem,
             objects,
+            is_scattered: false,
             content,
             window,
             connections,
@@ -233,6 +236,11 @@ impl Workload {
         Workload { schedule: Some(Schedule { per_second, began, given }), ..self }
     }
 
+    /// The same, with keys that are scattered or not, and beginning at the key with the number `first`.
+    pub(crate) fn with_keys(self, is_scattered: bool, first: u64) -> Workload {
+        Workload { is_scattered, next_number: AtomicU64::new(first), ..self }
+    }
+
     /// When the next request of a connection that is free now is due. This is in the past if all connections were busy then.
     pub(crate) fn next_due(&self, now: Instant) -> Instant {
         let Some(Schedule { per_second, began, given }) = &self.schedule else { return now };
@@ -243,9 +251,18 @@ impl Workload {
         self.window.until.map_or(due, |until| due.min(until))
     }
 
-    /// The key with this number. Keys are sorted by number.
+    /// The key with this number. Keys are sorted by number, unless they are scattered.
     pub(crate) fn key(&self, number: u64) -> String {
-        format!("{}{number:010}", self.stem)
+        format!("{}{:010}", self.stem, self.number_in_key(number))
+    }
+
+    /// What follows the stem in the key with this number.
+    pub(crate) fn number_in_key(&self, number: u64) -> u64 {
+        if !self.is_scattered {
+            return number;
+        }
+        // The factor is odd, so no two numbers get the same hash.
+        number.wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 
     /// How many keys were started, counting from 0.
@@ -260,9 +277,9 @@ impl Workload {
         }
     }
 
-    /// Whether other connections change the results of listings.
-    pub(crate) fn listings_change(&self) -> bool {
-        matches!(self.flow, Flow::Mixed { .. })
+    /// Whether it is known which keys a listing has: they are sorted by number, and no other connection changes them.
+    pub(crate) fn knows_listings(&self) -> bool {
+        !self.is_scattered && !matches!(self.flow, Flow::Mixed { .. })
     }
 
     /// Chooses the operations of the connections `first..first + count`.

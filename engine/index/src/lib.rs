@@ -11,7 +11,7 @@
 //!
 //! Modules, from the top: `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks)
 //! and `scan`; `index` (open, apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
-//! `table_writer`, `root`, `cache`; at the bottom `block`, `filter`, `checksum`. docs/formats/index.md describes the bytes.
+//! `table_writer`, `root`, `cache`; at the bottom `row_map`, `block`, `filter`, `checksum`. docs/formats/index.md describes the bytes.
 
 mod background;
 mod block;
@@ -31,6 +31,7 @@ mod lost_rows;
 mod memtable;
 mod output;
 mod root;
+mod row_map;
 mod scan;
 mod slots;
 mod table;

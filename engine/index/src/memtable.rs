@@ -6,90 +6,16 @@
 //! - A frozen memtable never changes.
 //! - `bytes` counts keys, values and a fixed cost for each row, so that a limit on it bounds the memory.
 
-use crate::limits::{MEMTABLE_ROWS_IN_PLACE, MEMTABLE_ROWS_PER_STEP, MERGE_ROWS_PER_SLICE};
+use crate::limits::{MEMTABLE_ROWS_IN_PLACE, MEMTABLE_ROWS_PER_STEP};
+use crate::row_map::{RowKey, RowMap};
 use bytes::Bytes;
 use std::cell::{Cell, Ref, RefCell};
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::collections::VecDeque;
-use std::ops::{Bound, Deref};
+use std::ops::Bound;
 use std::rc::Rc;
 
 /// Memory of one row beside its key and value, in bytes (tree node share, handles, counters).
 const ROW_BYTES: usize = 128;
-
-/// Longer keys have memory of their own, in bytes. With the length and the kind this makes a cache line of the CPU.
-const SHORT_KEY_BYTES_MAX: usize = 62;
-
-/// A key in the tree. A search compares a dozen of them. If each was in memory of its own, most of the time would go to waiting
-/// for that.
-#[derive(Clone)]
-pub(crate) enum RowKey {
-    Short { len: u8, bytes: [u8; SHORT_KEY_BYTES_MAX] },
-    Long(Bytes),
-}
-
-impl From<Bytes> for RowKey {
-    fn from(key: Bytes) -> RowKey {
-        let mut bytes = [0; SHORT_KEY_BYTES_MAX];
-        match bytes.get_mut(..key.len()) {
-            Some(short) => {
-                short.copy_from_slice(&key);
-                RowKey::Short { len: key.len() as u8, bytes }
-            }
-            // Also copied, because it may be a slice of a whole log entry.
-            None => RowKey::Long(Bytes::copy_from_slice(&key)),
-        }
-    }
-}
-
-impl Deref for RowKey {
-    type Target = [u8];
-    #[inline]
-    fn deref(&self) -> &[u8] {
-        match self {
-            RowKey::Short { len, bytes } => &bytes[..usize::from(*len)],
-            RowKey::Long(key) => key,
-        }
-    }
-}
-
-impl std::borrow::Borrow<[u8]> for RowKey {
-    #[inline]
-    fn borrow(&self) -> &[u8] {
-        self
-    }
-}
-
-impl Ord for RowKey {
-    #[inline]
-    fn cmp(&self, other: &RowKey) -> Ordering {
-        if let (RowKey::Short { bytes, .. }, RowKey::Short { bytes: other_bytes, .. }) = (self, other) {
-            // Most keys begin alike, and comparing words gets past that faster than comparing slices. Zeroes follow a short key, so the
-            // first words that differ decide.
-            let ((words, _), (other_words, _)) = (bytes.as_chunks::<8>(), other_bytes.as_chunks::<8>());
-            let mut pairs = words.iter().zip(other_words);
-            if let Some((word, other_word)) = pairs.find(|(word, other_word)| word != other_word) {
-                return word.cmp(other_word);
-            }
-        }
-        self[..].cmp(&other[..])
-    }
-}
-
-impl PartialOrd for RowKey {
-    fn partial_cmp(&self, other: &RowKey) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for RowKey {
-    fn eq(&self, other: &RowKey) -> bool {
-        self[..] == other[..]
-    }
-}
-
-impl Eq for RowKey {}
 
 /// The number of a batch of changes, since the index was opened.
 pub(crate) type Sequence = u64;
@@ -113,7 +39,7 @@ impl Drop for Change {
 /// Keys with their newest values; `None` is a deletion.
 #[derive(Default)]
 pub(crate) struct Memtable {
-    rows: RefCell<BTreeMap<RowKey, Change>>,
+    rows: RefCell<RowMap<Change>>,
     bytes: Cell<usize>,
     changed_bytes: Cell<usize>,
     tombstones: Cell<u64>,
@@ -154,15 +80,10 @@ impl Memtable {
         let value_bytes = value.as_ref().map_or(0, Bytes::len);
         let key_bytes = key.len();
         let mut tombstones = self.tombstones.get() + u64::from(value.is_none());
-        let mut change = Change { sequence, value, older: None };
         let mut bytes = self.bytes.get();
-        match self.rows.borrow_mut().entry(key.into()) {
-            std::collections::btree_map::Entry::Vacant(row) => {
-                bytes += ROW_BYTES + key_bytes + value_bytes;
-                row.insert(change);
-            }
-            std::collections::btree_map::Entry::Occupied(mut row) => {
-                let row = row.get_mut();
+        match self.rows.borrow_mut().try_insert(&key, Change { sequence, value, older: None }) {
+            None => bytes += ROW_BYTES + key_bytes + value_bytes,
+            Some((row, mut change)) => {
                 tombstones -= u64::from(row.value.is_none());
                 if newest_pin.is_some_and(|pin| row.sequence <= pin) && row.sequence < sequence {
                     bytes += ROW_BYTES + value_bytes;
@@ -181,7 +102,7 @@ impl Memtable {
     }
 
     /// All rows with their newest changes. Nothing can be applied while this exists, so it is for frozen memtables.
-    pub(crate) fn rows(&self) -> Ref<'_, BTreeMap<RowKey, Change>> {
+    pub(crate) fn rows(&self) -> Ref<'_, RowMap<Change>> {
         self.rows.borrow()
     }
 
@@ -194,10 +115,7 @@ impl Memtable {
     /// freed with the last reader.
     pub(crate) async fn free(self: Rc<Self>, pause: impl AsyncFn()) {
         let Some(memtable) = Rc::into_inner(self) else { return };
-        let mut rows = memtable.rows.into_inner().into_iter();
-        while rows.by_ref().take(MERGE_ROWS_PER_SLICE).count() > 0 {
-            pause().await;
-        }
+        memtable.rows.into_inner().free(pause).await;
     }
 
     /// Appends rows after `from` as seen at `pin`, until there are `count`. False where no more rows follow.
@@ -208,7 +126,7 @@ impl Memtable {
         count: usize,
         rows: &mut VecDeque<(RowKey, Option<Bytes>)>,
     ) -> bool {
-        for (key, change) in self.rows.borrow().range::<[u8], _>((from, Bound::Unbounded)) {
+        for (key, change) in self.rows.borrow().iter_from(from) {
             if rows.len() >= count {
                 return true;
             }
@@ -272,10 +190,11 @@ impl MemtableCursor {
         read: &mut impl FnMut(&[u8], &[u8]) -> Option<T>,
     ) -> Option<T> {
         let (current, _) = self.rows.front()?;
-        let range = (Bound::Excluded(&current[..]), end.map_or(Bound::Unbounded, Bound::Excluded));
         let rows = self.memtable.rows.borrow();
         let (mut passed, mut found) = (None, None);
-        for (key, change) in rows.range::<[u8], _>(range).take(MEMTABLE_ROWS_IN_PLACE) {
+        let following = rows.iter_from(Bound::Excluded(&current[..]));
+        let in_range = following.take_while(|(key, _)| end.is_none_or(|end| &key[..] < end));
+        for (key, change) in in_range.take(MEMTABLE_ROWS_IN_PLACE) {
             let Some(change) = visible(change, self.pin) else { continue };
             passed = Some((key, change));
             found = change.value.as_deref().and_then(|value| read(key, value));
@@ -306,6 +225,8 @@ impl MemtableCursor {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::MERGE_ROWS_PER_SLICE;
+    use crate::row_map::SHORT_KEY_BYTES_MAX;
     use futures::FutureExt;
 
     fn bytes(text: &str) -> Bytes {

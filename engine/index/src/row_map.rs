@@ -1,0 +1,316 @@
+//! The sorted map of a memtable: a B+ tree of two levels, from which nothing is removed.
+//!
+//! What must hold:
+//! - Rows never move. They are stored in the order of their arrival, and the leaves only have their numbers.
+//! - Each key belongs to one leaf: the last one that starts at or before it. The first leaf starts at the empty key.
+//! - All keys that belong to a leaf, present or not, begin with the same [`Leaf::prefix_len`] bytes.
+//!
+//! Most of the time of a search goes to waiting for memory. So it compares eight bytes that the leaf has of each key, and reads a row only
+//! if these are equal. It also tries the leaf of the last similar key first, because batches mostly change neighbouring rows.
+
+use crate::block::common_prefix;
+use crate::limits::MERGE_ROWS_PER_SLICE;
+use bytes::Bytes;
+use std::cell::Cell;
+use std::cmp::Ordering;
+use std::ops::{Bound, Deref};
+
+/// Longer keys have memory of their own, in bytes. With the length and the kind this makes a cache line of the CPU.
+pub(crate) const SHORT_KEY_BYTES_MAX: usize = 62;
+/// A leaf with so many rows is split in half.
+const LEAF_ROWS_MAX: usize = 64;
+/// So many rows are allocated and freed together.
+const CHUNK_ROWS: usize = MERGE_ROWS_PER_SLICE;
+/// The number of leaves that are remembered, by the first byte of the key.
+const RECENT_LEAVES: usize = 32;
+
+/// The key of a row. Most need no memory of their own.
+#[derive(Clone)]
+pub(crate) enum RowKey {
+    Short { len: u8, bytes: [u8; SHORT_KEY_BYTES_MAX] },
+    Long(Bytes),
+}
+
+impl RowKey {
+    /// Always copies the key, because it may be a slice of a whole log entry.
+    fn new(key: &[u8]) -> RowKey {
+        let mut bytes = [0; SHORT_KEY_BYTES_MAX];
+        match bytes.get_mut(..key.len()) {
+            Some(short) => {
+                short.copy_from_slice(key);
+                RowKey::Short { len: key.len() as u8, bytes }
+            }
+            None => RowKey::Long(Bytes::copy_from_slice(key)),
+        }
+    }
+}
+
+impl Deref for RowKey {
+    type Target = [u8];
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            RowKey::Short { len, bytes } => &bytes[..usize::from(*len)],
+            RowKey::Long(key) => key,
+        }
+    }
+}
+
+/// Rows that follow each other.
+struct Leaf {
+    start: RowKey,
+    /// The number of the leaf with the following keys.
+    next: Option<usize>,
+    /// What its start has in common with that of the next leaf, in bytes; 0 in the last leaf.
+    prefix_len: usize,
+    /// In key order.
+    slots: Vec<Slot>,
+}
+
+#[derive(Clone, Copy)]
+struct Slot {
+    /// See [`head_of`].
+    head: u64,
+    row: usize,
+}
+
+/// The eight bytes after the prefix, filled up with zeroes. Where those of two keys differ, they have the order of the keys.
+#[inline]
+fn head_of(key: &[u8], prefix_len: usize) -> u64 {
+    let rest = &key[prefix_len..];
+    match rest.first_chunk() {
+        Some(head) => u64::from_be_bytes(*head),
+        None => (0..8).fold(0, |head, at| (head << 8) | u64::from(rest.get(at).copied().unwrap_or(0))),
+    }
+}
+
+/// Keys with their values, in the order of the keys.
+pub(crate) struct RowMap<V> {
+    /// The rows by their numbers. Each chunk but the last has [`CHUNK_ROWS`].
+    chunks: Vec<Vec<(RowKey, V)>>,
+    len: usize,
+    /// By their numbers. Number 0 has the first keys.
+    leaves: Vec<Leaf>,
+    /// The numbers of the leaves in key order.
+    order: Vec<usize>,
+    recent: [Cell<usize>; RECENT_LEAVES],
+}
+
+impl<V> Default for RowMap<V> {
+    fn default() -> RowMap<V> {
+        let first = Leaf { start: RowKey::new(b""), next: None, prefix_len: 0, slots: Vec::new() };
+        RowMap { chunks: Vec::new(), len: 0, leaves: vec![first], order: vec![0], recent: Default::default() }
+    }
+}
+
+impl<V> RowMap<V> {
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&V> {
+        let leaf = &self.leaves[self.leaf_of(key)];
+        let at = self.search(leaf, key).ok()?;
+        Some(&self.row(leaf.slots[at].row).1)
+    }
+
+    /// Adds a row. If the key has one already, returns its value and the given one instead.
+    pub(crate) fn try_insert(&mut self, key: &[u8], value: V) -> Option<(&mut V, V)> {
+        let number = self.leaf_of(key);
+        let at = match self.search(&self.leaves[number], key) {
+            Ok(at) => {
+                let row = self.leaves[number].slots[at].row;
+                return Some((&mut self.chunks[row / CHUNK_ROWS][row % CHUNK_ROWS].1, value));
+            }
+            Err(at) => at,
+        };
+        let row = self.len;
+        if row.is_multiple_of(CHUNK_ROWS) {
+            self.chunks.push(Vec::with_capacity(CHUNK_ROWS));
+        }
+        self.chunks[row / CHUNK_ROWS].push((RowKey::new(key), value));
+        self.len += 1;
+        let leaf = &mut self.leaves[number];
+        leaf.slots.insert(at, Slot { head: head_of(key, leaf.prefix_len), row });
+        if leaf.slots.len() == LEAF_ROWS_MAX {
+            self.split(number);
+        }
+        None
+    }
+
+    /// All rows, in key order.
+    pub(crate) fn iter(&self) -> Iter<'_, V> {
+        self.iter_from(Bound::Unbounded)
+    }
+
+    /// The rows from a bound on, in key order.
+    pub(crate) fn iter_from(&self, from: Bound<&[u8]>) -> Iter<'_, V> {
+        let key: &[u8] = match from {
+            Bound::Included(key) | Bound::Excluded(key) => key,
+            Bound::Unbounded => b"",
+        };
+        let leaf = &self.leaves[self.leaf_of(key)];
+        let at = match self.search(leaf, key) {
+            Ok(at) => at + usize::from(matches!(from, Bound::Excluded(_))),
+            Err(at) => at,
+        };
+        Iter { map: self, slots: leaf.slots[at..].iter(), next: leaf.next }
+    }
+
+    /// Frees the map, and calls `pause` after each slice of rows.
+    pub(crate) async fn free(mut self, pause: impl AsyncFn()) {
+        while let Some(chunk) = self.chunks.pop() {
+            drop(chunk);
+            // Leaves are at least half full, so none is left in the end.
+            self.leaves.truncate(self.leaves.len().saturating_sub(CHUNK_ROWS.div_ceil(LEAF_ROWS_MAX / 2)));
+            pause().await;
+        }
+    }
+
+    #[inline]
+    fn row(&self, number: usize) -> &(RowKey, V) {
+        &self.chunks[number / CHUNK_ROWS][number % CHUNK_ROWS]
+    }
+
+    /// The number of the leaf that a key belongs to.
+    fn leaf_of(&self, key: &[u8]) -> usize {
+        let recent = &self.recent[key.first().map_or(0, |kind| usize::from(*kind) % RECENT_LEAVES)];
+        let leaf = &self.leaves[recent.get()];
+        if key < &leaf.start[..] || leaf.next.is_some_and(|next| key >= &self.leaves[next].start[..]) {
+            recent.set(self.order[self.leaves_up_to(key) - 1]);
+        }
+        recent.get()
+    }
+
+    /// How many leaves start at or before a key: at least one.
+    fn leaves_up_to(&self, key: &[u8]) -> usize {
+        self.order.partition_point(|number| &self.leaves[*number].start[..] <= key)
+    }
+
+    /// Where a key is in the leaf that it belongs to, or else where it would be.
+    fn search(&self, leaf: &Leaf, key: &[u8]) -> Result<usize, usize> {
+        let head = head_of(key, leaf.prefix_len);
+        // One after the other, so that the CPU loads them ahead. A binary search would wait for memory in each step.
+        let first = leaf.slots.iter().take_while(|slot| slot.head < head).count();
+        let count = leaf.slots[first..].iter().take_while(|slot| slot.head == head).count();
+        let Some((last, others)) = leaf.slots[first..first + count].split_last() else { return Err(first) };
+        let compare = |slot: &Slot| self.row(slot.row).0[..].cmp(key);
+        // Keys often arrive in ascending order.
+        match compare(last) {
+            Ordering::Less => Err(first + count),
+            Ordering::Equal => Ok(first + others.len()),
+            Ordering::Greater => {
+                others.binary_search_by(compare).map(|at| first + at).map_err(|at| first + at)
+            }
+        }
+    }
+
+    /// Moves the second half of a leaf to a new one.
+    fn split(&mut self, number: usize) {
+        let new_number = self.leaves.len();
+        let leaf = &mut self.leaves[number];
+        let mut slots = Vec::with_capacity(LEAF_ROWS_MAX);
+        slots.extend(leaf.slots.drain(LEAF_ROWS_MAX / 2..));
+        let (next, prefix_len) = (leaf.next.replace(new_number), leaf.prefix_len);
+        let start = self.row(slots[0].row).0.clone();
+        let at = self.leaves_up_to(&start);
+        self.order.insert(at, new_number);
+        self.leaves.push(Leaf { start, next, prefix_len, slots });
+        self.update_prefix(number);
+        self.update_prefix(new_number);
+    }
+
+    /// Fewer keys belong to a leaf now, so they may have more in common.
+    fn update_prefix(&mut self, number: usize) {
+        let Some(next) = self.leaves[number].next else { return };
+        let prefix_len = common_prefix(&self.leaves[number].start, &self.leaves[next].start);
+        if std::mem::replace(&mut self.leaves[number].prefix_len, prefix_len) != prefix_len {
+            let mut slots = std::mem::take(&mut self.leaves[number].slots);
+            for slot in &mut slots {
+                slot.head = head_of(&self.row(slot.row).0, prefix_len);
+            }
+            self.leaves[number].slots = slots;
+        }
+    }
+}
+
+/// Rows in key order.
+pub(crate) struct Iter<'a, V> {
+    map: &'a RowMap<V>,
+    /// The rest of the current leaf.
+    slots: std::slice::Iter<'a, Slot>,
+    next: Option<usize>,
+}
+
+impl<'a, V> Iterator for Iter<'a, V> {
+    type Item = &'a (RowKey, V);
+
+    #[inline]
+    fn next(&mut self) -> Option<&'a (RowKey, V)> {
+        loop {
+            if let Some(slot) = self.slots.next() {
+                return Some(self.map.row(slot.row));
+            }
+            let leaf = &self.map.leaves[self.next?];
+            (self.slots, self.next) = (leaf.slots.iter(), leaf.next);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    /// Short and long keys. Many are the beginning of others, or differ from them only in zeroes, or only after a long common part.
+    fn keys() -> Vec<Vec<u8>> {
+        let lens = [0, 1, 9, SHORT_KEY_BYTES_MAX - 2, 100];
+        let mut keys: Vec<Vec<u8>> =
+            [0, b'A', b'a', 255].into_iter().flat_map(|byte| lens.map(|len| vec![byte; len])).collect();
+        let ends: [&[u8]; 5] = [b"", b"\0", b"\x01", b"\xff", b"eight bytes"];
+        for _ in 0..4 {
+            keys = keys.iter().flat_map(|key| ends.map(|end| [&key[..], end].concat())).collect();
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    #[test]
+    fn rows_are_found_and_sorted_whatever_the_order_of_their_arrival() {
+        let keys = keys();
+        // Ascending, descending, in two runs, and scattered. Some keys come twice, and some never.
+        for step in [1, keys.len() - 1, keys.len() / 2 + 1, 1009] {
+            let (mut map, mut model) = (RowMap::default(), BTreeMap::new());
+            for number in (0..keys.len() + 100).filter(|number| !number.is_multiple_of(7)) {
+                let key = &keys[number * step % keys.len()][..];
+                let before =
+                    map.try_insert(key, number).map(|(present, given)| std::mem::replace(present, given));
+                assert_eq!(before, model.insert(key, number));
+            }
+            assert_eq!(map.len(), model.len());
+            assert!(map.iter().map(|(key, _)| &key[..]).eq(model.keys().copied()));
+            for key in keys.iter().map(Vec::as_slice) {
+                assert_eq!(map.get(key), model.get(key));
+                for from in [Bound::Included(key), Bound::Excluded(key)] {
+                    let expected = model.range::<[u8], _>((from, Bound::Unbounded)).map(|(_, value)| value);
+                    assert!(map.iter_from(from).map(|(_, value)| value).take(2).eq(expected.take(2)));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_leaf_tells_neighbouring_keys_apart_without_their_rows() {
+        let mut map = RowMap::default();
+        for number in 0..10 * LEAF_ROWS_MAX {
+            assert!(map.try_insert(format!("a long common prefix/{number:010}").as_bytes(), ()).is_none());
+        }
+        let leaf = &map.leaves[map.order[map.order.len() / 2]];
+        assert!(leaf.slots.is_sorted_by(|slot, next| slot.head < next.head));
+    }
+}

@@ -7,7 +7,8 @@ use buckets_env::{FairGuard, FairLock, NotifyAll};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
 /// The latches of one core.
@@ -21,7 +22,7 @@ pub(crate) struct Latches {
 #[derive(Default)]
 struct State {
     /// Present while the latch is held.
-    keys: BTreeMap<(GroupId, Bytes), FairLock>,
+    keys: HashMap<(GroupId, Bytes), FairLock>,
     buckets: BTreeMap<(GroupId, BucketId), BucketUse>,
     /// The number of bucket guards ever given out, which numbers the next one.
     opened: u64,
@@ -104,8 +105,11 @@ impl Latches {
 impl Drop for KeyEntry {
     fn drop(&mut self) {
         let mut state = self.latches.state.borrow_mut();
-        if state.keys.get(&self.key).is_some_and(FairLock::is_free) {
-            state.keys.remove(&self.key);
+        let key = (self.key.0, std::mem::take(&mut self.key.1));
+        if let Entry::Occupied(latch) = state.keys.entry(key)
+            && latch.get().is_free()
+        {
+            latch.remove();
         }
     }
 }

@@ -13,7 +13,7 @@ use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};
 use super::change::Change;
 use super::events::may_wait_for_copy;
 use super::references::Versions;
-use super::scan::{PROPOSAL_BYTES, decoded, next_row, read_row, read_rows};
+use super::scan::{PROPOSAL_BYTES, decoded, next_row, read_row, read_rows, visit_rows};
 use super::version::{Key, current_objects};
 use super::{lock, lock_clock, multipart};
 use crate::api::{
@@ -29,7 +29,7 @@ use crate::message::Refusal;
 use crate::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, UploadId};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -38,6 +38,8 @@ use std::time::Duration;
 
 /// Maximum number of rows that are read at once.
 const ROUND_ROWS_MAX: usize = 256;
+/// Number of rows that are copied to one piece of memory.
+const ROWS_PER_BUFFER: usize = 64;
 /// Number of keys that are checked in parallel; each waits for the logs of its disks.
 const KEYS_AT_ONCE: usize = 32;
 /// Number of keys without versions that are checked in one step. Clients that write one of them wait for it, with its pauses some milliseconds.
@@ -174,13 +176,22 @@ async fn check_next_keys(
     later: &mut BTreeSet<BucketId>,
 ) -> Result<Option<Bytes>, Refusal> {
     let lead = core.lead(group)?;
-    let due = read_rows(core, &lead, group, start, end, ROUND_ROWS_MAX).await?;
-    let last = due.last().map(|(row, _)| row.clone());
+    let mut last = None;
     let mut of_buckets: BTreeMap<BucketId, Vec<Bytes>> = BTreeMap::new();
-    for (row, _) in due {
-        let Some((bucket, _)) = rows::parse_expiry_check(&row) else { continue };
-        of_buckets.entry(bucket).or_default().push(row);
-    }
+    // The rows share their memory.
+    let mut buffer = BytesMut::new();
+    let visit = |row: &[u8], _: &[u8]| {
+        if buffer.capacity() < row.len() {
+            buffer.reserve(ROWS_PER_BUFFER * row.len());
+        }
+        buffer.extend_from_slice(row);
+        let copy = buffer.split().freeze();
+        if let Some((bucket, _)) = rows::parse_expiry_check(row) {
+            of_buckets.entry(bucket).or_default().push(copy.clone());
+        }
+        last = Some(copy);
+    };
+    visit_rows(core, &lead, group, start, end, ROUND_ROWS_MAX, visit).await?;
     for (bucket, checks) in of_buckets {
         if later.contains(&bucket) {
             continue;

@@ -22,6 +22,9 @@ pub(super) const PROPOSAL_BYTES: usize = if cfg!(debug_assertions) { 4 << 10 } e
 /// Maximum number of parts that one step of a [`Walk`] returns. Small in debug builds, so that tests need several steps.
 const WALKED_PARTS_MAX: usize = if cfg!(debug_assertions) { 64 } else { 1024 };
 
+/// After rows of this size [`visit_rows`] lets other tasks run, in bytes.
+const VISITED_BYTES_PER_SLICE: usize = 2 << 10;
+
 /// Its key and its value.
 pub(super) type Row = (Bytes, Bytes);
 
@@ -94,6 +97,32 @@ pub(super) async fn read_rows(
         core.env.yield_if_needed().await;
     }
     Ok(found)
+}
+
+/// Passes the first `max` rows of a range to `visit`, and returns their number. Copies none, so it is faster than [`read_rows`].
+pub(super) async fn visit_rows(
+    core: &Core,
+    lead: &Lead,
+    group: GroupId,
+    start: Bound<Bytes>,
+    end: &Bytes,
+    max: usize,
+    mut visit: impl FnMut(&[u8], &[u8]),
+) -> Result<usize, Refusal> {
+    let mut scan = lead.view.scan(start, Bound::Excluded(end.clone()));
+    let (mut visited, mut has_more) = (0, true);
+    while has_more && visited < max {
+        let mut bytes = 0;
+        let slice = scan.find_map(|row, value| {
+            visit(row, value);
+            visited += 1;
+            bytes += row.len() + value.len();
+            (visited == max || bytes >= VISITED_BYTES_PER_SLICE).then_some(())
+        });
+        has_more = core.unless_deposed(group, pin!(slice)).await?.is_some();
+        core.env.yield_if_needed().await;
+    }
+    Ok(visited)
 }
 
 /// The first `max` rows of a range, and where to continue. That is `None` after the last row.

@@ -10,7 +10,7 @@
 use super::bucket::OpenBucket;
 use super::change::Change;
 use super::lock::check_removable;
-use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_row, read_rows};
+use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
     Deleted, Deletion, EventDetails, EventKind, ObjectError, TAGGING, VersionId, Versioning, WriteCondition,
 };
@@ -23,6 +23,7 @@ use crate::rows;
 use buckets_meta::ViewScan;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;
@@ -487,26 +488,40 @@ impl Key<'_> {
 }
 
 /// The current objects of keys of one bucket, which ascend. If many objects of a bucket expire, their rows are close together, and one scan reads
-/// them in a fraction of the time that a look-up of each takes.
+/// them in a fraction of the time that a look-up of each takes. Fails if a record is damaged.
 pub(super) async fn current_objects(keys: &[Key<'_>], lead: &Lead) -> Result<Vec<Option<Manifest>>, Refusal> {
     let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(Vec::new()) };
     let start = Bound::Included(first.current_row());
     let end = Bytes::from([&last.current_row()[..], &[0]].concat());
     let rows_max = 2 * keys.len();
-    let found = read_rows(first.core, lead, first.group, start, &end, rows_max).await?;
-    let is_complete = found.len() < rows_max;
-    let mut found = found.into_iter().peekable();
-    let mut current = Vec::with_capacity(keys.len());
-    for key in keys {
-        let row = key.current_row();
-        while found.next_if(|(other, _)| *other < row).is_some() {}
-        let record = match found.next_if(|(other, _)| *other == row) {
-            Some((_, record)) => Some(record),
-            None if is_complete || found.peek().is_some() => None,
-            // There are too many other objects in between.
-            None => key.read(&row).await?,
-        };
-        current.push(record.map(|record| decoded(Manifest::decode(&record))).transpose()?);
+    let mut current: Vec<Option<Manifest>> = Vec::with_capacity(keys.len());
+    let mut damage = None;
+    let visit = |row: &[u8], record: &[u8]| {
+        let Some(found) = rows::parse_object(row) else { return };
+        while let Some(key) = keys.get(current.len()) {
+            match key.key.as_bytes().cmp(found) {
+                Ordering::Less => current.push(None),
+                Ordering::Equal => match Manifest::decode(record) {
+                    Ok(manifest) => current.push(Some(manifest)),
+                    Err(bad) => {
+                        damage = Some(bad);
+                        current.push(None);
+                    }
+                },
+                Ordering::Greater => break,
+            }
+        }
+    };
+    let visited = visit_rows(first.core, lead, first.group, start, &end, rows_max, visit).await?;
+    if let Some(bad) = damage {
+        return decoded(Err(bad));
+    }
+    if visited < rows_max {
+        current.resize_with(keys.len(), || None);
+    }
+    // There are too many other objects before these.
+    for key in &keys[current.len()..] {
+        current.push(key.current().await?);
         first.core.env.yield_if_needed().await;
     }
     Ok(current)

@@ -422,6 +422,31 @@ fn objects_expire_soon_after_a_long_pause() {
     });
 }
 
+/// Keys that are checked together need several log entries. Some of them, also the first and the last, have no object any more.
+#[test]
+fn many_objects_expire_among_deleted_ones_and_are_counted_once() {
+    const OBJECTS: u64 = 301;
+    let (_simulation, node) = model::new_node(1, layout());
+    start(&node).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let expiration = Some(Expiration { days: Some(1), ..Expiration::default() });
+        set_rules(&store, vec![LifecycleRule { expiration, ..rule("k") }]).await;
+        let key = |number: u64| format!("k{number:03}");
+        for key in (0..OBJECTS).map(key).chain(["other".to_owned()]) {
+            let content = Content { seed: 1, len: 10 };
+            put_into(&store, BUCKET, &key, content, WriteCondition::Always).await.unwrap();
+        }
+        for number in (0..OBJECTS).step_by(10) {
+            store.delete(BUCKET, &key(number), None, WriteCondition::Always).await.unwrap();
+        }
+        store.env().sleep(Duration::from_millis(2 * DAY_MS + LATE_MS)).await;
+        let usage = store.usage(BUCKET).await.unwrap();
+        assert_eq!((usage.objects, usage.bytes), (1, 10));
+        let counters = store.status().await.unwrap().own.counters;
+        assert_eq!((counters.objects_expired, counters.objects_due), (270, 0));
+    });
+}
+
 /// Those that are checked together are not next to each other.
 #[test]
 fn old_objects_expire_among_newer_ones() {

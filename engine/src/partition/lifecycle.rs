@@ -30,22 +30,24 @@ use crate::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, UploadId};
 use bytes::{Bytes, BytesMut};
+use futures::future::join_all;
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Maximum number of rows that are read at once.
+/// Maximum number of rows that are read at once, and of keys that are checked together. Clients that write one of these keys wait for
+/// all of them, and for the pauses in between.
 const ROUND_ROWS_MAX: usize = 256;
 /// Number of rows that are copied to one piece of memory.
 const ROWS_PER_BUFFER: usize = 64;
 /// Number of keys that are checked in parallel; each waits for the logs of its disks.
 const KEYS_AT_ONCE: usize = 32;
-/// Number of keys without versions that are checked in one step. Clients that write one of them wait for it, with its pauses some milliseconds.
-const KEYS_TOGETHER: usize = 64;
-/// Number of such steps at the same time: one waits for the logs while the other one is prepared.
-const STEPS_AT_ONCE: usize = 2;
+/// Keys without versions are checked together, but a log entry ends after so many rows: requests wait while a voter applies it.
+const ENTRY_ROWS: usize = 128;
+/// Number of latches that are taken or released before other tasks may run.
+const LATCHES_PER_SLICE: usize = 16;
 /// Number of versions of a key that are removed in one step.
 const VERSIONS_AT_ONCE: usize = 100;
 /// Number of versions of a key that are removed before its latch is released.
@@ -59,9 +61,9 @@ const COUNTING_SHARE: u32 = 100;
 /// While clients need a core, it computes for one in this many parts of the time to find the keys that new rules apply to. The logs
 /// and indexes of all replicas then take several times as much to schedule their checks.
 const SEARCH_SHARE: u32 = 16;
-/// While clients need a core, it computes for one in this many parts of the time to prepare expirations: some 10,000 per second. The
-/// logs and indexes of all replicas then take four times as much for them.
-const EXPIRY_SHARE: u32 = 25;
+/// While clients need a core, it computes for one in this many parts of the time to prepare expirations. The logs and indexes of all
+/// replicas then take several times as much for them.
+const EXPIRY_SHARE: u32 = 22;
 /// What is late by more than this is expired without pauses: otherwise more might become due than is removed.
 const LATE_MS_MAX: u64 = 3_600_000;
 
@@ -228,31 +230,27 @@ async fn check_keys(
     // Rows with the same time are in order already.
     of_keys.sort_by_key(|(key, _)| *key);
     core.env.yield_if_needed().await;
-    let mut checks = Vec::with_capacity(of_keys.len());
+    let mut checks: Vec<KeyCheck<'_>> = Vec::with_capacity(of_keys.len());
     // A key that was written several times can have several rows.
     for rows in of_keys.chunk_by(|(key, _), (next, _)| key == next) {
         let key = Key { core, group, view: &lead.view, bucket, key: rows[0].0 };
         checks.push(KeyCheck { key, rows, lead, id, rules: &rules, now, lock_now });
     }
-    let (together, at_once) = match versioning {
-        Versioning::Off => (KEYS_TOGETHER, STEPS_AT_ONCE),
-        _ => (1, KEYS_AT_ONCE),
-    };
-    let steps = stream::iter(checks.chunks(together)).map(async |step| {
+    if versioning == Versioning::Off && checks.len() > 1 && check_together(&checks).await.is_ok() {
+        return Ok(());
+    }
+    // Otherwise each by itself: one of them may have a damaged record.
+    let runs = stream::iter(&checks).map(async |check| {
         core.env.yield_if_needed().await;
-        let is_done = step.len() > 1 && check_together(step).await.is_ok();
-        // Otherwise each by itself: one of them may have a damaged record.
-        for check in step.iter().filter(|_| !is_done) {
-            if let Err(refusal) = check.run().await {
-                tracing::debug!(%bucket, %group, %refusal, "cannot apply lifecycle rules to a key yet");
-            }
+        if let Err(refusal) = check.run().await {
+            tracing::debug!(%bucket, %group, %refusal, "cannot apply lifecycle rules to a key yet");
         }
     });
-    steps.buffer_unordered(at_once).collect::<()>().await;
+    runs.buffer_unordered(KEYS_AT_ONCE).collect::<()>().await;
     Ok(())
 }
 
-/// Checks some keys of a bucket that was never versioned, in the order of the keys, with one proposal: that is several times as fast as one
+/// Checks some keys of a bucket that was never versioned, in the order of the keys, with one write to the logs: that is several times as fast as one
 /// after the other.
 async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
     let Some(first) = checks.first() else { return Ok(()) };
@@ -265,9 +263,11 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
     }
     // Deletions by clients take latches in this order, too, so that they cannot wait for each other.
     let mut latches = Vec::with_capacity(checks.len());
-    for check in checks {
-        latches
-            .push(core.partitions.latches.lock(group, rows::object(bucket, check.key.key.as_bytes())).await);
+    for slice in checks.chunks(LATCHES_PER_SLICE) {
+        for check in slice {
+            let row = rows::object(bucket, check.key.key.as_bytes());
+            latches.push(core.partitions.latches.lock(group, row).await);
+        }
         core.env.yield_if_needed().await;
     }
     let open = first.open().await?;
@@ -277,20 +277,29 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
     let keys: Vec<Key<'_>> = checks.iter().map(|check| check.key).collect();
     let current = current_objects(&keys, first.lead).await?;
     let (mut change, mut expired) = (Change::default(), 0);
+    let mut changes = Vec::new();
     for ((check, next), current) in checks.iter().zip(&mut next).zip(current) {
         expired += u64::from(check.expire_current(&open, current, &mut change, next).await?);
         check.schedule_next(&mut change, *next);
-        // The garbage of many keys may exceed the size of a log entry.
-        if change.bytes() >= PROPOSAL_BYTES {
-            first.commit(&mut change).await?;
-            count(&core.counters.objects_expired, std::mem::take(&mut expired));
+        // The garbage of many keys may exceed the size of a log entry, and what a leader accepts at once.
+        let is_large = change.bytes() >= PROPOSAL_BYTES;
+        if is_large || change.batch.len() >= ENTRY_ROWS {
+            changes.push((std::mem::take(&mut change), std::mem::take(&mut expired)));
+        }
+        if is_large {
+            first.commit_all(std::mem::take(&mut changes)).await?;
         }
         core.env.yield_if_needed().await;
     }
     if !change.batch.is_empty() {
-        first.commit(&mut change).await?;
+        changes.push((change, expired));
     }
-    count(&core.counters.objects_expired, expired);
+    first.commit_all(changes).await?;
+    drop(open);
+    while !latches.is_empty() {
+        latches.truncate(latches.len().saturating_sub(LATCHES_PER_SLICE));
+        core.env.yield_if_needed().await;
+    }
     Ok(())
 }
 
@@ -370,6 +379,17 @@ impl KeyCheck<'_> {
 
     async fn commit(&self, change: &mut Change) -> Result<(), Refusal> {
         change.commit(self.key.core, self.key.group, self.lead.term).await
+    }
+
+    /// Commits changes of different keys at the same time, each with the number of objects that it expires. If one fails, it still waits for
+    /// the others: their keys must stay latched until then.
+    async fn commit_all(&self, changes: Vec<(Change, u64)>) -> Result<(), Refusal> {
+        let commits = changes.into_iter().map(|(mut change, expired)| async move {
+            self.commit(&mut change).await?;
+            count(&self.key.core.counters.objects_expired, expired);
+            Ok::<(), Refusal>(())
+        });
+        join_all(commits).await.into_iter().collect()
     }
 
     /// Aborts uploads that are due.

@@ -243,7 +243,7 @@ impl Index {
                 return;
             }
             let epoch = state.background.epoch.get();
-            let outcome = self.compact(compaction, &slot).await;
+            let outcome = state.env.with_share(|| slot.share(), self.compact(compaction, &slot)).await;
             drop(slot);
             let lacks_space = outcome.as_ref().is_err_and(IndexError::is_full_disk);
             let has_lacked_space = state.compaction_lacks_space.replace(lacks_space);

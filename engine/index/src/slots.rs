@@ -16,6 +16,11 @@ const RATE_DOUBLINGS: f64 = 6.0;
 /// Shorter pauses are added up.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
+/// Below this lag, a compaction computes for one in [`SHARE`] parts of the time. With short rows, the rate alone would let it compute for
+/// half a millisecond without a pause.
+const SHARE_LAG_MAX: f64 = 0.25;
+const SHARE: u32 = 4;
+
 /// Limits the simultaneous compactions of one disk's indexes, each of which takes some megabytes, and their speed. Clones share it.
 #[derive(Clone)]
 pub struct CompactionSlots {
@@ -88,6 +93,11 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
+    /// Of how many parts of the time the compaction computes for one: see [`Env::with_share`].
+    pub(crate) fn share(&self) -> u32 {
+        if self.slots.inner.max_lag() < SHARE_LAG_MAX { SHARE } else { 1 }
+    }
+
     /// Call after merging `bytes`. Waits as the rate demands.
     pub(crate) async fn throttle(&self, env: &Env, bytes: u64) {
         let inner = &self.slots.inner;
@@ -117,6 +127,19 @@ impl Drop for Slot {
 mod tests {
     use super::*;
     use buckets_env::sim::Simulation;
+    use futures::FutureExt;
+
+    #[test]
+    fn compactions_pause_after_each_slice_until_an_index_lags() {
+        let slots = CompactionSlots::new(1);
+        let (_on_time, lagging) = (slots.register(), slots.register());
+        let slot = slots.take().now_or_never().unwrap();
+        let shares = [0.0, 0.125, 0.25, 1.0].map(|lag| {
+            lagging.set(lag);
+            slot.share()
+        });
+        assert_eq!(shares, [SHARE, SHARE, 1, 1]);
+    }
 
     #[test]
     fn the_largest_lag_sets_the_rate_of_all_compactions() {

@@ -1,4 +1,5 @@
-//! What policies cost every request: a bucket policy of 50 statements of which the last one decides, and the parsing of it.
+//! What policies cost every request: a bucket policy of 50 statements of which the last one decides, and the parsing of it and of the
+//! longest ones.
 
 #![expect(missing_docs, reason = "criterion's macros make public items")]
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on fails")]
@@ -24,6 +25,15 @@ fn bucket_policy(variable: &str) -> String {
     };
     let statements: Vec<_> = (1..=STATEMENTS).map(statement).collect();
     format!(r#"{{"Version": "2012-10-17", "Statement": [{}]}}"#, statements.join(","))
+}
+
+/// A bucket policy of nearly 20 KiB: `statement` with `item` as often as it fits in place of `ITEMS`.
+fn longest_policy(statement: &str, item: &str) -> String {
+    let items = vec![item; 20_000 / (item.len() + 1)].join(",");
+    let statement = statement.replace("ITEMS", &items);
+    format!(
+        r#"{{"Statement": {{"Effect": "Allow", "Principal": "*", "Resource": "arn:aws:s3:::photos/*", {statement}}}}}"#
+    )
 }
 
 fn decisions(c: &mut Criterion) {
@@ -62,10 +72,16 @@ fn decisions(c: &mut Criterion) {
         let last = StatementRef { policy: PolicyRef::Resource, number: STATEMENTS };
         assert_eq!(decide(), Decision::Allowed { by: Reason::Statement(last) });
     }
-    let text = bucket_policy("");
-    group.bench_function("parse", |b| {
-        b.iter(|| Document::parse(black_box(&text), PolicyKind::Bucket("photos")))
-    });
+    let with_arns = r#""Action": "*", "Condition": {"ArnLike": {"aws:SourceArn": [ITEMS]}}"#;
+    for (name, text) in [
+        ("parse", bucket_policy("")),
+        ("parse_most_wildcards", longest_policy(r#""Action": [ITEMS]"#, r#""*:*e*t*e*t*""#)),
+        ("parse_most_arns", longest_policy(with_arns, r#""*""#)),
+    ] {
+        group.bench_function(name, |b| {
+            b.iter(|| Document::parse(black_box(&text), PolicyKind::Bucket("photos")).unwrap())
+        });
+    }
     group.finish();
 }
 

@@ -1,6 +1,5 @@
 //! The actions that policies name, and sets of them.
 
-use crate::wildcard::Name;
 use std::sync::LazyLock;
 
 /// What an action is done to.
@@ -301,10 +300,71 @@ impl std::fmt::Display for Action {
     }
 }
 
-/// The service and the name of each action.
-static NAMES: LazyLock<Vec<(Name, Name)>> = LazyLock::new(|| {
-    Action::ALL.iter().map(|action| (Name::new(action.service()), Name::new(action.name()))).collect()
-});
+/// The letters and digits of ASCII, in either case, are the digits of this radix.
+const RADIX: u32 = 36;
+
+static SERVICES: LazyLock<Names> = LazyLock::new(|| Names::new(Action::service));
+static NAMES: LazyLock<Names> = LazyLock::new(|| Names::new(Action::name));
+
+/// One name of each action, prepared so that a pattern is compared with all of them at once. A policy can have thousands of patterns, and
+/// the core serves no other request while it reads them.
+struct Names {
+    /// For each letter and digit, and each position: the actions whose names have it there.
+    with_digit: Vec<Vec<ActionSet>>,
+    /// For each length: the actions whose names have it.
+    of_length: Vec<ActionSet>,
+}
+
+impl Names {
+    fn new(name: fn(Action) -> &'static str) -> Names {
+        let longest = Action::ALL.iter().map(|action| name(*action).len()).max().unwrap_or_default();
+        let mut of_length = vec![ActionSet::default(); longest + 1];
+        let mut with_digit = vec![of_length.clone(); RADIX as usize];
+        for &action in Action::ALL {
+            of_length[name(action).len()].insert(action);
+            for (at, char) in name(action).chars().enumerate() {
+                if let Some(digit) = char.to_digit(RADIX) {
+                    with_digit[digit as usize][at].insert(action);
+                }
+            }
+        }
+        Names { with_digit, of_length }
+    }
+
+    /// The actions whose names match a pattern, in any case.
+    fn matching(&self, pattern: &str) -> ActionSet {
+        if pattern == "*" {
+            return ActionSet::ALL;
+        }
+        // Item `n`: the actions that match the pattern so far if its stars take `n` characters together.
+        let mut matching = vec![ActionSet::ALL];
+        // Characters that the rest of it takes.
+        let mut taken = 0;
+        for char in pattern.chars() {
+            if char == '*' {
+                matching.resize(self.of_length.len() - taken, ActionSet::default());
+                let mut with_fewer = ActionSet::default();
+                for actions in &mut matching {
+                    with_fewer = with_fewer.union(actions);
+                    *actions = with_fewer;
+                }
+                continue;
+            }
+            if char != '?' {
+                let Some(digit) = char.to_digit(RADIX) else { return ActionSet::default() };
+                for (actions, having) in matching.iter_mut().zip(&self.with_digit[digit as usize][taken..]) {
+                    *actions = actions.intersection(having);
+                }
+            }
+            taken += 1;
+            if taken == self.of_length.len() {
+                return ActionSet::default();
+            }
+        }
+        let ends = matching.iter().zip(&self.of_length[taken..]);
+        ends.fold(ActionSet::default(), |all, (actions, ending)| all.union(&actions.intersection(ending)))
+    }
+}
 
 const WORDS: usize = Action::ALL.len().div_ceil(64);
 
@@ -313,14 +373,31 @@ const WORDS: usize = Action::ALL.len().div_ceil(64);
 pub(crate) struct ActionSet([u64; WORDS]);
 
 impl ActionSet {
+    const ALL: ActionSet = {
+        let mut words = [u64::MAX; WORDS];
+        words[WORDS - 1] >>= WORDS * 64 - Action::ALL.len();
+        ActionSet(words)
+    };
+
     /// Those whose service and name match the patterns.
     pub(crate) fn matching(service: &str, name: &str) -> ActionSet {
-        let names = NAMES.as_slice();
-        let is_meant = |action: &Action| {
-            let (own_service, own_name) = &names[*action as usize];
-            own_service.matches(service) && own_name.matches(name)
-        };
-        Action::ALL.iter().copied().filter(is_meant).collect()
+        SERVICES.matching(service).intersection(&NAMES.matching(name))
+    }
+
+    /// Those that are done to this type of resource.
+    pub(crate) fn of_type(resource: ResourceType) -> ActionSet {
+        static OF_TYPES: LazyLock<[ActionSet; 3]> = LazyLock::new(|| {
+            let mut sets = [ActionSet::default(); 3];
+            for &action in Action::ALL {
+                sets[action.resource_type() as usize].insert(action);
+            }
+            sets
+        });
+        OF_TYPES[resource as usize]
+    }
+
+    fn insert(&mut self, action: Action) {
+        self.0[action as usize / 64] |= 1 << (action as usize % 64);
     }
 
     pub(crate) fn contains(&self, action: Action) -> bool {
@@ -340,9 +417,19 @@ impl ActionSet {
         self
     }
 
+    pub(crate) fn intersection(mut self, other: &ActionSet) -> ActionSet {
+        self.0.iter_mut().zip(other.0).for_each(|(word, kept)| *word &= kept);
+        self
+    }
+
+    pub(crate) fn without(mut self, other: &ActionSet) -> ActionSet {
+        self.0.iter_mut().zip(other.0).for_each(|(word, removed)| *word &= !removed);
+        self
+    }
+
     /// All others.
     pub(crate) fn complement(&self) -> ActionSet {
-        Action::ALL.iter().copied().filter(|action| !self.contains(*action)).collect()
+        ActionSet::ALL.without(self)
     }
 }
 
@@ -350,7 +437,7 @@ impl FromIterator<Action> for ActionSet {
     fn from_iter<I: IntoIterator<Item = Action>>(actions: I) -> ActionSet {
         let mut set = ActionSet::default();
         for action in actions {
-            set.0[action as usize / 64] |= 1 << (action as usize % 64);
+            set.insert(action);
         }
         set
     }
@@ -359,6 +446,29 @@ impl FromIterator<Action> for ActionSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wildcard::matches_name;
+    use proptest::prelude::proptest;
+
+    fn compared_one_by_one(pattern: &str) -> ActionSet {
+        Action::ALL.iter().copied().filter(|action| matches_name(pattern, action.name())).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn all_names_at_once_match_as_each_does(pattern in r"(\*|\*|\?|Get|put|OBJECT|Bucket|e|t|n|é|-){0,5}") {
+            assert_eq!(ActionSet::matching("*", &pattern), compared_one_by_one(&pattern));
+        }
+    }
+
+    #[test]
+    fn patterns_may_be_longer_than_all_names() {
+        for length in 0..NAMES.of_length.len() + 2 {
+            let any = "?".repeat(length);
+            for pattern in [any.clone(), format!("{any}*"), format!("*{any}n"), format!("*{any}*n*")] {
+                assert_eq!(ActionSet::matching("*", &pattern), compared_one_by_one(&pattern), "{pattern}");
+            }
+        }
+    }
 
     #[test]
     fn every_action_is_found_by_its_name() {

@@ -41,9 +41,9 @@ impl ArnPattern {
         Some(true)
     }
 
-    /// Whether a variable stands for this condition key.
-    pub(crate) fn uses(&self, name: KeyName) -> bool {
-        self.fields.iter().any(|field| field.uses(name))
+    /// Whether a variable stands for one of these condition keys.
+    pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
+        self.fields.iter().any(|field| field.uses(names))
     }
 
     /// Everything before the resource.

@@ -123,16 +123,16 @@ impl Condition {
         Ok(Condition { key, set, is_not, if_exists, values })
     }
 
-    /// Whether it asks for this condition key, also by a variable.
-    pub(crate) fn uses(&self, name: KeyName) -> bool {
+    /// Whether it asks for one of these condition keys, also by a variable.
+    pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
         let in_values = match &self.values {
             Values::Texts(texts) | Values::TextsIgnoringCase(texts) => {
-                texts.iter().any(|text| text.uses(name))
+                texts.iter().any(|text| text.uses(names))
             }
-            Values::Arns(arns) => arns.iter().any(|arn| arn.uses(name)),
+            Values::Arns(arns) => arns.iter().any(|arn| arn.uses(names)),
             _ => false,
         };
-        self.key.name == name || in_values
+        names.contains(&self.key.name) || in_values
     }
 
     /// Whether the request fulfils it. Where a negated comparison depends on a variable that the request does not have, the answer is

@@ -69,9 +69,9 @@ impl Document {
         if !matches!(kind, PolicyKind::Bucket(_)) {
             check_statement_ids(&statements)?;
         }
-        let uses = |name: &KeyName| statements.iter().any(|statement| statement.uses(*name));
-        let uses_existing_tags = uses(&KeyName::S3ExistingObjectTag);
-        let uses_new_object = KeyName::OF_NEW_OBJECT.iter().any(uses);
+        let uses = |names: &[KeyName]| statements.iter().any(|statement| statement.uses(names));
+        let uses_existing_tags = uses(&[KeyName::S3ExistingObjectTag]);
+        let uses_new_object = uses(&KeyName::OF_NEW_OBJECT);
         Ok(Document {
             text: json.into(),
             fingerprints: statements.iter().map(Statement::fingerprint).collect(),

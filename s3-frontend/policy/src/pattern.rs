@@ -135,9 +135,9 @@ impl Pattern {
         if let Some(Part::Text(text)) = self.parts().first() { text } else { "" }
     }
 
-    /// Whether a variable stands for this condition key.
-    pub(crate) fn uses(&self, name: KeyName) -> bool {
-        self.parts().iter().any(|part| matches!(part, Part::Variable(key, _) if key.name == name))
+    /// Whether a variable stands for one of these condition keys.
+    pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
+        self.parts().iter().any(|part| matches!(part, Part::Variable(key, _) if names.contains(&key.name)))
     }
 
     pub(crate) fn has_variables(&self) -> bool {

@@ -95,9 +95,9 @@ impl Resources {
         !self.is_not && self.list.iter().all(|pattern| pattern.arn.scope()[2].fixed().is_some())
     }
 
-    /// Whether a variable stands for this condition key.
-    pub(crate) fn uses(&self, name: KeyName) -> bool {
-        self.list.iter().any(|pattern| pattern.arn.uses(name))
+    /// Whether a variable stands for one of these condition keys.
+    pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
+        self.list.iter().any(|pattern| pattern.arn.uses(names))
     }
 
     /// Refuses what is not in the bucket.

@@ -45,10 +45,9 @@ struct ActionEntry<'a> {
 }
 
 impl ActionEntry<'_> {
-    /// Whether it begins with `admin:`, and means this action.
-    fn names_admin_action(&self, action: Action) -> bool {
-        let service = self.text.split(':').next().unwrap_or_default();
-        service.eq_ignore_ascii_case("admin") && self.actions.contains(action)
+    /// Whether it begins with `admin:`.
+    fn names_admin(&self) -> bool {
+        self.text.split(':').next().is_some_and(|service| service.eq_ignore_ascii_case("admin"))
     }
 }
 
@@ -85,9 +84,10 @@ impl Statement {
             .map_err(|error| error.in_field("Resource"))?;
         // At AWS, `"Action": "*"` for all buckets allows nothing else. MinIO's policies for administrators name buckets, and their actions.
         if is_allow && resources.as_ref().is_some_and(Resources::name_services) {
-            let is_named = |action| entries.iter().any(|entry| entry.names_admin_action(action));
-            actions =
-                actions.iter().filter(|action| action.service() != "admin" || is_named(*action)).collect();
+            let naming = entries.iter().filter(|entry| entry.names_admin());
+            let unnamed =
+                naming.fold(ActionSet::matching("admin", "*"), |rest, entry| rest.without(&entry.actions));
+            actions = actions.without(&unnamed);
         }
         let conditions = match condition {
             Some(json) => Condition::parse_all(json, has_variables),
@@ -138,10 +138,10 @@ impl Statement {
         self.resources.as_ref().map(Resources::fingerprint).unwrap_or_default()
     }
 
-    /// Whether a condition or variable asks for this key.
-    pub(crate) fn uses(&self, name: KeyName) -> bool {
-        self.conditions.iter().any(|condition| condition.uses(name))
-            || self.resources.as_ref().is_some_and(|resources| resources.uses(name))
+    /// Whether a condition or variable asks for one of these keys.
+    pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
+        self.conditions.iter().any(|condition| condition.uses(names))
+            || self.resources.as_ref().is_some_and(|resources| resources.uses(names))
     }
 
     /// Whether S3 counts the statement as access for the public:
@@ -227,14 +227,15 @@ fn parse_actions<'a>(
 /// would have no effect.
 fn find_actions(text: &str, kind: PolicyKind<'_>, is_granted: bool) -> Option<ActionSet> {
     let (service, name) = if text == "*" { ("*", "*") } else { text.split_once(':')? };
-    let is_allowed = |action: &Action| match kind {
-        PolicyKind::Identity | PolicyKind::Session => true,
-        PolicyKind::Trust => action.service() == "sts",
+    let matching = ActionSet::matching(service, name);
+    let actions = match kind {
+        PolicyKind::Identity | PolicyKind::Session => matching,
+        PolicyKind::Trust => matching.intersection(&ActionSet::matching("sts", "*")),
         PolicyKind::Bucket(_) => {
-            action.resource_type() != ResourceType::Account && *action != Action::CreateBucket
+            let creation: ActionSet = std::iter::once(Action::CreateBucket).collect();
+            matching.without(&ActionSet::of_type(ResourceType::Account)).without(&creation)
         }
     };
-    let actions: ActionSet = ActionSet::matching(service, name).iter().filter(is_allowed).collect();
     if !actions.is_empty() {
         return Some(actions);
     }
@@ -257,8 +258,8 @@ fn parse_resources(
 ) -> Result<Option<Resources>, PolicyError> {
     let Some((json, is_not)) = field else {
         // MinIO's policies for administrators name no resource.
-        let needs_none =
-            |entry: &ActionEntry<'_>| entry.actions.iter().all(|action| action.service() != "s3");
+        let of_s3 = ActionSet::matching("s3", "*");
+        let needs_none = |entry: &ActionEntry<'_>| entry.actions.intersection(&of_s3).is_empty();
         if kind == PolicyKind::Trust || (!entries.is_empty() && entries.iter().all(needs_none)) {
             return Ok(None);
         }
@@ -272,12 +273,12 @@ fn parse_resources(
     if let PolicyKind::Bucket(bucket) = kind {
         resources.check_bucket(&texts, bucket)?;
         let (has_bucket, has_objects) = resources.bucket_and_objects();
-        let applies = |action: Action| match action.resource_type() {
-            ResourceType::Object => has_objects,
-            ResourceType::Bucket => has_bucket,
-            ResourceType::Account => false,
+        let of_type = |is_named: bool, resource: ResourceType| {
+            if is_named { ActionSet::of_type(resource) } else { ActionSet::default() }
         };
-        if let Some(entry) = entries.iter().find(|entry| !entry.actions.iter().any(applies)) {
+        let applying =
+            of_type(has_objects, ResourceType::Object).union(&of_type(has_bucket, ResourceType::Bucket));
+        if let Some(entry) = entries.iter().find(|entry| entry.actions.intersection(&applying).is_empty()) {
             let expected =
                 "the ARN of the bucket for actions of buckets, and one with / for those of objects";
             return Err(

@@ -50,68 +50,20 @@ pub(crate) fn char_len(text: &[u8]) -> usize {
     text.len().min(1) + text.iter().skip(1).take_while(is_continuation).count()
 }
 
-/// The letters and digits of ASCII, in either case, are the digits of this radix.
-const RADIX: u32 = 36;
-
-/// A name of at most 63 letters and digits, prepared so that each character of a pattern takes one step. A policy can have thousands of
-/// patterns, and each is compared with the names of all actions.
-pub(crate) struct Name {
-    /// For each letter and digit, bit `n` says whether the name has it at position `n`.
-    positions: [u64; RADIX as usize],
-    len: usize,
-}
-
-impl Name {
-    pub(crate) fn new(text: &str) -> Name {
-        let mut positions = [0; RADIX as usize];
-        for (at, char) in text.chars().enumerate() {
-            if let Some(digit) = char.to_digit(RADIX) {
-                positions[digit as usize] |= 1 << at;
-            }
-        }
-        Name { positions, len: text.len() }
-    }
-
-    /// Whether it matches a pattern, in any case. This is the shift-and algorithm.
-    pub(crate) fn matches(&self, pattern: &str) -> bool {
-        // Bit `n`: the pattern so far matches the first `n` characters.
-        let mut ends: u64 = 1;
-        for char in pattern.chars() {
-            ends = match char {
-                // The lowest bit that is set, and all above it.
-                '*' => ends | ends.wrapping_neg(),
-                '?' => ends << 1,
-                _ => char.to_digit(RADIX).map_or(0, |digit| (ends & self.positions[digit as usize]) << 1),
-            };
-            if ends == 0 {
-                return false;
-            }
-        }
-        ends & (1 << self.len) != 0
-    }
+/// Whether a name matches a pattern, without regard to the case of ASCII letters.
+#[cfg(test)]
+pub(crate) fn matches_name(pattern: &str, name: &str) -> bool {
+    matches(pattern.as_bytes(), name.as_bytes(), |part, rest| match (part, rest.first()) {
+        (b'*', _) => Step::Star,
+        (b'?', Some(_)) => Step::Take(1),
+        (part, Some(byte)) if part.eq_ignore_ascii_case(byte) => Step::Take(1),
+        _ => Step::Fail,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::proptest;
-
-    /// Whether a name matches a pattern, without regard to the case of ASCII letters.
-    fn matches_name(pattern: &str, name: &str) -> bool {
-        matches(pattern.as_bytes(), name.as_bytes(), |part, rest| match (part, rest.first()) {
-            (b'*', _) => Step::Star,
-            (b'?', Some(_)) => Step::Take(1),
-            (part, Some(byte)) if part.eq_ignore_ascii_case(byte) => Step::Take(1),
-            _ => Step::Fail,
-        })
-    }
-
-    proptest! {
-        #[test]
-        fn a_prepared_name_matches_as_its_text_does(pattern in "[aAb3é*?]{0,6}", name in "[aAb3]{0,5}") {
-            assert_eq!(Name::new(&name).matches(&pattern), matches_name(&pattern, &name));
-        }
-    }
 
     #[test]
     fn wildcards_match_as_documented() {
@@ -133,7 +85,6 @@ mod tests {
             ("**?*", "", false),
         ] {
             assert_eq!(matches_name(pattern, name), expected, "{pattern} {name}");
-            assert_eq!(Name::new(name).matches(pattern), expected, "{pattern} {name}");
         }
     }
 

@@ -35,6 +35,10 @@ impl Problem {
 
 impl From<PolicyError> for IdentityError {
     fn from(error: PolicyError) -> IdentityError {
-        Problem::MalformedPolicyDocument.because(error.to_string())
+        let problem = match error.problem {
+            buckets_policy::Problem::PolicyTooLarge(_) => Problem::LimitExceeded,
+            _ => Problem::MalformedPolicyDocument,
+        };
+        problem.because(error.to_string())
     }
 }

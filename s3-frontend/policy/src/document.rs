@@ -6,7 +6,7 @@ use crate::key::KeyName;
 use crate::principal::PrincipalMatch;
 use crate::request::Request;
 use crate::resource::Fingerprint;
-use crate::size::check_bucket_policy_size;
+use crate::size::{check_bucket_policy_size, check_policy_size};
 use crate::statement::{PolicyKind, Statement};
 use std::collections::BTreeMap;
 
@@ -32,10 +32,11 @@ pub(crate) struct Evaluation {
 impl Document {
     /// Reads and checks a document.
     pub fn parse(json: &str, kind: PolicyKind<'_>) -> Result<Document, PolicyError> {
-        let fields = Json::parse_object(json)?;
-        if let PolicyKind::Bucket(_) = kind {
-            check_bucket_policy_size(json)?;
+        match kind {
+            PolicyKind::Bucket(_) => check_bucket_policy_size(json)?,
+            PolicyKind::Identity | PolicyKind::Session | PolicyKind::Trust => check_policy_size(json)?,
         }
+        let fields = Json::parse_object(json)?;
         let mut has_variables = false;
         let mut statements = None;
         for (index, (name, value)) in fields.iter().enumerate() {

@@ -17,6 +17,9 @@ pub enum Problem {
     /// A managed policy of more characters than this.
     #[error("Cannot exceed quota for PolicySize: {0}")]
     ManagedPolicyTooLarge(usize),
+    /// Any other policy of more characters than this.
+    #[error("Maximum policy size of {0} bytes exceeded")]
+    PolicyTooLarge(usize),
     /// A value of the wrong JSON type.
     #[error("Invalid policy syntax.")]
     Syntax,

@@ -3,6 +3,7 @@
 //! What must hold:
 //! - A document is read, checked and compiled once ([`Document::parse`]). A decision ([`decide`]) allocates nothing, but for conditions and
 //!   variables that want a number, a date or an address as text.
+//! - The length of a document is checked before it is parsed: parsing does not yield.
 //! - The text of a document is kept as it came.
 //! - A fault says what is wrong in AWS's words, and where ([`PolicyError`]).
 //!

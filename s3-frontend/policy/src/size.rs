@@ -8,6 +8,20 @@ const BUCKET_POLICY_BYTES_MAX: usize = 20 << 10;
 const MANAGED_POLICY_CHARS_MAX: usize = 6144;
 /// Bytes of one with its white space, because it is stored as it came: enough for a long policy that is indented deeply.
 const MANAGED_POLICY_BYTES_MAX: usize = 16 << 10;
+/// Characters of any policy but that of a bucket: as many as an inline policy can have. Parsing does not yield, so this bounds how long other
+/// requests wait.
+const POLICY_CHARS_MAX: usize = 10_240;
+/// Bytes of one with its white space.
+const POLICY_BYTES_MAX: usize = 32 << 10;
+
+/// Refuses a policy that no user, group, role, access key or session could have.
+pub(crate) fn check_policy_size(json: &str) -> Result<(), PolicyError> {
+    if json.len() <= POLICY_BYTES_MAX && policy_chars(json) <= POLICY_CHARS_MAX {
+        return Ok(());
+    }
+    let expected = "at most 10,240 characters, and 32 KiB with white space";
+    Err(Problem::PolicyTooLarge(POLICY_CHARS_MAX).expected(expected, format!("{} bytes", json.len())))
+}
 
 /// Refuses a bucket policy that is too long.
 pub(crate) fn check_bucket_policy_size(json: &str) -> Result<(), PolicyError> {
@@ -66,6 +80,10 @@ mod tests {
         let spaced = |bytes: usize| "{}".to_owned() + &" ".repeat(bytes - 2);
         assert_eq!(check_managed_policy_size(&spaced(MANAGED_POLICY_BYTES_MAX)), Ok(()));
         assert!(check_managed_policy_size(&spaced(MANAGED_POLICY_BYTES_MAX + 1)).is_err());
+        assert_eq!(check_policy_size(&policy(POLICY_CHARS_MAX)), Ok(()));
+        assert!(check_policy_size(&policy(POLICY_CHARS_MAX + 1)).is_err());
+        assert_eq!(check_policy_size(&spaced(POLICY_BYTES_MAX)), Ok(()));
+        assert!(check_policy_size(&spaced(POLICY_BYTES_MAX + 1)).is_err());
         assert_eq!(check_bucket_policy_size(&policy(BUCKET_POLICY_BYTES_MAX)), Ok(()));
         assert!(check_bucket_policy_size(&policy(BUCKET_POLICY_BYTES_MAX + 1)).is_err());
     }

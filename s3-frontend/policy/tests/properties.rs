@@ -2,8 +2,8 @@
 
 use buckets_policy::{
     Action, BUILTIN_POLICIES, ConditionKey, Context, Decision, Document, Effort, Identity, IdentityKind,
-    Policies, PolicyError, PolicyKind, PolicyRef, Principal, Reason, Request, Resource, StatementRef, Value,
-    builtin_policy, decide,
+    Policies, PolicyError, PolicyKind, PolicyRef, Principal, Problem, Reason, Request, Resource,
+    StatementRef, Value, builtin_policy, decide,
 };
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
@@ -118,6 +118,18 @@ fn builtin_policies_are_valid() {
         BUILTIN_POLICIES.iter().all(|(name, text)| builtin_policy(name).is_some_and(|it| it.text() == *text))
     );
     assert!(builtin_policy("root").is_none());
+}
+
+#[test]
+fn long_documents_are_refused_before_they_are_parsed() {
+    let invalid = format!("{{\"{}", "a".repeat(21_000));
+    for kind in KINDS {
+        let problem = Document::parse(&invalid, kind).unwrap_err().problem;
+        assert!(
+            matches!(problem, Problem::PolicyTooLarge(_) | Problem::BucketPolicyTooLarge(_)),
+            "{problem}"
+        );
+    }
 }
 
 /// Whether anybody may read an object of bucket `b`.

@@ -533,6 +533,9 @@ fn simulations_say_what_policies_allow() {
         let long_arn = format!("arn:{}", "a".repeat(2045));
         let too_long = [source, question[1], ("ResourceArns.member.1", long_arn.as_str())];
         root.query("iam", "SimulatePrincipalPolicy", &too_long).await.expect_error(400, "ValidationError");
+        let long_policy = allow("s3:GetObject", &format!("arn:aws:s3:::b/{}", "k".repeat(10_240)));
+        let too_long = [question[1], ("PolicyInputList.member.1", long_policy.as_str())];
+        root.query("iam", "SimulateCustomPolicy", &too_long).await.expect_error(409, "LimitExceeded");
         let of_organization =
             "OrderedOrganizationPolicyInputList.member.1.ServiceControlPolicyInputList.member.1";
         for other in ["ResourcePolicy", of_organization] {

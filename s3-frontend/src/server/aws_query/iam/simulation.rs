@@ -73,6 +73,7 @@ async fn simulate(iam: &Iam<'_>, mut caller: Caller, xml: &mut XmlWriter) -> Que
     parameters.refuse(&UNSUPPORTED)?;
     for (number, text) in (1..).zip(parameters.members("PolicyInputList", "")) {
         caller.add_policy(text, &format!("PolicyInputList.{number}"))?;
+        iam.call.env.yield_if_needed().await;
     }
     iam.required("ActionNames.member.1")?;
     let actions = parameters.members("ActionNames", "");

@@ -551,6 +551,47 @@ fn simulations_say_what_policies_allow() {
 }
 
 #[test]
+fn long_simulations_come_in_pages() {
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        let policy = allow("s3:GetObject", "*");
+        let names: Vec<String> = (1..=30).map(|number| format!("ActionNames.member.{number}")).collect();
+        let actions: Vec<String> = (1..=30).map(|number| format!("other:Action{number}")).collect();
+        let mut ask = async |resource: &str, items_max: &str, marker: &str| {
+            let mut question = vec![
+                ("PolicyInputList.member.1", policy.as_str()),
+                ("ResourceArns.member.1", resource),
+                ("MaxItems", items_max),
+                ("Marker", marker),
+            ];
+            question.extend(names.iter().map(String::as_str).zip(actions.iter().map(String::as_str)));
+            root.query("iam", "SimulateCustomPolicy", &question).await
+        };
+        // It has 2,048 bytes, and takes 20 KB of the answer for each action.
+        let longest_arn = format!("arn:aws:s3:::b/{}", "&".repeat(2033));
+        for (resource, items_max, lengths) in
+            [("*", "10", [10, 10, 10]), (&*longest_arn, "1000", [13, 13, 4])]
+        {
+            let (mut pages, mut marker) = (Vec::new(), Some(String::new()));
+            while let Some(after) = marker {
+                let page = ask(resource, items_max, &after).await.expect(200);
+                marker = page.element("Marker");
+                assert_eq!(page.element("IsTruncated"), Some(marker.is_some().to_string()));
+                pages.push(page.elements("EvalActionName"));
+            }
+            assert_eq!(pages.iter().map(Vec::len).collect::<Vec<_>>(), lengths);
+            assert_eq!(pages.concat(), actions);
+        }
+        let too_long = format!("{longest_arn}k");
+        for (resource, items_max, marker) in
+            [("*", "1", "30"), ("*", "1", "x"), ("*", "0", ""), (&*too_long, "1", "")]
+        {
+            ask(resource, items_max, marker).await.expect_error(400, "ValidationError");
+        }
+    });
+}
+
+#[test]
 fn the_root_user_of_an_account_keeps_a_key() {
     with_server(|fixture| async move {
         let (_, mut tenant) = account(&fixture, "tenant").await;

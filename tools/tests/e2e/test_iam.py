@@ -144,6 +144,10 @@ def test_policies_are_simulated(root, name):
     assert (read["EvalActionName"], read["EvalDecision"]) == ("s3:GetObject", "allowed")
     assert read["MatchedStatements"] == [{"SourcePolicyId": f"statement 1 of inline policy read of group {name}"}]
     assert (write["EvalDecision"], write["MatchedStatements"]) == ("implicitDeny", [])
+    pages = root.iam.get_paginator("simulate_principal_policy").paginate(
+        PolicySourceArn=source, ActionNames=["s3:GetObject", "s3:PutObject"], ResourceArns=["arn:aws:s3:::b/k"], PaginationConfig={"PageSize": 1}
+    )
+    assert [page["EvaluationResults"] for page in pages] == [[read], [write]]
     root.iam.delete_group_policy(GroupName=name, PolicyName="read")
     root.iam.delete_group(GroupName=name)
 

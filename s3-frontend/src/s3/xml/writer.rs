@@ -47,6 +47,11 @@ impl XmlWriter {
         self.out.extend_from_slice(&part.out);
     }
 
+    /// Bytes that were written so far.
+    pub(crate) fn len(&self) -> usize {
+        self.out.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.out.is_empty()
     }

@@ -12,7 +12,7 @@ pub(super) const ITEMS_MAX: usize = 1000;
 pub(super) struct Page<'a> {
     /// The last name of the page before; empty for the first page.
     pub(super) marker: &'a str,
-    items_max: usize,
+    pub(super) items_max: usize,
 }
 
 impl<'a> Page<'a> {
@@ -148,7 +148,7 @@ impl<'a> ListsPage<'a> {
     }
 }
 
-fn unknown_marker() -> QueryError {
+pub(super) fn unknown_marker() -> QueryError {
     QueryError::invalid("The Marker is not from an answer to the same request.")
 }
 

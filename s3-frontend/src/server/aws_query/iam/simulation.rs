@@ -3,6 +3,7 @@
 //! As at AWS, the resources need not exist, and the policies of buckets do not count.
 
 use super::Iam;
+use super::page::{Page, unknown_marker};
 use crate::s3::xml::writer::XmlWriter;
 use crate::server::aws_query::error::{QueryError, QueryResult};
 use crate::server::aws_query::parameters::Parameters;
@@ -12,10 +13,12 @@ use buckets_policy::{Action, ConditionKey, Decision, Reason, Resource};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// Decisions of one answer.
+/// Decisions of all pages together.
 const DECISIONS_MAX: usize = 1000;
 /// Bytes of the ARN of a resource. The answer repeats it for each action.
 const ARN_BYTES_MAX: usize = 2048;
+/// A page ends with the action with which it reaches this length.
+const PAGE_BYTES: usize = 256 << 10;
 
 /// Parameters that would change the decisions.
 const UNSUPPORTED: [&str; 6] = [
@@ -86,20 +89,36 @@ async fn simulate(iam: &Iam<'_>, mut caller: Caller, xml: &mut XmlWriter) -> Que
             format!("At most {DECISIONS_MAX} pairs of actions and resources can be simulated at once.");
         return Err(QueryError::invalid(message));
     }
+    let page = Page::read(parameters)?;
+    // The marker is the number of actions on the pages before.
+    let mut answered = match page.marker {
+        "" => 0,
+        marker => {
+            marker.parse::<usize>().ok().filter(|count| *count < actions.len()).ok_or_else(unknown_marker)?
+        }
+    };
     let call = iam.call.as_sent_by(Some(Rc::new(caller)));
     let values = NewValues { simulated: context_keys(parameters), ..NewValues::default() };
     let call = call.with_values(&values);
     xml.open("EvaluationResults");
-    for action in actions {
+    for action in actions.iter().skip(answered).take(page.items_max) {
         let mut outcomes = Vec::with_capacity(resources.len());
         for arn in &resources {
             outcomes.push(decide(&call, action, arn)?);
             call.env.yield_if_needed().await;
         }
         write(xml, action, &resources, &outcomes);
+        answered += 1;
+        if xml.len() >= PAGE_BYTES {
+            break;
+        }
     }
     xml.close("EvaluationResults");
-    xml.boolean("IsTruncated", false);
+    let is_truncated = answered < actions.len();
+    xml.boolean("IsTruncated", is_truncated);
+    if is_truncated {
+        xml.text("Marker", &answered.to_string());
+    }
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 use crate::action::Action;
 use crate::document::{Document, Evaluation};
 use crate::principal::PrincipalMatch;
-use crate::request::{Identity, IdentityKind, Principal, Request, Resource, S3Arn};
+use crate::request::{Identity, IdentityKind, Principal, Request, Resource, S3_ARN_BYTES_MAX};
 use std::sync::Arc;
 
 /// The policies that apply to a request.
@@ -130,11 +130,11 @@ impl Decision {
 
 /// Decides a request.
 pub fn decide(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
-    let s3_arn = S3Arn::new(&request.resource);
+    let mut buffer = [0; S3_ARN_BYTES_MAX];
+    let s3_arn = request.resource.s3_arn(&mut buffer);
     if s3_arn.is_none() && !matches!(request.resource, Resource::Arn(_)) {
         return Decision::Denied { by: Reason::NoAllow(PolicyType::Resource) };
     }
-    let s3_arn = s3_arn.as_ref().map(S3Arn::as_bytes);
     request.effort.begin_decision();
     let evaluated = evaluate_all(s3_arn, request, policies);
     if request.effort.is_used_up() {

@@ -130,14 +130,15 @@ impl Document {
         self.statements.iter().any(Statement::is_public)
     }
 
-    /// `s3_arn` is the [`crate::request::S3Arn`] of the request's resource. Of the statements that allow, the one that names who asks most
+    /// `s3_arn` is the ARN of the request's resource, if that is one of S3. Of the statements that allow, the one that names who asks most
     /// closely counts.
     pub(crate) fn evaluate(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> Evaluation {
         let mut evaluation = Evaluation::default();
-        for (number, (statement, fingerprint)) in (1..).zip(self.statements.iter().zip(&self.fingerprints)) {
-            if s3_arn.is_some_and(|arn| !fingerprint.may_match(arn)) {
-                continue;
-            }
+        let may_apply = |fingerprint: &Fingerprint| s3_arn.is_none_or(|arn| fingerprint.may_match(arn));
+        let mut number = 0;
+        while let Some(skipped) = self.fingerprints[number..].iter().position(may_apply) {
+            number += skipped + 1;
+            let statement = &self.statements[number - 1];
             let best = evaluation.allow.map(|(matched, _)| matched);
             if statement.is_allow && best == Some(PrincipalMatch::Direct) {
                 continue;

@@ -85,6 +85,14 @@ impl Pattern {
 
     /// Whether the whole text matches. `None` where that depends on a variable that the request does not have.
     pub(crate) fn matches<'p>(&'p self, text: &[u8], request: &'p Request<'_>) -> Option<bool> {
+        // Nearly all patterns are a name or a prefix.
+        if let [Part::Text(start), rest @ ..] = self.parts()
+            && matches!(rest, [] | [Part::Any])
+        {
+            request.effort.spend(1 + start.len().min(text.len()) / COMPARED_BYTES_PER_STEP);
+            let after = text.strip_prefix(start.as_bytes());
+            return Some(after.is_some_and(|after| after.is_empty() || !rest.is_empty()));
+        }
         let effort = Some(request.effort);
         // Once, not at each step: the value of a variable may be long.
         let value = |part: &'p Part| match part {
@@ -211,4 +219,31 @@ pub(crate) fn any_match<T>(patterns: &[T], matches: impl Fn(&T) -> Option<bool>)
         }
     }
     (!is_unresolved).then_some(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::action::Action;
+    use crate::request::{Principal, Resource};
+    use proptest::prelude::proptest;
+
+    proptest! {
+        #[test]
+        fn names_and_prefixes_match_as_other_patterns_do(pattern in "[aä]{0,2}[*?]?a?", text in "[aä*]{0,3}") {
+            let request = Request {
+                principal: Principal::Anonymous,
+                action: Action::ListAllMyBuckets,
+                resource: Resource::Account,
+                resource_account: "111122223333",
+                time_millis: 0,
+                source_ip: [127, 0, 0, 1].into(),
+                is_tls: false,
+                context: &(),
+                effort: &Effort::default(),
+            };
+            let pattern = Pattern::parse(&pattern, Syntax { has_wildcards: true, has_variables: true }).unwrap();
+            assert_eq!(pattern.matches(text.as_bytes(), &request), Some(pattern.accepts(&text)));
+        }
+    }
 }

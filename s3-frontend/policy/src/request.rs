@@ -264,34 +264,25 @@ pub(crate) const ANONYMOUS: &str = "anonymous";
 pub(crate) const S3_ARN_START: &str = "arn:aws:s3:::";
 
 /// A bucket of 63 bytes, `/`, and a key of 1,024: more is never stored.
-const S3_ARN_BYTES_MAX: usize = S3_ARN_START.len() + 1088;
+pub(crate) const S3_ARN_BYTES_MAX: usize = S3_ARN_START.len() + 1088;
 
-/// The ARN of an S3 resource, `arn:aws:s3:::bucket/key`, in one piece and without an allocation.
-pub(crate) struct S3Arn {
-    bytes: [u8; S3_ARN_BYTES_MAX],
-    len: usize,
-}
-
-impl S3Arn {
-    /// `None` for resources of other services, and for names that are too long to exist.
-    pub(crate) fn new(resource: &Resource<'_>) -> Option<S3Arn> {
-        let name = match resource {
+impl Resource<'_> {
+    /// Writes the ARN of an S3 resource, `arn:aws:s3:::bucket/key`, in one piece. `None` for resources of other services, and for names that
+    /// are too long to exist.
+    pub(crate) fn s3_arn(self, buffer: &mut [u8; S3_ARN_BYTES_MAX]) -> Option<&[u8]> {
+        let name = match self {
             // As AWS's examples have it, which allow `s3:ListAllMyBuckets` for `arn:aws:s3:::*`.
             Resource::Account => ["*", "", ""],
-            Resource::Bucket(bucket) => [*bucket, "", ""],
-            Resource::Object { bucket, key } => [*bucket, "/", *key],
+            Resource::Bucket(bucket) => [bucket, "", ""],
+            Resource::Object { bucket, key } => [bucket, "/", key],
             Resource::Arn(_) => return None,
         };
-        let mut arn = S3Arn { bytes: [0; S3_ARN_BYTES_MAX], len: 0 };
-        for part in [S3_ARN_START].into_iter().chain(name) {
-            let end = arn.len + part.len();
-            arn.bytes.get_mut(arn.len..end)?.copy_from_slice(part.as_bytes());
-            arn.len = end;
+        let mut len = S3_ARN_START.len();
+        buffer[..len].copy_from_slice(S3_ARN_START.as_bytes());
+        for part in name {
+            buffer.get_mut(len..len + part.len())?.copy_from_slice(part.as_bytes());
+            len += part.len();
         }
-        Some(arn)
-    }
-
-    pub(crate) fn as_bytes(&self) -> &[u8] {
-        &self.bytes[..self.len]
+        Some(&buffer[..len])
     }
 }

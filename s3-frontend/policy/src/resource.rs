@@ -25,17 +25,29 @@ struct ResourcePattern {
 
 /// The last bytes of the text with which all resources of a statement begin, such as `team-17/` of `photos/team-17/`. One comparison with them
 /// rules out most statements of a long policy. The default rules out nothing.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Fingerprint {
-    /// The length of the ARN up to the end of that text.
-    end: usize,
+    /// Where they are in the ARN.
+    start: u32,
     bytes: [u8; 8],
 }
 
+impl Default for Fingerprint {
+    fn default() -> Fingerprint {
+        Fingerprint { start: 0, bytes: *b"arn:aws:" }
+    }
+}
+
 impl Fingerprint {
+    fn of_end(text: &[u8]) -> Option<Fingerprint> {
+        let (before, bytes) = text.split_last_chunk::<8>()?;
+        Some(Fingerprint { start: u32::try_from(before.len()).ok()?, bytes: *bytes })
+    }
+
     /// Whether the statement can be about the bucket or object with this ARN.
     pub(crate) fn may_match(&self, s3_arn: &[u8]) -> bool {
-        self.end == 0 || s3_arn.get(..self.end).and_then(<[u8]>::last_chunk) == Some(&self.bytes)
+        let start = self.start as usize;
+        s3_arn.get(start..start + self.bytes.len()) == Some(self.bytes.as_slice())
     }
 }
 
@@ -52,7 +64,7 @@ impl Resources {
         Ok(Resources { is_not, list: texts.iter().map(parse).collect::<Result<_, _>>()? })
     }
 
-    /// Whether a statement is about the resource of a request; `s3_arn` is its [`crate::request::S3Arn`]. What is in doubt gives no access:
+    /// Whether a statement is about the resource of a request; `s3_arn` is its [`Resource::s3_arn`]. What is in doubt gives no access:
     /// an exception (`NotResource`) with a variable that the request does not have, and a wildcard that would have to match a colon.
     pub(crate) fn contain(&self, s3_arn: Option<&[u8]>, request: &Request<'_>, is_denial: bool) -> bool {
         let matches_colons = is_denial != self.is_not;
@@ -72,7 +84,7 @@ impl Resources {
             &one[..len]
         });
         let start = [S3_ARN_START.as_bytes(), common.unwrap_or_default()].concat();
-        start.last_chunk().map(|bytes| Fingerprint { end: start.len(), bytes: *bytes }).unwrap_or_default()
+        Fingerprint::of_end(&start).unwrap_or_default()
     }
 
     /// Whether the action of the admin API may be about something that is named here. Only whole definitions have roles.
@@ -165,7 +177,7 @@ fn is_service(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::{Effort, Principal, S3Arn};
+    use crate::request::{Effort, Principal, S3_ARN_BYTES_MAX};
     use proptest::collection::vec;
     use proptest::prelude::{any, proptest};
 
@@ -190,9 +202,10 @@ mod tests {
                 context: &(),
                 effort: &Effort::default(),
             };
-            let arn = S3Arn::new(&request.resource).unwrap();
-            let is_contained = resources.contain(Some(arn.as_bytes()), &request, is_denial);
-            assert!(!is_contained || resources.fingerprint().may_match(arn.as_bytes()));
+            let mut buffer = [0; S3_ARN_BYTES_MAX];
+            let arn = request.resource.s3_arn(&mut buffer).unwrap();
+            let is_contained = resources.contain(Some(arn), &request, is_denial);
+            assert!(!is_contained || resources.fingerprint().may_match(arn));
         }
     }
 

@@ -1,9 +1,11 @@
 //! Signatures and access keys.
 
+use crate::access::{identities, user};
 use crate::client::{Client, Reply, Request, amz_date, hex, hmac};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY, with_bucket, with_options, with_server};
+use crate::sts::allow;
 use buckets_s3::server::Options;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 #[test]
@@ -237,6 +239,61 @@ fn simple_signatures_are_accepted_only_if_the_configuration_says_so() {
         send_simple(&mut late, get, &sign(get, &old), &old, "")
             .await
             .expect_error(403, "RequestTimeTooSkewed");
+    });
+}
+
+#[test]
+fn a_bearer_token_has_the_limits_and_the_end_of_its_access_key() {
+    let options = Options { accepts_simple_signatures: true, ..Options::default() };
+    with_options(0, options, |fixture| async move {
+        let mut root = fixture.client().await;
+        for target in ["/bucket", "/bucket/a", "/bucket/b"] {
+            root.put(target, "").await.expect(200);
+        }
+        user(&fixture, "alice", &["readwrite"]).await;
+        let (policy, end) =
+            (allow("s3:GetObject", "arn:aws:s3:::bucket/a"), fixture.env.unix_millis() + 10_000);
+        for access_key in ["removed", "expiring"] {
+            let key = json!({
+                "user": "alice", "accessKey": access_key, "secretKey": "secret-of-key", "policy": policy, "expiresUnixMs": end,
+            });
+            identities(&fixture, json!({ "addKey": key })).await;
+        }
+        let send = async |access_key: &str, line: &str| {
+            let token = hex(&hmac(b"secret-of-key", b"buckets-bearer-token"));
+            send_simple(&mut fixture.client().await, line, &format!("Bearer {access_key}:{token}"), "", "")
+                .await
+        };
+        for access_key in ["removed", "expiring"] {
+            send(access_key, "GET /bucket/a").await.expect(200);
+            send(access_key, "GET /bucket/b").await.expect_error(403, "AccessDenied");
+            send(access_key, "PUT /bucket/a").await.expect_error(403, "AccessDenied");
+        }
+        identities(&fixture, json!({ "removeKey": { "accessKey": "removed" } })).await;
+        send("removed", "GET /bucket/a").await.expect_error(403, "InvalidAccessKeyId");
+        send("expiring", "GET /bucket/a").await.expect(200);
+        fixture.env.sleep(Duration::from_secs(10)).await;
+        send("expiring", "GET /bucket/a").await.expect_error(403, "InvalidAccessKeyId");
+    });
+}
+
+#[test]
+fn a_presigned_url_does_what_its_signer_may_do_when_it_is_used() {
+    with_bucket(|fixture, mut root| async move {
+        root.put("/bucket/key", "content").await.expect(200);
+        let url = user(&fixture, "alice", &[]).await.presign("GET", "/bucket/key", 3600);
+        let get = async || {
+            let mut client = fixture.client().await;
+            client.write(format!("GET {url} HTTP/1.1\r\nHost: server:9000\r\n\r\n")).await;
+            client.reply("GET").await
+        };
+        for (is_attached, status) in [(true, 200), (false, 403), (true, 200)] {
+            let attach = json!({ "name": "readonly", "to": { "user": "alice" }, "isAttached": is_attached });
+            identities(&fixture, json!({ "attachPolicy": attach })).await;
+            get().await.expect(status);
+        }
+        identities(&fixture, json!({ "removeKey": { "accessKey": "alice" } })).await;
+        get().await.expect_error(403, "InvalidAccessKeyId");
     });
 }
 

@@ -3,19 +3,27 @@
 
     ./benches/policies.py target/release [DIRECTORY]
 
-One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2. The server has CPU 0 and the client has CPU 1.
+Two nodes with four disks each, which are directories in DIRECTORY (default: here), coded 2+2. The servers have CPU 0 and the clients have CPU 1.
+One serves root while the other serves the user, and they change places in each round. They run at the same time, because the speed of the machine
+and the work in the background change by more than policies cost.
 """
 
-import functools
+import contextlib
 import json
 import pathlib
+import statistics
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
-from builds import JOBS, compare
-from rebuild import ENVIRONMENT, Node
+from builds import JOBS, figures, start
+from rebuild import ENVIRONMENT
 
+# In half of them, each node serves the user.
+ROUNDS = 12
 BUCKET = "guarded"
+# With a longer name, signatures could take another block of SHA-256.
+BUCKET_OF_ROOT = "private"
 ACTIONS = ["s3:GetObject", "s3:PutObject"]
 
 
@@ -43,16 +51,38 @@ def add_bucket(node):
     node.send("PUT", f"/{BUCKET}?policy=", policy([*folders, outside]))
 
 
+def run_round(of_root, of_user, keys, options):
+    """The servers' CPU time for a request of root, and for one of the user."""
+    with ThreadPoolExecutor() as pool:
+        jobs = [
+            pool.submit(of_root.bench, "--bucket", BUCKET_OF_ROOT, *options),
+            pool.submit(of_user.bench, "--bucket", BUCKET, *options, environment=keys[of_user]),
+        ]
+    return [figures(job.result())[1] for job in jobs]
+
+
+def compare(name, nodes, keys):
+    orders = (nodes, nodes[::-1])
+    # Also puts the objects.
+    for order in orders:
+        run_round(*order, keys, (*JOBS[name], "--runtime", "1s", "--warmup", "0s"))
+    rounds = [run_round(*orders[number % 2], keys, (*JOBS[name], "--runtime", "2s", "--prepare=no")) for number in range(ROUNDS)]
+    ratios = [of_user / of_root for of_root, of_user in rounds]
+    micros = statistics.median(of_user for _, of_user in rounds)
+    spread = f"rounds from {min(ratios):.3f} to {max(ratios):.3f}"
+    print(f"{name}: {statistics.median(ratios):.3f} of the CPU time ({micros:.1f} us), {spread}", flush=True)
+
+
 def main():
-    with tempfile.TemporaryDirectory(dir=sys.argv[2] if len(sys.argv) > 2 else ".") as home:
-        node = Node(pathlib.Path(sys.argv[1]).absolute(), pathlib.Path(home).absolute())
-        try:
+    with tempfile.TemporaryDirectory(dir=sys.argv[2] if len(sys.argv) > 2 else ".") as home, contextlib.ExitStack() as stack:
+        keys = {}
+        for folder in ("first", "second"):
+            node = start(sys.argv[1], pathlib.Path(home).absolute() / folder)
+            stack.callback(node.stop)
             add_bucket(node)
-            as_user = functools.partial(node.bench, "--bucket", BUCKET, environment=add_user(node))
-            for name in ("GET 4 KiB, 32 clients", "PUT 4 KiB, 32 clients"):
-                compare(name, JOBS[name], node.bench, as_user)
-        finally:
-            node.stop()
+            keys[node] = add_user(node)
+        for name in ("GET 4 KiB, 32 clients", "PUT 4 KiB, 32 clients"):
+            compare(name, list(keys), keys)
 
 
 if __name__ == "__main__":

@@ -152,6 +152,12 @@ impl Env {
         dispatch!(self, e => e.yield_now().await)
     }
 
+    /// Lets every other runnable task run once, and returns whether there was none. Before it says so, it checks disks and sockets, and offers the
+    /// CPU to the kernel's threads for disk operations. Other tasks that wait here do not count.
+    pub async fn is_idle(&self) -> bool {
+        dispatch!(self, e => e.is_idle().await)
+    }
+
     /// Lets every other runnable task run once. Then gives the kernel what is queued for disks and sockets, and wakes the tasks whose operations have
     /// ended. Otherwise that waits until the time slice of this task is used up. Call it before a lot of work during which disks can read or write.
     pub async fn start_disk_io(&self) {

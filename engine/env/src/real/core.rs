@@ -247,6 +247,8 @@ struct Tasks {
     free: RefCell<Vec<usize>>,
     /// How often any task was polled.
     polled: Cell<u64>,
+    /// How often that only continued [`Core::is_idle`].
+    polled_for_nothing: Cell<u64>,
 }
 
 type TaskSlot = Rc<RefCell<Option<LocalBoxFuture<'static, ()>>>>;
@@ -267,6 +269,15 @@ impl Tasks {
     fn remove(&self, at: usize) {
         self.slots.borrow_mut()[at] = None;
         self.free.borrow_mut().push(at);
+    }
+
+    /// Lets every runnable task run. Returns whether there was one, apart from those that wait here.
+    async fn run_others(&self) -> bool {
+        let work = || self.polled.get().wrapping_sub(self.polled_for_nothing.get());
+        let before = work();
+        yield_once().await;
+        self.polled_for_nothing.set(self.polled_for_nothing.get().wrapping_add(1));
+        work() != before
     }
 
     /// Drops all tasks. Must not be called by one of them.
@@ -388,5 +399,21 @@ impl Core {
         self.wake_receivers();
         self.check_ring_if_due(Instant::now());
         yield_once().await;
+    }
+
+    /// See [`Env::is_idle`].
+    pub(super) async fn is_idle(&self) -> bool {
+        if self.tasks.run_others().await {
+            return false;
+        }
+        self.check_ring();
+        if self.ring.is_busy() {
+            // Operations that would block are left to threads of the kernel, which may share this CPU. Beside a core that never sleeps, they
+            // could wait for the end of its time slice.
+            std::thread::yield_now();
+            self.check_ring();
+        }
+        self.wake_receivers();
+        !self.tasks.run_others().await
     }
 }

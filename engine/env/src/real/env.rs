@@ -85,6 +85,10 @@ impl RealEnv {
         self.core.yield_now().await;
     }
 
+    pub(crate) async fn is_idle(&self) -> bool {
+        self.core.is_idle().await
+    }
+
     pub(crate) async fn start_disk_io(&self) {
         self.core.yield_now().await;
         self.core.check_ring();

@@ -24,6 +24,9 @@ use std::time::Duration;
 
 /// How long a computation takes that a core leaves to another thread.
 const COMPUTATION: Duration = Duration::from_millis(150);
+/// Tasks that are runnable now are in this round or in the next one, whose order is random. A task that skips the next round, too, runs after all
+/// of them.
+const YIELD_ROUNDS: u64 = 2;
 
 /// The environment of one core of a simulated node.
 #[derive(Clone)]
@@ -90,9 +93,7 @@ impl SimEnv {
     }
 
     pub(crate) async fn yield_now(&self) {
-        // Tasks that are runnable now are in this round or in the next one, whose order is random. A task that skips the next round, too, runs
-        // after all of them.
-        let mut rounds_left = 2;
+        let mut rounds_left = YIELD_ROUNDS;
         std::future::poll_fn(|cx| {
             if rounds_left == 0 {
                 return Poll::Ready(());
@@ -102,6 +103,15 @@ impl SimEnv {
             Poll::Pending
         })
         .await;
+    }
+
+    /// The tasks of other cores and nodes count, too. They take no time.
+    pub(crate) async fn is_idle(&self) -> bool {
+        let work = &self.world.work;
+        let before = work.get();
+        self.yield_now().await;
+        work.set(work.get().wrapping_sub(YIELD_ROUNDS));
+        work.get() == before
     }
 
     pub(crate) async fn start_disk_io(&self) {

@@ -79,6 +79,8 @@ pub(super) struct World {
     pub(super) options: SimOptions,
     pub(super) timeline: Timeline,
     polls_at_instant: Cell<u32>,
+    /// How often any task was polled, except to find out whether it is the only one that runs.
+    pub(super) work: Cell<u64>,
     round: RefCell<Round>,
     woken: Arc<WokenTasks>,
     tasks: RefCell<Tasks>,
@@ -116,6 +118,7 @@ impl World {
             options,
             timeline: Timeline::new(seed),
             polls_at_instant: Cell::new(0),
+            work: Cell::new(0),
             woken: WokenTasks::new(),
             tasks: RefCell::new(Tasks::default()),
             woken_cores: Arc::new(WokenCores::default()),
@@ -376,6 +379,7 @@ impl World {
     ) -> Poll<()> {
         self.timeline.trace(Trace::Poll, key.number(), 0);
         self.polls_at_instant.set(self.polls_at_instant.get() + 1);
+        self.work.set(self.work.get().wrapping_add(1));
         self.running.set(process);
         self.polling.set(true);
         let guard = PollEnd(self);

@@ -254,6 +254,30 @@ fn other_tasks_run_while_many_messages_are_received() {
 }
 
 #[test]
+fn a_core_is_idle_when_all_tasks_only_wait_for_that() {
+    on_core(|env| async move {
+        let (steps, has_ended) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));
+        let (other, counted, ended) = (env.clone(), steps.clone(), has_ended.clone());
+        env.spawn(async move {
+            for _ in 0..10 {
+                other.yield_now().await;
+                counted.set(counted.get() + 1);
+            }
+            while !ended.get() {
+                other.is_idle().await;
+            }
+        });
+        let mut checks = 0;
+        while !env.is_idle().await {
+            checks += 1;
+            assert!(checks < 100, "the tasks keep each other waiting");
+        }
+        assert_eq!(steps.get(), 10);
+        has_ended.set(true);
+    });
+}
+
+#[test]
 fn a_spawned_task_starts_when_its_spawner_yields() {
     on_core(|env| async move {
         let order = Rc::new(RefCell::new(Vec::new()));

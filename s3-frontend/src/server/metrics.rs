@@ -201,7 +201,7 @@ impl Metrics {
             }),
             (
                 "s3_requests_delayed_total",
-                "Requests of busy callers that waited for the sake of quiet ones.",
+                "Requests of busy callers that were delayed because of an overload.",
                 |core| &core.delayed_total,
             ),
             ("s3_replicated_total", "Changes copied to other deployments.", |core| &core.replicated_total),

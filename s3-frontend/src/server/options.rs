@@ -175,7 +175,7 @@ pub struct Limits {
     pub connections_max: usize,
     /// Requests in progress; more get 503 `SlowDown`. One caller alone gets four fifths of them.
     pub in_flight_max: usize,
-    /// The part of its request rate that a busy caller keeps while it is slowed down for quiet ones, from 1 to 100.
+    /// The part of a core that busy callers keep while quiet ones have priority, from 1 to 100.
     pub busy_caller_percent_min: u32,
     /// Memory for documents of more than 64 KiB in requests (lists of keys to delete, of parts), in bytes; over it
     /// 503 `SlowDown`.
@@ -211,7 +211,7 @@ impl Default for Limits {
         Limits {
             connections_max: 8192,
             in_flight_max: 1024,
-            busy_caller_percent_min: 80,
+            busy_caller_percent_min: 10,
             document_bytes_max: 32 << 20,
             response_bytes_max: 128 << 20,
             head_timeout: Duration::from_secs(15),

@@ -262,7 +262,7 @@ pub fn small_limits() -> Limits {
     Limits {
         connections_max: 4,
         in_flight_max: 2,
-        busy_caller_percent_min: 80,
+        busy_caller_percent_min: 10,
         document_bytes_max: 200 << 10,
         response_bytes_max: 1 << 20,
         head_timeout: Duration::from_secs(5),

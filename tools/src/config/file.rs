@@ -113,7 +113,7 @@ pub struct LimitsSection {
     pub connections_per_core_max: Option<u32>,
     /// Requests in progress per core; further ones get 503 `SlowDown`.
     pub requests_per_core_max: Option<u32>,
-    /// The part of its request rate that a busy caller keeps while it is slowed down for quiet ones.
+    /// The part of a core that busy callers keep while quiet ones have priority.
     pub busy_caller_percent_min: Option<u32>,
     /// Longest body that is stored beside its manifest instead of in chunks.
     pub inline_bytes_max: Option<ByteSize>,

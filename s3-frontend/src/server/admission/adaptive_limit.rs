@@ -1,16 +1,15 @@
-//! Slows busy callers down while quiet ones suffer from them.
+//! Slows busy callers down while requests fail because of an overload, and quiet callers may suffer from it.
 //!
-//! A caller is busy if it has many requests outstanding on this core. Its rate says less: one connection that is served promptly sends as
-//! much as hundreds that wait. The limit is a percentage of the rate that the caller reaches without it. As in TCP, it is halved after each
-//! period with congestion, and grows by a constant after each other one (Chiu and Jain, "Analysis of the Increase and Decrease Algorithms
-//! for Congestion Avoidance in Computer Networks", 1989). Requests over it wait: a refusal takes as much CPU time as a small request.
+//! The limit is a percentage of the rate that the caller reaches without it. As in TCP, it is halved after each period with congestion, and
+//! grows by a constant after each other one (Chiu and Jain, "Analysis of the Increase and Decrease Algorithms for Congestion Avoidance in
+//! Computer Networks", 1989). Requests over it wait: a refusal takes as much CPU time as a small request.
 //!
 //! What must hold:
 //! - Nobody is limited unless a quiet caller with an account sends requests. Health checks and other trickles limit nobody.
-//! - Whatever others send, a busy caller keeps the percentage that the operator has set.
+//! - Whatever others send, a busy caller keeps a minimum of its rate.
 //! - No request waits longer than [`DELAY_MAX`].
 
-use super::turns::{NO_ACCOUNT, SenderId};
+use super::turns::{BUSY_REQUESTS_MIN, NO_ACCOUNT, SenderId};
 use buckets_env::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,15 +19,11 @@ const PERIOD: Duration = Duration::from_millis(100);
 const PERIOD_MAX: Duration = Duration::from_secs(1);
 /// After so many periods with limits comes one without, in which rates are measured again: callers may send other requests by now.
 const LIMITED_PERIODS_MAX: u32 = 100;
-/// A caller with so many outstanding requests is busy.
-const BUSY_REQUESTS_MIN: usize = 8;
 /// Fewer requests in a period do not tell a rate.
 const MEASURED_REQUESTS_MIN: u32 = 20;
-/// A period has congestion if so many requests are delayed or fail, and more than a hundredth of those of quiet callers.
-const AFFECTED_REQUESTS_MIN: u32 = 5;
+/// A period has congestion if so many requests fail, and more than a hundredth of those of quiet callers.
+const OVERLOADS_MIN: u32 = 5;
 const INCREASE_PERCENT: u32 = 2;
-/// A request that starts so soon after another one has probably waited for it in its socket, where nobody can measure that.
-const COLLISION: Duration = Duration::from_micros(200);
 /// After a pause, a busy caller may send at once what it may send in this time.
 const BURST: Duration = Duration::from_millis(10);
 const DELAY_MAX: Duration = Duration::from_secs(1);
@@ -46,15 +41,13 @@ pub(super) struct AdaptiveLimit {
     limited_periods: u32,
     /// The busy callers, and the others who have sent a request in this period.
     callers: BTreeMap<SenderId, CallerRate>,
-    last_busy_start: Instant,
 }
 
 #[derive(Default)]
 struct CallerRate {
     is_busy: bool,
-    /// Its requests in this period, and those of them that had to wait behind others.
+    /// Its requests in this period.
     requests: u32,
-    delayed_requests: u32,
     /// The time between its requests in the last whole period in which it was busy and had no limit.
     interval: Option<Duration>,
     /// The earliest time for its next request.
@@ -72,26 +65,23 @@ impl AdaptiveLimit {
             *self = AdaptiveLimit::default();
         }
         self.period_began = now;
-        let (mut quiet_requests, mut affected_requests) = (0, std::mem::take(&mut self.overloads));
+        let (mut quiet_requests, overloads) = (0, std::mem::take(&mut self.overloads));
         let was_limiting = self.is_limiting;
         self.callers.retain(|sender, caller| {
             let requests = std::mem::take(&mut caller.requests);
-            let delayed_requests = std::mem::take(&mut caller.delayed_requests);
             if caller.is_busy && (!was_limiting || caller.interval.is_none()) {
                 caller.interval = (requests >= MEASURED_REQUESTS_MIN).then(|| length / requests);
             }
             let is_busy = caller.next_start > now || outstanding(*sender) >= BUSY_REQUESTS_MIN;
-            // A caller who has just become busy was not quiet: it waited behind its own requests.
+            // A caller who has just become busy was not quiet.
             if !is_busy && !caller.is_busy && sender.account != NO_ACCOUNT {
                 quiet_requests += requests;
-                affected_requests = affected_requests.saturating_add(delayed_requests);
             }
             caller.is_busy = is_busy;
             is_busy
         });
-        let has_congestion = quiet_requests > 0
-            && affected_requests >= AFFECTED_REQUESTS_MIN
-            && affected_requests > quiet_requests / 100;
+        let has_congestion =
+            quiet_requests > 0 && overloads >= OVERLOADS_MIN && overloads > quiet_requests / 100;
         let percent = self.percent.unwrap_or(100);
         let percent = if has_congestion && !self.callers.is_empty() {
             (percent / 2).max(percent_min).max(1)
@@ -115,17 +105,9 @@ impl AdaptiveLimit {
         start.since(now)
     }
 
-    /// Counts a request that starts `now`. `is_core_busy`: others wait for their turn.
-    pub(super) fn start(&mut self, sender: SenderId, now: Instant, is_core_busy: bool) {
-        let caller = self.callers.entry(sender).or_default();
-        caller.requests += 1;
-        if caller.is_busy {
-            self.last_busy_start = now;
-        } else {
-            // Collisions only keep limits up. They start none, because they also happen on a core that is mostly idle.
-            let has_collided = self.is_limiting && now.since(self.last_busy_start) < COLLISION;
-            caller.delayed_requests += u32::from(is_core_busy || has_collided);
-        }
+    /// Counts a request that starts.
+    pub(super) fn start(&mut self, sender: SenderId) {
+        self.callers.entry(sender).or_default().requests += 1;
     }
 
     /// Counts a request that failed because something is overloaded, unless it is unsigned: anybody can cause that in a public bucket.
@@ -158,7 +140,7 @@ mod tests {
         }
 
         /// Runs periods in each of which `other` is called `times` times. Returns how many requests of the busy caller start in the last one.
-        fn run(&mut self, periods: u32, times: u32, other: impl Fn(&mut AdaptiveLimit, Instant)) -> u32 {
+        fn run(&mut self, periods: u32, times: u32, other: impl Fn(&mut AdaptiveLimit)) -> u32 {
             let mut started = 0;
             for _ in 0..periods {
                 started = 0;
@@ -168,7 +150,7 @@ mod tests {
                     while *self.waits_until.get_or_insert_with(|| now.after(self.limit.delay(BUSY, now)))
                         <= now
                     {
-                        self.limit.start(BUSY, now, true);
+                        self.limit.start(BUSY);
                         started += 1;
                         self.waits_until = None;
                         if !self.limit.is_limiting || self.limit.callers[&BUSY].interval.is_none() {
@@ -176,7 +158,7 @@ mod tests {
                         }
                     }
                     if step < times {
-                        other(&mut self.limit, now);
+                        other(&mut self.limit);
                     }
                     self.now = now.after(PERIOD / FULL);
                 }
@@ -185,68 +167,63 @@ mod tests {
         }
     }
 
-    fn delayed(limit: &mut AdaptiveLimit, now: Instant) {
-        limit.start(QUIET, now, true);
+    fn failing(limit: &mut AdaptiveLimit) {
+        limit.start(QUIET);
+        limit.note_overload(QUIET);
     }
 
     #[test]
     fn the_limit_falls_to_the_minimum_and_grows_again() {
         for percent_min in [1, 25, 80, 100] {
             let mut core = Core::new(percent_min);
-            let started = core.run(12, 100, delayed);
+            let started = core.run(12, 100, failing);
             assert!(started.abs_diff(FULL * percent_min / 100) <= 2, "{percent_min}: {started}");
             assert_eq!(core.limit.delay(QUIET, core.now), Duration::ZERO);
-            let grown = core.run(5, 0, delayed);
+            let grown = core.run(5, 0, failing);
             assert!(percent_min == 100 || (started + 1..FULL).contains(&grown), "{percent_min}: {grown}");
-            assert_eq!(core.run(50, 0, delayed), FULL);
+            assert_eq!(core.run(50, 0, failing), FULL);
         }
     }
 
     #[test]
-    fn trickles_unsigned_requests_and_prompt_ones_limit_nobody() {
+    fn trickles_unsigned_requests_and_successful_ones_limit_nobody() {
         let unsigned = SenderId { account: NO_ACCOUNT, user: 9 };
-        assert_eq!(Core::new(1).run(12, AFFECTED_REQUESTS_MIN - 1, delayed), FULL);
-        assert_eq!(Core::new(1).run(12, 100, |limit, now| limit.start(unsigned, now, true)), FULL);
-        assert_eq!(Core::new(1).run(12, 100, |limit, now| limit.start(QUIET, now, false)), FULL);
-        let started = Core::new(1).run(12, 100, |limit, now| {
-            limit.start(QUIET, now, false);
-            limit.note_overload(unsigned);
-        });
-        assert_eq!(started, FULL);
-    }
-
-    #[test]
-    fn a_caller_is_not_limited_for_its_own_requests() {
-        let mut core = Core::new(1);
-        for _ in 0..5 {
-            assert_eq!(core.run(1, 1, delayed), FULL);
+        assert_eq!(Core::new(1).run(12, OVERLOADS_MIN - 1, failing), FULL);
+        assert_eq!(Core::new(1).run(12, 100, |limit| limit.start(QUIET)), FULL);
+        for (sender, failed) in [(unsigned, BUSY), (QUIET, unsigned)] {
+            let started = Core::new(1).run(12, 100, |limit| {
+                limit.start(sender);
+                limit.note_overload(failed);
+            });
+            assert_eq!(started, FULL);
         }
     }
 
     #[test]
     fn overload_errors_only_limit_a_caller_who_is_not_alone() {
         let mut core = Core::new(50);
-        assert_eq!(core.run(12, 100, |limit, _| limit.note_overload(BUSY)), FULL);
-        let started = core.run(12, 100, |limit, now| {
-            limit.start(QUIET, now, false);
+        for _ in 0..12 {
+            assert_eq!(core.run(1, 100, |limit| limit.note_overload(BUSY)), FULL);
+        }
+        let started = core.run(12, 100, |limit| {
+            limit.start(QUIET);
             limit.note_overload(BUSY);
         });
         assert!(started.abs_diff(FULL / 2) <= 2, "{started}");
     }
 
     #[test]
-    fn limits_end_if_the_core_is_not_busy_without_them() {
-        let mut core = Core::new(80);
-        core.run(12, 100, delayed);
-        let collides = |limit: &mut AdaptiveLimit, now| limit.start(QUIET, now, false);
-        assert!(core.run(12, 100, collides) < FULL);
-        assert_eq!(core.run(LIMITED_PERIODS_MAX, 100, collides), FULL);
+    fn limits_are_lifted_now_and_then_to_measure_rates_again() {
+        let mut core = Core::new(50);
+        core.run(12, 100, failing);
+        let lifted = (0..LIMITED_PERIODS_MAX).filter(|_| core.run(1, 100, failing) > FULL * 9 / 10);
+        assert_eq!(lifted.count(), 1);
     }
 
     #[test]
     fn no_request_waits_long_and_limits_end_with_a_pause() {
         let mut core = Core::new(1);
-        core.run(12, 100, delayed);
+        core.run(12, 100, failing);
         let longest = (0..1000).map(|_| core.limit.delay(BUSY, core.now)).max();
         assert_eq!(longest, Some(DELAY_MAX));
         let later = core.now.after(PERIOD_MAX);

@@ -7,6 +7,7 @@
 
 mod adaptive_limit;
 mod fair_shares;
+mod priority;
 mod turns;
 mod usage;
 
@@ -38,6 +39,8 @@ const PARTS_PER_SECOND: u64 = 64;
 const SHORT_RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// For each account, user or bucket that is over a limit, a node sends so many refusals per second at once. It delays the others.
 const PROMPT_REFUSALS_PER_SECOND: u64 = 100;
+/// During an overload, a busy caller keeps at least this part of its rate: anybody with a key can cause errors.
+const OVERLOAD_PERCENT_MIN: u32 = 80;
 /// The delay is up to twice as long, by chance, so that the clients do not all return together.
 const REFUSAL_DELAY_MIN_MS: u64 = 500;
 
@@ -98,17 +101,17 @@ impl Admission {
 /// connection may be evicted, which ends the wait.
 pub(super) async fn pace(shared: &Shared, entry: &TrackedConnection, sender: SenderId) -> bool {
     let Shared { env, turns, admission: Admission { shares, adaptive_limit, .. }, .. } = shared;
-    let mut now = env.now();
+    let now = env.now();
     let outstanding = |sender| shares.taken_by(sender) + turns.waiting(sender);
-    adaptive_limit.borrow_mut().adapt(now, shared.options.limits.busy_caller_percent_min, outstanding);
+    let percent_min = shared.options.limits.busy_caller_percent_min.max(OVERLOAD_PERCENT_MIN);
+    adaptive_limit.borrow_mut().adapt(now, percent_min, outstanding);
     let delay = adaptive_limit.borrow_mut().delay(sender, now);
     if !delay.is_zero() {
         shared.counters().delayed_total.add(1);
         let wait = Box::pin(env.sleep(delay));
         let _ = entry.with_deadline(Instant(u64::MAX), ConnectionState::Active, wait).await;
-        now = env.now();
     }
-    adaptive_limit.borrow_mut().start(sender, now, turns.is_busy());
+    adaptive_limit.borrow_mut().start(sender);
     !delay.is_zero()
 }
 
@@ -119,6 +122,8 @@ pub(super) struct RequestPermit<'a> {
     sender: SenderId,
     /// Since when the connection was idle, if the sender has no account: then the request does not save it from being evicted.
     idle_since: Option<Instant>,
+    /// Since when it has priority, if its sender is quiet.
+    priority_since: Option<Instant>,
     limited: Vec<Limited>,
 }
 
@@ -156,7 +161,9 @@ impl<'a> RequestPermit<'a> {
         shared.store.sent_by(sender.user);
         shared.counters().in_flight(true);
         let idle_since = entry.begin_request().filter(|_| sender.account == NO_ACCOUNT);
-        let mut permit = RequestPermit { shared, entry, sender, idle_since, limited: Vec::new() };
+        let priority_since = shared.turns.begin_priority(&shared.env, sender, || shares.taken_by(sender));
+        let mut permit =
+            RequestPermit { shared, entry, sender, idle_since, priority_since, limited: Vec::new() };
         if let Some(caller) = caller {
             // First that of the user: what it refuses must not use up the rate of the account.
             permit.limit(LimitHolder::User(&caller.limited_user), &caller.user_limits)?;
@@ -226,6 +233,9 @@ impl Drop for RequestPermit<'_> {
         let Admission { in_progress, shares, .. } = &self.shared.admission;
         in_progress.set(in_progress.get() - 1);
         shares.leave(self.sender, 1);
+        if let Some(since) = self.priority_since {
+            self.shared.turns.end_priority(since, self.shared.env.now());
+        }
         self.shared.counters().in_flight(false);
         self.entry.end_request(self.idle_since.unwrap_or_else(|| self.shared.env.now()));
     }

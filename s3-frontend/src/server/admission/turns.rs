@@ -4,8 +4,11 @@
 //! - While others wait, a new request is served after at most one request of each other account, and within its own account after at most one
 //!   of each other user, however many connections they have. Those who were served last come after it.
 //! - Requests wait only while several callers send them faster than the core serves them.
+//! - While quiet callers have [`Priority`], requests of busy ones start one at a time, whenever the core is idle. So a quiet request that waits for
+//!   its client, a disk or another node leaves the core to them.
 //! - A caller who goes away while waiting holds up nobody.
 
+use super::priority::Priority;
 use buckets_env::{Env, Instant, Rotation};
 use futures::channel::oneshot;
 use std::cell::RefCell;
@@ -24,6 +27,9 @@ const SHORT_REQUEST: Duration = Duration::from_micros(30);
 /// A caller who has sent nothing for this long does not count: turns cost some CPU time, and are of no use to one caller alone.
 const CALLER_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// A caller with so many outstanding requests on a core is busy there. Its rate says less: one connection that is served promptly sends as much as
+/// hundreds that wait.
+pub(super) const BUSY_REQUESTS_MIN: usize = 8;
 /// The account of all senders without a valid signature. Each address is a user of it.
 pub(super) const NO_ACCOUNT: u64 = 0;
 
@@ -47,12 +53,54 @@ struct State {
     since: Instant,
     started: usize,
     /// Accounts take turns, and in each of them its users.
-    waiting: Rotation<Rotation<VecDeque<oneshot::Sender<()>>>>,
+    waiting: Rotation<Rotation<VecDeque<Waiter>>>,
+    /// How many of them may be of quiet callers.
+    maybe_quiet: usize,
+    priority: Priority,
     /// Whether [`Turns::run`] runs.
     is_running: bool,
 }
 
+struct Waiter {
+    start: oneshot::Sender<()>,
+    /// Few requests of its caller waited when it came.
+    may_be_quiet: bool,
+}
+
 impl Turns {
+    /// Busy callers may start as many short requests as take `busy_percent_min` of the time, whatever quiet ones send.
+    pub(crate) fn new(busy_percent_min: u32) -> Turns {
+        let interval = match busy_percent_min {
+            100.. => Duration::ZERO,
+            percent => SHORT_REQUEST * 100 / percent.max(1),
+        };
+        Turns(RefCell::new(State { priority: Priority::new(interval), ..State::default() }))
+    }
+
+    /// Gives an admitted request priority if others wait, and its sender has an account and is quiet. Returns since when, for
+    /// [`Turns::end_priority`]. `in_progress` counts the admitted requests of the sender.
+    pub(super) fn begin_priority(
+        &self,
+        env: &Env,
+        sender: SenderId,
+        in_progress: impl FnOnce() -> usize,
+    ) -> Option<Instant> {
+        if !self.is_busy()
+            || sender.account == NO_ACCOUNT
+            || in_progress() + self.waiting(sender) >= BUSY_REQUESTS_MIN
+        {
+            return None;
+        }
+        let now = env.now();
+        self.0.borrow_mut().priority.begin(now);
+        Some(now)
+    }
+
+    /// A request ends that has got priority at `began`.
+    pub(super) fn end_priority(&self, began: Instant, now: Instant) {
+        self.0.borrow_mut().priority.end(began, now);
+    }
+
     /// Notes who has sent a request.
     pub(crate) fn note(&self, sender: SenderId, now: Instant) {
         self.0.borrow_mut().note(sender, now);
@@ -64,7 +112,7 @@ impl Turns {
     }
 
     /// Whether requests wait for their turn.
-    pub(super) fn is_busy(&self) -> bool {
+    fn is_busy(&self) -> bool {
         !self.0.borrow().waiting.is_empty()
     }
 
@@ -100,26 +148,40 @@ impl Turns {
 
     /// Starts the requests that wait, until there are none. Usually one at a time: a new one waits for the one that is processed, and not for
     /// others that were chosen before it was seen. The core looks at its sockets every 50 us, not for each request: that would take a system
-    /// call.
+    /// call. It does so for each one while quiet callers have priority.
     async fn run(self: Rc<Self>, env: Env) {
         let (mut chosen_at, mut started) = (env.now(), 0);
         loop {
             // First the last one runs, then those who have sent one meanwhile, so that they take part in the next choice.
             env.yield_now().await;
             env.yield_now().await;
-            let now = env.now();
-            let took = now.since(std::mem::replace(&mut chosen_at, now));
+            let mut now = env.now();
+            let took = now.since(chosen_at);
+            let mut is_idle = false;
+            while !is_idle && self.holds_back(now) {
+                is_idle = env.is_idle().await;
+                now = env.now();
+            }
+            chosen_at = now;
             let mut state = self.0.borrow_mut();
             let count = if state.has_several_senders(now) { count_after(took, started) } else { u32::MAX };
             started = 0;
             while started < count && state.start_next() {
                 started += 1;
+                state.priority.note_start(now);
+                if state.holds_back(now) {
+                    break;
+                }
             }
             if state.waiting.is_empty() {
                 state.is_running = false;
                 return;
             }
         }
+    }
+
+    fn holds_back(&self, now: Instant) -> bool {
+        self.0.borrow().holds_back(now)
     }
 }
 
@@ -161,21 +223,32 @@ impl State {
 
     fn add(&mut self, sender: SenderId) -> oneshot::Receiver<()> {
         let (start, turn) = oneshot::channel();
-        self.waiting.queue(sender.account).queue(sender.user).push_back(start);
+        let requests = self.waiting.queue(sender.account).queue(sender.user);
+        let may_be_quiet = requests.len() < BUSY_REQUESTS_MIN;
+        requests.push_back(Waiter { start, may_be_quiet });
+        self.maybe_quiet += usize::from(may_be_quiet);
         turn
+    }
+
+    /// Whether the next request starts only when the core is idle. Not if that would hold up a quiet caller.
+    fn holds_back(&self, now: Instant) -> bool {
+        self.maybe_quiet == 0 && self.priority.applies(now)
     }
 
     /// Starts the oldest request of the next user of the next account. Returns false if none waits.
     fn start_next(&mut self) -> bool {
-        let start = self.waiting.next(|users| {
-            let start = users.next(|requests| {
+        let State { waiting, maybe_quiet, .. } = self;
+        let next = waiting.next(|users| {
+            let next = users.next(|requests| {
                 // Of the others the clients have gone.
-                let start = iter::from_fn(|| requests.pop_front()).find(|start| !start.is_canceled());
-                (start, requests.is_empty())
+                let next = iter::from_fn(|| requests.pop_front())
+                    .inspect(|waiter| *maybe_quiet -= usize::from(waiter.may_be_quiet))
+                    .find(|waiter| !waiter.start.is_canceled());
+                (next, requests.is_empty())
             });
-            (start, users.is_empty())
+            (next, users.is_empty())
         });
-        start.is_some_and(|start| start.send(()).is_ok())
+        next.is_some_and(|waiter| waiter.start.send(()).is_ok())
     }
 }
 
@@ -262,22 +335,78 @@ mod tests {
         assert_eq!(rounds(10, 80), (330, PER_LONG_ROUND));
     }
 
+    /// Starts 50 connections of a caller who is not alone. Returns how many of their requests were served.
+    fn flood(env: &Env, turns: &Rc<Turns>, greedy: SenderId, other: SenderId) -> Rc<Cell<u32>> {
+        let served = Rc::new(Cell::new(0));
+        turns.note(other, env.now());
+        turns.note(greedy, env.now());
+        for _ in 0..50 {
+            let (env, turns, served) = (env.clone(), turns.clone(), served.clone());
+            env.clone().spawn(async move {
+                loop {
+                    turns.wait(&env, Some(greedy), greedy).await;
+                    served.set(served.get() + 1);
+                }
+            });
+        }
+        served
+    }
+
+    #[test]
+    fn a_greedy_caller_waits_while_a_quiet_request_is_worked_on_but_not_while_that_stalls() {
+        Simulation::new(0).node("node").run(0, |env| async move {
+            let turns = Rc::new(Turns::new(10));
+            let [greedy, quiet] = [7, 8].map(|user| SenderId { account: 1, user });
+            let served = flood(&env, &turns, greedy, quiet);
+            let served_during_work = async || {
+                let before = served.get();
+                for _ in 0..200 {
+                    env.yield_now().await;
+                }
+                served.get() - before
+            };
+            let unsigned = SenderId { account: NO_ACCOUNT, user: 9 };
+            assert!(served_during_work().await > 50);
+            for (sender, in_progress) in [(greedy, 1), (quiet, BUSY_REQUESTS_MIN), (unsigned, 1)] {
+                assert_eq!(turns.begin_priority(&env, sender, || in_progress), None);
+            }
+            assert!(turns.begin_priority(&env, quiet, || 1).is_some());
+            assert!(served_during_work().await <= 1);
+            let before = served.get();
+            env.sleep(Duration::from_millis(1)).await;
+            assert!(served.get() - before > 50, "{}", served.get() - before);
+        });
+    }
+
+    #[test]
+    fn the_priority_of_one_quiet_caller_does_not_hold_up_another() {
+        let mut state = Turns::new(10).0.into_inner();
+        let now = Instant(5_000_000_000);
+        let [greedy, quiet] = [7, 8].map(|user| SenderId { account: 1, user });
+        let _turns: Vec<_> = (0..100).map(|_| state.add(greedy)).collect();
+        for _ in 0..50 {
+            assert!(state.start_next());
+            state.priority.note_start(now);
+        }
+        state.priority.begin(now);
+        assert!(state.holds_back(now));
+        for has_gone in [false, true] {
+            let mut turn = state.add(quiet);
+            if has_gone {
+                turn.close();
+            }
+            assert!(!state.holds_back(now));
+            assert!(state.start_next() && state.start_next());
+            assert!(state.holds_back(now));
+        }
+    }
+
     #[test]
     fn a_request_waits_for_one_request_of_a_greedy_caller() {
         Simulation::new(0).node("node").run(0, |env| async move {
-            let (turns, served) = (Rc::new(Turns::default()), Rc::new(Cell::new(0)));
+            let turns = Rc::new(Turns::default());
             let [greedy, quiet] = [7, 8].map(|user| SenderId { account: 1, user });
-            turns.note(quiet, env.now());
-            turns.note(greedy, env.now());
-            for _ in 0..50 {
-                let (env, turns, served) = (env.clone(), turns.clone(), served.clone());
-                env.clone().spawn(async move {
-                    loop {
-                        turns.wait(&env, Some(greedy), greedy).await;
-                        served.set(served.get() + 1);
-                    }
-                });
-            }
+            let served = flood(&env, &turns, greedy, quiet);
             for _ in 0..100 {
                 env.yield_now().await;
                 let before = served.get();

@@ -112,6 +112,12 @@ impl Core {
         }
     }
 
+    /// Reads what a write with an unknown outcome has left. Only with a majority, as for a write: what is read without one may get lost.
+    pub(crate) async fn read_with_majority(self: &Rc<Self>, group: GroupId, op: PartitionOp) -> Answer {
+        let request = |_| Request::Partition { group, op: op.clone(), from: ReadFrom::Leader(Vec::new()) };
+        self.find_leader(group, false, request).await
+    }
+
     /// The error for a request to a bucket that was removed, which this node did not know. Another one may have the name by now: if the client
     /// tries again, it gets the right answer.
     pub(crate) async fn removed_meanwhile(self: &Rc<Self>) -> ObjectError {

@@ -44,7 +44,15 @@ impl Store {
         };
         let group = core.map.group_for(bucket, &request.key);
         let op = PartitionOp::CreateUpload { bucket, key: request.key, upload, record };
-        core.ask_group(group, op).await?;
+        match core.ask_group(group, op).await {
+            Ok(_) => {}
+            // Its leader was lost meanwhile. The next one knows whether it has happened.
+            Err(Refusal::Unknown) => {
+                let get = PartitionOp::GetUpload { bucket, key: owner.key, upload };
+                Box::pin(core.read_with_majority(group, get)).await.map_err(|_| Refusal::Unknown)?;
+            }
+            Err(refusal) => return Err(refusal.into()),
+        }
         Ok((upload, scheme))
     }
 

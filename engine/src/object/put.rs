@@ -13,7 +13,7 @@ use crate::counters::count;
 use crate::digest::{BodyDigest, Digested};
 use crate::encryption::{DataKey, EncryptingBody};
 use crate::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, Placement};
-use crate::message::{PartitionOp, ReadFrom, Refusal, Reply, Request};
+use crate::message::{PartitionOp, Refusal, Reply};
 use crate::packages;
 use buckets_env::AlignedBuf;
 use buckets_md5::Md5;
@@ -114,13 +114,9 @@ impl Store {
         // It may have been removed since.
         let versioning = versioning.map_err(|_| Refusal::Unknown)?;
         let group = core.map.group_for(owner.bucket, &owner.key);
-        let get = |_| {
-            let (bucket, key) = (owner.bucket, owner.key.clone());
-            let op = PartitionOp::Get { bucket, key, version: None, body: false };
-            Request::Partition { group, op, from: ReadFrom::Leader(Vec::new()) }
-        };
-        // Only with a majority, as for a write: what is read without one may get lost.
-        match core.find_leader(group, false, get).await {
+        let get =
+            PartitionOp::Get { bucket: owner.bucket, key: owner.key.clone(), version: None, body: false };
+        match core.read_with_majority(group, get).await {
             Ok(Reply::Object(manifest, _)) if manifest.object == owner.version => {
                 if let Stored::Chunked(part) = stored {
                     core.confirm_chunks(part, owner);
@@ -201,10 +197,38 @@ impl Store {
             upload: request.upload,
             record: Box::new(record),
         };
-        commit(core, op, &stored, &owner).await?;
+        match commit(core, op, &stored, &owner).await {
+            Ok(_) => {}
+            Err(Refusal::Unknown) => Box::pin(find_part(core, object, &owner, &stored)).await?,
+            Err(refusal) => return Err(refusal.into()),
+        }
         count(&core.counters.bytes_written, size);
         Ok((info, upload.encryption.map(|key| key.scheme)))
     }
+}
+
+/// Succeeds if a part of an upload was committed although its leader was lost before it answered. The request is not repeated: another one may
+/// have replaced the part since, and then its chunks are garbage.
+async fn find_part(
+    core: &Rc<Core>,
+    object: ObjectId,
+    owner: &ChunkOwner,
+    stored: &Stored,
+) -> Result<(), Refusal> {
+    // A part that was copied while it was written has another id.
+    let object = match stored {
+        Stored::Chunked(part) => part.object,
+        Stored::Inline(_) => object,
+    };
+    let query = PartitionOp::AbandonIfUnreferenced { owner: owner.clone(), object };
+    let Ok(Reply::Bool(true)) = core.ask_group(core.map.group_for(owner.bucket, &owner.key), query).await
+    else {
+        return Err(Refusal::Unknown);
+    };
+    if let Stored::Chunked(part) = stored {
+        core.confirm_chunks(part, owner);
+    }
+    Ok(())
 }
 
 /// A stored body without a record yet.

@@ -1,6 +1,7 @@
 """Deployments that grow, shrink and lose disks several times in a row, while clients write and read.
 
-All waits are for a state of the topology, and requests are repeated while the answer is 503, as clients do: the machine may be busy.
+No request of these clients may fail. The tests themselves wait for states of the topology, and repeat their own requests while the answer is
+503: the machine may be busy.
 """
 
 import collections
@@ -51,8 +52,8 @@ class Steps:
                 assert_same(answer.body, data, key)
 
     @contextlib.contextmanager
-    def under_load(self, tries=1):
-        clients = Clients(self.deployment, count=2, tries=tries)
+    def under_load(self):
+        clients = Clients(self.deployment, count=2, tries=1)
         try:
             yield clients
         finally:
@@ -198,8 +199,7 @@ def test_more_disks_are_lost_one_after_the_other_than_may_fail_at_once():
         for spare in spares:
             spare.mkdir()
         add_disks(node, spares)
-        # A write that is in progress when its disk is lost may fail.
-        with steps.under_load(tries=4):
+        with steps.under_load():
             for lost, disk in enumerate(node.disks[:3]):
                 damage.empty(disk)
                 # What it had stays listed until it is removed or returns. Nothing else is left to do.

@@ -29,7 +29,7 @@ use buckets_engine::api::{
 use buckets_engine::counters::CoreCounters;
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
-use buckets_env::sim::{Simulation, sweep};
+use buckets_env::sim::{Fault, Simulation, sweep};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
@@ -409,6 +409,28 @@ fn a_write_survives_the_loss_of_a_node() {
                 Err(error) => assert_eq!(error.to_string(), "unavailable: the outcome is unknown"),
             }
         });
+    });
+}
+
+/// The other voters get each entry before the leader's disk fails to flush it.
+#[test]
+fn an_upload_survives_the_loss_of_the_disk_that_leads() {
+    sweep(0..2, |seed| {
+        let cores = 1 + seed as usize % 2;
+        let plan = Plan { nodes: 1, cores, disks_per_node: 4, coding: Coding::new(2, 2).unwrap() };
+        for flushes in 0..8 {
+            run_partition(seed, plan, async |_, nodes, env| {
+                let store = with_bucket(nodes, &env).await;
+                // Until the preferred leader leads.
+                env.sleep(Duration::from_secs(10)).await;
+                let leader = store.topology().partitions[0].places[0].disk;
+                nodes.nodes[0].disk(format!("/d{}", leader + 1)).inject_fault(Fault::Flush, flushes);
+                let content = Content { seed: 2, len: 20_000 };
+                let (upload, parts) = upload(&store, "key", content).await.unwrap();
+                complete(&store, "key", upload, parts, WriteCondition::Always).await.unwrap();
+                check_content(&store, "key", content).await;
+            });
+        }
     });
 }
 

@@ -76,11 +76,6 @@ impl Reserve {
         self.fitting_bytes.saturating_sub(self.stored_bytes_min)
     }
 
-    /// How many bytes of its objects may not fit after the loss of a node.
-    pub fn lacking_bytes(self) -> u64 {
-        self.stored_bytes_max.saturating_sub(self.fitting_bytes)
-    }
-
     /// Whether the set takes no uploads now. With hysteresis, so that this does not change with every object, nor because data moves.
     fn is_full(self, was_full: bool) -> bool {
         match was_full {
@@ -88,6 +83,28 @@ impl Reserve {
             false => self.stored_bytes_min >= self.fitting_bytes,
         }
     }
+}
+
+/// For each set of `after`, how many bytes of its objects certainly do not fit after the loss of a node. `usages` are from the time of `before`,
+/// which may be the same topology: only that says what the chunks belong to.
+pub fn lacking_bytes(
+    before: &TopologyJson,
+    after: &TopologyJson,
+    usages: &BTreeMap<DiskIndex, DiskUsage>,
+) -> Vec<u64> {
+    let of_partition = |(set, partitions): (&TopologySet, usize)| {
+        stored_bytes(before, set, usages).map_or(0, |(least, _)| least / partitions.max(1) as u64)
+    };
+    let of_partitions: Vec<u64> =
+        before.sets.iter().zip(before.partitions_of_sets()).map(of_partition).collect();
+    let mut stored = vec![0_u64; after.sets.len()];
+    for (from, to) in before.homes().into_iter().zip(after.homes()) {
+        stored[to] += of_partitions[from];
+    }
+    let lacking = |(set, partitions): (usize, usize)| {
+        fitting_bytes(after, set, partitions, usages).map_or(0, |fitting| stored[set].saturating_sub(fitting))
+    };
+    after.partitions_of_sets().into_iter().enumerate().map(lacking).collect()
 }
 
 /// Whether a set has more disks than its partitions have places.

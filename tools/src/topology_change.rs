@@ -7,7 +7,7 @@ use buckets_admin_api::{
     AddedDisk, DiskMoves, DomainFailures, NodeFailures, Outcome, Placements, TopologyChange, TopologyMoves,
 };
 use buckets_engine::report::Fullness;
-use buckets_engine::reserve::{DiskUsage, Reserve};
+use buckets_engine::reserve::{DiskUsage, lacking_bytes};
 use buckets_env::DiskSpace;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::DiskUuid;
@@ -132,7 +132,7 @@ pub(crate) fn check_moves(
     check_room(moves.moves.iter().filter(is_there), after, spaces, is_new)
 }
 
-/// Fails if a set would take no uploads because of a change. That can also happen if disks are added: with its first spare node, a set begins to keep
+/// Fails if a set would certainly take no uploads because of a change. That can also happen if disks are added: with its first spare node, a set begins to keep
 /// space free for the chunks of a lost one.
 pub(crate) fn check_reserve(
     change: &Change,
@@ -151,10 +151,7 @@ pub(crate) fn check_reserve(
         }
         _ => return Ok(()),
     };
-    let lacking = |topology: &TopologyJson| -> Vec<u64> {
-        let reserves = Reserve::of_sets(topology, usages).into_iter();
-        reserves.map(|reserve| reserve.map_or(0, Reserve::lacking_bytes)).collect()
-    };
+    let lacking = |topology: &TopologyJson| lacking_bytes(before, topology, usages);
     let mut of_sets = lacking(before).into_iter().zip(lacking(after)).enumerate();
     match of_sets.find(|(_, (now, then))| *now == 0 && *then > 0) {
         Some((set, (_, bytes))) => Err(format!(
@@ -440,10 +437,7 @@ mod tests {
     fn only_space_that_is_there_can_be_kept_free() {
         // So much is stored on each disk.
         let check = |before: &TopologyJson, change: Change, stored_gib: u64| {
-            let space = DiskSpace { free_bytes: (60 - stored_gib) * GIB, total_bytes: 60 * GIB };
-            let usage = DiskUsage { space, share: space, stored_bytes: stored_gib * GIB };
-            let usages = before.disks().map(|(.., disk)| (disk.number, usage)).collect();
-            check_reserve(&change, before, &before.after(&change).unwrap(), &usages)
+            check_with(before, &change, before.disks().count() as u16, stored_gib)
         };
         let (keep, four) = (|| Change::KeepReserve(true), founded("2+1", 4, 12));
         assert_eq!(check(&four, keep(), 40), Ok(()));
@@ -460,16 +454,31 @@ mod tests {
         assert_eq!([30, 40].map(|stored_gib| check(&five, remove(), stored_gib).is_ok()), [true, false]);
     }
 
+    /// The result of the check if so much is stored on each of the first `disks`, and the others are out of service.
+    fn check_with(before: &TopologyJson, change: &Change, disks: u16, stored_gib: u64) -> Result<(), String> {
+        let space = DiskSpace { free_bytes: (60 - stored_gib) * GIB, total_bytes: 60 * GIB };
+        let usage = DiskUsage { space, share: space, stored_bytes: stored_gib * GIB };
+        let usages = (0..disks).map(|disk| (disk, usage)).collect();
+        check_reserve(change, before, &before.after(change).unwrap(), &usages)
+    }
+
+    #[test]
+    fn a_dead_node_can_be_removed_while_its_chunks_are_rebuilt() {
+        let five = founded("2+1", 5, 20).after(&Change::KeepReserve(true)).unwrap();
+        let rebuilding = five.after(&Change::LoseDisks { disks: vec![4] }).unwrap();
+        let remove = Change::RemoveDisks { disks: vec![4] };
+        // Three disks have space for 171 GiB of chunks. The four that are left have nearly all of them by now.
+        assert_eq!([40, 45].map(|gib| check_with(&rebuilding, &remove, 4, gib).is_ok()), [true, false]);
+        // Nothing is rebuilt yet, so each of them has a fifth.
+        let waiting = five.after(&Change::RelieveDisks { disks: vec![4], room: Vec::new() }).unwrap();
+        assert_eq!([32, 36].map(|gib| check_with(&waiting, &remove, 4, gib).is_ok()), [true, false]);
+    }
+
     #[test]
     fn disks_can_be_added_to_a_set_with_full_or_missing_disks() {
         let three = founded("2+1", 3, 12).after(&Change::KeepReserve(true)).unwrap();
         let add = Change::AddDisks { set: 0, disks: new_disks(vec![sized(3, 60)]).unwrap() };
-        let is_accepted = |in_service: u16, stored_gib: u64| {
-            let space = DiskSpace { free_bytes: (60 - stored_gib) * GIB, total_bytes: 60 * GIB };
-            let usage = DiskUsage { space, share: space, stored_bytes: stored_gib * GIB };
-            let usages = (0..in_service).map(|disk| (disk, usage)).collect();
-            check_reserve(&add, &three, &three.after(&add).unwrap(), &usages).is_ok()
-        };
+        let is_accepted = |in_service, stored_gib| check_with(&three, &add, in_service, stored_gib).is_ok();
         assert_eq!([is_accepted(3, 58), is_accepted(3, 60), is_accepted(2, 58)], [false, true, true]);
     }
 

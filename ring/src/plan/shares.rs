@@ -139,7 +139,7 @@ impl TopologyJson {
     }
 
     /// The set of each partition.
-    pub(super) fn homes(&self) -> Vec<usize> {
+    pub fn homes(&self) -> Vec<usize> {
         let disks = self.numbered_disks();
         self.partitions.iter().map(|partition| disks[usize::from(partition.places[0].disk)].0).collect()
     }

@@ -132,8 +132,8 @@ pub(crate) fn check_moves(
     check_room(moves.moves.iter().filter(is_there), after, spaces, is_new)
 }
 
-/// Fails if a set would certainly take no uploads because of a change. That can also happen if disks are added: with its first spare node, a set begins to keep
-/// space free for the chunks of a lost one.
+/// Fails if a set would certainly take no uploads because of a change. That can also happen if disks are added: with its first spare node, a set
+/// begins to keep space free for the chunks of a lost one.
 pub(crate) fn check_reserve(
     change: &Change,
     before: &TopologyJson,
@@ -146,7 +146,8 @@ pub(crate) fn check_reserve(
         Change::AddDisks { .. } => {
             "add more disks at once, or keep no space free: bucketsctl set reserve off"
         }
-        Change::RemoveDisks { .. } => {
+        Change::Recode { .. } if !is_newly_recoded(before, after) => return Ok(()),
+        Change::RemoveDisks { .. } | Change::RemoveSet { .. } | Change::Recode { .. } => {
             "first delete objects or add disks, or keep no space free: bucketsctl set reserve off"
         }
         _ => return Ok(()),
@@ -160,6 +161,11 @@ pub(crate) fn check_reserve(
         )),
         None => Ok(()),
     }
+}
+
+/// Whether a change of the erasure code does more than to take back one that no partition has finished.
+fn is_newly_recoded(before: &TopologyJson, after: &TopologyJson) -> bool {
+    (0..after.sets.len() as u16).any(|set| after.newly_recoded_partitions(before, set).next().is_some())
 }
 
 /// Whether a disk of a set is out of service or full. Then repairs, moves or uploads wait for new disks, and nodes can only join one at a time.
@@ -377,8 +383,10 @@ mod tests {
     use super::*;
     use crate::fixture::topology;
     use buckets_admin_api::ThrottleChange;
+    use buckets_ring::id::DeploymentId;
     use buckets_ring::plan::PlaceMove;
-    use buckets_ring::topology::NodeLabels;
+    use buckets_ring::topology::{NodeLabels, TopologySet};
+    use std::ops::Range;
 
     fn added(number: u8) -> AddedDisk {
         let uuid = DiskUuid::from_bytes([number; 16]);
@@ -472,6 +480,33 @@ mod tests {
         // Nothing is rebuilt yet, so each of them has a fifth.
         let waiting = five.after(&Change::RelieveDisks { disks: vec![4], room: Vec::new() }).unwrap();
         assert_eq!([32, 36].map(|gib| check_with(&waiting, &remove, 4, gib).is_ok()), [true, false]);
+    }
+
+    #[test]
+    fn a_set_is_not_removed_if_the_others_would_take_no_uploads() {
+        let set = |disks: Range<u8>| {
+            let disks = new_disks(disks.map(|node| sized(node, 60)).collect()).unwrap();
+            TopologySet::new(0, "2+1".parse().unwrap(), disks)
+        };
+        let two =
+            TopologyJson::found(DeploymentId::from_bytes([1; 16]), vec![set(0..4), set(4..8)], Some(24));
+        let (two, remove) = (two.after(&Change::KeepReserve(true)).unwrap(), Change::RemoveSet { set: 0 });
+        assert_eq!(check_with(&two, &remove, 8, 20), Ok(()));
+        let refusal = check_with(&two, &remove, 8, 24).unwrap_err();
+        assert!(refusal.starts_with("set 1 would lack ") && refusal.ends_with("reserve off"), "{refusal}");
+    }
+
+    #[test]
+    fn a_code_is_refused_with_which_a_set_would_take_no_uploads() {
+        let recode = |coding: &str| Change::Recode { set: None, coding: coding.parse().unwrap() };
+        let six = |coding| founded(coding, 6, 30).after(&Change::KeepReserve(true)).unwrap();
+        // Five disks have space for 285 GiB of chunks. These will take a third more.
+        let is_accepted = |stored_gib| check_with(&six("2+1"), &recode("2+2"), 6, stored_gib).is_ok();
+        assert_eq!([33, 38].map(is_accepted), [true, false]);
+        // These will take less. That change can be taken back, even if the set was too full before.
+        let (full, smaller) = (six("2+2"), recode("2+1"));
+        assert_eq!([45, 50].map(|gib| check_with(&full, &smaller, 6, gib)), [Ok(()), Ok(())]);
+        assert_eq!(check_with(&full.after(&smaller).unwrap(), &recode("2+2"), 6, 50), Ok(()));
     }
 
     #[test]

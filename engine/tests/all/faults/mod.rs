@@ -88,7 +88,7 @@ struct World<'a> {
 
 impl<'a> World<'a> {
     fn new(seed: u64, run: &'a Run) -> World<'a> {
-        let (simulation, node) = model::new_node(seed, run.layout);
+        let (simulation, node) = model::new_node_with_reserve(seed, run.layout, model::keeps_reserve(seed));
         let shared = (0..run.keys).map(|key| format!("shared/{key}"));
         let own = (0..run.clients).map(|client| format!("own/{client}"));
         World {

@@ -105,6 +105,11 @@ pub(crate) fn path(disk: u8) -> String {
 
 /// A simulation with one node, whose disks are formatted.
 pub(crate) fn new_node(seed: u64, layout: Layout) -> (Simulation, SimNode) {
+    new_node_with_reserve(seed, layout, false)
+}
+
+/// The same with this [`TopologyJson::keeps_reserve`].
+pub(crate) fn new_node_with_reserve(seed: u64, layout: Layout, keeps_reserve: bool) -> (Simulation, SimNode) {
     let simulation = Simulation::new(seed);
     let node = simulation.node("a");
     let mut random = simulation.rng();
@@ -123,7 +128,8 @@ pub(crate) fn new_node(seed: u64, layout: Layout) -> (Simulation, SimNode) {
         capacity_bytes: 1 << 40,
     };
     let set = TopologySet::new(0, coding, (0..layout.disks()).map(new_disk).collect());
-    let topology = TopologyJson::found(deployment, vec![set], Some(layout.partitions));
+    let mut topology = TopologyJson::found(deployment, vec![set], Some(layout.partitions));
+    topology.keeps_reserve = keeps_reserve;
     for disk in 0..layout.disks() {
         node.disk(path(disk));
         let format = FormatJson {
@@ -508,6 +514,11 @@ pub(crate) fn customer_key(content: Content) -> Option<CustomerKey> {
 /// Two of seven seeds of the sweeps over faults use versioning; none that found errors before it existed.
 pub(crate) fn keeps_versions(seed: u64) -> bool {
     matches!(seed % 7, 1 | 2)
+}
+
+/// Six of thirteen seeds of the sweeps over faults keep space for a lost node, as a new deployment does; none that found errors without that.
+pub(crate) fn keeps_reserve(seed: u64) -> bool {
+    matches!(seed % 13, 1 | 3 | 7 | 9..=11)
 }
 
 /// Small bodies are packed this soon in tests.

@@ -115,7 +115,8 @@ fn run(seed: u64, operators: Operators) -> BTreeSet<Kind> {
     let changes_disks = operators == Operators::ChangeDisks;
     let plan = plan(&mut simulation.rng(), if changes_disks { &CHANGING_SIZES } else { &SIZES });
     let partitions_max = if changes_disks { usize::MAX } else { PARTITIONS_MAX };
-    let topology = plan.with_partitions(partitions_max, &mut simulation.rng());
+    let mut topology = plan.with_partitions(partitions_max, &mut simulation.rng());
+    topology.keeps_reserve = model::keeps_reserve(seed);
     let nodes = Nodes::format_as(&simulation, plan, topology, usize::from(changes_disks));
     let changes = Changes::new(seed, changes_disks);
     nodes.pack_after.set(pack_after(seed));

@@ -266,7 +266,10 @@ impl Core {
     pub(crate) fn retire(&self, disk: DiskIndex, state: DiskState, reason: &str) {
         let mapped = self.map.disk(disk);
         match mapped.is_removed() {
-            true => tracing::info!(disk = %mapped.path.display(), reason, "disk is not used any more"),
+            true => {
+                let stored_bytes = self.disks.borrow().get(&disk).map(|open| open.chunks().used_bytes());
+                tracing::info!(disk = %mapped.path.display(), stored_bytes, reason, "disk is not used any more");
+            }
             false => tracing::error!(disk = %mapped.path.display(), reason, "disk is out of service"),
         }
         mapped.set_state(state, reason);

@@ -1,6 +1,7 @@
 """Nodes, sets and disks are added and removed while clients write and read. Removed ones are not needed any more."""
 
 import json
+import re
 import shutil
 import time
 
@@ -88,6 +89,16 @@ def wait_until_freed(node, seconds=120):
     wait_until(is_freed, seconds, lambda: node.control("verify").stdout)
 
 
+def check_emptied(node, disks, seconds=60):
+    """Asserts that no chunk takes space on disks that were removed. Only the log tells: the deployment does not know them any more."""
+
+    def stored_bytes(disk):
+        return re.search(rf"disk is not used any more disk={re.escape(str(disk))} stored_bytes=(\d+)", node.log())
+
+    wait_until(lambda: all(map(stored_bytes, disks)), seconds, node.log_tail)
+    assert [int(stored_bytes(disk)[1]) for disk in disks] == [0] * len(disks), node.log_tail()
+
+
 @pytest.mark.seconds(300)
 def test_a_new_node_takes_over_from_the_first_and_no_request_fails():
     with Deployment(nodes=1, disks=4, ec="2+2") as deployment:
@@ -120,6 +131,7 @@ def test_a_new_node_takes_over_from_the_first_and_no_request_fails():
             assert "8 pieces of data move" in shown and second.info()["moves"] == 0, shown
         second.control("node", "remove", first.name, "--wait", check=True)
         assert conditions(second) == {str(disk): "ok" for disk in second.disks}
+        check_emptied(first, first.disks)
         clients.take_away(first)
         time.sleep(0.5)
         assert first.terminate() == 0
@@ -168,8 +180,8 @@ def test_a_disk_comes_and_another_goes_and_the_node_knows_its_disks_at_the_next_
         well = {str(disk): "ok" for disk in [*node.disks[1:], new]}
         assert conditions(node) == well
         check(node, bodies)
+        check_emptied(node, node.disks[:1])
         # Nothing has failed.
-        wait_until(lambda: "disk is not used any more" in node.log())
         assert "disk is out of service" not in node.log(), node.log_tail()
         # The cluster file still names the removed disk instead of the new one.
         assert node.terminate() == 0

@@ -21,7 +21,7 @@ from bucketsd import wait_until
 from clients import Clients
 from deployment import Deployment
 from test_full_disks import DISK_BYTES, loop_mounted
-from test_growing import NewNode, wait_until_freed
+from test_growing import NewNode, check_emptied, wait_until_freed
 from wire import Wire
 
 BUCKET = "steps"
@@ -140,6 +140,7 @@ def test_one_set_becomes_three_and_one_again():
             for number, node in enumerate(leaving):
                 change(last, "set", "remove", number, has_begun=lambda known: known["sets"][number]["state"] != "active")
                 reach(last, lambda known: not known["moves"] and known["sets"][number]["state"] == "removed")
+                check_emptied(node, node.disks, SECONDS_MAX)
                 clients.take_away(node)
                 assert node.terminate(timeout=SECONDS_MAX) == 0
                 for disk in node.disks:

@@ -244,11 +244,11 @@ impl RepairQueue {
         self.queue.borrow().full_disks.get(&disk).is_some_and(|at| now.since(*at) < within)
     }
 
-    /// Whether the most urgent part that is due lacks nothing, and only moves.
-    pub(crate) fn is_move_next(&self, now: Instant) -> bool {
+    /// The partition of the most urgent part that is due, if that lacked nothing when it was queued, and only moves.
+    pub(crate) fn next_move(&self, now: Instant) -> Option<GroupId> {
         let queue = self.queue.borrow();
-        let next = queue.next_due(now).and_then(|part| queue.parts.get(&part));
-        next.is_some_and(|queued| queued.work.lost_chunks == 0)
+        let part = queue.next_due(now)?;
+        (queue.parts.get(&part)?.work.lost_chunks == 0).then_some(part.0)
     }
 
     /// The most urgent part that is due. The caller must call [`RepairQueue::end`] afterwards.
@@ -424,7 +424,7 @@ mod tests {
         assert_eq!(queue.begin(now), Some((GROUP, object(1))));
         // It is more damaged than was known.
         queue.add(GROUP, [(object(5), work(2, 20))]);
-        assert!(!queue.is_move_next(now));
+        assert_eq!(queue.next_move(now), None);
         let rest: Vec<BadPart> = std::iter::from_fn(|| queue.begin(Instant(60))).collect();
         assert_eq!(rest, [4, 5, 2, 0, 3].map(|number| (GROUP, object(number))));
         assert_eq!((queue.moves(), queue.bytes()), (2, 70));

@@ -30,6 +30,7 @@ use crate::message::{Answer, ChunkId, Refusal, Reply, Request};
 use crate::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{GroupId, ObjectId};
+use buckets_ring::topology::Place;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -99,7 +100,8 @@ pub(crate) async fn repair_chunks(core: Rc<Core>) {
         while under_way.len() < AT_ONCE && may_write(&core) {
             let now = core.env.now();
             let has_clients = core.current.has_clients(now);
-            let yields = has_clients && core.partitions.repairs.is_move_next(now);
+            let yields = has_clients
+                && core.partitions.repairs.next_move(now).is_some_and(|group| has_sources(&core, group));
             let is_limited = has_clients || core.map.topology().throttle.bytes_per_second.is_some();
             if is_limited && under_way.len() >= if yields { MOVES_AT_ONCE } else { AT_ONCE_LIMITED } {
                 break;
@@ -154,6 +156,14 @@ pub(crate) async fn repair_chunks(core: Rc<Core>) {
         };
         core.partitions.repairs.end(part, next);
     }
+}
+
+/// Whether the disks can be read from which the places of a partition move. If one has failed since its parts were queued, these lack chunks.
+fn has_sources(core: &Core, group: GroupId) -> bool {
+    let Some(partition) = group.as_partition() else { return true };
+    let topology = core.map.topology();
+    let is_missing = |(place, _): (u8, &Place)| core.map.may_be_missing(partition, place, 0);
+    !topology.partitions[usize::from(partition)].numbered_places().any(is_missing)
 }
 
 /// Whether the throttle permits to write more.

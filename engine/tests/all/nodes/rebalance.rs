@@ -198,8 +198,8 @@ fn data_moves_by_itself_at_its_times_only() {
     });
 }
 
-/// How long it takes to move the chunks of a disk that is being removed, from the first one on.
-fn time_to_move(has_client: bool) -> Duration {
+/// How long it takes to move the chunks of a disk that is being removed, from the first one on. `fails`: the disk fails when they are queued.
+fn time_to_move(has_client: bool, fails: bool) -> Duration {
     let simulation = Simulation::new(0);
     let plan = Plan { nodes: 1, cores: 1, disks_per_node: 4, coding: Coding::new(1, 1).unwrap() };
     let nodes = Nodes::format_as(&simulation, plan, plan.with_one_set(4, &mut simulation.rng()), 0);
@@ -216,6 +216,10 @@ fn time_to_move(has_client: bool) -> Duration {
         env.sleep(Duration::from_secs(10)).await;
         let before = counters(nodes).await;
         assert!(before.parts_to_move > 40, "{}", before.parts_to_move);
+        if fails {
+            nodes.nodes[0].disk("/d4").remove();
+            env.sleep(Duration::from_secs(2)).await;
+        }
         store.change_topology(Change::SetThrottle(Throttle::default())).await.unwrap();
         let (resumed, mut first) = (env.now(), None);
         while took.get().is_none() {
@@ -234,8 +238,14 @@ fn time_to_move(has_client: bool) -> Duration {
 
 #[test]
 fn moves_yield_to_clients_and_still_end() {
-    let [alone, with_client] = [false, true].map(time_to_move);
+    let [alone, with_client] = [false, true].map(|has_client| time_to_move(has_client, false));
     assert!(with_client > 2 * alone, "{with_client:?} with a client, {alone:?} without");
+}
+
+#[test]
+fn moves_do_not_yield_to_clients_after_their_source_has_failed() {
+    let [moved, rebuilt] = [false, true].map(|fails| time_to_move(true, fails));
+    assert!(moved > 2 * rebuilt, "{moved:?} with the source, {rebuilt:?} without");
 }
 
 /// What all disks have read of chunks.

@@ -22,16 +22,17 @@ LOAD = ("--rw", "mixed", "--size", "64KiB", "--iodepth", "4", "--runtime", "8s")
 
 
 class Node:
-    def __init__(self, binaries, home, *options):
+    def __init__(self, binaries, home, *options, coding="2+2", formatting=()):
         self.binaries, self.home = binaries, pathlib.Path(home)
-        self.disks = f"{home}/disk{{1...4}}"
-        for disk in range(1, 5):
+        count = sum(map(int, coding.split("+")))
+        self.disks = f"{home}/disk{{1...{count}}}"
+        for disk in range(1, count + 1):
             (self.home / f"disk{disk}").mkdir()
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             address = f"127.0.0.1:{probe.getsockname()[1]}"
         self.endpoint = f"http://{address}"
-        self.run("bucketsctl", "format", "--disks", self.disks, "--ec", "2+2")
+        self.run("bucketsctl", "format", "--disks", self.disks, "--ec", coding, *formatting)
         command = ["taskset", "--cpu-list", "0", binaries / "bucketsd", "--disks", self.disks, "--cores", "1", "--listen", address, *options]
         with open(self.home / "log", "w") as log:
             self.server = subprocess.Popen(command, env=ENVIRONMENT, stdout=log, stderr=log)

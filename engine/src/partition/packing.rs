@@ -62,6 +62,8 @@ const RELEASED_ROWS_MAX: usize = 1024;
 const LENGTH_BYTES: usize = 4;
 /// See [`Content::lay_out`].
 static PADDING: [u8; PACK_BLOCK_BYTES as usize / 2] = [0; PACK_BLOCK_BYTES as usize / 2];
+/// The padding between the bodies of a pack is at most one part in so many of their size.
+const PADDING_SHARE_MAX: usize = 16;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// While clients need a core, it computes for one in this many parts of the time to find out which bodies of sparse packs are needed.
 const LOOK_UP_SHARE: u32 = 4;
@@ -200,11 +202,13 @@ impl Content {
     fn lay_out(&mut self) -> Pieces {
         let block = PACK_BLOCK_BYTES as usize;
         let mut at = LENGTH_BYTES + PackEntry::encode_all(&self.entries).len();
+        let mut padding_left = self.body_bytes / PADDING_SHARE_MAX;
         for (entry, (body, _)) in self.entries.iter_mut().zip(&self.bodies) {
             // So that most reads need one block. (Those of the last stripe are shorter.)
             let left = block - at % block;
-            if left < body.len() && left <= body.len() / 2 && body.len() <= block {
+            if left <= padding_left.min(body.len() / 2) && body.len() <= block {
                 at += left;
+                padding_left -= left;
             }
             entry.offset = at as u32;
             at += body.len();
@@ -667,20 +671,31 @@ async fn read_directory(
 mod tests {
     use super::*;
 
-    #[test]
-    fn bodies_are_where_the_directory_says_and_most_in_one_block() {
+    /// Sixty bodies, each of the length for its number.
+    fn content_with(len: impl Fn(usize) -> usize) -> Content {
         let mut content = Content::default();
         for number in 0..60u8 {
-            let len = if number == 7 { 0 } else { 5000 + 50 * u32::from(number) };
-            content.entries.push(PackEntry {
-                bucket: BucketId::from_bytes([1; 16]),
-                key: format!("key-{number}"),
-                version: ObjectId::from_bytes([number; 16]),
-                offset: 0,
-                len,
-            });
-            content.bodies.push((vec![number; len as usize].into(), Body::Inline));
+            let (bucket, version) = (BucketId::from_bytes([1; 16]), ObjectId::from_bytes([number; 16]));
+            let body = Bytes::from(vec![number; len(usize::from(number))]);
+            content.add(bucket, format!("key-{number}"), version, (body, Body::Inline));
         }
+        content
+    }
+
+    /// A body of two thirds of a block would get a whole one.
+    #[test]
+    fn a_pack_has_little_padding_whatever_the_size_of_its_bodies() {
+        for percent in 1..=120 {
+            let mut content = content_with(|_| PACK_BLOCK_BYTES as usize * percent / 100);
+            let bytes =
+                content.lay_out().bytes() - LENGTH_BYTES - PackEntry::encode_all(&content.entries).len();
+            assert!(bytes * 100 <= content.body_bytes * 107, "bodies of {percent} % of a block");
+        }
+    }
+
+    #[test]
+    fn bodies_are_where_the_directory_says_and_most_in_one_block() {
+        let mut content = content_with(|number| if number == 7 { 0 } else { 5000 + 50 * number });
         let mut pieces = content.lay_out();
         let mut pack = vec![1; pieces.bytes()];
         for part in pack.chunks_mut(1000) {
@@ -689,12 +704,13 @@ mod tests {
         let end = LENGTH_BYTES + u32::from_le_bytes(pack[..4].try_into().unwrap()) as usize;
         let directory = PackEntry::decode_all(&pack[LENGTH_BYTES..end]).unwrap();
         assert_eq!(directory, content.entries);
+        let padding_left = content.body_bytes / PADDING_SHARE_MAX - (pack.len() - end - content.body_bytes);
         for (entry, (body, _)) in directory.iter().zip(&content.bodies) {
             let range = entry.offset as usize..(entry.offset + entry.len) as usize;
             assert!(range.start >= end && pack[range.clone()] == body[..]);
             let block = PACK_BLOCK_BYTES as usize;
             let left = block - range.start % block;
-            assert!(range.len() <= left || left > range.len() / 2, "{range:?}");
+            assert!(range.len() <= left || left > padding_left.min(range.len() / 2), "{range:?}");
         }
     }
 }

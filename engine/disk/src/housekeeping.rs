@@ -13,6 +13,8 @@ use std::rc::Rc;
 
 /// Deletions that are worth it are flushed every so many intervals.
 const DELETIONS_PERIOD: u32 = 120;
+/// An index that has not changed for so many intervals is at rest.
+const REST_PERIOD: u32 = 30;
 /// Surplus segments that are kept for reuse.
 const REUSABLE_SEGMENTS_KEPT: usize = 2;
 /// While space is short, a new segment is begun once so many are retired. Beginning one uses one, so that a smaller number would free
@@ -23,6 +25,7 @@ const RETIRED_WHILE_SHORT: usize = 2;
 pub(crate) async fn run(core: Rc<DiskCore>) {
     let interval = core.options.housekeeping_interval;
     let mut deletions_flushed = core.env.now();
+    let mut checked_for_rest = core.env.now();
     while !core.fence.is_closed() {
         let _ = core.env.timeout(interval, core.housekeeping_woken()).await;
         fence_for_failed_index(&core);
@@ -36,6 +39,10 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         if core.env.now().since(deletions_flushed) >= interval * DELETIONS_PERIOD {
             deletions_flushed = core.env.now();
             core.replicas.borrow().values().for_each(|replica| replica.index().flush_deletions());
+        }
+        if core.env.now().since(checked_for_rest) >= interval * REST_PERIOD {
+            checked_for_rest = core.env.now();
+            core.replicas.borrow().values().for_each(|replica| replica.index().reclaim_at_rest());
         }
         free_segments(&core);
         prepare_segment(&core).await;

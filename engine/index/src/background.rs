@@ -222,7 +222,11 @@ impl Index {
 
     fn pick(&self) -> Option<Compaction> {
         let state = &self.state;
-        state.view.borrow().levels.pick(&state.options.level_shape(), state.space_is_short.get())
+        let view = state.view.borrow();
+        match view.levels.pick(&state.options.level_shape(), state.space_is_short.get()) {
+            None if self.is_at_rest() => view.levels.pick_at_rest(),
+            picked => picked,
+        }
     }
 
     async fn compact_levels(&self) {

@@ -13,7 +13,10 @@ use crate::checksum::key_hash;
 use crate::cursor::verify_rows;
 use crate::error::IndexError;
 use crate::levels::{Levels, ROWS_PER_TOMBSTONE_MAX, Shape};
-use crate::limits::{COMPACTIONS_AT_ONCE, FROZEN_MEMTABLES_MAX, KEY_BYTES_MAX, OPENS_AT_ONCE};
+use crate::limits::{
+    COMPACTIONS_AT_ONCE, FROZEN_MEMTABLES_MAX, KEY_BYTES_MAX, LONG_VALUE_BYTES_MIN, OPENS_AT_ONCE,
+    REST_LONG_VALUES_SHARE_MAX,
+};
 use crate::memtable::{Memtable, Sequence};
 use crate::root::{OpenedRoot, Position, RootFiles, TableEntry, is_root_name};
 use crate::slots::{CompactionSlots, Lag};
@@ -210,6 +213,10 @@ pub(crate) struct State {
     pub(crate) lag: Lag,
     /// Compactions should reclaim the space of deleted rows soon.
     pub(crate) space_is_short: Cell<bool>,
+    /// The position at the last call of [`Index::reclaim_at_rest`].
+    pub(crate) checked_for_rest: Cell<Option<Position>>,
+    /// The last position that two such calls in a row have found.
+    pub(crate) rested_at: Cell<Option<Position>>,
     pub(crate) changed: NotifyAll,
     pub(crate) background: Background,
 }
@@ -321,6 +328,8 @@ impl Index {
             changed: NotifyAll::default(),
             lag: options.compactions.register(),
             space_is_short: Cell::new(false),
+            checked_for_rest: Cell::new(None),
+            rested_at: Cell::new(None),
             options,
         };
         let index = Index { state: Rc::new(state) };
@@ -427,6 +436,39 @@ impl Index {
         if older > 0 && is_worth {
             self.freeze();
         }
+    }
+
+    /// Reclaims the space of deleted rows of a small index, if nothing was applied since the last call. Call it from time to time.
+    ///
+    /// Other compactions count tombstones as if all rows had the same size. But a body that has moved to a pack is forty times as long as its
+    /// manifest, and when the load has ended, no later compaction removes it.
+    pub fn reclaim_at_rest(&self) {
+        let state = &self.state;
+        let applied = Some(state.applied.get());
+        if state.checked_for_rest.replace(applied) != applied || self.is_at_rest() {
+            return;
+        }
+        state.rested_at.set(applied);
+        let tombstones = state.active.borrow().tombstones();
+        let is_worth = tombstones > 0 && state.view.borrow().levels.is_worth_at_rest_with(tombstones);
+        if is_worth && !self.has_many_long_values() {
+            self.freeze();
+        }
+        self.start_compaction();
+    }
+
+    /// Whether [`Index::reclaim_at_rest`] has found the index unchanged, and it still is.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.state.rested_at.get() == Some(self.state.applied.get())
+    }
+
+    /// Whether a flush would write many values that are probably deleted soon, and then need a compaction themselves.
+    fn has_many_long_values(&self) -> bool {
+        let active = self.state.active.borrow();
+        let rows = active.rows();
+        let lengths = rows.iter().map(|(_, change)| change.value.as_ref().map_or(0, Bytes::len));
+        let bytes: usize = lengths.filter(|len| *len >= LONG_VALUE_BYTES_MIN).sum();
+        bytes > self.state.options.memtable_bytes_max / REST_LONG_VALUES_SHARE_MAX
     }
 
     /// True while a flush or a compaction waits for space. It is retried every second.

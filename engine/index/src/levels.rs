@@ -10,7 +10,7 @@
 //! look-up checks one table for each level, where the filters avoid nearly all needless reads.
 
 use crate::error::IndexError;
-use crate::limits::LEVELS;
+use crate::limits::{LEVELS, REST_BYTES_PER_TOMBSTONE_MAX, REST_ROWS_MAX, REST_TOMBSTONES_MIN};
 use crate::root::TableEntry;
 use crate::table::{LostPart, Table};
 use bytes::Bytes;
@@ -223,6 +223,29 @@ impl Levels {
         }
     }
 
+    /// A compaction for an index at rest, where [`Levels::pick`] has none: see [`crate::Index::reclaim_at_rest`].
+    pub(crate) fn pick_at_rest(&self) -> Option<Compaction> {
+        if self.sum(Table::entries) > REST_ROWS_MAX {
+            return None;
+        }
+        self.reclaim(|compaction| {
+            is_worth_at_rest(
+                compaction.tombstones(),
+                bytes_of(&compaction.upper) + bytes_of(&compaction.lower),
+            )
+        })
+    }
+
+    /// Whether an index at rest would be worth a compaction with so many more tombstones.
+    pub(crate) fn is_worth_at_rest_with(&self, tombstones: u64) -> bool {
+        (1..=REST_ROWS_MAX).contains(&self.sum(Table::entries))
+            && is_worth_at_rest(tombstones + self.sum(Table::tombstones), self.sum(Table::bytes))
+    }
+
+    fn sum(&self, of: impl Fn(&Table) -> u64) -> u64 {
+        self.tables().map(|(_, table)| of(table)).sum()
+    }
+
     /// Of the compactions that are `worth` it, the one that moves most tombstones down for the bytes that it rewrites. The last level
     /// has no tombstones, so this ends.
     fn reclaim(&self, worth: impl Fn(&Compaction) -> bool) -> Option<Compaction> {
@@ -294,6 +317,11 @@ impl Levels {
         });
         full.find(|compaction| compaction.cost() <= TOMBSTONES_COST_MAX)
     }
+}
+
+/// Whether so many tombstones are worth rewriting so many bytes, in an index at rest.
+fn is_worth_at_rest(tombstones: u64, bytes: u64) -> bool {
+    tombstones >= REST_TOMBSTONES_MIN && tombstones * REST_BYTES_PER_TOMBSTONE_MAX >= bytes
 }
 
 fn bytes_of(tables: &[Rc<Table>]) -> u64 {

@@ -46,6 +46,17 @@ pub(crate) const FOUND_IN_A_ROW_MIN: u8 = 8;
 pub(crate) const HIDING_TOMBSTONES_MIN: usize = 16;
 /// See [`HIDING_TOMBSTONES_MIN`].
 pub(crate) const TOMBSTONES_PER_CHECK: usize = 8;
+/// An index at rest is compacted where this rewrites at most so many bytes for each tombstone. If each hides a body of 4 KiB, an eighth of
+/// the tables is left to deleted rows at most.
+pub(crate) const REST_BYTES_PER_TOMBSTONE_MAX: u64 = 32 << 10;
+/// Fewer tombstones are not worth a flush or a compaction at rest.
+pub(crate) const REST_TOMBSTONES_MIN: u64 = 16;
+/// An index with more rows in its tables is not compacted at rest. The bodies in the last few flushes are a small part of it.
+pub(crate) const REST_ROWS_MAX: u64 = 1 << 18;
+/// A value of this length is probably a body that will move to a pack, in bytes.
+pub(crate) const LONG_VALUE_BYTES_MIN: usize = 1 << 10;
+/// A memtable is not flushed at rest while such values take more than one part in so many of its limit.
+pub(crate) const REST_LONG_VALUES_SHARE_MAX: usize = 16;
 /// Of this many parts of the time, a flush computes for one, unless writes wait for it, or soon will.
 pub(crate) const FLUSH_SHARE: u32 = 4;
 /// How often to check whether a flushed memtable is still read, in milliseconds.

@@ -7,5 +7,6 @@ mod hanging;
 mod log;
 mod real_cost;
 mod removal;
+mod rest;
 mod rig;
 mod round_trip;

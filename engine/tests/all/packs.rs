@@ -20,6 +20,7 @@ use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use futures::future::join_all;
+use std::cell::Cell;
 use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
@@ -364,6 +365,100 @@ fn nothing_is_lost_if_a_node_crashes_while_it_packs() {
         };
         model::start(&node, layout()).run(0, verified);
     });
+}
+
+/// Versions move to a pack, most of them are deleted, the others move to a second pack, and the first one is removed. Each seed crashes the node at
+/// another write or flush of that; as many seeds as there are writes and flushes reach all of them.
+#[test]
+fn versions_and_locks_survive_a_crash_at_any_write_in_the_life_of_a_pack() {
+    /// A prime, so that the first seeds are spread over all writes.
+    const STEP: u64 = 7919;
+    let writes = crash_in_the_life_of_a_pack(0, None);
+    println!("{writes} writes and flushes");
+    sweep(0..24, |seed| {
+        crash_in_the_life_of_a_pack(seed / writes, Some(1 + seed % writes * STEP % writes));
+    });
+}
+
+/// Returns the number of writes and flushes before the crash. `crash_at`: `None` is after the last one.
+fn crash_in_the_life_of_a_pack(seed: u64, crash_at: Option<u64>) -> u64 {
+    // Each key has two versions.
+    const VERSIONS: usize = 6;
+    const LOCKED: usize = 2;
+    const DELETED: [usize; 4] = [0, 1, 3, 4];
+    let layout = Layout { cores: 1, partitions: 1, ..layout() };
+    let (_simulation, node) = model::new_node(seed, layout);
+    let options = NodeOptions { pack_after: Some(Duration::from_secs(1)), ..model::options() };
+    let key = |number: usize| format!("k{}", number / 2);
+    let cluster = model::start_with(&node, layout, &options);
+    let versions = cluster.run(0, async |store| {
+        let bucket = NewBucket { name: BUCKET.to_owned(), has_lock: true, ..NewBucket::default() };
+        store.add_bucket(bucket).await.unwrap();
+        let until_unix_ms = store.env().unix_millis() + 3_600_000;
+        let retention = Retention { mode: RetentionMode::Compliance, until_unix_ms };
+        let mut versions: Vec<VersionId> = Vec::new();
+        for number in 0..VERSIONS {
+            let lock = ObjectLock { retention: (number == LOCKED).then_some(retention), legal_hold: None };
+            let put = put_locked(&store, BUCKET, &key(number), content(number as u64), lock).await;
+            versions.push(put.unwrap().unwrap());
+        }
+        versions
+    });
+    let delete = async |store: &Store, number: usize| {
+        store.delete(BUCKET, &key(number), Some(versions[number]), WriteCondition::Always).await.map(drop)
+    };
+    // How many of `DELETED` were sent, and how many of these were acknowledged.
+    let (sent, acknowledged) = (Cell::new(0usize), Cell::new(0usize));
+    let delete_most = async |store: &Store| {
+        while let Some(number) = DELETED.get(acknowledged.get()).copied() {
+            sent.set(acknowledged.get() + 1);
+            delete(store, number).await.unwrap();
+            acknowledged.set(sent.get());
+        }
+    };
+    let check_versions = async |store: &Store| {
+        for (number, version) in versions.iter().enumerate() {
+            let is_among = |count: usize| DELETED[..count].contains(&number);
+            match read_version(store, &key(number), Some(*version)).await.unwrap() {
+                Some(found) => {
+                    assert!(!is_among(acknowledged.get()), "version {number} is back");
+                    assert!(
+                        found.bytes == content(number as u64).bytes(),
+                        "version {number} has other bytes"
+                    );
+                }
+                None => assert!(is_among(sent.get()), "version {number} is lost"),
+            }
+        }
+        assert_eq!(delete(store, LOCKED).await, Err(ObjectError::Locked));
+    };
+
+    let before = node.changing_ios();
+    if let Some(write) = crash_at {
+        node.crash_at_io(write);
+    }
+    let life = cluster.try_run(0, async |store| {
+        packed(&store, VERSIONS as u64).await;
+        delete_most(&store).await;
+        // Chunks are kept for ten seconds.
+        store.env().sleep(Duration::from_secs(15)).await;
+        assert!(counters(&store).await.packs_removed > 0);
+    });
+    let writes = node.changing_ios() - before;
+    if life.is_ok() {
+        node.cancel_crash();
+        node.crash();
+    }
+
+    model::start_with(&node, layout, &options).run(0, async |store| {
+        check_versions(&store).await;
+        delete_most(&store).await;
+        // Until chunks without a manifest are removed.
+        store.env().sleep(Duration::from_secs(60)).await;
+        check_versions(&store).await;
+        check_clean(&verify(&store).await);
+    });
+    writes
 }
 
 #[test]

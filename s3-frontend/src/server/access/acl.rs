@@ -310,8 +310,10 @@ impl Acl {
             if !accounts.is_empty() {
                 principals.push((json!({ "CanonicalUser": accounts }), None));
             }
-            for grantee in grantees {
-                match grantee {
+            // Each group once, however often the list names it: the size of a policy is limited.
+            for (_, group) in &GROUPS {
+                match group {
+                    _ if !grantees.clone().any(|grantee| grantee == group) => {}
                     Grantee::Account(_) => {}
                     Grantee::AllUsers => principals.push((json!("*"), None)),
                     Grantee::AuthenticatedUsers => {
@@ -400,5 +402,27 @@ fn grantee_of_header(text: &str, find: FindAccount<'_>) -> S3Result<Grantee> {
         }
         "emailAddress" => Err(Code::UnresolvableGrantByEmailAddress.into()),
         _ => Err(S3Error::invalid_argument("Argument format not recognized", "x-amz-grant", text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_lists_fit_in_a_policy() {
+        let of_groups = GROUPS
+            .into_iter()
+            .flat_map(|(_, group)| PERMISSIONS.map(|(permission, ..)| (group.clone(), permission)));
+        let of_accounts = (0..GRANTS_MAX)
+            .map(|number| (Grantee::Account(format!("{number:012}")), Permission::FullControl));
+        let different: Vec<_> = of_groups.chain(of_accounts).collect();
+        let repeated = vec![(Grantee::AuthenticatedUsers, Permission::FullControl); GRANTS_MAX];
+        for grants in [different, repeated] {
+            let acl = Acl { owner: "000000000000".to_owned(), grants };
+            for of in [AclOf::Bucket { owns_object: true }, AclOf::Object] {
+                assert!(acl.policy(&"b".repeat(63), of, false).is_some());
+            }
+        }
     }
 }

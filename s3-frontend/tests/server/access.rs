@@ -1423,6 +1423,27 @@ fn decisions_about_many_objects_take_no_longer_than_about_one() {
 }
 
 #[test]
+fn a_policy_sees_the_end_of_a_long_list_of_grantees() {
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        let create = Request::new("PUT", "/shared").header("x-amz-object-ownership", "ObjectWriter");
+        root.send(create).await.expect(200);
+        let owner = format!("id={}", root.get("/shared?acl").await.expect(200).element("ID").unwrap());
+        let policy = policy_of(json!([{
+            "Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::shared/*",
+            "Condition": { "StringLike": { "s3:x-amz-grant-read": "*AllUsers*" } },
+        }]));
+        root.put("/shared?policy", policy).await.expect(204);
+        let many = format!("{owner},").repeat(70);
+        let everybody = "uri=http://acs.amazonaws.com/groups/global/AllUsers";
+        for (last, status) in [(owner.as_str(), 200), (everybody, 403)] {
+            let put = Request::new("PUT", "/shared/key").header("x-amz-grant-read", &format!("{many}{last}"));
+            root.send(put).await.expect(status);
+        }
+    });
+}
+
+#[test]
 fn whoever_may_list_a_key_learns_that_it_is_missing() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;

@@ -34,7 +34,7 @@ pub(crate) struct RequestKeys<'a> {
     upload: &'a ContinuedUpload,
 }
 
-/// Longer texts are cut: only `User-Agent` and `Referer` may be longer, and comparing them takes time.
+/// Of `User-Agent` and `Referer`. Longer ones are cut, because comparing them takes time.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
@@ -164,6 +164,10 @@ impl<'a> RequestKeys<'a> {
 
     fn text(&self, key: &ConditionKey) -> Option<&str> {
         let text = self.whole_text(key)?;
+        // Of the others the end has an effect, too: it could be a grant that a policy denies.
+        if !matches!(key.name, KeyName::AwsReferer | KeyName::AwsUserAgent) {
+            return Some(text);
+        }
         let mut end = text.len().min(TEXT_BYTES_MAX);
         while !text.is_char_boundary(end) {
             end -= 1;

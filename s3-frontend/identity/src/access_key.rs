@@ -84,7 +84,7 @@ impl Edit<'_> {
             account: account.to_owned(),
             user: owner,
             sealed_secret: STANDARD.encode((self.seal)(&access_key, &secret_key)),
-            secret_since_unix_ms: None,
+            secret_version: (self.random)(),
             created_unix_ms: self.now_unix_ms,
             expires_unix_ms: new.expires_unix_ms,
             is_disabled: false,
@@ -99,23 +99,21 @@ impl Edit<'_> {
     pub fn change_key(&mut self, access_key: &str, change: KeyChange) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
         check_policy(change.policy.as_deref().filter(|policy| !policy.is_empty()))?;
-        // Each secret key has another version, whatever the clocks say.
-        let replaced_unix_ms = self.now_unix_ms.max(key.secret_version() + 1);
         let policy = change.policy.or(key.policy).filter(|policy| !policy.is_empty());
         check_description(&[
             change.name.as_deref().unwrap_or_default(),
             change.description.as_deref().unwrap_or_default(),
         ])?;
-        let (sealed_secret, secret_since_unix_ms) = match &change.secret_key {
+        let (sealed_secret, secret_version) = match &change.secret_key {
             Some(secret_key) => {
                 check_secret_key(secret_key)?;
-                (STANDARD.encode((self.seal)(access_key, secret_key)), Some(replaced_unix_ms))
+                (STANDARD.encode((self.seal)(access_key, secret_key)), (self.random)())
             }
-            None => (key.sealed_secret, key.secret_since_unix_ms),
+            None => (key.sealed_secret, key.secret_version),
         };
         let changed = AccessKey {
             sealed_secret,
-            secret_since_unix_ms,
+            secret_version,
             policy,
             is_disabled: change.is_disabled.unwrap_or(key.is_disabled),
             expires_unix_ms: change.expires_unix_ms.or(key.expires_unix_ms).filter(|expires| *expires > 0),

@@ -169,7 +169,7 @@ impl Caller {
         }
         (caller.expires_unix_ms, caller.key_expires_unix_ms) = (key.expires_unix_ms, key.expires_unix_ms);
         caller.account_limits = account_limits(records, &key.account)?;
-        caller.lineage.parent_version = Some(key.secret_version());
+        caller.lineage.parent_version = Some(key.secret_version);
         let sealed = STANDARD.decode(&key.sealed_secret);
         Ok((caller, sealed.map_err(|_| CallerError::Unreadable("the secret key".to_owned()))?))
     }

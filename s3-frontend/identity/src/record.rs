@@ -260,9 +260,8 @@ pub struct AccessKey {
     pub user: Option<(String, String)>,
     /// The encrypted secret key, in Base64.
     pub sealed_secret: String,
-    /// When the secret key was last replaced, in Unix milliseconds. Sessions from before have ended.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub secret_since_unix_ms: Option<u64>,
+    /// Tells the secret key from all others that this name has had. It is random: senders can choose the time of a change.
+    pub secret_version: u64,
     pub created_unix_ms: u64,
     pub expires_unix_ms: Option<u64>,
     /// Requests with it are refused.
@@ -273,13 +272,6 @@ pub struct AccessKey {
     pub name: String,
     /// For people.
     pub description: String,
-}
-
-impl AccessKey {
-    /// Tells its secret key from those that the same name had before: when it was set, in Unix milliseconds.
-    pub(crate) fn secret_version(&self) -> u64 {
-        self.secret_since_unix_ms.unwrap_or(self.created_unix_ms)
-    }
 }
 
 /// The key that protects session tokens, encrypted like the secret keys of users; in Base64.

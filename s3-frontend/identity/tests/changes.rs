@@ -366,6 +366,19 @@ fn a_session_ends_with_the_secret_key_whatever_the_clocks_say() {
 }
 
 #[test]
+fn a_session_does_not_return_with_a_key_of_the_same_name_and_time() {
+    let mut store = Store::default();
+    let key = store.add_user("alice");
+    let (alice, _) = Caller::of_key(&store.records, &key).unwrap();
+    let session =
+        alice.start_session(NewSession::OfCaller, SessionPolicies::default(), 7, 900, &|| 7).unwrap();
+    store.edit(|edit| edit.delete_key(&key)).unwrap();
+    let new = NewAccessKey { access_key: Some(key), ..NewAccessKey::default() };
+    store.edit(|edit| edit.create_key(DEFAULT_ACCOUNT, None, new)).unwrap();
+    assert_eq!(Caller::of_session(&store.records, &session, ROOT).map(drop), Err(CallerError::Unknown));
+}
+
+#[test]
 fn a_bucket_policy_shows_who_is_gone() {
     let mut store = Store::default();
     let key = store.add_user("alice");

@@ -21,7 +21,7 @@ use buckets_identity::{
     NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, UserQuota, access_key_record,
     canonical_id, check_access_key, get, keys_of, list, list_of_account, policies, user_arn,
 };
-use buckets_policy::{Action, ConditionKey, Document, PolicyKind};
+use buckets_policy::{Action, ConditionKey, Document, PolicyKind, ResourceType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -550,18 +550,23 @@ async fn simulate(
     let unknown = || missing(format!("There is no action {action}. Write one such as s3:GetObject."));
     let action = Action::from_name(action).ok_or_else(unknown)?;
     let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
-    if let Ok(access) = call.bucket_access(bucket).await {
+    let mut access = match action.resource_type() == ResourceType::Account || bucket.is_empty() {
+        true => None,
+        false => Some(call.bucket_access(bucket).await?),
+    };
+    if let Some(access) = &access {
         // The answers tell what is in the bucket's policy, and in the tags of its objects.
         call.check_admin_in(access.info.owner.as_str(), Action::GetPolicy)?;
     }
     let subject = Subject { bucket, key, version: None, is_new: false };
-    let bucket_policy = match draft {
-        Some(PolicyDraft::Bucket(text)) => {
-            let parsed = Document::parse(text, PolicyKind::Bucket(bucket)).map_err(IdentityError::from);
-            Some(parsed.map_err(ChangeError::Refused)?)
+    if let Some(PolicyDraft::Bucket(text)) = draft {
+        let parsed = Document::parse(text, PolicyKind::Bucket(bucket)).map_err(IdentityError::from);
+        let policy = parsed.map_err(ChangeError::Refused)?;
+        if let Some(access) = &mut access {
+            // Changes a copy if the cache has the bucket, too.
+            Rc::make_mut(access).policy = Some(policy);
         }
-        _ => None,
-    };
+    }
     let mut simulated = Vec::new();
     for (name, values) in conditions {
         let unknown =
@@ -572,7 +577,7 @@ async fn simulate(
     let call = call.as_sent_by(caller.map(Rc::new));
     let values = NewValues { simulated, ..NewValues::default() };
     let call = call.with_values(&values);
-    let decided = call.simulate(action, subject, bucket_policy).await?;
+    let decided = call.simulate(action, subject, access.as_deref()).await?;
     let reason = decided.explain(call.caller.as_deref()).into_owned();
     Ok(Simulation { is_allowed: decided.decision.is_allowed(), reason })
 }

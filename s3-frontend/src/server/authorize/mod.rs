@@ -260,21 +260,17 @@ impl<'a> Call<'a> {
         Call { caller, signature, ..*self }
     }
 
-    /// Whether the caller could do this. `bucket_policy`: in place of the one that the bucket has.
+    /// Whether the caller could do this in `bucket`; `None`: in its account.
     pub(crate) async fn simulate(
         &self,
         action: Action,
         subject: Subject<'_>,
-        bucket_policy: Option<Document>,
+        bucket: Option<&BucketAccess>,
     ) -> S3Result<Decided> {
-        if action.resource_type() == ResourceType::Account || subject.bucket.is_empty() {
-            return Ok(self.decide_by_identity(action, Resource::Account).into());
+        match bucket {
+            Some(bucket) => self.decide(bucket, action, subject).await,
+            None => Ok(self.decide_by_identity(action, Resource::Account).into()),
         }
-        let mut bucket = self.bucket_access(subject.bucket).await?;
-        if let Some(policy) = bucket_policy {
-            bucket = Rc::new(BucketAccess { policy: Some(policy), ..BucketAccess::clone(&bucket) });
-        }
-        self.decide(&bucket, action, subject).await
     }
 
     /// Whether permissions to read objects can depend on their tags or access control lists.

@@ -50,7 +50,8 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
 
 async fn allows(call: &Call<'_>, action: Action, bucket: &str) -> MinioResult<bool> {
     let subject = Subject { bucket, key: "", version: None, is_new: true };
-    Ok(call.simulate(action, subject, None).await?.decision.is_allowed())
+    let access = call.bucket_access(bucket).await?;
+    Ok(call.simulate(action, subject, Some(&*access)).await?.decision.is_allowed())
 }
 
 /// All statements that allow or deny the sender something, as one document.

@@ -38,7 +38,8 @@ const HARMLESS: [&str; 11] = [
 /// Whether a browser may run scripts in a document of this type.
 pub(super) fn may_run_scripts(content_type: &str) -> bool {
     let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    let is_media = kind.starts_with("audio/") || kind.starts_with("video/");
+    // By the HTML standard, each type that ends with `+xml` is that of a document.
+    let is_media = (kind.starts_with("audio/") || kind.starts_with("video/")) && !kind.contains("+xml");
     // A list has more than one type.
     content_type.contains(',') || !(is_media || HARMLESS.contains(&kind.as_str()))
 }
@@ -150,6 +151,7 @@ mod tests {
             ("video/mp4", false),
             ("text/html", true),
             ("image/svg+xml", true),
+            ("video/x+xml", true),
             ("text/xsl", true),
             ("", true),
             ("*/*", true),

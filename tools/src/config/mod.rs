@@ -58,6 +58,8 @@ const DEV_DISKS: &str = "disk{1...4}";
 /// A complete, checked configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeConfig {
+    /// The configuration file, if there is one.
+    pub path: Option<PathBuf>,
     /// Where S3 clients connect.
     pub listen: SocketAddr,
     /// HTTPS for S3 clients.
@@ -157,6 +159,7 @@ impl NodeArgs {
             Some(path) => ConfigFile::load(path)?,
             None => ConfigFile::default(),
         };
+        let path = self.config.clone();
         let dev = self.dev.as_deref().map(absolute).transpose()?;
         let (lifecycle_day, disk_faults) = (self.lifecycle_day, self.disk_faults.clone());
         let file = self.merge(file)?;
@@ -241,6 +244,7 @@ impl NodeArgs {
             }
         }
         Ok(NodeConfig {
+            path,
             listen,
             https,
             metrics_listen,

@@ -4,7 +4,7 @@
 
 use crate::age::unix_ms;
 use crate::cluster::ClusterFile;
-use crate::config::{NodeCluster, NodeConfig};
+use crate::config::{ConfigFile, NodeCluster, NodeConfig};
 use crate::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
 use crate::https::{self, CertificateFiles, HttpsFilesError};
 use crate::tls::TlsFilesError;
@@ -12,6 +12,7 @@ use arc_swap::ArcSwap;
 use buckets_peer::{SharedSecrets, Tls};
 use buckets_s3::server::RootKey;
 use buckets_tls::ServedCertificates;
+use std::error::Error;
 use std::sync::Arc;
 
 /// If a certificate expires in fewer days, a warning is logged.
@@ -62,20 +63,7 @@ pub(crate) fn root_key(root: &Credentials) -> RootKey {
 
 /// Reads root's credentials again. If that fails, the former ones stay in use.
 pub(crate) fn renew_root_key(config: &NodeConfig, current: &ArcSwap<RootKey>) {
-    let section = config.cluster.as_ref().map(|cluster| ClusterFile::load(&cluster.file.path));
-    let section = section.transpose().map_err(|error| error.to_string());
-    let newer = section.and_then(|file| {
-        let read = match &file {
-            Some(file) => root_credentials(config, Some(&file.credentials)),
-            // New ones are only generated at the start.
-            None => {
-                let environment = |name: &str| std::env::var(name).ok();
-                credentials::find(environment, &config.credentials, &config.credentials_file)
-            }
-        };
-        read.map_err(|error| error.to_string())
-    });
-    match newer {
+    match newest_root_credentials(config) {
         Ok((root, _)) if root_key(&root) == **current.load() => {}
         Ok((root, origin)) => {
             current.store(Arc::new(root_key(&root)));
@@ -83,6 +71,18 @@ pub(crate) fn renew_root_key(config: &NodeConfig, current: &ArcSwap<RootKey>) {
         }
         Err(error) => tracing::error!("root's old keys stay in use: {error}"),
     }
+}
+
+/// As [`root_credentials`], from the files as they are now. New ones are only generated at the start.
+fn newest_root_credentials(config: &NodeConfig) -> Result<(Credentials, Origin), Box<dyn Error>> {
+    let own = config.path.as_deref().map(ConfigFile::load).transpose()?.unwrap_or_default().credentials;
+    let cluster = config.cluster.as_ref().map(|cluster| ClusterFile::load(&cluster.file.path)).transpose()?;
+    let section = match &cluster {
+        Some(cluster) if !own.has_keys() => &cluster.credentials,
+        _ => &own,
+    };
+    let file = own.file.as_ref().unwrap_or(&config.credentials_file);
+    Ok(credentials::find(|name: &str| std::env::var(name).ok(), section, file)?)
 }
 
 /// Reads the secrets of the cluster file again. If that fails, the former ones stay in use.

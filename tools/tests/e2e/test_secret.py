@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from bucketsd import wait_until
+from bucketsd import Bucketsd, wait_until
 from deployment import Deployment
 from errors import refused
 
@@ -79,6 +79,20 @@ def test_the_secret_is_replaced_while_clients_write():
         assert alice.get_object(Bucket="bucket", Key="encrypted")["Body"].read() == b"hidden"
         listed = [entry["Key"] for page in alice.get_paginator("list_objects_v2").paginate(Bucket="bucket") for entry in page["Contents"]]
         assert listed == [*written, "encrypted"]
+
+
+def test_root_gets_new_keys_from_the_configuration_of_the_node():
+    with Bucketsd() as node:
+        settings = f'[credentials]\naccess_key = "{node.access_key}"\nsecret_key = "{node.secret_key}"\n'
+        node.configure(settings).format().spawn(environment={}).wait_ready()
+        former = node.client()
+        former.list_buckets()
+        (node.directory / "node.toml").write_text(settings.replace(node.secret_key, "another-secret-key-of-root"))
+        node.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: "root has new keys" in node.log(), 20, node.log_tail)
+        with refused(403, "SignatureDoesNotMatch"):
+            former.list_buckets()
+        node.client(secret_key="another-secret-key-of-root").list_buckets()
 
 
 def test_root_gets_new_keys_while_the_node_runs():

@@ -78,6 +78,8 @@ struct Lineage {
     parent_key: Option<String>,
     /// See [`Session::parent_version`].
     parent_version: Option<u64>,
+    /// See [`Session::root_secret`].
+    root_secret: Option<u64>,
     /// Whose permissions the caller has.
     of: SessionOf,
     /// Policies of the caller and of the sessions before it.
@@ -121,6 +123,13 @@ impl Caller {
         Caller::new(access_key, identity, SessionOf::Root {})
     }
 
+    /// The holder of the access key of the configuration. `fingerprint` tells its secret key from others.
+    pub fn of_root_key(access_key: &str, fingerprint: u64) -> Caller {
+        let mut caller = Caller::root(DEFAULT_ACCOUNT, access_key);
+        caller.lineage.root_secret = Some(fingerprint);
+        caller
+    }
+
     fn new(access_key: &str, identity: Identity, of: SessionOf) -> Caller {
         Caller {
             access_key: access_key.to_owned(),
@@ -140,6 +149,7 @@ impl Caller {
             lineage: Lineage {
                 parent_key: Some(access_key.to_owned()),
                 parent_version: None,
+                root_secret: None,
                 of,
                 policies: Vec::new(),
             },
@@ -299,6 +309,7 @@ impl Caller {
         caller.issued_unix_ms = Some(session.issued_unix_ms);
         caller.lineage.parent_key = session.parent_key.clone();
         caller.lineage.parent_version = session.parent_version;
+        caller.lineage.root_secret = session.root_secret;
         let own = Some(&session.policies).filter(|policies| !policies.is_empty());
         caller.lineage.policies = session.inherited.iter().chain(own).cloned().collect();
         caller.account_limits = account_limits(records, account)?;
@@ -417,6 +428,7 @@ impl Caller {
     /// Whether both have the same secret key, if they have the same access key.
     pub fn has_same_secret_key(&self, other: &Caller) -> bool {
         self.lineage.parent_version == other.lineage.parent_version
+            && self.lineage.root_secret == other.lineage.root_secret
     }
 
     /// Whether it is a root user whose access key is not limited.
@@ -470,6 +482,7 @@ impl Caller {
         session.expires_unix_ms = session.expires_unix_ms.min(self.expires_unix_ms.unwrap_or(u64::MAX));
         session.parent_key = self.lineage.parent_key.clone();
         session.parent_version = self.lineage.parent_version;
+        session.root_secret = self.lineage.root_secret;
         session.inherited = self.lineage.policies.clone();
         Some(session)
     }

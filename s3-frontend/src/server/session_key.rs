@@ -11,10 +11,7 @@ pub(crate) async fn seal_session(call: &Call<'_>, session: &Session) -> Result<S
     let key = session_key(call).await?;
     let mut nonce = [0; 12];
     nonce.copy_from_slice(&call.env.random_id()[..12]);
-    let root_key = call.options.root_key.load();
-    let is_of_root = session.parent_key.as_deref() == Some(&*root_key.access_key);
-    let root_secret = is_of_root.then(|| root_key.fingerprint());
-    Ok(key.seal(&Session { root_secret, ..session.clone() }, nonce))
+    Ok(key.seal(session, nonce))
 }
 
 /// The key of session tokens, created on first use. One that this node cannot decrypt is replaced: the deployment's secret was changed, and

@@ -144,6 +144,21 @@ fn sessions_of_root_end_with_its_key() {
 }
 
 #[test]
+fn requests_of_root_in_progress_end_with_its_key() {
+    with_server(|fixture| async move {
+        let mut thief = fixture.client().await;
+        let add = json!({ "addUser": { "name": "backdoor", "policies": ["consoleAdmin"] } }).to_string();
+        let signed = thief.sign(&Request::new("POST", IDENTITIES).body(add.clone()));
+        thief.write(signed.head).await;
+        fixture.env.sleep(Duration::from_secs(1)).await;
+        let key = RootKey { access_key: ACCESS_KEY.to_owned(), secret_key: "another-secret-key".to_owned() };
+        fixture.root_key.store(Arc::new(key));
+        thief.write(add).await;
+        thief.reply("POST").await.expect(403);
+    });
+}
+
+#[test]
 fn only_root_acts_as_the_root_user_of_other_accounts() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;

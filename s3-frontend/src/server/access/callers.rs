@@ -116,7 +116,7 @@ impl Callers {
                 let of_keys = &mut self.known.borrow_mut().of_keys;
                 let known = of_keys.get(access_key).map(|(caller, _)| caller.clone());
                 let caller = known.unwrap_or_else(|| {
-                    let caller = Rc::new(Caller::root(DEFAULT_ACCOUNT, access_key));
+                    let caller = Rc::new(Caller::of_root_key(access_key, root.fingerprint()));
                     of_keys.insert(access_key.to_owned(), (caller.clone(), Vec::new()));
                     caller
                 });

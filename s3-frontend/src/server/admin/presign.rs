@@ -29,8 +29,7 @@ pub(super) fn presign(call: &Call<'_>) -> S3Result<PresignedUrl> {
         return Err(S3Error::invalid_argument(message, "expires", call.query("expires").unwrap_or_default()));
     };
     let session_token = call.header("x-amz-security-token").filter(|token| !token.is_empty());
-    let (_, secret_key) =
-        call.access.callers.find(&caller.access_key, session_token, call.context.unix_ms)?;
+    let (_, secret_key) = call.access.callers.find_again(caller, session_token, call.context.unix_ms)?;
     let host = call.header("host").unwrap_or_default();
     let is_ours =
         |name: &str| ["bucket", "key", "method", "expires"].contains(&name) || name.starts_with("X-Amz-");

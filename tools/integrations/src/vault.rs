@@ -82,6 +82,10 @@ impl Vault {
 
 impl KeyService for Vault {
     fn create(&self, name: &str, answer: KeyAnswer<Bytes>) {
+        // URLs drop tabs and line ends. One key of Vault would have countless names, and the deployment stores a record for each.
+        if name.contains(char::is_control) {
+            return answer(Err(KeyServiceError::Refused("the name has a control character".to_owned())));
+        }
         let (transit, name) = (self.transit.clone(), name.to_owned());
         self.runtime.spawn(async move {
             let made = transit.ask(&["datakey", "wrapped", &name], &json!({ "bits": 256 })).await;
@@ -133,4 +137,23 @@ impl Transit {
 
 fn unexpected(missing: &str) -> KeyServiceError {
     KeyServiceError::Unavailable(format!("its response has no {missing}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc;
+
+    #[test]
+    fn a_name_that_a_url_would_change_is_refused() {
+        let vault = "http://127.0.0.1:1".to_owned();
+        let settings = KmsSection { vault, mount: mount_default(), token_file: PathBuf::new() };
+        let vault = Vault::start(&settings).unwrap();
+        for (name, is_refused) in [("reports", false), ("re\tports", true), ("re\nports", true)] {
+            let (sender, receiver) = mpsc::channel();
+            vault.create(name, Box::new(move |made| sender.send(made).unwrap()));
+            let made = receiver.recv().unwrap();
+            assert_eq!(matches!(made, Err(KeyServiceError::Refused(_))), is_refused, "{name:?}");
+        }
+    }
 }

@@ -1,4 +1,6 @@
 //! Who sends a request, and the policies that apply to them.
+//!
+//! What must hold: a caller has all of its policies, or is refused. Parsing does not yield, so their lengths are added up before it begins.
 
 use crate::error::IdentityError;
 use crate::names::{DEFAULT_ACCOUNT, canonical_id, role_arn, user_arn};
@@ -14,12 +16,14 @@ use buckets_policy::{
     ConditionKey, Decision, Document, Identity, IdentityKind, Policies, PolicyKind, PolicyRef, Reason,
 };
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher;
 use std::sync::{Arc, Weak};
 
 /// The access key of callers who send no requests.
 const SIMULATION: &str = "simulation";
+/// Bytes of the policies of a user or role together with those of its groups. A session and those before it can have as many of their own.
+const POLICIES_BYTES_MAX: usize = 512 << 10;
 
 /// The holder of an access key, as of one state of the records.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,6 +117,9 @@ pub enum CallerError {
     /// A policy cannot be read, so nobody knows what it denies.
     #[error("this version cannot read {0}")]
     Unreadable(String),
+    /// None of them is left out: it may deny something.
+    #[error("its policies have more than {} KiB together", POLICIES_BYTES_MAX >> 10)]
+    PoliciesTooLong,
 }
 
 impl Caller {
@@ -208,12 +215,13 @@ impl Caller {
         let mut caller =
             Caller::new(access_key, identity, SessionOf::User { name: name.to_owned(), id: user.id });
         caller.user_limits = user.limits;
-        caller.add_permissions(records, account, &user.permissions, "")?;
+        let mut texts = PolicyTexts::of(records, account, &user.permissions)?;
         for name in &user.groups {
             let group: Option<Group> = get(records, &in_account(account, name));
             let group = group.ok_or_else(|| CallerError::Unreadable(format!("the group {name}")))?;
-            caller.add_group(records, account, name, &group)?;
+            caller.add_group(&mut texts, name, &group)?;
         }
+        caller.add_policies(texts)?;
         caller.set_boundary(records, account, user.boundary.as_deref())?;
         Ok(caller)
     }
@@ -225,7 +233,9 @@ impl Caller {
             Holder::Group(name) => {
                 let group: Option<Group> = get(records, &in_account(account, name));
                 let mut caller = Caller::somebody(account);
-                caller.add_group(records, account, name, &group.ok_or(CallerError::Unknown)?)?;
+                let mut texts = PolicyTexts::of(records, account, &Permissions::default())?;
+                caller.add_group(&mut texts, name, &group.ok_or(CallerError::Unknown)?)?;
+                caller.add_policies(texts)?;
                 Ok(caller)
             }
             Holder::Role(name) => {
@@ -258,6 +268,7 @@ impl Caller {
     /// when the session ends.
     pub fn of_session(records: &Records, session: &Session, root_key: &str) -> Result<Caller, CallerError> {
         let Session { access_key, account, .. } = session;
+        check_session_policies(records, session)?;
         let mut caller = match &session.of {
             SessionOf::Root {} => Caller::root(account, access_key),
             SessionOf::User { name, id } => Caller::of_user(records, account, name, Some(id), access_key)?,
@@ -277,15 +288,16 @@ impl Caller {
                     condition_keys(claims.iter().map(|(key, value)| (key.as_str(), value.as_str())));
                 let attached = policies.iter().cloned().collect();
                 let permissions = Permissions { attached, ..Permissions::default() };
-                caller.add_permissions(records, account, &permissions, "")?;
+                let mut texts = PolicyTexts::of(records, account, &permissions)?;
                 for (name, id) in groups {
                     let group: Option<Group> = get(records, &in_account(account, name));
                     let group = group.filter(|group| group.id == *id).ok_or(CallerError::Unknown)?;
-                    caller.add_group(records, account, name, &group)?;
+                    caller.add_group(&mut texts, name, &group)?;
                     if !group.is_disabled {
                         caller.identity.keys.extend(condition_keys([(groups_key, name.as_str())]));
                     }
                 }
+                caller.add_policies(texts)?;
                 caller
             }
         };
@@ -370,33 +382,22 @@ impl Caller {
         };
         let of = SessionOf::Role { name: name.to_owned(), id: role.id, session: session.to_owned() };
         let mut caller = Caller::new(access_key, identity, of);
-        caller.add_permissions(records, account, &role.permissions, "")?;
+        caller.add_policies(PolicyTexts::of(records, account, &role.permissions)?)?;
         caller.set_boundary(records, account, role.boundary.as_deref())?;
         Ok(caller)
     }
 
-    fn add_permissions(
-        &mut self,
-        records: &Records,
-        account: &str,
-        permissions: &Permissions,
-        of: &str,
-    ) -> Result<(), CallerError> {
-        for name in &permissions.attached {
-            self.identity_policies.push(managed(records, account, name)?);
-            self.sources.push(format!("policy {name}{of}"));
-        }
-        for (name, text) in &permissions.inline {
-            self.identity_policies.push(parse(text, name, PolicyKind::Identity)?);
-            self.sources.push(format!("inline policy {name}{of}"));
+    fn add_policies(&mut self, texts: PolicyTexts<'_>) -> Result<(), CallerError> {
+        for PolicyText { name, source, text } in texts.list {
+            self.identity_policies.push(parse(&text, &name, PolicyKind::Identity)?);
+            self.sources.push(source);
         }
         Ok(())
     }
 
     fn add_group(
         &mut self,
-        records: &Records,
-        account: &str,
+        texts: &mut PolicyTexts<'_>,
         name: &str,
         group: &Group,
     ) -> Result<(), CallerError> {
@@ -404,7 +405,7 @@ impl Caller {
             return Ok(());
         }
         self.identity.keys.extend(condition_keys([(GROUPS_KEY, name)]));
-        self.add_permissions(records, account, &group.permissions, &format!(" of group {name}"))
+        texts.add(&group.permissions, &format!(" of group {name}"))
     }
 
     fn set_boundary(
@@ -511,6 +512,70 @@ impl Caller {
     }
 }
 
+/// The policies of a user or role and of its groups, before they are parsed.
+struct PolicyTexts<'a> {
+    records: &'a Records,
+    account: &'a str,
+    list: Vec<PolicyText>,
+    /// The names of the managed ones. One that several groups have counts once.
+    attached: HashSet<String>,
+    bytes: usize,
+}
+
+struct PolicyText {
+    name: String,
+    /// Where it comes from, as people are told.
+    source: String,
+    text: String,
+}
+
+impl<'a> PolicyTexts<'a> {
+    fn of(records: &'a Records, account: &'a str, own: &Permissions) -> Result<PolicyTexts<'a>, CallerError> {
+        let mut texts =
+            PolicyTexts { records, account, list: Vec::new(), attached: HashSet::new(), bytes: 0 };
+        texts.add(own, "")?;
+        Ok(texts)
+    }
+
+    fn add(&mut self, permissions: &Permissions, of: &str) -> Result<(), CallerError> {
+        for name in &permissions.attached {
+            if self.attached.insert(name.clone()) {
+                let text = managed_text(self.records, self.account, name)?;
+                self.push(PolicyText { name: name.clone(), source: format!("policy {name}{of}"), text })?;
+            }
+        }
+        for (name, text) in &permissions.inline {
+            let source = format!("inline policy {name}{of}");
+            self.push(PolicyText { name: name.clone(), source, text: text.clone() })?;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, policy: PolicyText) -> Result<(), CallerError> {
+        count_bytes(&mut self.bytes, &policy.text)?;
+        self.list.push(policy);
+        Ok(())
+    }
+}
+
+/// Fails if the policies of a session and of those before it are too long together.
+fn check_session_policies(records: &Records, session: &Session) -> Result<(), CallerError> {
+    let mut bytes = 0;
+    for policies in session.inherited.iter().chain([&session.policies]) {
+        count_bytes(&mut bytes, policies.text.as_deref().unwrap_or_default())?;
+        for name in &policies.names {
+            // One that is missing is reported later: the user may be gone, too.
+            count_bytes(&mut bytes, &policy_text(records, &policies.account, name).unwrap_or_default())?;
+        }
+    }
+    Ok(())
+}
+
+fn count_bytes(bytes: &mut usize, text: &str) -> Result<(), CallerError> {
+    *bytes += text.len();
+    if *bytes > POLICIES_BYTES_MAX { Err(CallerError::PoliciesTooLong) } else { Ok(()) }
+}
+
 /// [`Caller::explain`] for requests that nobody signed.
 pub fn explain_anonymous(decision: &Decision) -> String {
     explain(decision, &[])
@@ -575,8 +640,11 @@ fn documents(records: &Records, policies: &SessionPolicies) -> Result<Vec<Arc<Do
 }
 
 fn managed(records: &Records, account: &str, name: &str) -> Result<Arc<Document>, CallerError> {
-    let missing = || CallerError::Unreadable(format!("the policy {name}"));
-    parse(&policy_text(records, account, name).ok_or_else(missing)?, name, PolicyKind::Identity)
+    parse(&managed_text(records, account, name)?, name, PolicyKind::Identity)
+}
+
+fn managed_text(records: &Records, account: &str, name: &str) -> Result<String, CallerError> {
+    policy_text(records, account, name).ok_or_else(|| CallerError::Unreadable(format!("the policy {name}")))
 }
 
 /// Policies that are in use on this thread, by a hash of their text. Many users have the same ones.

@@ -97,6 +97,52 @@ fn policies_of_users_and_groups_add_up_and_boundaries_limit_them() {
     assert_eq!(store.may(&key, Action::PutObject, "k"), Ok(false));
 }
 
+/// Adds the policies `p0` to `p39`, of 16 KiB each.
+fn add_long_policies(store: &mut Store) {
+    let text = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]"#;
+    let text = format!("{text}{}}}", " ".repeat((16 << 10) - text.len() - 1));
+    for number in 0..40 {
+        store.edit(|edit| edit.put_policy(DEFAULT_ACCOUNT, &format!("p{number}"), &text)).unwrap();
+    }
+}
+
+#[test]
+fn a_user_whose_policies_are_too_long_together_is_refused() {
+    let mut store = Store::default();
+    let key = store.add_user("alice");
+    add_long_policies(&mut store);
+    // The first two groups have the same policies, which count once.
+    for (group, numbers) in [("a", 0..16), ("b", 0..16), ("c", 16..32), ("d", 32..33)] {
+        assert_eq!(store.may(&key, Action::GetObject, "k"), Ok(group != "a"));
+        store.edit(|edit| edit.create_group(DEFAULT_ACCOUNT, group, "/")).unwrap();
+        store.edit(|edit| edit.add_to_group(DEFAULT_ACCOUNT, "alice", group)).unwrap();
+        for number in numbers {
+            let name = format!("p{number}");
+            store.edit(|edit| edit.attach_policy(DEFAULT_ACCOUNT, Holder::Group(group), &name)).unwrap();
+        }
+    }
+    assert_eq!(store.may(&key, Action::GetObject, "k"), Err(CallerError::PoliciesTooLong));
+    store.edit(|edit| edit.set_group_disabled(DEFAULT_ACCOUNT, "d", true)).unwrap();
+    assert_eq!(store.may(&key, Action::GetObject, "k"), Ok(true));
+}
+
+#[test]
+fn the_policies_of_a_chain_of_sessions_are_limited_together() {
+    let mut store = Store::default();
+    add_long_policies(&mut store);
+    let mut caller = Ok(Caller::root(DEFAULT_ACCOUNT, ROOT));
+    for first in [0, 10, 20, 30] {
+        let policies = SessionPolicies {
+            account: DEFAULT_ACCOUNT.to_owned(),
+            names: (first..first + 10).map(|number| format!("p{number}")).collect(),
+            text: None,
+        };
+        let session = caller.unwrap().start_session(NewSession::OfCaller, policies, 0, 900, &|| 1).unwrap();
+        caller = Caller::of_session(&store.records, &session, ROOT);
+    }
+    assert_eq!(caller.map(drop), Err(CallerError::PoliciesTooLong));
+}
+
 #[test]
 fn what_is_in_use_is_not_removed() {
     let mut store = Store::default();

@@ -218,6 +218,11 @@ impl Callers {
     }
 
     fn refusal(&self, access_key: &str, error: &CallerError) -> S3Error {
+        if *error == CallerError::PoliciesTooLong {
+            let message =
+                format!("The caller is refused: {error}. Detach some, or remove the user from groups.");
+            return Code::AccessDenied.with_message(message);
+        }
         if let CallerError::Unreadable(_) = error {
             if let Some(Line { suppressed }) = self.unreadable.line(self.store.env().now()) {
                 tracing::error!(access_key, %error, suppressed, "requests are refused because the user's policies cannot be read");

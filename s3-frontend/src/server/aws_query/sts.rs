@@ -13,8 +13,8 @@ use crate::server::authorize::identity::{Entity, EntityKeys};
 use crate::server::call::{Call, Decided, Grant};
 use crate::server::session_key::seal_session;
 use buckets_identity::{
-    Account, Caller, DEFAULT_ACCOUNT, NewSession, Records, Role, Session, SessionPolicies, check_new_policy,
-    find_policy, get, get_of_account, role_arn,
+    Account, Caller, CallerError, DEFAULT_ACCOUNT, NewSession, Records, Role, Session, SessionPolicies,
+    check_new_policy, find_policy, get, get_of_account, role_arn,
 };
 use buckets_policy::{Action, Decision, IdentityKind, PolicyKind, PolicyRef, Reason};
 use serde_json::{Value, json};
@@ -320,8 +320,10 @@ async fn write_credentials(
     }
     let root_key = call.options.root_key.load();
     let records = call.access.callers.records();
-    let who = Caller::of_session(&records, session, &root_key.access_key)
-        .map_err(|error| QueryError::new(500, "ServiceFailure", error.to_string()))?;
+    let who = Caller::of_session(&records, session, &root_key.access_key).map_err(|error| match error {
+        CallerError::PoliciesTooLong => QueryError::invalid(format!("The session is refused: {error}.")),
+        _ => QueryError::new(500, "ServiceFailure", error.to_string()),
+    })?;
     xml.open("Credentials");
     xml.text("AccessKeyId", &session.access_key);
     if let Some(secret_key) = secret_key {

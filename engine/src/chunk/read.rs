@@ -550,7 +550,7 @@ impl PartReader {
     }
 
     /// Whether the disk of a chunk replaces a lost one and may not have the chunk yet.
-    fn may_be_missing(&self, number: u8) -> bool {
+    pub(super) fn may_be_missing(&self, number: u8) -> bool {
         let placement = &self.part.placement;
         let place = placement.disks.get(usize::from(number));
         place.is_some_and(|place| {

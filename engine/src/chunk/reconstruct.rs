@@ -43,7 +43,10 @@ pub(crate) async fn reconstruct(
     let per_window = reader.stripes_per(WINDOW_BYTES);
     let mut start = stripes.start;
     while start < stripes.end && !left.is_empty() {
-        let turn = if in_turns.is_some() && stripes.len() > 1 { Turn::take(core).await } else { None };
+        // The disk that it moves from may have failed since the last stripe.
+        let lacks_chunks = (0..part.placement.disks.len() as u8).any(|number| reader.may_be_missing(number));
+        let takes_turns = in_turns.is_some() && stripes.len() > 1 && !lacks_chunks;
+        let turn = if takes_turns { Turn::take(core).await } else { None };
         let at_once = if turn.is_some() { 1 } else { per_window };
         let window = start..stripes.end.min(start + at_once);
         start = window.end;

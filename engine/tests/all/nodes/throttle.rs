@@ -7,6 +7,8 @@ use buckets_engine::api::WriteCondition;
 use buckets_ring::coding::Coding;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::{Throttle, TopologyJson};
+use futures::future::join;
+use std::cell::Cell;
 use std::time::Duration;
 
 const PER_SECOND: u64 = 1 << 20;
@@ -52,4 +54,57 @@ fn a_large_chunk_moves_no_faster_than_the_throttle() {
 #[test]
 fn a_large_object_is_recoded_no_faster_than_the_throttle() {
     check_pace(LARGE.len / 3 * 5, |_| Change::Recode { set: None, coding: Coding::new(3, 2).unwrap() });
+}
+
+/// How long the rest of a large chunk takes to move beside a client. The throttle holds it up after its first stripes, and then its former disk
+/// fails if `fails` says so.
+fn time_for_the_rest(fails: bool) -> Duration {
+    let plan = Plan { nodes: 1, cores: 1, disks_per_node: 5, coding: Coding::new(2, 2).unwrap() };
+    let took = Cell::new(None);
+    run_partition(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        let large = Content { len: 2 * LARGE.len, ..LARGE };
+        put(&store, "large", large, WriteCondition::Always).await.unwrap();
+        let throttle = Throttle { bytes_per_second: Some(PER_SECOND), ..Throttle::default() };
+        store.change_topology(Change::SetThrottle(throttle)).await.unwrap();
+        let (source, before) = (store.topology().partitions[0].places[3].disk, chunk_bytes(nodes).await);
+        store.change_topology(Change::RemoveDisks { disks: vec![source] }).await.unwrap();
+        let began = env.now();
+        let client = async {
+            while took.get().is_none() {
+                assert!(env.now().since(began) < Duration::from_secs(60), "the move has not ended");
+                put(&store, "small", Content { seed: 2, len: 10 }, WriteCondition::Always).await.unwrap();
+                env.sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let watcher = async {
+            while chunk_bytes(nodes).await < before + PER_SECOND {
+                env.sleep(Duration::from_millis(100)).await;
+            }
+            if fails {
+                nodes.nodes[0].disk(format!("/d{}", source + 1)).remove();
+            }
+            env.sleep(Duration::from_secs(2)).await;
+            store.change_topology(Change::SetThrottle(Throttle::default())).await.unwrap();
+            // The block that waits notices that only after a while.
+            let written = chunk_bytes(nodes).await;
+            while chunk_bytes(nodes).await == written {
+                env.sleep(Duration::from_millis(1)).await;
+            }
+            let resumed = env.now();
+            while counters(nodes).await.chunks_repaired == 0 {
+                env.sleep(Duration::from_millis(1)).await;
+            }
+            took.set(Some(env.now().since(resumed)));
+        };
+        join(client, watcher).await;
+        check_content(&store, "large", large).await;
+    });
+    took.get().unwrap()
+}
+
+#[test]
+fn a_large_chunk_takes_no_more_turns_after_its_source_has_failed() {
+    let [moved, rebuilt] = [false, true].map(time_for_the_rest);
+    assert!(moved > 2 * rebuilt, "{moved:?} with the source, {rebuilt:?} without");
 }

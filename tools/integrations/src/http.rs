@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::time::Duration;
 
-/// Longest document that is read. Those of identity providers have some KiB.
+/// Longest document that is read. Those of identity providers and key services have some KiB.
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 /// A client whose requests take so long at most. It trusts the certificates that the machine trusts, and follows no redirects: a POST would

@@ -117,14 +117,14 @@ impl Transit {
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.extend(path);
         }
-        let failed = |error: reqwest::Error| KeyServiceError::Unavailable(causes(&error.without_url()));
         let sent = self.http.post(url).header("X-Vault-Token", token).json(request).send();
-        let response = sent.await.map_err(failed)?;
+        let response =
+            sent.await.map_err(|error| KeyServiceError::Unavailable(causes(&error.without_url())))?;
         let status = response.status();
         // A proxy in front of it may answer with a page.
-        let answer: Answer = match response.json().await {
+        let answer: Answer = match http::read_json(response).await {
             Err(_) if !status.is_success() => Answer::default(),
-            answer => answer.map_err(failed)?,
+            answer => answer.map_err(KeyServiceError::Unavailable)?,
         };
         let why = || format!("it answers with status {status}: {}", answer.errors.join("; "));
         match status.as_u16() {
@@ -142,7 +142,27 @@ fn unexpected(missing: &str) -> KeyServiceError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
     use std::sync::mpsc;
+
+    #[test]
+    fn a_response_that_is_too_long_is_refused() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let vault = format!("http://{}", listener.local_addr().unwrap());
+        let settings = KmsSection { vault, mount: mount_default(), token_file: PathBuf::from("/dev/null") };
+        let (sender, receiver) = mpsc::channel();
+        let vault = Vault::start(&settings).unwrap();
+        vault.create("reports", Box::new(move |made| sender.send(made).unwrap()));
+        let (mut stream, _) = listener.accept().unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        let body = json!({ "data": { "ciphertext": "x".repeat(1 << 20) } }).to_string();
+        let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        // The client may close the connection before the end.
+        let _ = stream.write_all(response.as_bytes());
+        let made = receiver.recv().unwrap();
+        assert!(matches!(made, Err(KeyServiceError::Unavailable(why)) if why.contains("more than")));
+    }
 
     #[test]
     fn a_name_that_a_url_would_change_is_refused() {

@@ -10,7 +10,7 @@ mod nats;
 use crate::IntegrationsError;
 use crate::http::{self, causes};
 use crate::start_thread;
-use crate::url::{last_part, parameter, user};
+use crate::url::{check_user, last_part, parameter, user};
 use amqp::Exchange;
 use broker::Broker;
 use buckets_s3::server::{Delivered, EventTargets};
@@ -61,15 +61,17 @@ impl Target {
         let url = Url::parse(text).ok();
         let wrong = |what: &str| IntegrationsError(format!("{setting}: {what}"));
         let url = url.ok_or_else(|| wrong("expected a URL"))?;
+        // The path of a webhook may have any form, and no error shows its URL.
+        if !matches!(url.scheme(), "http" | "https") {
+            check_user(&url).map_err(|what| wrong(&what))?;
+        }
         let target = match url.scheme() {
             "http" | "https" => Ok(Target::Webhook(url)),
             "kafka" | "kafkas" => Topic::new(&url).map(|topic| Target::Kafka(Broker::new(topic))),
             "nats" | "tls" => Subject::new(&url).map(|subject| Target::Nats(Broker::new(subject))),
             "amqp" | "amqps" => Exchange::new(&url).map(|exchange| Target::Amqp(Broker::new(exchange))),
             "discard" => Ok(Target::Discard),
-            scheme => Err(format!(
-                "expected https, http, kafka, kafkas, nats, tls, amqp, amqps or discard (found {scheme})"
-            )),
+            _ => Err("expected https, http, kafka, kafkas, nats, tls, amqp, amqps or discard".to_owned()),
         };
         target.map_err(|what| wrong(&what))
     }
@@ -171,6 +173,17 @@ mod tests {
             ("discard:", Ok("Discard")),
             ("redis://localhost/0", Err("expected https, http, kafka")),
             ("orders", Err("expected a URL")),
+            ("https://orders.example.com/@team/hook", Ok("Webhook")),
+            ("amqp://rabbit/vhost?routing_key=a@b", Ok("Amqp")),
+            ("kafka:user:secret@broker1/photos", Err("expected SCHEME://")),
+            ("nats:/user:secret@nats/photos", Err("expected SCHEME://")),
+            ("nats://user:/secret@nats", Err("expected SCHEME://")),
+            ("nats://secret/a#b@nats/photos", Err("expected SCHEME://")),
+            ("nats://secret/a?b@nats/photos", Err("expected SCHEME://")),
+            ("amqp:user:secret@rabbit/vhost?routing_key=photos", Err("expected SCHEME://")),
+            ("kafka://broker1/user:secret/photos", Err("expected a topic after the host")),
+            ("kafka://broker1/photos?sasl=plain:secret", Err("expected plain")),
+            ("secret:4222/photos", Err("expected https, http, kafka")),
         ] {
             match (Target::new("events.targets.a", url), expected) {
                 (Ok(target), Ok(expected)) => {
@@ -180,6 +193,7 @@ mod tests {
                 (Err(error), Err(expected)) => {
                     let error = error.to_string();
                     assert!(error.starts_with("events.targets.a: ") && error.contains(expected), "{error}");
+                    assert!(!error.contains("secret"), "{error}");
                 }
                 (found, expected) => panic!("{url}: {found:?}, expected {expected:?}"),
             }

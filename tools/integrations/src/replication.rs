@@ -175,6 +175,7 @@ mod tests {
         for (url, expected) in [
             ("https://s3.example.com/photos", "expected the keys before the host"),
             ("https://KEY:secret@s3.example.com", "expected a bucket after the host"),
+            ("https://KEY:/secret@s3.example.com/photos", "expected a bucket after the host"),
             ("ftp://KEY:secret@s3.example.com/photos", "expected a URL"),
         ] {
             let error = parse(url).unwrap_err().to_string();

@@ -1,4 +1,6 @@
 //! Parts of the URLs in the configuration.
+//!
+//! What must hold: no error repeats a part of a URL. After a typing error, any part may be the password.
 
 use reqwest::Url;
 
@@ -6,9 +8,20 @@ use reqwest::Url;
 pub(crate) fn last_part(url: &Url, what: &str) -> Result<String, String> {
     let part = url.path().trim_matches('/');
     if part.is_empty() || part.contains('/') {
-        return Err(format!("expected {what} after the host (found {:?})", url.path()));
+        return Err(format!("expected {what} after the host"));
     }
     Ok(decoded(part))
+}
+
+/// Fails if the user and the password have become another part of the URL. The host and the path are shown in logs and reports.
+pub(crate) fn check_user(url: &Url) -> Result<(), String> {
+    // A parameter may have this character in its value, as `routing_key` does.
+    let is_in_name = url.query_pairs().any(|(name, _)| name.contains('@'));
+    if is_in_name || url.path().contains('@') || url.fragment().is_some_and(|rest| rest.contains('@')) {
+        let form = "SCHEME://USER:PASSWORD@HOST/NAME";
+        return Err(format!("expected {form}; in its parts, / ? # @ are written as %2F %3F %23 %40"));
+    }
+    Ok(())
 }
 
 /// The user and the password of the URL.

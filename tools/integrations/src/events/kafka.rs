@@ -40,9 +40,7 @@ impl Topic {
             None | Some("plain") => credentials.map(SaslConfig::Plain),
             Some("scram-sha-256") => credentials.map(SaslConfig::ScramSha256),
             Some("scram-sha-512") => credentials.map(SaslConfig::ScramSha512),
-            Some(other) => {
-                return Err(format!("sasl: expected plain, scram-sha-256 or scram-sha-512 (found {other})"));
-            }
+            Some(_) => return Err("sasl: expected plain, scram-sha-256 or scram-sha-512".to_owned()),
         };
         Ok(Topic {
             name: last_part(url, "a topic")?,

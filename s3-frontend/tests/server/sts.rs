@@ -334,6 +334,64 @@ fn a_session_keeps_the_limits_and_the_end_of_the_one_before_it() {
     });
 }
 
+/// Adds managed policies of 16 KiB that allow all of S3, and returns their names. All have different texts.
+async fn long_policies(fixture: &Fixture, count: usize) -> Vec<String> {
+    let mut names = Vec::new();
+    for number in 0..count {
+        let name = format!("p{number}");
+        let text = policy_of([json!({ "Sid": name, "Effect": "Allow", "Action": "s3:*", "Resource": "*" })]);
+        let text = text.replacen('{', &format!("{{{}", " ".repeat((16 << 10) - text.len())), 1);
+        identities(fixture, json!({ "putPolicy": { "name": name, "text": text } })).await;
+        names.push(name);
+    }
+    names
+}
+
+/// Makes a user the member of a new group with these managed policies.
+async fn add_to_new_group(root: &mut Client, user: &str, group: &str, policies: &[String]) {
+    let group = ("GroupName", group);
+    root.query("iam", "CreateGroup", &[group]).await.expect(200);
+    root.query("iam", "AddUserToGroup", &[group, ("UserName", user)]).await.expect(200);
+    for name in policies {
+        let arn = format!("arn:aws:iam::000000000000:policy/{name}");
+        root.query("iam", "AttachGroupPolicy", &[group, ("PolicyArn", &arn)]).await.expect(200);
+    }
+}
+
+/// Asks for a session that is limited to these managed policies.
+async fn limited_session(client: &mut Client, policies: &[String]) -> Reply {
+    let member = |(name, number): (&String, u32)| {
+        (format!("PolicyArns.member.{number}.arn"), format!("arn:aws:iam::000000000000:policy/{name}"))
+    };
+    let members: Vec<_> = policies.iter().zip(1..).map(member).collect();
+    let parameters: Vec<_> = members.iter().map(|(name, arn)| (name.as_str(), arn.as_str())).collect();
+    client.query("sts", "AssumeRole", &parameters).await
+}
+
+#[test]
+fn callers_whose_policies_are_too_long_together_are_told_so() {
+    const WHY: &str = "its policies have more than 512 KiB together";
+    with_server(|fixture| async move {
+        let mut root = with_object(&fixture).await;
+        let policies = long_policies(&fixture, 33).await;
+        let mut alice = user(&fixture, "alice", &[]).await;
+        add_to_new_group(&mut root, "alice", "a", &policies[..16]).await;
+        add_to_new_group(&mut root, "alice", "b", &policies[16..32]).await;
+        alice.get("/bucket/key").await.expect(200);
+        add_to_new_group(&mut root, "alice", "c", &policies[32..]).await;
+        let refused = alice.get("/bucket/key").await.expect_error(403, "AccessDenied");
+        assert!(refused.text().contains(WHY), "{}", refused.text());
+
+        let mut session = root;
+        for ten in policies[..30].chunks(10) {
+            session = holder(&fixture, limited_session(&mut session, ten).await).await;
+        }
+        let refused =
+            limited_session(&mut session, &policies[30..]).await.expect_error(400, "ValidationError");
+        assert!(refused.text().contains(WHY), "{}", refused.text());
+    });
+}
+
 #[test]
 fn what_a_key_creates_ends_with_it_also_through_a_session() {
     with_server(|fixture| async move {

@@ -49,8 +49,8 @@ const _: () = assert!(DELETE_XML_BYTES_MAX > DELETE_KEYS_MAX * KEY_BYTES_MAX);
 
 /// Holders of access keys and of session tokens that one core remembers.
 pub(crate) const CALLERS_MAX: usize = 10_000;
-/// Bytes of all their policies, as text. Ready for decisions they take up to thirty times as much.
-pub(crate) const CALLER_POLICIES_BYTES_MAX: usize = 1 << 20;
+/// Bytes of all their policies, as text: enough for four users with the longest ones. Ready for decisions they take up to thirty times as much.
+pub(crate) const CALLER_POLICIES_BYTES_MAX: usize = 2 << 20;
 /// Buckets that one core remembers, with their policies and access control lists.
 pub(crate) const BUCKET_POLICIES_MAX: usize = 1000;
 /// The body of PutBucketPolicy. S3 counts 20 KiB without white space.

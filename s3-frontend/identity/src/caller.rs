@@ -120,6 +120,9 @@ pub enum CallerError {
     /// None of them is left out: it may deny something.
     #[error("its policies have more than {} KiB together", POLICIES_BYTES_MAX >> 10)]
     PoliciesTooLong,
+    /// See [`parse_at_most`].
+    #[error("its policies cannot be parsed now")]
+    Postponed,
 }
 
 impl Caller {
@@ -652,6 +655,16 @@ type ParsedPolicies = HashMap<u64, Weak<Document>>;
 
 thread_local! {
     static PARSED: RefCell<ParsedPolicies> = RefCell::default();
+    /// See [`parse_at_most`].
+    static BYTES_LEFT: Cell<usize> = const { Cell::new(usize::MAX) };
+}
+
+/// Runs `load`, which makes a caller, and returns how many bytes of policies it has parsed. Those that are in use on this thread are not parsed
+/// again. If it needs more than `bytes_max`, it gets [`CallerError::Postponed`].
+pub fn parse_at_most<T>(bytes_max: usize, load: impl FnOnce() -> T) -> (T, usize) {
+    BYTES_LEFT.set(bytes_max);
+    let loaded = load();
+    (loaded, bytes_max - BYTES_LEFT.replace(usize::MAX))
 }
 
 fn parse(text: &str, name: &str, kind: PolicyKind<'_>) -> Result<Arc<Document>, CallerError> {
@@ -663,6 +676,7 @@ fn parse(text: &str, name: &str, kind: PolicyKind<'_>) -> Result<Arc<Document>, 
         {
             return Ok(known);
         }
+        BYTES_LEFT.set(BYTES_LEFT.get().checked_sub(text.len()).ok_or(CallerError::Postponed)?);
         let document = Arc::new(Document::parse(text, kind).map_err(unreadable)?);
         if parsed.len() == parsed.capacity() {
             parsed.retain(|_, document| document.strong_count() > 0);

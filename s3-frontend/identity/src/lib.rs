@@ -34,7 +34,7 @@ mod user;
 
 pub use access_key::{KEYS_MAX, KeyChange, NewAccessKey, keys_of};
 pub use buckets_policy::CLAIMS;
-pub use caller::{Caller, CallerError, LastUse, NewSession, explain_anonymous};
+pub use caller::{Caller, CallerError, LastUse, NewSession, explain_anonymous, parse_at_most};
 pub use edit::{Edit, RecordChange};
 pub use error::{IdentityError, Problem};
 pub use names::{

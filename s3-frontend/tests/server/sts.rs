@@ -393,6 +393,29 @@ fn callers_whose_policies_are_too_long_together_are_told_so() {
 }
 
 #[test]
+fn long_policies_of_an_account_are_not_parsed_again_and_again() {
+    with_server(|fixture| async move {
+        let mut root = with_object(&fixture).await;
+        let policies = long_policies(&fixture, 10).await;
+        let mut small = user(&fixture, "small", &["readonly"]).await;
+        // Nobody uses these sessions, so their policies are parsed for each.
+        let mut sessions = 0;
+        let refused = loop {
+            let reply = limited_session(&mut root, &policies).await;
+            if reply.status != 200 || sessions == 200 {
+                break reply;
+            }
+            sessions += 1;
+        };
+        refused.expect_error(503, "ServiceUnavailable");
+        assert!(sessions >= 30, "{sessions}");
+        small.get("/bucket/key").await.expect(200);
+        fixture.env.sleep(Duration::from_secs(1)).await;
+        limited_session(&mut root, &policies).await.expect(200);
+    });
+}
+
+#[test]
 fn what_a_key_creates_ends_with_it_also_through_a_session() {
     with_server(|fixture| async move {
         let end = fixture.env.unix_millis() + 3_600_000;

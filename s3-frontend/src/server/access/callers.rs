@@ -4,6 +4,7 @@
 //! counts at once. Secret keys are not remembered, only the signing keys that were derived from them. When a key was used last is not
 //! forgotten before it was reported.
 
+use super::parsing::ParsingLimit;
 use super::usage::QuotaHolder;
 use crate::limits::{CALLER_POLICIES_BYTES_MAX, CALLERS_MAX};
 use crate::s3::auth::signing::SigningKey;
@@ -15,8 +16,8 @@ use buckets_admin_api::Quota;
 use buckets_engine::api::{AccountId, IdentityRecords};
 use buckets_engine::object::store::Store;
 use buckets_identity::{
-    Account, Caller, CallerError, DEFAULT_ACCOUNT, PublicAccessBlock, SessionKey, UserQuota, canonical_id,
-    get, list,
+    AccessKey, Account, Caller, CallerError, DEFAULT_ACCOUNT, PublicAccessBlock, SessionKey, UserQuota,
+    canonical_id, get, list,
 };
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -28,6 +29,7 @@ pub(crate) struct Callers {
     store: Store,
     root_key: Arc<ArcSwap<RootKey>>,
     known: RefCell<Known>,
+    parsing: ParsingLimit,
     /// Of lines about records that cannot be read: anybody who knows such an access key can cause them.
     unreadable: LogLimit,
 }
@@ -67,7 +69,13 @@ struct Signer {
 
 impl Callers {
     pub(super) fn new(store: Store, root_key: Arc<ArcSwap<RootKey>>) -> Callers {
-        Callers { store, root_key, known: RefCell::default(), unreadable: LogLimit::default() }
+        Callers {
+            store,
+            root_key,
+            known: RefCell::default(),
+            parsing: ParsingLimit::default(),
+            unreadable: LogLimit::default(),
+        }
     }
 
     /// The newest records.
@@ -172,11 +180,21 @@ impl Callers {
         Ok((caller, key))
     }
 
+    /// The result of `load`, which makes a caller of this account, or `SlowDown` if the account has had too many policies parsed lately.
+    pub(crate) fn within_limit<T>(
+        &self,
+        account: &str,
+        load: impl FnOnce() -> Result<T, CallerError>,
+    ) -> S3Result<Result<T, CallerError>> {
+        self.parsing.run(account, self.store.env().now(), load)
+    }
+
     fn of_key(&self, access_key: &str) -> S3Result<(Rc<Caller>, String)> {
         let mut known = self.known.borrow_mut();
         if !known.of_keys.contains_key(access_key) {
-            let (caller, sealed) = Caller::of_key(&known.records, access_key)
-                .map_err(|error| self.refusal(access_key, &error))?;
+            let key = get::<AccessKey>(&known.records, access_key).ok_or_else(|| unknown(access_key))?;
+            let loaded = self.within_limit(&key.account, || Caller::of_key(&known.records, access_key))?;
+            let (caller, sealed) = loaded.map_err(|error| self.refusal(access_key, &error))?;
             known.make_space_for(&caller);
             known.of_keys.insert(access_key.to_owned(), (Rc::new(caller), sealed));
         }
@@ -210,7 +228,8 @@ impl Callers {
         if let Some(caller) = known.of_sessions.get(access_key) {
             return Ok((caller.clone(), session.secret_key));
         }
-        let caller = Caller::of_session(&known.records, &session, &root.access_key);
+        let load = || Caller::of_session(&known.records, &session, &root.access_key);
+        let caller = self.within_limit(&session.account, load)?;
         let caller = Rc::new(caller.map_err(|error| self.refusal(access_key, &error))?);
         known.make_space_for(&caller);
         known.of_sessions.insert(access_key.to_owned(), caller.clone());
@@ -379,7 +398,7 @@ mod tests {
     fn policies_of_sessions_do_not_fill_the_memory() {
         let mut known = Known::default();
         let mut longest = 0;
-        for number in 0..1000 {
+        for number in 0..2000 {
             let id = format!("{number}{}", "x".repeat(1900));
             let text =
                 format!(r#"{{"Statement":{{"Sid":"{id}","Effect":"Allow","Action":"*","Resource":"*"}}}}"#);
@@ -390,6 +409,6 @@ mod tests {
             known.of_sessions.insert(number.to_string(), Rc::new(caller));
             longest = longest.max(known.of_sessions.len());
         }
-        assert!((400..=CALLER_POLICIES_BYTES_MAX / 1900).contains(&longest), "{longest}");
+        assert!((800..=CALLER_POLICIES_BYTES_MAX / 1900).contains(&longest), "{longest}");
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod acl;
 pub(crate) mod bucket;
 pub(crate) mod callers;
 pub(crate) mod initiator;
+mod parsing;
 pub(crate) mod usage;
 
 use super::log_limit::LogLimit;

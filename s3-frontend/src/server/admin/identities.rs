@@ -272,7 +272,8 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
                 }
                 _ if user.is_empty() => None,
                 _ => {
-                    let found = Caller::of_holder(&records, account, Holder::User(&user));
+                    let load = || Caller::of_holder(&records, account, Holder::User(&user));
+                    let found = call.access.callers.within_limit(account, load)?;
                     Some(found.map_err(|error| missing(format!("User {user}: {error}.")))?)
                 }
             };

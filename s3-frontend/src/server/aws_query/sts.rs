@@ -320,7 +320,8 @@ async fn write_credentials(
     }
     let root_key = call.options.root_key.load();
     let records = call.access.callers.records();
-    let who = Caller::of_session(&records, session, &root_key.access_key).map_err(|error| match error {
+    let load = || Caller::of_session(&records, session, &root_key.access_key);
+    let who = call.access.callers.within_limit(&session.account, load)?.map_err(|error| match error {
         CallerError::PoliciesTooLong => QueryError::invalid(format!("The session is refused: {error}.")),
         _ => QueryError::new(500, "ServiceFailure", error.to_string()),
     })?;

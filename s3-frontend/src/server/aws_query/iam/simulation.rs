@@ -60,7 +60,8 @@ pub(super) async fn of_principal(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryRes
     let arn = iam.required("PolicySourceArn")?;
     let missing = || QueryError::missing(format!("{arn} cannot be found."));
     let holder = iam.holder_of_arn(arn).ok_or_else(missing)?;
-    let caller = Caller::of_holder(&iam.records, iam.account, holder);
+    let load = || Caller::of_holder(&iam.records, iam.account, holder);
+    let caller = iam.call.access.callers.within_limit(iam.account, load)?;
     let caller = caller.map_err(|error| QueryError::invalid(format!("{arn}: {error}.")))?;
     simulate(iam, caller, xml).await
 }

@@ -3,7 +3,8 @@
 
     ./test.sh e2e                                                   # once: builds the binaries and the venv
     apt-get install restic s3fs rclone                              # those of the distribution
-    micromamba create -p ~/s3-clients -c conda-forge minio-client s5cmd # more of them; add ~/s3-clients/bin to PATH
+    micromamba create -p ~/s3-clients -c conda-forge minio-client s5cmd terraform terraform-provider-aws
+    PATH=~/s3-clients/bin:$PATH
     target/e2e-venv/bin/python tools/tests/clients/run.py           # all, about ten minutes the first time
     target/e2e-venv/bin/python tools/tests/clients/run.py go restic # only these; the other rows stay
 
@@ -15,6 +16,7 @@ target/clients. The exit code is 1 where something failed.
 import contextlib
 import filecmp
 import importlib.metadata
+import json
 import os
 import pathlib
 import re
@@ -22,11 +24,14 @@ import shutil
 import subprocess
 import sys
 import time
+import urllib.request
+
+from boto3 import Session
 
 HERE = pathlib.Path(__file__).parent
 sys.path.insert(0, str(HERE.parent / "e2e"))
 
-from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, Bucketsd, clean_environment  # noqa: E402
+from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, Bucketsd, clean_environment, wait_until  # noqa: E402
 from page import write_row  # noqa: E402
 
 HOME = TARGET / "clients"
@@ -35,6 +40,18 @@ SCENARIOS = (
     "buckets", "objects", "metadata", "parts", "ranges", "copies", "listings", "deletions", "tags", "versions", "conditions",
     "errors", "presigned", "checksums",
 )  # fmt: skip
+# For `mc idp`. Nobody signs in, so the providers need not exist.
+CONFIGURATION = """
+[openid]
+name = "example"
+issuer = "https://id.example.com"
+audience = "buckets"
+
+[ldap]
+url = "ldaps://ldap.example.com"
+users = "ou=people,dc=example,dc=com"
+groups = "ou=groups,dc=example,dc=com"
+"""
 
 
 class Missing(Exception):
@@ -275,11 +292,111 @@ def mc(client):
     yield "admin accesskey", client.run("mc", "admin", "accesskey", "disable", "b", key), client.run("mc", "admin", "accesskey", "rm", "b", key)
     attached = "readonly", "--user", user
     yield "admin policy", client.run("mc", "admin", "policy", "attach", "b", *attached), client.run("mc", "admin", "policy", "detach", "b", *attached)
+    yield "admin group", mc_group(client, user)
     client.run("mc", "admin", "user", "rm", "b", user)
+    yield "idp", mc_idp(client)
+    yield "admin trace", mc_trace(client)
+    yield "admin prometheus", mc_prometheus(client)
+    yield "admin heal (says that it is not needed)", mc_refused(client, "repaired automatically", "admin", "heal", "b")
+    yield "admin service restart", mc_restart(client)
+
+
+def mc_json(client, *command):
+    return json.loads(client.run("mc", "--json", *command))
+
+
+def mc_refused(client, why, *command):
+    try:
+        printed = client.run("mc", *command)
+    except RuntimeError as error:
+        assert why in str(error), error
+    else:
+        raise AssertionError(f"{command} succeeded: {printed}")
+
+
+def mc_group(client, user):
+    group = f"group-{client.bucket}"
+    client.run("mc", "admin", "group", "add", "b", group, user)
+    client.run("mc", "admin", "policy", "attach", "b", "readonly", "--group", group)
+    assert group in mc_json(client, "admin", "group", "ls", "b")["groups"]
+    for change in ("disable", "enable"):
+        client.run("mc", "admin", "group", change, "b", group)
+        info = mc_json(client, "admin", "group", "info", "b", group)
+        assert (info["groupStatus"], info["members"], info["groupPolicy"]) == (f"{change}d", [user], "readonly"), info
+    client.run("mc", "admin", "group", "rm", "b", group, user)
+    client.run("mc", "admin", "group", "rm", "b", group)
+    assert group not in client.run("mc", "admin", "group", "ls", "b")
+
+
+def mc_idp(client):
+    for kind, name, host in (("openid", ["example"], "id.example.com"), ("ldap", [], "ldap.example.com")):
+        listed = mc_json(client, "idp", kind, "ls", "b")
+        assert [provider["enabled"] for provider in listed] == [True], listed
+        info = client.run("mc", "idp", kind, "info", "b", *name)
+        assert host in info, info
+    mc_refused(client, "configuration of bucketsd", "idp", "openid", "add", "b", "other", "client_id=buckets")
+
+
+def mc_trace(client):
+    printed = client.home / "trace"
+
+    def is_traced():
+        client.run("mc", "cat", f"b/{client.bucket}/tree/sub folder/ü 1.txt")
+        return "s3.GetObject" in printed.read_text()
+
+    with printed.open("w") as file, subprocess.Popen(["mc", "admin", "trace", "b"], env=client.environment, stdout=file) as trace:
+        try:
+            wait_until(is_traced, 10, printed.read_text)
+        finally:
+            trace.kill()
+
+
+def mc_prometheus(client):
+    job = mc_json(client, "admin", "prometheus", "generate", "b")
+    request = urllib.request.Request(client.server.endpoint + job["metricsPath"], headers={"Authorization": f"Bearer {job['bearerToken']}"})
+    with urllib.request.urlopen(request, timeout=10) as scraped:
+        assert b"\nbuckets_" in scraped.read()
+    assert "\nbuckets_" in client.run("mc", "admin", "prometheus", "metrics", "b")
+
+
+def mc_restart(client):
+    def starts():
+        return client.server.log().count(" serving S3 ")
+
+    before = starts()
+    # Without --json it needs a terminal.
+    client.run("mc", "--json", "admin", "service", "restart", "b")
+    wait_until(lambda: starts() > before, tell=client.server.log_tail)
+    client.server.wait_ready()
+    client.run("mc", "stat", f"b/{client.bucket}/tree/large")
+
+
+def terraform(client):
+    client.environment |= {"AWS_ENDPOINT_URL": client.server.endpoint, "TF_VAR_name": client.bucket, "CHECKPOINT_DISABLE": "1"}
+    client.environment["TF_CLI_ARGS"] = "-no-color"
+    # Requests of S3 Control go to ACCOUNT.HOST, which has no DNS record.
+    client.environment["HTTP_PROXY"] = client.server.endpoint
+    version = json.loads(client.run("terraform", "version", "-json"))["terraform_version"]
+    yield f"Terraform {version}"
+    client.sources("terraform")
+    # Of an earlier server.
+    (client.home / "terraform.tfstate").unlink(missing_ok=True)
+    # Where conda-forge installs the provider.
+    plugins = pathlib.Path(shutil.which("terraform", path=client.environment["PATH"])).parents[1] / "plugins"
+    client.run("terraform", "init", "-upgrade", *([f"-plugin-dir={plugins}"] if plugins.is_dir() else []))
+    yield "apply (user, access key, group, policies, bucket with a policy)", client.run("terraform", "apply", "-auto-approve")
+    keys = json.loads(client.run("terraform", "output", "-json", "keys"))
+    s3 = Session(*keys, region_name="us-east-1").client("s3", endpoint_url=client.server.endpoint)
+    key = {"Bucket": client.bucket, "Key": "key"}
+    yield "use the access key", s3.put_object(**key), s3.get_object(**key), s3.list_objects_v2(Bucket=client.bucket), s3.delete_object(**key)
+    yield "plan without changes", client.run("terraform", "plan", "-detailed-exitcode")
+    yield "destroy", client.run("terraform", "destroy", "-auto-approve")
 
 
 SDKS = {"js": js, "go": go, "java": java, "rust": rust, "boto3": boto3, "minio": minio}
-COMMANDS = {"aws": aws, "s3cmd": s3cmd, "rclone": rclone, "restic": restic, "s3fs": s3fs, "s5cmd": s5cmd, "mc": mc}
+COMMANDS = {
+    "aws": aws, "s3cmd": s3cmd, "rclone": rclone, "restic": restic, "s3fs": s3fs, "s5cmd": s5cmd, "mc": mc, "terraform": terraform,
+}  # fmt: skip
 
 
 def try_sdk(run, client):
@@ -325,7 +442,7 @@ def main():
     if not set(asked) <= set(known):
         sys.exit(f"usage: run.py [{'|'.join(known)}]...\n\n{__doc__}")
     failed = 0
-    with Bucketsd(name="clients").format().start() as server:
+    with Bucketsd(name="clients").configure(CONFIGURATION).format().start() as server:
         for name in asked:
             client = Client(name, server)
             began = time.monotonic()

@@ -1,15 +1,15 @@
 //! What buckets, users and accounts with a quota hold.
 //!
-//! What must hold: a quota never holds up writes. A core asks for the usage of a bucket once a second, and decides with the last answer
+//! What must hold: a quota holds up no write for more than a second. A core asks for the usage of a bucket once a second, and decides with the last answer
 //! meanwhile. So clients can exceed a quota by what they write in a second or two. For users and accounts it asks every ten seconds, because
-//! the answer is about all buckets, and less often where that takes long.
+//! the answer is about all buckets, and less often where that takes long. After a time without writes the last answer may be of any age, so all
+//! writes wait for a new one.
 
 use buckets_admin_api::Quota;
 use buckets_engine::api::{AccountId, BucketDocument, BucketInfo, DocumentId, ObjectError, Usage};
 use buckets_engine::object::store::Store;
-use buckets_env::{Env, Instant};
+use buckets_env::{Env, Instant, NotifyAll};
 use buckets_ring::id::BucketId;
-use futures::channel::oneshot;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -24,8 +24,8 @@ const KNOWN_MAX: usize = 1000;
 const HOLDERS_PAUSE_MIN: Duration = Duration::from_secs(10);
 const HOLDERS_PAUSE_MAX: Duration = Duration::from_secs(60);
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(60);
-/// Only writes ask. If none has come for so long after the pause, the last answer may be of any age, and the next write waits for a new one.
-const HOLDERS_OVERDUE_MAX: Duration = Duration::from_secs(2);
+/// Only writes ask. If none has come for so long after the pause, the last answer may be of any age, and writes wait for a new one.
+const OVERDUE_MAX: Duration = Duration::from_secs(2);
 
 /// Who can have one quota for several buckets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -46,47 +46,25 @@ impl QuotaHolder {
 
 pub(crate) struct UsageCache {
     store: Store,
-    buckets: RefCell<HashMap<BucketId, Known>>,
+    buckets: BucketUsages,
     holders: Rc<HolderUsages>,
     /// Those of buckets, by the ids of their documents.
     quotas: RefCell<HashMap<u64, Quota>>,
 }
 
-#[derive(Clone, Copy)]
-struct Known {
-    usage: Option<Usage>,
-    /// When it has to be asked for again.
-    due: Instant,
-}
-
 impl UsageCache {
     pub(super) fn new(store: Store) -> UsageCache {
-        UsageCache { store, buckets: RefCell::default(), holders: Rc::default(), quotas: RefCell::default() }
+        UsageCache {
+            store,
+            buckets: BucketUsages::default(),
+            holders: Rc::default(),
+            quotas: RefCell::default(),
+        }
     }
 
     /// What a bucket holds; `None` if that is not known yet, or some partitions do not answer.
     pub(crate) async fn get(&self, bucket: &BucketInfo) -> Option<Usage> {
-        let env = self.store.env();
-        let now = env.now();
-        let known = self.buckets.borrow().get(&bucket.id).copied();
-        if let Some(known) = known.filter(|known| now < known.due) {
-            return known.usage;
-        }
-        let last = known.and_then(|known| known.usage);
-        // Others do not ask meanwhile.
-        self.remember(bucket.id, Known { usage: last, due: now.after(TIMEOUT) });
-        let asked = env.timeout(TIMEOUT, Box::pin(self.store.usage(&bucket.name))).await;
-        let usage = asked.and_then(Result::ok).or(last);
-        self.remember(bucket.id, Known { usage, due: env.now().after(AGE_MAX) });
-        usage
-    }
-
-    fn remember(&self, bucket: BucketId, new: Known) {
-        let mut known = self.buckets.borrow_mut();
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        known.insert(bucket, new);
+        self.buckets.get(self.store.env(), bucket.id, || self.store.usage(&bucket.name)).await
     }
 
     /// What all buckets of a user or account hold together; `None` if that is not known yet.
@@ -126,12 +104,68 @@ async fn usage_of_holders(store: Store) -> Result<HashMap<QuotaHolder, Usage>, O
     Ok(holders)
 }
 
+/// What buckets hold. Each is asked for by itself.
+#[derive(Default)]
+struct BucketUsages {
+    known: RefCell<HashMap<BucketId, Known>>,
+    answered: NotifyAll,
+}
+
+#[derive(Clone, Copy)]
+struct Known {
+    usage: Option<Usage>,
+    /// When it has to be asked for again.
+    due: Instant,
+    /// Whether `usage` is too old to decide with, and a new one was asked for.
+    is_outdated: bool,
+}
+
+impl BucketUsages {
+    async fn get<F>(&self, env: &Env, bucket: BucketId, ask: impl FnOnce() -> F) -> Option<Usage>
+    where
+        F: Future<Output = Result<Usage, ObjectError>>,
+    {
+        let (now, known) = (env.now(), self.find(bucket));
+        if let Some(known) = known.filter(|known| now < known.due) {
+            if !known.is_outdated {
+                return known.usage;
+            }
+            let answer = self.answered.until(|| self.find(bucket).filter(|new| !new.is_outdated));
+            return Box::pin(env.timeout(known.due.since(now), answer)).await.unwrap_or(known).usage;
+        }
+        let last = known.and_then(|known| known.usage);
+        let is_outdated = known.is_none_or(|known| known.is_outdated || now.since(known.due) > OVERDUE_MAX);
+        // Others do not ask meanwhile.
+        self.remember(bucket, Known { usage: last, due: now.after(TIMEOUT), is_outdated });
+        let asked = env.timeout(TIMEOUT, Box::pin(ask())).await;
+        let usage = asked.and_then(Result::ok).or(last);
+        self.remember(bucket, Known { usage, due: env.now().after(AGE_MAX), is_outdated: false });
+        self.answered.notify();
+        usage
+    }
+
+    fn find(&self, bucket: BucketId) -> Option<Known> {
+        self.known.borrow().get(&bucket).copied()
+    }
+
+    fn remember(&self, bucket: BucketId, new: Known) {
+        let mut known = self.known.borrow_mut();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.insert(bucket, new);
+    }
+}
+
 /// What users and accounts hold. One answer is about all of them.
 #[derive(Default)]
 struct HolderUsages {
     last: RefCell<Option<HashMap<QuotaHolder, Usage>>>,
     /// When to ask again.
     due: Cell<Instant>,
+    /// Until then writes wait for the answer that was asked for.
+    awaited_until: Cell<Instant>,
+    answered: NotifyAll,
 }
 
 impl HolderUsages {
@@ -141,21 +175,24 @@ impl HolderUsages {
     {
         let (now, due) = (env.now(), self.due.get());
         if due <= now {
-            let answered = self.refresh(env, ask());
-            if self.last.borrow().is_none() || now.since(due) > HOLDERS_OVERDUE_MAX {
-                env.timeout(TIMEOUT, answered).await;
+            if self.last.borrow().is_none() || now.since(due) > OVERDUE_MAX {
+                self.awaited_until.set(now.after(TIMEOUT));
             }
+            self.refresh(env, ask());
+        }
+        let awaited_until = self.awaited_until.get();
+        if now < awaited_until {
+            Box::pin(env.timeout(awaited_until.since(now), self.answered.notified())).await;
         }
         Some(self.last.borrow().as_ref()?.get(&holder).copied().unwrap_or_default())
     }
 
-    /// Asks in the background. The result tells when that has ended.
+    /// Asks in the background.
     fn refresh(
         self: &Rc<Self>,
         env: &Env,
         ask: impl Future<Output = Result<HashMap<QuotaHolder, Usage>, ObjectError>> + 'static,
-    ) -> oneshot::Receiver<()> {
-        let (ended, end) = oneshot::channel();
+    ) {
         let (holders, task_env, start) = (self.clone(), env.clone(), env.now());
         // Others do not ask meanwhile.
         self.due.set(start.after(HOLDERS_TIMEOUT));
@@ -166,9 +203,9 @@ impl HolderUsages {
             let now = task_env.now();
             let pause = (now.since(start) * 100).clamp(HOLDERS_PAUSE_MIN, HOLDERS_PAUSE_MAX);
             holders.due.set(now.after(pause));
-            let _ = ended.send(());
+            holders.awaited_until.set(now);
+            holders.answered.notify();
         });
-        end
     }
 }
 
@@ -176,6 +213,8 @@ impl HolderUsages {
 mod tests {
     use super::*;
     use buckets_env::sim::Simulation;
+    use futures::FutureExt;
+    use futures::future::join_all;
 
     const DEFAULT: QuotaHolder = QuotaHolder::Account(AccountId::DEFAULT);
 
@@ -209,6 +248,33 @@ mod tests {
             env.sleep(Duration::from_secs(4)).await;
             assert_eq!(get(other).await, (Some(2), 0));
             assert_eq!(asked.get(), 2);
+        };
+        Simulation::new(0).node("node").run(0, work);
+    }
+
+    #[test]
+    fn all_writes_after_a_quiet_time_wait_for_one_new_answer() {
+        let work = async |env: Env| {
+            let (buckets, accounts) = (BucketUsages::default(), Rc::new(HolderUsages::default()));
+            let (bucket, asked) = (BucketId::from_bytes([1; 16]), Cell::new(0_u32));
+            for bytes in [100, 0] {
+                let usage = Usage { bytes, ..Usage::default() };
+                let delay = || {
+                    asked.set(asked.get() + 1);
+                    let env = env.clone();
+                    async move { env.sleep(TIMEOUT / 10).await }
+                };
+                let of_bucket = || delay().map(move |()| Ok(usage));
+                let of_accounts = || delay().map(move |()| Ok(HashMap::from([(DEFAULT, usage)])));
+                let start = env.now();
+                let writes = (0..3).map(|_| buckets.get(&env, bucket, of_bucket));
+                assert_eq!(join_all(writes).await, [Some(usage); 3]);
+                let writes = (0..3).map(|_| accounts.get(&env, DEFAULT, of_accounts));
+                assert_eq!(join_all(writes).await, [Some(usage); 3]);
+                assert!(env.now().since(start) < TIMEOUT);
+                assert_eq!(asked.take(), 2);
+                env.sleep(Duration::from_secs(600)).await;
+            }
         };
         Simulation::new(0).node("node").run(0, work);
     }

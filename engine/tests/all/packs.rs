@@ -531,6 +531,33 @@ fn versions_of_a_key_are_packed_while_it_is_always_being_written() {
     start_packing_at_once(&node, layout, Duration::from_secs(7 * 86_400)).run(0, all);
 }
 
+/// Compressed, each would take a page of every disk for ever, which is more than its length.
+#[test]
+fn small_bodies_of_a_compressed_bucket_are_packed() {
+    let layout = Layout { coding: Coding::new(4, 2).unwrap(), ..layout() };
+    let (_simulation, node) = model::new_node(0, layout);
+    let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
+    let all = async |store: Store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        // With and without a known length, and with and without encryption.
+        let small = [33, 36, 39, 42].map(|seed| Content { seed, len: 10_000 });
+        // Plain, it would be packed, too. But it takes less space if it is compressed.
+        let larger = Content { seed: 48, len: 20_000 };
+        for content in small.into_iter().chain([larger]) {
+            assert!(model::compression(content).is_some());
+            put(&store, &content.seed.to_string(), content, WriteCondition::Always).await.unwrap();
+        }
+        packed(&store, 4).await;
+        store.env().sleep(10 * PACK_AFTER).await;
+        assert_eq!(counters(&store).await.bodies_packed, 4);
+        for content in small.into_iter().chain([larger]) {
+            check_content(&store, &content.seed.to_string(), content).await;
+        }
+        check_clean(&verify(&store).await);
+    };
+    model::start_with(&node, layout, &options).run(0, all);
+}
+
 /// One proposal moves them, and with long manifests it has room for fewer than a pack.
 #[test]
 fn bodies_with_long_manifests_move_in_several_rounds() {

@@ -67,7 +67,7 @@ pub struct NodeArgs {
     /// 10min]
     #[arg(long, value_name = "TIME")]
     pub heal_after: Option<AgeLimit>,
-    /// Move small objects to erasure-coded packs at this age at the latest, for example 10min; or never [default: 3min]
+    /// Move small objects to erasure-coded packs between this age and about twice that (earlier if there are many), for example 10min; or never [default: 3min]
     #[arg(long, value_name = "AGE")]
     pub pack_after: Option<AgeLimit>,
     /// Verify all data of each disk within this time, for example 7d; or never [default: 14d]

@@ -1,13 +1,18 @@
-//! Which pages of websites browsers get compressed.
+//! Which pages of websites, and which answers of the S3 API, clients get compressed.
 //!
-//! What must hold: whoever gets a page compressed has said that they understand gzip. Answers of the S3 API are never changed: its clients
-//! compare lengths and checksums with what they have stored, and some ask for gzip without saying so to their users.
+//! What must hold: whoever gets something compressed has said that they understand gzip. Answers of the S3 API are changed only for buckets
+//! that are set up for it: its clients compare lengths and checksums with what they have stored, and some ask for gzip without saying so to
+//! their users. Even there, HEADs, ranges, parts and answers with checksums are about the object as it is stored.
 
 use super::Shared;
-use super::gzip::GzipStream;
+use super::call::Call;
+use super::gzip::{GzipStream, accepts_gzip};
 use super::response::{Response, ResponseBody, StreamedBody};
 use crate::http::head::Head;
 use crate::http::response::ResponseHead;
+use crate::s3::error::S3Result;
+use crate::s3::route::Operation;
+use buckets_engine::api::BodyBlock;
 use std::ops::RangeInclusive;
 
 /// Bytes of a page that is compressed: as at CloudFront.
@@ -46,7 +51,7 @@ pub(super) fn compress(shared: &Shared, request: &Head, mut response: Response) 
         && head.value("content-type").is_some_and(gets_smaller)
         && head.value("content-encoding").is_none()
         && !head.value("cache-control").is_some_and(|value| value.contains("no-transform"));
-    if !helps || shared.gzip_streams.is_full() || request.is_version_1_0() || !accepts_gzip(request) {
+    if !helps || !can_compress(shared, request) {
         return response;
     }
     // Ranges are about the page as it is stored.
@@ -64,6 +69,52 @@ pub(super) fn compress(shared: &Shared, request: &Head, mut response: Response) 
     response
 }
 
+/// Whether the answer to this request of the S3 API depends on `Accept-Encoding`.
+pub(super) fn may_compress_answer(call: &Call<'_>) -> bool {
+    let is_enabled = || call.allowed_bucket().is_ok_and(|bucket| bucket.gzip);
+    match call.operation {
+        Operation::GetObject => {
+            is_enabled()
+                && call.query("partNumber").is_none()
+                && call.head.header_bytes("range").is_none()
+                && call.head.header_bytes("x-amz-checksum-mode").is_none()
+        }
+        Operation::ListObjects
+        | Operation::ListObjectsV2
+        | Operation::ListObjectVersions
+        | Operation::ListMultipartUploads
+        | Operation::ListParts => is_enabled(),
+        _ => false,
+    }
+}
+
+/// As [`compress`], for an object or a listing of the S3 API.
+pub(super) async fn compress_answer(call: &Call<'_>, response: Response) -> S3Result<Response> {
+    let Response { mut head, body } = compress(call.shared, call.head, response);
+    let body = match body {
+        // All of it before it is sent, so that it still counts as memory of responses that wait for slow clients.
+        ResponseBody::Bytes(listing)
+            if PAGE_BYTES.contains(&(listing.len() as u64)) && can_compress(call.shared, call.head) =>
+        {
+            let listing = BodyBlock::Inline(listing.into());
+            let mut stream = GzipStream::new(&call.shared.gzip_streams, &call.shared.env, listing, None);
+            let mut compressed = Vec::new();
+            while let Some(block) = stream.next().await? {
+                compressed.extend_from_slice(&block);
+            }
+            head.header("Content-Encoding", "gzip");
+            ResponseBody::Bytes(compressed)
+        }
+        other => other,
+    };
+    Ok(Response { head, body })
+}
+
+/// Whether the client understands gzip, and this core has room for another stream.
+fn can_compress(shared: &Shared, request: &Head) -> bool {
+    !shared.gzip_streams.is_full() && !request.is_version_1_0() && accepts_gzip(request)
+}
+
 /// A strong ETag names the bytes of the stored page, and these are others.
 fn weaken_etag(head: &mut ResponseHead) {
     if let Some(etag) = head.remove("ETag") {
@@ -79,42 +130,9 @@ fn gets_smaller(content_type: &str) -> bool {
         || TYPES.contains(&essence.as_str())
 }
 
-/// Whether `Accept-Encoding` names gzip, or everything, with a weight above 0. RFC 9110, section 12.5.3.
-pub(super) fn accepts_gzip(request: &Head) -> bool {
-    let codings = request.header("accept-encoding").unwrap_or_default().split(',').map(|coding| {
-        let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
-        let weight = weight.trim().strip_prefix("q=").and_then(|weight| weight.trim().parse().ok());
-        (name.trim(), weight.unwrap_or(1.0_f32))
-    });
-    let weight_of = |wanted: &str| {
-        codings.clone().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, weight)| weight)
-    };
-    weight_of("gzip").or_else(|| weight_of("*")).is_some_and(|weight| weight > 0.0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn browsers_say_whether_they_understand_gzip() {
-        for (value, expected) in [
-            ("gzip", true),
-            ("deflate, GZIP;q=1.0, *;q=0.5", true),
-            ("br, zstd", false),
-            ("identity", false),
-            ("gzip;q=0", false),
-            ("gzip; q=0.000, *", false),
-            ("*", true),
-            ("*;q=0", false),
-            ("", false),
-        ] {
-            let mut head = Head::default();
-            head.add_header("accept-encoding", value);
-            assert_eq!(accepts_gzip(&head), expected, "{value}");
-        }
-        assert!(!accepts_gzip(&Head::default()));
-    }
 
     #[test]
     fn only_types_that_get_smaller_are_compressed() {

@@ -1,6 +1,6 @@
 //! Serves the files of the web console. They have no secrets: the console signs its requests like any other client.
 
-use super::compressed_pages::accepts_gzip;
+use super::gzip::accepts_gzip;
 use super::response::{RequestContext, Response, ResponseBody};
 use crate::http::head::{Head, Method};
 use crate::s3::error::{Code, S3Result};

@@ -9,6 +9,7 @@ use super::authenticate::{authenticate, is_signed};
 use super::authorize::permissions::depend_on_body;
 use super::aws_query::{self, Service};
 use super::call::{Call, CallState};
+use super::compressed_pages::{compress_answer, may_compress_answer};
 use super::connection_table::TrackedConnection;
 use super::control;
 use super::minio;
@@ -319,6 +320,11 @@ async fn authorize_and_perform(
     quota::check_quota(call, body.length()).await?;
     body.set_throttle(permit.throttle());
     let mut result = op::perform(call, body).await;
+    if may_compress_answer(call)
+        && let Ok(response) = result
+    {
+        result = Box::pin(compress_answer(call, response)).await;
+    }
     if result.as_ref().is_err_and(|error| error.code == Code::SlowDown) {
         call.admission.note_overload(permit.sender());
     }

@@ -1,5 +1,6 @@
 //! Compresses an object while it is sent.
 
+use crate::http::head::Head;
 use buckets_engine::api::{BodyBlock, ObjectError};
 use buckets_engine::object::get::BodyStream;
 use buckets_env::Env;
@@ -71,5 +72,43 @@ impl GzipStream {
             }
         }
         Ok(None)
+    }
+}
+
+/// Whether `Accept-Encoding` names gzip, or everything, with a weight above 0. RFC 9110, section 12.5.3.
+pub(super) fn accepts_gzip(request: &Head) -> bool {
+    let codings = request.header("accept-encoding").unwrap_or_default().split(',').map(|coding| {
+        let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
+        let weight = weight.trim().strip_prefix("q=").and_then(|weight| weight.trim().parse().ok());
+        (name.trim(), weight.unwrap_or(1.0_f32))
+    });
+    let weight_of = |wanted: &str| {
+        codings.clone().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, weight)| weight)
+    };
+    weight_of("gzip").or_else(|| weight_of("*")).is_some_and(|weight| weight > 0.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn browsers_say_whether_they_understand_gzip() {
+        for (value, expected) in [
+            ("gzip", true),
+            ("deflate, GZIP;q=1.0, *;q=0.5", true),
+            ("br, zstd", false),
+            ("identity", false),
+            ("gzip;q=0", false),
+            ("gzip; q=0.000, *", false),
+            ("*", true),
+            ("*;q=0", false),
+            ("", false),
+        ] {
+            let mut head = Head::default();
+            head.add_header("accept-encoding", value);
+            assert_eq!(accepts_gzip(&head), expected, "{value}");
+        }
+        assert!(!accepts_gzip(&Head::default()));
     }
 }

@@ -133,7 +133,11 @@ pub(super) async fn bucket_usage(
             ETagDigest::Crc64Nvme => ETags::Crc64Nvme,
         };
         if let Some(rules) = access.compression.as_deref() {
-            compression = Compression { suffixes: rules.suffixes.clone(), types: rules.types.clone() };
+            compression = Compression {
+                suffixes: rules.suffixes.clone(),
+                types: rules.types.clone(),
+                gzip: access.gzip,
+            };
         }
     }
     Ok(BucketUsage {

@@ -17,6 +17,7 @@ mod connections;
 mod documents;
 mod events;
 mod fixture;
+mod gzip;
 mod iam;
 mod limits;
 mod listings;

@@ -14,7 +14,7 @@
 //! GET    buckets?bucket=NAME                   -> [BucketUsage]: one; without a name those of the sender's account, or all for the default one
 //! GET    buckets/history?bucket=NAME           -> [UsageSample]: what a bucket held in the past; without a name all buckets together
 //! POST   buckets?bucket=NAME    Quota          -> 204: replaces the quota of a bucket
-//! POST   buckets/compression?bucket=NAME Compression -> 204: says which new objects of a bucket are compressed
+//! POST   buckets/compression?bucket=NAME Compression -> 204: says which new objects of a bucket are compressed, and whether answers are
 //! POST   buckets/etags?bucket=NAME ETags       -> 204: says what the ETags of new objects of a bucket are made of
 //! GET    buckets/default-encryption            -> bool: whether new objects of buckets without a default encryption are encrypted
 //! POST   buckets/default-encryption            -> 204: new objects of buckets without a default encryption are encrypted, too; DELETE ends that
@@ -315,6 +315,9 @@ pub struct Compression {
     pub suffixes: Vec<String>,
     /// Content types, such as `application/json`. `text/*` means all that begin with `text/`, and `*` all objects.
     pub types: Vec<String>,
+    /// Whether the S3 API sends objects and listings with gzip to clients that accept it, however the objects are stored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub gzip: bool,
 }
 
 /// What the ETags of new objects of a bucket are made of.

@@ -92,3 +92,24 @@ def test_the_setting_is_exported_and_applied(server, s3, bucket, tmp_path):
     compress(server, bucket, "off")
     assert f"bucket {bucket}: compression" in server.control("apply", file, check=True).stdout
     assert json.loads(server.control("bucket", "compression", bucket, "--json", check=True).stdout) == found["compression"]
+
+
+def test_gzip_answers_are_set_by_themselves_and_exported(server, s3, bucket, tmp_path):
+    def setting():
+        return json.loads(compress(server, bucket, "--json"))
+
+    assert "gzip" in compress(server, bucket, "--gzip", "on")
+    assert setting() == {"suffixes": [], "types": [], "gzip": True}
+    compress(server, bucket, "on", "--suffix", ".log")
+    both = {"suffixes": [".log"], "types": [], "gzip": True}
+    assert setting() == both
+    s3.put_object(Bucket=bucket, Key="a.log", Body=text(50 * KIB), ContentType="text/plain")
+    assert s3.get_object(Bucket=bucket, Key="a.log")["Body"].read() == text(50 * KIB)
+
+    found = json.loads(server.control("export", check=True).stdout)["buckets"][bucket]
+    file = tmp_path / "buckets.json"
+    file.write_text(json.dumps({"buckets": {bucket: found}}))
+    compress(server, bucket, "--gzip", "off")
+    assert setting() == {"suffixes": [".log"], "types": []}
+    server.control("apply", file, check=True)
+    assert setting() == both

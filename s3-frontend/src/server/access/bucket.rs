@@ -102,6 +102,8 @@ pub(crate) struct BucketAccess {
     pub(crate) website: Option<Website>,
     /// Of new objects.
     pub(crate) compression: Option<Arc<CompressionRules>>,
+    /// Whether answers of the S3 API may be compressed.
+    pub(crate) gzip: bool,
     /// Of new objects.
     pub(crate) etags: ETagDigest,
     pub(crate) logging: Option<Logging>,
@@ -241,6 +243,7 @@ impl BucketAccess {
             quota: Quota::default(),
             website: None,
             compression: None,
+            gzip: false,
             etags: ETagDigest::Md5,
             logging: None,
             blocked_encryption: None,
@@ -270,8 +273,9 @@ impl BucketAccess {
             BucketDocument::Quota => self.quota = serde_json::from_str(text).map_err(invalid)?,
             BucketDocument::Website => self.website = Some(serde_json::from_str(text).map_err(invalid)?),
             BucketDocument::Compression => {
-                let Compression { suffixes, types } = serde_json::from_str(text).map_err(invalid)?;
+                let Compression { suffixes, types, gzip } = serde_json::from_str(text).map_err(invalid)?;
                 self.compression = Some(Arc::new(CompressionRules { suffixes, types }));
+                self.gzip = gzip;
             }
             BucketDocument::ETags => {
                 self.etags = match serde_json::from_str(text).map_err(invalid)? {

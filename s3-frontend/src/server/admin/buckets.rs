@@ -67,7 +67,7 @@ pub(in crate::server) async fn set_quota(call: &Call<'_>, new: Quota) -> AdminRe
     Ok(())
 }
 
-/// Replaces what says which new objects of a bucket are compressed.
+/// Replaces what says which new objects of a bucket are compressed, and whether answers are.
 pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> AdminResult<()> {
     call.check_admin(Action::ConfigUpdate)?;
     if new.suffixes.iter().chain(&new.types).any(String::is_empty) {
@@ -81,6 +81,7 @@ pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> Admin
         bucket = name,
         suffixes = new.suffixes.join(" "),
         types = new.types.join(" "),
+        gzip = new.gzip,
         "the compression of a bucket was changed"
     );
     Ok(())

@@ -293,6 +293,8 @@ export interface Quota {
 export interface Compression {
   suffixes: string[];
   types: string[];
+  /** Whether clients that accept gzip get compressed answers. */
+  gzip?: boolean;
 }
 
 export interface BucketUsage {

@@ -29,7 +29,7 @@ pub(in crate::ctl) enum BucketCommand {
     Quota(QuotaArgs),
     /// Show or set whether a bucket keeps old versions of objects that are replaced or deleted
     Versioning(VersioningArgs),
-    /// Show or set which new objects of a bucket are compressed
+    /// Show or set which new objects of a bucket are compressed, and whether answers are
     Compression(CompressionArgs),
     /// Show or set how the ETags of a bucket's new objects are computed
     #[command(name = "etags")]
@@ -102,6 +102,9 @@ pub(in crate::ctl) struct CompressionArgs {
     /// text/*,application/json,application/xml,binary/octet-stream]
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', requires = "state")]
     types: Vec<String>,
+    /// Whether clients that accept gzip get text objects and listings compressed; some S3 clients fail on that
+    #[arg(long, value_enum, value_name = "STATE")]
+    gzip: Option<Switch>,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -141,16 +144,18 @@ const COMPRESSED_SUFFIXES: [&str; 7] = [".txt", ".log", ".csv", ".json", ".tar",
 const COMPRESSED_TYPES: [&str; 4] = ["text/*", "application/json", "application/xml", "binary/octet-stream"];
 
 fn compression(state: Switch, suffixes: Vec<String>, types: Vec<String>) -> Result<Compression, CtlError> {
-    let given = Compression { suffixes, types };
+    let given = Compression { suffixes, types, gzip: false };
     let is_default = given == Compression::default();
     match state {
         Switch::Off if is_default => Ok(given),
         Switch::Off => Err(CtlError::Other(
-            "`off` stops all compression, so it cannot be used with --suffix or --type".to_owned(),
+            "`off` stops the compression of all new objects, so it cannot be used with --suffix or --type"
+                .to_owned(),
         )),
         Switch::On if is_default => Ok(Compression {
             suffixes: COMPRESSED_SUFFIXES.map(str::to_owned).to_vec(),
             types: COMPRESSED_TYPES.map(str::to_owned).to_vec(),
+            gzip: false,
         }),
         Switch::On => Ok(given),
     }
@@ -218,13 +223,17 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
             client.set_quota(&name, &quota)?;
             out.show(&Confirmation::Changed(&name), |out| writeln!(out, "{name}: {}", describe(&quota)))
         }
-        BucketCommand::Compression(CompressionArgs { name, state, suffix, types, server }) => {
-            let Some(state) = state else {
-                let present = find(&server.connect()?, &name)?.compression;
+        BucketCommand::Compression(CompressionArgs { name, state, suffix, types, gzip, server }) => {
+            let stored = state.map(|state| compression(state, suffix, types)).transpose()?;
+            let client = server.connect()?;
+            let present = find(&client, &name)?.compression;
+            if stored.is_none() && gzip.is_none() {
                 return out.show(&present, |out| writeln!(out, "{name}: {}", describe_compression(&present)));
-            };
-            let compression = compression(state, suffix, types)?;
-            server.connect()?.set_compression(&name, &compression)?;
+            }
+            // What is not named stays as it is.
+            let gzip = gzip.map_or(present.gzip, |gzip| matches!(gzip, Switch::On));
+            let compression = Compression { gzip, ..stored.unwrap_or(present) };
+            client.set_compression(&name, &compression)?;
             out.show(&Confirmation::Changed(&name), |out| {
                 writeln!(out, "{name}: {}", describe_compression(&compression))
             })
@@ -297,7 +306,7 @@ fn table(buckets: &[BucketUsage]) -> Table {
             bucket.noncurrent_versions.to_string(),
             ByteSize(bucket.bytes).to_string(),
             describe(&bucket.quota),
-            if bucket.compression == Compression::default() { "off" } else { "on" }.to_owned(),
+            summarize_compression(&bucket.compression).to_owned(),
             digest_name(bucket.etags).to_owned(),
             date(bucket.created_unix_ms),
         ]);
@@ -327,11 +336,21 @@ fn digest_name(etags: ETags) -> &'static str {
     }
 }
 
-fn describe_compression(Compression { suffixes, types }: &Compression) -> String {
+fn summarize_compression(Compression { suffixes, types, gzip }: &Compression) -> &'static str {
+    match (suffixes.is_empty() && types.is_empty(), *gzip) {
+        (true, false) => "off",
+        (true, true) => "gzip",
+        (false, false) => "on",
+        (false, true) => "on+gzip",
+    }
+}
+
+fn describe_compression(Compression { suffixes, types, gzip }: &Compression) -> String {
     let parts: Vec<&str> = suffixes.iter().chain(types).map(String::as_str).collect();
+    let answers = if *gzip { "; clients that accept gzip get compressed answers" } else { "" };
     match parts.is_empty() {
-        true => "new objects are not compressed".to_owned(),
-        false => format!("compresses new objects with {}", parts.join(", ")),
+        true => format!("new objects are not compressed{answers}"),
+        false => format!("compresses new objects with {}{answers}", parts.join(", ")),
     }
 }
 

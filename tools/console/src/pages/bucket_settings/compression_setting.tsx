@@ -20,29 +20,36 @@ export function CompressionSetting({ bucket }: { bucket: string }) {
       load={async name => (await getUsage(name)).compression}
       save={setCompression}
     >
-      {({ suffixes, types }, set) => {
+      {(compression, set) => {
+        const { suffixes, types } = compression;
         const isOn = suffixes.length + types.length > 0;
         return (
           <>
             <Switch
               label="Compress new objects"
               checked={isOn}
-              onChange={event => set(event.currentTarget.checked ? USUAL : NONE)}
+              onChange={event => set({ ...compression, ...(event.currentTarget.checked ? USUAL : NONE) })}
             />
             {isOn && (
               <SimpleGrid cols={{ base: 1, sm: 2 }}>
                 <TagsInput
                   label="Those whose names end with"
                   value={suffixes}
-                  onChange={next => set({ suffixes: next, types })}
+                  onChange={next => set({ ...compression, suffixes: next })}
                 />
                 <TagsInput
                   label="and those of the types"
                   value={types}
-                  onChange={next => set({ suffixes, types: next })}
+                  onChange={next => set({ ...compression, types: next })}
                 />
               </SimpleGrid>
             )}
+            <Switch
+              label="Send gzip to clients that accept it"
+              description="For text and listings. Some S3 clients fail on such answers."
+              checked={compression.gzip ?? false}
+              onChange={event => set({ ...compression, gzip: event.currentTarget.checked })}
+            />
           </>
         );
       }}

@@ -504,9 +504,18 @@ impl Caller {
 
     /// Bytes of its policies as text, to limit what is remembered of callers. Of a policy that several callers have, each counts its part.
     pub fn policy_bytes(&self) -> usize {
+        self.all_policies().map(|policy| policy.text().len().div_ceil(Arc::strong_count(policy))).sum()
+    }
+
+    /// As [`Caller::policy_bytes`], but policies that other callers have, too, count in full.
+    pub fn full_policy_bytes(&self) -> usize {
+        self.all_policies().map(|policy| policy.text().len()).sum()
+    }
+
+    fn all_policies(&self) -> impl Iterator<Item = &Arc<Document>> {
         let limits = self.limits.iter().flatten();
         let policies = self.identity_policies.iter().chain(&self.boundary).chain(&self.session_policies);
-        policies.chain(limits).map(|policy| policy.text().len().div_ceil(Arc::strong_count(policy))).sum()
+        policies.chain(limits)
     }
 
     /// What decided, in words: `statement 2 of policy readonly`.

@@ -416,6 +416,23 @@ fn long_policies_of_an_account_are_not_parsed_again_and_again() {
 }
 
 #[test]
+fn changes_of_other_identities_do_not_use_up_the_rate_for_parsing() {
+    with_server(|fixture| async move {
+        let mut root = with_object(&fixture).await;
+        let policies = long_policies(&fixture, 32).await;
+        let mut alice = user(&fixture, "alice", &[]).await;
+        add_to_new_group(&mut root, "alice", "a", &policies[..16]).await;
+        add_to_new_group(&mut root, "alice", "b", &policies[16..]).await;
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        for number in 0..30 {
+            let name = format!("user{number}");
+            tenant.query("iam", "CreateUser", &[("UserName", name.as_str())]).await.expect(200);
+            alice.get("/bucket/key").await.expect(200);
+        }
+    });
+}
+
+#[test]
 fn what_a_key_creates_ends_with_it_also_through_a_session() {
     with_server(|fixture| async move {
         let end = fixture.env.unix_millis() + 3_600_000;

@@ -186,17 +186,20 @@ impl Callers {
         account: &str,
         load: impl FnOnce() -> Result<T, CallerError>,
     ) -> S3Result<Result<T, CallerError>> {
-        self.parsing.run(account, self.store.env().now(), load)
+        Ok(self.parsing.run(account, self.store.env().now(), load)?.0)
     }
 
     fn of_key(&self, access_key: &str) -> S3Result<(Rc<Caller>, String)> {
         let mut known = self.known.borrow_mut();
         if !known.of_keys.contains_key(access_key) {
             let key = get::<AccessKey>(&known.records, access_key).ok_or_else(|| unknown(access_key))?;
-            let loaded = self.within_limit(&key.account, || Caller::of_key(&known.records, access_key))?;
+            let load = || Caller::of_key(&known.records, access_key);
+            let (loaded, parsed_bytes) = self.parsing.run(&key.account, self.store.env().now(), load)?;
             let (caller, sealed) = loaded.map_err(|error| self.refusal(access_key, &error))?;
+            let caller = Rc::new(caller);
+            self.parsing.keep(&caller, parsed_bytes);
             known.make_space_for(&caller);
-            known.of_keys.insert(access_key.to_owned(), (Rc::new(caller), sealed));
+            known.of_keys.insert(access_key.to_owned(), (caller, sealed));
         }
         let (caller, sealed) = &known.of_keys[access_key];
         let Some(secret_key) = self.store.decrypt_secret(access_key, sealed) else {
@@ -229,8 +232,9 @@ impl Callers {
             return Ok((caller.clone(), session.secret_key));
         }
         let load = || Caller::of_session(&known.records, &session, &root.access_key);
-        let caller = self.within_limit(&session.account, load)?;
+        let (caller, parsed_bytes) = self.parsing.run(&session.account, self.store.env().now(), load)?;
         let caller = Rc::new(caller.map_err(|error| self.refusal(access_key, &error))?);
+        self.parsing.keep(&caller, parsed_bytes);
         known.make_space_for(&caller);
         known.of_sessions.insert(access_key.to_owned(), caller.clone());
         Ok((caller, session.secret_key))

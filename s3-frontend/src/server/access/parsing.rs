@@ -1,13 +1,16 @@
 //! Limits the time that a core spends on parsing the policies of each account's callers.
 //!
 //! What must hold: an account cannot keep a core busy by making it forget and parse long policies again and again. Callers with short
-//! policies, and those of other accounts, are never refused because of it.
+//! policies, and those of other accounts, are never refused because of it. Any account can make a core forget all callers, so long policies
+//! stay parsed after that: otherwise it could use up the rates of the others.
 
+use crate::limits::CALLER_POLICIES_BYTES_MAX;
 use crate::s3::error::{Code, S3Result};
 use buckets_env::Instant;
-use buckets_identity::{CallerError, parse_at_most};
+use buckets_identity::{Caller, CallerError, parse_at_most};
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// Bytes of each caller's policies that do not count. Other requests can have documents of this length, too.
@@ -17,24 +20,30 @@ const MICROS_PER_BYTE: u64 = 1;
 /// How far it may be ahead of that rate.
 const BURST: Duration = Duration::from_secs(4);
 
-/// For each account that is ahead of the rate on one core: until when.
+/// The limit of one core.
 #[derive(Default)]
-pub(super) struct ParsingLimit(RefCell<HashMap<String, Instant>>);
+pub(super) struct ParsingLimit {
+    /// For each account that is ahead of the rate: until when.
+    ahead: RefCell<HashMap<String, Instant>>,
+    /// For each account: callers whose policies have counted, the oldest first. They may be outdated, and only keep their policies in use.
+    kept: RefCell<BTreeMap<String, VecDeque<Rc<Caller>>>>,
+}
 
 impl ParsingLimit {
-    /// The result of `load`, which makes a caller of this account. Fails with `SlowDown` if that needs more than the account may have now.
+    /// The result of `load`, which makes a caller of this account, and the bytes that it has parsed. Fails with `SlowDown` if that needs more
+    /// than the account may have now.
     pub(super) fn run<T>(
         &self,
         account: &str,
         now: Instant,
         load: impl FnOnce() -> Result<T, CallerError>,
-    ) -> S3Result<Result<T, CallerError>> {
-        let ahead_until = self.0.borrow().get(account).map_or(now, |until| now.max(*until));
+    ) -> S3Result<(Result<T, CallerError>, usize)> {
+        let ahead_until = self.ahead.borrow().get(account).map_or(now, |until| now.max(*until));
         let bytes_max = if ahead_until.since(now) > BURST { FREE_BYTES } else { usize::MAX };
         let (loaded, bytes) = parse_at_most(bytes_max, load);
         if bytes > FREE_BYTES {
             let cost = Duration::from_micros((bytes - FREE_BYTES) as u64 * MICROS_PER_BYTE);
-            let mut accounts = self.0.borrow_mut();
+            let mut accounts = self.ahead.borrow_mut();
             accounts.retain(|_, until| *until > now);
             accounts.insert(account.to_owned(), ahead_until.after(cost));
         }
@@ -42,14 +51,32 @@ impl ParsingLimit {
             let message = "Too many callers of this account with long policies have sent requests lately.";
             return Err(Code::SlowDown.with_message(message));
         }
-        Ok(loaded)
+        Ok((loaded, bytes))
+    }
+
+    /// Keeps the policies of a new caller parsed, if they have counted. The account that has most makes space.
+    pub(super) fn keep(&self, caller: &Rc<Caller>, parsed_bytes: usize) {
+        fn bytes_of(callers: &VecDeque<Rc<Caller>>) -> usize {
+            callers.iter().map(|caller| caller.full_policy_bytes()).sum()
+        }
+        if parsed_bytes <= FREE_BYTES {
+            return;
+        }
+        let mut kept = self.kept.borrow_mut();
+        kept.entry(caller.identity.account.clone()).or_default().push_back(caller.clone());
+        while kept.values().map(bytes_of).sum::<usize>() > CALLER_POLICIES_BYTES_MAX
+            && let Some(callers) = kept.values_mut().max_by_key(|callers| bytes_of(callers))
+        {
+            callers.pop_front();
+        }
+        kept.retain(|_, callers| !callers.is_empty());
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use buckets_identity::{Caller, DEFAULT_ACCOUNT, Records, Session, SessionOf, SessionPolicies};
+    use buckets_identity::{DEFAULT_ACCOUNT, Records, Session, SessionOf, SessionPolicies};
 
     #[test]
     fn only_long_policies_of_an_account_that_is_ahead_are_postponed() {
@@ -68,12 +95,39 @@ mod tests {
             let now = Instant::default().after(Duration::from_secs(seconds));
             limit
                 .run(account, now, || Caller::of_session(&records, &session, "root"))
-                .map(Result::unwrap)
+                .map(|(loaded, _)| loaded.unwrap())
                 .is_ok()
         };
         assert_eq!((0..20).filter(|_| is_loaded("greedy", 0, 250)).count(), 9);
         assert!(is_loaded("greedy", 0, 10));
         assert!(is_loaded("other", 0, 250));
         assert!(is_loaded("greedy", 1, 250));
+    }
+
+    #[test]
+    fn an_account_does_not_displace_the_long_policies_of_one_that_has_fewer() {
+        let (limit, records) = (ParsingLimit::default(), Records::default());
+        // The bytes that are parsed for a caller with about 480 kB of policies, which are the same for the same `name`.
+        let parsed = |account: &str, name: u32| {
+            let policy = |number: usize| {
+                let id = format!("{name}x{number}{}", "x".repeat(1850));
+                let text = format!(
+                    r#"{{"Statement":{{"Sid":"{id}","Effect":"Allow","Action":"*","Resource":"*"}}}}"#
+                );
+                SessionPolicies { text: Some(text), ..SessionPolicies::default() }
+            };
+            let mut session = Session::new(DEFAULT_ACCOUNT, SessionOf::Root {}, policy(0), 0, 900, &|| 1);
+            session.inherited = (1..250).map(policy).collect();
+            let load = || Caller::of_session(&records, &session, "root");
+            let (caller, bytes) = limit.run(account, Instant::default(), load).unwrap();
+            let mut caller = caller.unwrap();
+            account.clone_into(&mut caller.identity.account);
+            limit.keep(&Rc::new(caller), bytes);
+            bytes
+        };
+        assert!(parsed("modest", 0) > FREE_BYTES);
+        assert!((1..=6).all(|name| parsed("greedy", name) > FREE_BYTES));
+        assert_eq!((parsed("modest", 0), parsed("greedy", 6)), (0, 0));
+        assert!(parsed("greedy", 1) > FREE_BYTES);
     }
 }

@@ -267,12 +267,12 @@ def test_local_disks_of_one_machine_become_a_deployment_of_three_nodes():
         assert "already formatted" in run("bucketsctl", "format", "--cluster", deployment.file, "--node", first.name).stdout
         clients.give_back(first)
 
-        joined = [NewNode(deployment)]
-        deployment.nodes.append(joined[0])
-        joined.append(NewNode(deployment))
-        for node in joined:
-            clients.take_away(node)
-        deployment.nodes.append(joined[1])
+        joined = []
+        for _ in range(2):
+            joined.append(NewNode(deployment))
+            # Before the clients see it: it does not run yet.
+            clients.take_away(joined[-1])
+            deployment.nodes.append(joined[-1])
         disks = [disk for node in joined for disk in node.prepare()]
         for node in joined:
             node.spawn()

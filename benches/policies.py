@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """Measures what policies cost: requests of root, compared with those of a user with 25 statements to a bucket with 25 more.
 
-    ./benches/policies.py target/release [DIRECTORY]
+    ./benches/policies.py target/release [DIRECTORY [OLD/target/release]]
 
 Two nodes with four disks each, which are directories in DIRECTORY (default: here), coded 2+2. The servers have CPU 0 and the clients have CPU 1.
 One serves root while the other serves the user, and they change places in each round. They run at the same time, because the speed of the machine
-and the work in the background change by more than policies cost.
+and the work in the background change by more than policies cost. With an old build, that one always serves root.
 """
 
 import contextlib
@@ -62,11 +62,11 @@ def run_round(of_root, of_user, keys, options):
 
 
 def compare(name, nodes, keys):
-    orders = (nodes, nodes[::-1])
+    orders = [order for order in (nodes, nodes[::-1]) if order[1] in keys]
     # Also puts the objects.
     for order in orders:
         run_round(*order, keys, (*JOBS[name], "--runtime", "1s", "--warmup", "0s"))
-    rounds = [run_round(*orders[number % 2], keys, (*JOBS[name], "--runtime", "2s", "--prepare=no")) for number in range(ROUNDS)]
+    rounds = [run_round(*orders[number % len(orders)], keys, (*JOBS[name], "--runtime", "2s", "--prepare=no")) for number in range(ROUNDS)]
     ratios = [of_user / of_root for of_root, of_user in rounds]
     micros = statistics.median(of_user for _, of_user in rounds)
     spread = f"rounds from {min(ratios):.3f} to {max(ratios):.3f}"
@@ -75,14 +75,18 @@ def compare(name, nodes, keys):
 
 def main():
     with tempfile.TemporaryDirectory(dir=sys.argv[2] if len(sys.argv) > 2 else ".") as home, contextlib.ExitStack() as stack:
-        keys = {}
-        for folder in ("first", "second"):
-            node = start(sys.argv[1], pathlib.Path(home).absolute() / folder)
-            stack.callback(node.stop)
+        old = sys.argv[3] if len(sys.argv) > 3 else None
+        nodes, keys = [], {}
+        for folder, binaries in (("first", old or sys.argv[1]), ("second", sys.argv[1])):
+            nodes.append(start(binaries, pathlib.Path(home).absolute() / folder))
+            stack.callback(nodes[-1].stop)
+        # The same client for both.
+        nodes[0].binaries = nodes[1].binaries
+        for node in nodes[1:] if old else nodes:
             add_bucket(node)
             keys[node] = add_user(node)
         for name in ("GET 4 KiB, 32 clients", "PUT 4 KiB, 32 clients"):
-            compare(name, list(keys), keys)
+            compare(name, nodes, keys)
 
 
 if __name__ == "__main__":

@@ -395,6 +395,7 @@ fn server_options(config: &NodeConfig, root_key: &Arc<ArcSwap<RootKey>>, cores: 
         trusted_proxies: config.trusted_proxies.clone(),
         accepts_sse_c_over_http: config.sse_c_over_http,
         new_buckets_have_acls: config.access_control_lists,
+        compatibility: config.compatibility,
         serves,
         console: config.console.then(|| Arc::new(Files) as Arc<dyn ConsoleFiles>),
         ..Options::default()

@@ -63,7 +63,7 @@ pub use console::ConsoleFiles;
 pub use events::{Delivered, EventTargets};
 pub use metrics::{Metrics, duration_bounds, metric_header};
 pub use node_admin::NodeAdmin;
-pub use options::{Limits, Options, Process, RootKey, Serves};
+pub use options::{Compatibility, Limits, Options, Process, RootKey, Serves};
 pub use replication_target::{HttpClient, HttpRequest, HttpResponse, Replication, ReplicationTarget};
 pub use span_queue::Spans;
 pub use trace::Trace;

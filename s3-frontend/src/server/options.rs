@@ -14,7 +14,9 @@ use buckets_engine::api::BucketInfo;
 use buckets_identity::IdentityProviders;
 use buckets_policy::Network;
 use ring::digest::{SHA256, digest};
+use serde::Deserialize;
 use std::fmt::Debug;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,6 +68,8 @@ pub struct Options {
     pub accepts_sse_c_over_http: bool,
     /// Whether new buckets have access control lists if the client does not choose.
     pub new_buckets_have_acls: bool,
+    /// See [`Compatibility`].
+    pub compatibility: Compatibility,
     /// Which endpoints are served.
     pub serves: Serves,
     /// Proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` say where a request comes from.
@@ -93,6 +97,29 @@ pub struct Options {
     pub usage: Arc<NodeUsage>,
     /// See [`Limits`].
     pub limits: Limits,
+}
+
+/// Whose behaviour a server has in the places where AWS and MinIO differ that docs/minio.md lists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Compatibility {
+    /// As AWS.
+    #[default]
+    Aws,
+    /// As MinIO, for applications that were written for it.
+    Minio,
+}
+
+impl FromStr for Compatibility {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Compatibility, &'static str> {
+        match name {
+            "aws" => Ok(Compatibility::Aws),
+            "minio" => Ok(Compatibility::Minio),
+            _ => Err("expected `aws` or `minio`"),
+        }
+    }
 }
 
 /// The endpoints of a server.
@@ -151,6 +178,7 @@ impl Default for Options {
             accepts_simple_signatures: false,
             accepts_sse_c_over_http: false,
             new_buckets_have_acls: false,
+            compatibility: Compatibility::default(),
             trusted_proxies: Vec::new(),
             serves: Serves::default(),
             audit: None,

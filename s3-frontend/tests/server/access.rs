@@ -52,7 +52,7 @@ pub fn tags_of_bucket(method: &str, parameters: &str) -> Request {
 }
 
 /// An unsigned request.
-async fn anonymous(fixture: &Fixture, method: &str, target: &str, body: &str) -> crate::client::Reply {
+pub async fn anonymous(fixture: &Fixture, method: &str, target: &str, body: &str) -> crate::client::Reply {
     let mut client = fixture.client().await;
     let length = body.len();
     client

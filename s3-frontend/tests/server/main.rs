@@ -13,6 +13,7 @@ mod bodies;
 mod browsers;
 mod buckets;
 mod client;
+mod compatibility;
 mod connections;
 mod documents;
 mod events;

@@ -6,6 +6,7 @@ use crate::age::AgeLimit;
 use crate::https::CertificateFiles;
 use crate::size::ByteSize;
 use crate::tls::TlsSection;
+use buckets_s3::server::Compatibility;
 use std::path::PathBuf;
 
 /// The flags of `bucketsd`. A flag overrides the same setting of the configuration file.
@@ -93,6 +94,9 @@ pub struct NodeArgs {
     /// Accept clients' encryption keys (SSE-C) over plain HTTP, where others on the network can read them
     #[arg(long)]
     pub sse_c_over_http: bool,
+    /// aws, or minio for applications that were written for MinIO: see "Compatibility with MinIO" in docs/minio.md [default: aws]
+    #[arg(long, value_name = "SERVER")]
+    pub compatibility: Option<Compatibility>,
     /// Format of log lines [default: human]
     #[arg(long, value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
@@ -128,6 +132,7 @@ impl NodeArgs {
             master_keys: self.master_keys.or(file.master_keys),
             master_keys_command: self.master_keys_command.or(file.master_keys_command),
             sse_c_over_http: self.sse_c_over_http || file.sse_c_over_http,
+            compatibility: self.compatibility.or(file.compatibility),
             log: LogSection {
                 format: self.log_format.or(file.log.format),
                 level: self.log_level.or(file.log.level),

@@ -12,6 +12,7 @@ use crate::telemetry::TelemetrySection;
 use crate::tls::TlsSection;
 use crate::toml_file;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
+use buckets_s3::server::Compatibility;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
@@ -70,6 +71,8 @@ pub struct ConfigFile {
     pub master_keys_command: Option<String>,
     /// Whether clients may send encryption keys over plain HTTP.
     pub sse_c_over_http: bool,
+    /// Whose behaviour the node has where AWS and MinIO differ.
+    pub compatibility: Option<Compatibility>,
     pub log: LogSection,
     pub audit: AuditSection,
     pub events: EventsSection,

@@ -29,6 +29,7 @@ use buckets_engine::node::{DAY, ScrubOptions};
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
 use buckets_ring::Endpoint;
 use buckets_s3::Network;
+use buckets_s3::server::Compatibility;
 use disks::absolute;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
@@ -99,6 +100,8 @@ pub struct NodeConfig {
     pub master_keys: Option<KeySource>,
     /// Whether clients may send encryption keys over plain HTTP.
     pub sse_c_over_http: bool,
+    /// Whose behaviour the node has where AWS and MinIO differ.
+    pub compatibility: Compatibility,
     pub log_format: LogFormat,
     /// Log level or filter.
     pub log_level: String,
@@ -274,6 +277,7 @@ impl NodeArgs {
                 }
             },
             sse_c_over_http: file.sse_c_over_http,
+            compatibility: file.compatibility.unwrap_or_default(),
             log_format: file.log.format.unwrap_or_default(),
             log_level: log_filter(file.log.level)?,
             audit: file.audit,

@@ -29,6 +29,7 @@ const FULL: &str = r#"
     domains = ["s3.example.com", "localhost"]
     master_keys = "master.keys"
     access_control_lists = true
+    compatibility = "minio"
     [log]
     format = "json"
     level = "debug"
@@ -56,6 +57,7 @@ fn every_setting_of_the_file_is_used() {
     assert_eq!((config.region.as_str(), config.log_level.as_str()), ("eu-central-1", "debug"));
     assert_eq!(config.domains, ["s3.example.com", "localhost"]);
     assert!(config.access_control_lists);
+    assert_eq!(config.compatibility, Compatibility::Minio);
     let websites = config.websites.unwrap();
     assert_eq!((websites.listen.port(), websites.domains), (9102, vec!["web.example.com".to_owned()]));
     assert_eq!(config.log_format, LogFormat::Json);
@@ -117,6 +119,7 @@ fn flags_override_the_file() {
         cache: Some(ByteSize(1)),
         domains: vec!["s3.test".to_owned()],
         log_format: Some(LogFormat::Human),
+        compatibility: Some(Compatibility::Aws),
         upload_age_max: Some(AgeLimit(None)),
         ..args
     };
@@ -127,6 +130,7 @@ fn flags_override_the_file() {
     assert_eq!(config.domains, ["s3.test"]);
     assert_eq!(config.upload_age_max, None);
     assert_eq!(config.log_format, LogFormat::Human);
+    assert_eq!(config.compatibility, Compatibility::Aws);
 }
 
 #[test]
@@ -137,6 +141,7 @@ fn without_a_file_there_are_defaults() {
     assert_eq!((config.cores, config.cache_bytes), (None, None));
     assert_eq!(config.upload_age_max, Some(Duration::from_secs(7 * 86_400)));
     assert_eq!(config.pack_after, Some(Duration::from_secs(180)));
+    assert_eq!(config.compatibility, Compatibility::Aws);
     assert_eq!(config.credentials_file, Path::new("/home/op/.config/buckets/credentials.toml"));
     assert!(!config.dev);
 }

@@ -6,6 +6,7 @@ import threading
 import pytest
 
 from bodies import MIB, assert_same, body, md5
+from bucketsd import Bucketsd
 from errors import refused
 from machine import slowness
 
@@ -290,6 +291,15 @@ def test_uploads_are_listed_page_by_page(s3, bucket):
     assert [item["Key"] for item in page["Uploads"]] == ["b/1", "b/2"]
     page = s3.list_multipart_uploads(Bucket=bucket, KeyMarker="a")
     assert [item["Key"] for item in page["Uploads"]] == ["b/1", "b/2", "c", "日本"]
+
+
+def test_a_node_behaves_as_minio_with_the_flag():
+    with Bucketsd(k=1, m=1, arguments=["--compatibility", "minio"]).format() as server:
+        s3 = server.start().client()
+        s3.create_bucket(Bucket="migrated")
+        upload_id = begin(s3, "migrated", ACL="public-read")
+        (listed,) = s3.list_multipart_uploads(Bucket="migrated", Prefix="k", KeyMarker="k")["Uploads"]
+        assert (listed["UploadId"], listed["StorageClass"], listed["Owner"]["ID"]) == (upload_id, "", "")
 
 
 def test_parts_can_be_copied_from_objects(s3, bucket):

@@ -346,7 +346,8 @@ impl Acl {
     }
 }
 
-/// Who owns or did something, as documents name them.
+/// Who owns or did something, as documents name them. The default has an empty id and name.
+#[derive(Default)]
 pub(crate) struct Owner {
     canonical_id: String,
     name: String,

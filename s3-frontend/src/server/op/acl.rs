@@ -7,6 +7,7 @@ use crate::server::access::acl::Acl;
 use crate::server::access::bucket::{BucketAccess, Ownership};
 use crate::server::call::{Call, version_header};
 use crate::server::op::object_tagging::set_header;
+use crate::server::options::Compatibility;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{ACL, AccountId, BucketDocument, ChangeableHeader, ObjectHeaders};
@@ -96,9 +97,11 @@ pub(crate) fn add_to_new_object(call: &Call<'_>, headers: &mut ObjectHeaders) ->
     let has_grants = call.head.headers().any(|(name, _)| name.starts_with("x-amz-grant-"));
     let bucket = call.allowed_bucket()?;
     if !bucket.has_acls() {
-        return match has_grants || canned.is_some_and(|name| !HARMLESS.contains(&name)) {
-            true => Err(Code::AccessControlListNotSupported.into()),
-            false => Ok(()),
+        let asks_for_list = has_grants || canned.is_some_and(|name| !HARMLESS.contains(&name));
+        return match call.options.compatibility {
+            Compatibility::Aws if asks_for_list => Err(Code::AccessControlListNotSupported.into()),
+            // No list is stored, so the object also stays private if the bucket enables lists later.
+            Compatibility::Aws | Compatibility::Minio => Ok(()),
         };
     }
     let bucket_owner = bucket.info.owner;

@@ -11,10 +11,12 @@ use crate::server::access::initiator::Initiator;
 use crate::server::call::Call;
 use crate::server::op::list_objects::{KeyEncoding, behind_prefix};
 use crate::server::op::list_parts::number;
+use crate::server::options::Compatibility;
 use crate::server::response::Response;
 use buckets_engine::api::{ACL, ListUploadsRequest};
 
 pub(crate) async fn list_multipart_uploads(call: &Call<'_>) -> S3Result<Response> {
+    let is_as_minio = call.options.compatibility == Compatibility::Minio;
     let keys = KeyEncoding::parse(call.query("encoding-type"))?;
     let prefix = call.query("prefix").unwrap_or_default();
     let delimiter = call.query("delimiter").filter(|delimiter| !delimiter.is_empty());
@@ -31,6 +33,9 @@ pub(crate) async fn list_multipart_uploads(call: &Call<'_>) -> S3Result<Response
     let after_upload = after_upload.transpose()?;
     let after = match behind_prefix(key_marker, prefix, delimiter) {
         "" => None,
+        // MinIO lists the uploads of the key that is the prefix, even if that key is the marker. No page has such a marker for the next one:
+        // a key comes with an upload, and a common prefix is longer than the prefix. So paging never starts again.
+        key if is_as_minio && key == prefix && after_upload.is_none() => None,
         key if key == key_marker => Some((key.to_owned(), after_upload)),
         common => Some((common.to_owned(), None)),
     };
@@ -50,8 +55,9 @@ pub(crate) async fn list_multipart_uploads(call: &Call<'_>) -> S3Result<Response
     keys.write(&mut xml, "KeyMarker", key_marker);
     xml.text("UploadIdMarker", upload_marker);
     let is_truncated = page.next.is_some();
-    // The last page has markers, too, as at AWS.
-    let last = || page.uploads.last().map(|last| (last.key.clone(), Some(last.upload)));
+    // The last page has markers, too, as at AWS. At MinIO, they are empty.
+    let last =
+        || page.uploads.last().filter(|_| !is_as_minio).map(|last| (last.key.clone(), Some(last.upload)));
     let (next_key, next_upload) = page.next.or_else(last).unwrap_or_default();
     keys.write(&mut xml, "NextKeyMarker", &next_key);
     xml.text("NextUploadIdMarker", &next_upload.map(format_upload_id).unwrap_or_default());
@@ -68,13 +74,17 @@ pub(crate) async fn list_multipart_uploads(call: &Call<'_>) -> S3Result<Response
         xml.open("Upload");
         keys.write(&mut xml, "Key", &upload.key);
         xml.text("UploadId", &format_upload_id(upload.upload));
-        // As in other listings, anonymous callers do not learn who the owners are.
-        if call.caller.is_some() {
+        if is_as_minio {
+            // MinIO has these elements and the storage class, but leaves them empty.
+            Owner::default().write(&mut xml, "Initiator");
+            Owner::default().write(&mut xml, "Owner");
+        } else if call.caller.is_some() {
+            // As in other listings, anonymous callers do not learn who the owners are.
             Initiator::from_stored(&upload.initiator).shown(may_know_people).write(&mut xml, "Initiator");
             let owner = Owner::of_stored(header_of(&upload.headers, ACL).filter(|_| bucket.has_acls()));
             owner.as_ref().unwrap_or(&of_bucket).write(&mut xml, "Owner");
         }
-        xml.text("StorageClass", storage_class(&upload.headers));
+        xml.text("StorageClass", if is_as_minio { "" } else { storage_class(&upload.headers) });
         xml.date("Initiated", upload.initiated_unix_ms);
         if let Some((algorithm, kind)) = upload.checksum {
             xml.text("ChecksumAlgorithm", checksum::names(algorithm).name);

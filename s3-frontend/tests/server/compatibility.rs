@@ -1,0 +1,212 @@
+//! Where a server behaves as AWS by default, and as MinIO if its options say so.
+
+use crate::access::{anonymous, policy_of, put_policy, user};
+use crate::browsers::{form, signed};
+use crate::client::{Client, Reply, Request};
+use crate::fixture::{Fixture, with_options};
+use buckets_s3::server::{Compatibility, Options};
+use serde_json::json;
+
+const BOTH: [Compatibility; 2] = [Compatibility::Aws, Compatibility::Minio];
+const ENABLE_ACLS: &str =
+    "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
+const TO_EVERYBODY: [(&str, &str); 2] = [
+    ("x-amz-acl", "public-read-write"),
+    ("x-amz-grant-read", "uri=\"http://acs.amazonaws.com/groups/global/AllUsers\""),
+];
+
+/// Runs `test` with a client that has created `/bucket`.
+fn with_compatibility<F: Future<Output = ()>>(
+    compatibility: Compatibility,
+    test: impl Fn(Fixture, Client) -> F,
+) {
+    with_options(0, Options { compatibility, ..Options::default() }, async |fixture| {
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        test(fixture, root).await;
+    });
+}
+
+/// The replies to a PUT of `put`, a copy to `copy`, and the start of an upload to `parts`, all with this header.
+async fn write_with(client: &mut Client, (name, value): (&str, &str)) -> [Reply; 3] {
+    client.put("/bucket/source", "content").await.expect(200);
+    let request = |method: &str, target: &str| Request::new(method, target).header(name, value);
+    [
+        client.send(request("PUT", "/bucket/put").body("content")).await,
+        client.send(request("PUT", "/bucket/copy").header("x-amz-copy-source", "/bucket/source")).await,
+        client.send(request("POST", "/bucket/parts?uploads")).await,
+    ]
+}
+
+/// Uploads the object `form` as `public-read`.
+async fn post_public_form(fixture: &Fixture) -> Reply {
+    let conditions =
+        r#"{"bucket":"bucket"},{"key":"form"},{"acl":"public-read"},["starts-with","$x-amz-credential",""]"#;
+    let fields = signed(&[("key", "form"), ("acl", "public-read")], conditions);
+    let mut browser = fixture.client().await;
+    browser.write(form(&fields, "content")).await;
+    browser.reply("POST").await
+}
+
+/// Starts an upload for each key, and returns their ids.
+async fn begin_uploads(client: &mut Client, keys: &[&str]) -> Vec<String> {
+    let mut uploads = Vec::new();
+    for key in keys {
+        let reply = client.post(&format!("/bucket/{key}?uploads"), "").await.expect(200);
+        uploads.push(reply.element("UploadId").unwrap());
+    }
+    uploads
+}
+
+/// The ids of the uploads and the common prefixes of all pages.
+async fn list_in_pages(client: &mut Client, parameters: &str) -> (Vec<String>, Vec<String>) {
+    let (mut uploads, mut prefixes, mut markers) = (Vec::new(), Vec::new(), String::new());
+    for _ in 0..20 {
+        let query = format!("{parameters}{markers}").replace('/', "%2F");
+        let page = client.get(&format!("/bucket?uploads&{query}")).await.expect(200);
+        uploads.extend(page.elements("UploadId"));
+        prefixes.extend(page.elements("CommonPrefixes><Prefix"));
+        if page.element("IsTruncated").unwrap() == "false" {
+            return (uploads, prefixes);
+        }
+        let [key, upload] = ["NextKeyMarker", "NextUploadIdMarker"].map(|name| page.element(name).unwrap());
+        markers = format!("&key-marker={key}&upload-id-marker={upload}");
+    }
+    panic!("the pages of {parameters} do not end");
+}
+
+#[test]
+fn as_aws_grants_are_refused_where_lists_are_disabled() {
+    with_compatibility(Compatibility::Aws, |fixture, mut root| async move {
+        for header in TO_EVERYBODY {
+            for reply in write_with(&mut root, header).await {
+                reply.expect_error(400, "AccessControlListNotSupported");
+            }
+        }
+        post_public_form(&fixture).await.expect_error(400, "AccessControlListNotSupported");
+    });
+}
+
+#[test]
+fn as_minio_grants_are_ignored_where_lists_are_disabled() {
+    for header in TO_EVERYBODY {
+        with_compatibility(Compatibility::Minio, |fixture, mut root| async move {
+            let [_, _, begun] = write_with(&mut root, header).await.map(|reply| reply.expect(200));
+            let upload = format!("/bucket/parts?uploadId={}", begun.element("UploadId").unwrap());
+            let part = root.put(&format!("{upload}&partNumber=1"), "content").await.expect(200);
+            let etag = part.header("etag").unwrap();
+            let parts = format!(
+                "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload>"
+            );
+            root.post(&upload, parts).await.expect(200);
+            post_public_form(&fixture).await.expect(204);
+
+            // The objects are private, and stay so when lists are enabled.
+            for _ in 0..2 {
+                for target in ["/bucket/put", "/bucket/copy", "/bucket/parts", "/bucket/form"] {
+                    let object = root.get(target).await.expect(200);
+                    assert_eq!((object.text().as_str(), object.header(header.0)), ("content", None));
+                    anonymous(&fixture, "GET", target, "").await.expect_error(403, "AccessDenied");
+                    // MinIO's SDK for Go calls this list `private`.
+                    let acl = root.get(&format!("{target}?acl")).await.expect(200);
+                    assert_eq!(acl.elements("Permission"), ["FULL_CONTROL"]);
+                    assert_eq!(acl.element("URI"), None);
+                }
+                root.put("/bucket?ownershipControls", ENABLE_ACLS).await.expect(200);
+            }
+        });
+    }
+}
+
+#[test]
+fn as_minio_only_lists_of_new_objects_are_ignored_and_only_where_lists_are_disabled() {
+    with_compatibility(Compatibility::Minio, |fixture, mut root| async move {
+        let public = |target: &str| Request::new("PUT", target).header("x-amz-acl", "public-read");
+        root.send(public("/bucket/key")).await.expect(200);
+        for target in ["/bucket?acl", "/bucket/key?acl"] {
+            root.send(public(target)).await.expect_error(400, "AccessControlListNotSupported");
+        }
+        root.put("/bucket?ownershipControls", ENABLE_ACLS).await.expect(200);
+        root.send(public("/bucket/key")).await.expect(200);
+        anonymous(&fixture, "GET", "/bucket/key", "").await.expect(200);
+    });
+}
+
+#[test]
+fn as_minio_policies_see_the_ignored_headers() {
+    with_compatibility(Compatibility::Minio, |fixture, mut root| async move {
+        let objects = "arn:aws:s3:::bucket/*";
+        let allow =
+            json!({ "Effect": "Allow", "Action": ["s3:PutObject", "s3:GetObject"], "Resource": objects });
+        put_policy(&fixture, "objects", [allow]).await;
+        let mut writer = user(&fixture, "writer", &["objects"]).await;
+        for (name, value) in TO_EVERYBODY {
+            for reply in write_with(&mut writer, (name, value)).await {
+                reply.expect(200);
+            }
+            let key = format!("s3:{name}");
+            let deny = json!({
+                "Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": objects,
+                "Condition": { "StringEquals": { key: value } },
+            });
+            let reply = root.put("/bucket?policy", policy_of([deny])).await;
+            assert!(reply.status < 300, "{}", reply.text());
+            for reply in write_with(&mut writer, (name, value)).await {
+                reply.expect_error(403, "AccessDenied");
+            }
+        }
+    });
+}
+
+#[test]
+fn uploads_are_listed_as_aws_or_minio_lists_them() {
+    for compatibility in BOTH {
+        with_compatibility(compatibility, |_, mut root| async move {
+            let uploads = begin_uploads(&mut root, &["dir/key", "dir/key"]).await;
+            let target = "/bucket?uploads&prefix=dir%2Fkey&delimiter=%2F&encoding-type=url";
+            let page = root.get(target).await.expect(200);
+            assert_eq!(page.elements("UploadId"), uploads);
+            assert_eq!(page.elements("Prefix"), ["dir/key"]);
+            let is_as_minio = compatibility == Compatibility::Minio;
+            for name in ["NextKeyMarker", "NextUploadIdMarker", "ID", "DisplayName", "StorageClass"] {
+                let texts = page.elements(name);
+                assert!(!texts.is_empty(), "{name}");
+                assert!(texts.iter().all(|text| text.is_empty() == is_as_minio), "{name}: {texts:?}");
+            }
+
+            let page = root.get(&format!("{target}&key-marker=dir%2Fkey")).await.expect(200);
+            assert_eq!(page.elements("UploadId"), if is_as_minio { uploads } else { Vec::new() });
+            // Other markers are exclusive.
+            let page = root.get("/bucket?uploads&key-marker=dir%2Fkey").await.expect(200);
+            assert_eq!(page.element("UploadId"), None);
+        });
+    }
+}
+
+#[test]
+fn pages_have_each_upload_once_with_either_compatibility() {
+    for compatibility in BOTH {
+        with_compatibility(compatibility, |_, mut root| async move {
+            let all =
+                begin_uploads(&mut root, &["a", "a", "a", "a/", "a/", "a/1", "a/b/1", "ab", "b/1", "c"])
+                    .await;
+            let cases: [(&str, &[usize], &[&str]); 6] = [
+                ("prefix=", &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9], &[]),
+                ("prefix=a", &[0, 1, 2, 3, 4, 5, 6, 7], &[]),
+                ("prefix=a/", &[3, 4, 5, 6], &[]),
+                ("delimiter=/", &[0, 1, 2, 7, 9], &["a/", "b/"]),
+                ("delimiter=/&prefix=a", &[0, 1, 2, 7], &["a/"]),
+                ("delimiter=/&prefix=a/", &[3, 4, 5], &["a/b/"]),
+            ];
+            for (parameters, positions, expected_prefixes) in cases {
+                let expected: Vec<String> = positions.iter().map(|at| all[*at].clone()).collect();
+                for max in [1, 2, 1000] {
+                    let parameters = format!("{parameters}&max-uploads={max}");
+                    let (uploads, prefixes) = list_in_pages(&mut root, &parameters).await;
+                    assert_eq!(uploads, expected, "{parameters}");
+                    assert_eq!(prefixes, expected_prefixes, "{parameters}");
+                }
+            }
+        });
+    }
+}

@@ -5,9 +5,11 @@ module proxy for the first run.
     ./test.sh e2e                                         # once: builds the binaries and the venv
     target/e2e-venv/bin/python tools/tests/minio_go.py            # all of them, about five minutes
     target/e2e-venv/bin/python tools/tests/minio_go.py --http     # over HTTP only
+    target/e2e-venv/bin/python tools/tests/minio_go.py --aws      # with the default behaviour of the server
 
-Prints one line per test: PASS, FAIL with the reason, NA if the server does not implement something, or AWS where the test expects what
-AWS does not do. The exit code is 1 if a test failed. The tests (Apache 2.0) are downloaded as a Go module and kept below target/.
+The server runs with `--compatibility minio`. Prints one line per test: PASS, FAIL with the reason, or NA if the server does not implement
+something. Only with --aws, a test that fails because it expects what AWS does not do is printed as AWS, and does not count as failed.
+The exit code is 1 if a test failed. The tests (Apache 2.0) are downloaded as a Go module and kept below target/.
 """
 
 import argparse
@@ -26,7 +28,7 @@ from bucketsd import ACCESS_KEY, SECRET_KEY, TARGET, Bucketsd, free_port  # noqa
 from page import write_row  # noqa: E402
 from test_https import self_signed  # noqa: E402
 
-# What AWS does where the tests expect something else, by a part of the message. docs/clients.md explains these.
+# For --aws: what AWS does where the tests expect something else, by a part of the message. docs/clients.md explains these.
 NOT_AS_AWS = {
     "ListMultipartUploads-": "AWS lists uploads with their owner and storage class, and only those after the key of the marker",
     "The bucket does not allow ACLs": "AWS refuses or applies an access control list, and never ignores it",
@@ -66,8 +68,8 @@ def build():
     return program
 
 
-def run(program, address, https):
-    """Runs all tests and counts the results."""
+def run(program, address, https, expected_failures):
+    """Runs all tests and counts the results. `expected_failures` is NOT_AS_AWS, or empty."""
     environment = {
         **os.environ,
         **NOTIFY,
@@ -93,7 +95,7 @@ def run(program, address, https):
                 continue
             status = result.get("status", "?")
             why = [str(result[name]) for name in ("message", "error", "alert") if result.get(name)]
-            known = next((known for part, known in NOT_AS_AWS.items() if part in " ".join(why)), None)
+            known = next((known for part, known in expected_failures.items() if part in " ".join(why)), None)
             if status == "FAIL" and known:
                 status, why = "AWS", [known]
             results[status] += 1
@@ -106,6 +108,7 @@ def run(program, address, https):
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--http", action="store_true", help="leave out HTTPS")
+    arguments.add_argument("--aws", action="store_true", help="run the server without `--compatibility minio`")
     asked = arguments.parse_args()
     if not shutil.which("go"):
         sys.exit("go is not installed: https://go.dev/doc/install")
@@ -119,15 +122,18 @@ def main():
         keys.touch(0o600)
         keys.write_text("01" * 32)
         server.arguments += ["--master-keys", keys]
+        if not asked.aws:
+            server.arguments += ["--compatibility", "minio"]
+        setting = "default" if asked.aws else "`--compatibility minio`"
         server.start()
         for https in (False, True)[: 1 if asked.http else 2]:
             address = f"localhost:{port}" if https else f"localhost:{server.port}"
             protocol = "HTTPS" if https else "HTTP"
             print(f"\n{protocol}", flush=True)
             server.client().create_bucket(Bucket=NOTIFY["NOTIFY_BUCKET"])
-            results = run(program, address, https)
+            results = run(program, address, https, NOT_AS_AWS if asked.aws else {})
             print(", ".join(f"{count} {status}" for status, count in sorted(results.items())))
-            write_row(f"{protocol}, minio-go {VERSION}", *(str(results[status]) for status in ("PASS", "FAIL", "NA", "AWS")))
+            write_row(f"{protocol}, {setting}, minio-go {VERSION}", *(str(results[status]) for status in ("PASS", "FAIL", "NA", "AWS")))
             failed += results["FAIL"]
     sys.exit(1 if failed else 0)
 

@@ -52,6 +52,7 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
             generation: 8,
             k: 2,
             m: 2,
+            narrowed_by: u8::from(number == 2),
             block_bytes: 262_144,
             disks: vec![3, 0, 1, 2],
             missing: 0b100,

@@ -136,12 +136,22 @@ pub struct Placement {
     pub k: u8,
     /// Number of parity chunks.
     pub m: u8,
+    /// How many more data chunks a large part would have got. Reads and repairs do not depend on it.
+    pub narrowed_by: u8,
     /// Size of a full block in bytes.
     pub block_bytes: u32,
     /// For each chunk, the number of its disk's place in the partition; `k + m` entries.
     pub disks: Vec<u8>,
     /// Bit `i`: chunk `i` was not written and has to be rebuilt.
     pub missing: u32,
+}
+
+impl Placement {
+    /// The data chunks that a large part would have got. A narrow part has little padding, but more parity for each byte than a pack. So it is
+    /// worth packing if it would have much padding with this many.
+    fn full_k(&self) -> u64 {
+        u64::from(self.k) + u64::from(self.narrowed_by)
+    }
 }
 
 impl Part {
@@ -278,7 +288,7 @@ impl Manifest {
                     &parts[..],
                     [Part { size, encrypted_as, uncompressed_len: None, placement, .. }]
                         if *size == self.small_len()
-                            && has_much_padding(size.div_ceil(u64::from(placement.k)))
+                            && has_much_padding(size.div_ceil(placement.full_k()))
                             && encrypted_as.is_none_or(|id| id == self.object)
                 )
             }

@@ -11,6 +11,8 @@
 //! - For each disk out of service the part has one data chunk less, so that it keeps its M parity chunks. Where there is only one data chunk,
 //!   the chunks of these disks are missing, and are written when the disks are back. Slow and full disks get no chunk either, as long as the
 //!   part keeps M parity chunks.
+//! - A small body of known length is *narrow*: it has only the data chunks with which it takes the fewest pages, and all M parity chunks. So it
+//!   survives the loss of any M disks, and its write survives as many failures as that of a large body. It lacks nothing, and is not repaired.
 //! - None of this applies to a copy that replaces a stored part, which may have all its chunks: the copy has all K+M, or
 //!   it is given up.
 
@@ -31,7 +33,7 @@ use buckets_md5::Md5;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::{BucketId, ObjectId};
 use buckets_ring::placement;
-use buckets_stripe::{Codec, StripeLayout};
+use buckets_stripe::{Codec, StripeLayout, data_chunks_for};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{Either, join_all, select};
@@ -70,7 +72,7 @@ pub(crate) async fn write_part<B: BodySource>(
     body: &mut B,
     digest: &mut BodyDigest,
 ) -> Result<Part, ObjectError> {
-    let place = || PartWriter::place(core, object, owner, &[], Wanted::Enough);
+    let place = || PartWriter::place(core, object, owner, length, &[], Wanted::Enough);
     let mut writer = place()?;
     match writer.run(place, length, body, digest).await {
         Ok(size) if writer.is_safe() => Ok(writer.into_part(size)),
@@ -115,7 +117,7 @@ async fn copy_part(
 ) -> Result<Part, ObjectError> {
     let _turn = core.wait_to_copy_part(part.size).await;
     let object = ObjectId::from_random(core.env.random_id());
-    let place = || PartWriter::place(core, object, owner, lost, wanted);
+    let place = || PartWriter::place(core, object, owner, Some(part.size), lost, wanted);
     let mut writer = place()?;
     let stream = PartStream::new(core, part, 0..part.size, &Rc::new(owner.clone()))?;
     let (k, n) = (writer.codec.k() as u64, writer.disks.len() as u64);
@@ -164,6 +166,8 @@ struct PartWriter<'a> {
     target: NewPlacement,
     codec: Rc<Codec>,
     layout: StripeLayout,
+    /// See [`Placement::narrowed_by`].
+    narrowed_by: u8,
     /// For each chunk, the index of its disk in `target`.
     places: Vec<u8>,
     /// For each chunk, its disk; `None` if that is absent, or if writing the chunk failed.
@@ -183,11 +187,12 @@ struct PartWriter<'a> {
 }
 
 impl<'a> PartWriter<'a> {
-    /// Chooses the disks and the erasure code.
+    /// Chooses the disks and the erasure code. `length` is that of the body as it is stored.
     fn place(
         core: &'a Rc<Core>,
         object: ObjectId,
         owner: &ChunkOwner,
+        length: Option<u64>,
         without: &[DiskIndex],
         wanted: Wanted,
     ) -> Result<PartWriter<'a>, ObjectError> {
@@ -219,15 +224,25 @@ impl<'a> PartWriter<'a> {
                     planned.n()
                 ))
             })?;
+        let k = match length {
+            Some(length) if wanted == Wanted::Enough && !is_pack => {
+                data_chunks_for(length, possible.k(), possible.m())
+            }
+            _ => possible.k(),
+        };
+        let narrowed_by = possible.k() - k;
+        // The order begins at a random place, so narrow parts are spread evenly.
+        places.truncate(usize::from(possible.n() - narrowed_by));
         let quorum = match wanted {
-            Wanted::Enough if !is_pack => possible.write_quorum(),
+            // At least k + 1.
+            Wanted::Enough if !is_pack => possible.write_quorum() - narrowed_by,
             // A pack replaces copies of its bodies, so it needs all its chunks, too. Otherwise it is written again to the disks that are left.
             Wanted::Enough | Wanted::All => possible.n(),
         };
         // Only a part with a single data chunk needs more disks than these for its parity.
-        let coding = Coding::new(possible.k(), planned.m()).unwrap_or(possible);
+        let coding = Coding::new(k, planned.m()).unwrap_or(possible);
         let absent = order.as_slice().iter().copied().filter(|place| !places.contains(place));
-        let absent: Vec<u8> = absent.take(usize::from(coding.n() - possible.n())).collect();
+        let absent: Vec<u8> = absent.take(usize::from(coding.m() - possible.m())).collect();
         let codec = core.codecs.of(coding);
         let layout = match StripeLayout::from_stored(coding.k(), PACK_BLOCK_BYTES) {
             Some(of_packs) if is_pack => of_packs,
@@ -245,6 +260,7 @@ impl<'a> PartWriter<'a> {
             target,
             codec,
             layout,
+            narrowed_by,
             places,
             disks,
             present,
@@ -524,6 +540,7 @@ impl<'a> PartWriter<'a> {
             generation: self.target.generation,
             k: self.codec.k() as u8,
             m: self.codec.m() as u8,
+            narrowed_by: self.narrowed_by,
             block_bytes: self.layout.block_bytes(),
             disks: self.places.iter().map(|place| self.target.first_place + place).collect(),
             missing,

@@ -40,6 +40,7 @@ fn example() -> Manifest {
                         generation: 70_000,
                         k: 2,
                         m: 2,
+                        narrowed_by: if number == 1 { 6 } else { 0 },
                         block_bytes: 262_144,
                         disks: vec![3, 0, 1, 2],
                         missing: 0b100,

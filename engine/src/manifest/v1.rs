@@ -553,10 +553,15 @@ fn put_part(out: &mut BytesMut, part: &Part) {
     out.put_slice(part.object.as_bytes());
     out.put_u16_le(part.number);
     out.put_u64_le(part.size);
-    out.put_u8(u8::from(part.encrypted_as.is_some()) | u8::from(part.uncompressed_len.is_some()) << 1);
+    let placement = &part.placement;
+    let is_narrow = placement.narrowed_by > 0;
+    let transformed = u8::from(part.encrypted_as.is_some()) | u8::from(part.uncompressed_len.is_some()) << 1;
+    out.put_u8(transformed | u8::from(is_narrow) << 2);
     part.encrypted_as.iter().for_each(|id| out.put_slice(id.as_bytes()));
     part.uncompressed_len.iter().for_each(|len| out.put_u64_le(*len));
-    let placement = &part.placement;
+    if is_narrow {
+        out.put_u8(placement.narrowed_by);
+    }
     out.put_u16_le(placement.partition);
     out.put_u32_le(placement.generation);
     out.put_u8(placement.k);
@@ -572,11 +577,13 @@ fn part(fields: &mut Fields<'_>) -> Result<Part, BadField> {
     let number = fields.u16()?;
     let size = fields.u64()?;
     let flags = fields.u8()?;
-    if flags > 3 {
+    if flags > 7 {
         return Err(BadField::Invalid("the flags of a part"));
     }
     let encrypted_as = if flags & 1 != 0 { Some(ObjectId::from_bytes(fields.array()?)) } else { None };
     let uncompressed_len = if flags & 2 != 0 { Some(fields.u64()?) } else { None };
+    let is_narrow = flags & 4 != 0;
+    let narrowed_by = if is_narrow { fields.u8()? } else { 0 };
     let partition = fields.u16()?;
     let generation = fields.u32()?;
     let (k, m) = (fields.u8()?, fields.u8()?);
@@ -584,7 +591,7 @@ fn part(fields: &mut Fields<'_>) -> Result<Part, BadField> {
     let missing = fields.u32()?;
     let disks = fields.take(usize::from(k) + usize::from(m))?.to_vec();
     // `missing` has a bit for each chunk.
-    if k == 0 || block_bytes == 0 || disks.len() > u32::BITS as usize {
+    if k == 0 || block_bytes == 0 || disks.len() > u32::BITS as usize || is_narrow && narrowed_by == 0 {
         return Err(BadField::Invalid("a placement"));
     }
     if encrypted_as.is_some() && !packages::is_stored_len(size) {
@@ -596,7 +603,7 @@ fn part(fields: &mut Fields<'_>) -> Result<Part, BadField> {
         size,
         encrypted_as,
         uncompressed_len,
-        placement: Placement { partition, generation, k, m, block_bytes, disks, missing },
+        placement: Placement { partition, generation, k, m, narrowed_by, block_bytes, disks, missing },
     })
 }
 

@@ -470,7 +470,15 @@ pub(super) fn check_length(length: Option<u64>) -> Result<(), ObjectError> {
 
 /// An empty part has no chunks.
 fn empty_part(object: ObjectId, number: u16) -> Part {
-    let placement =
-        Placement { partition: 0, generation: 0, k: 1, m: 0, block_bytes: 4096, disks: vec![0], missing: 1 };
+    let placement = Placement {
+        partition: 0,
+        generation: 0,
+        k: 1,
+        m: 0,
+        narrowed_by: 0,
+        block_bytes: 4096,
+        disks: vec![0],
+        missing: 1,
+    };
     Part { object, number, size: 0, encrypted_as: None, uncompressed_len: None, placement }
 }

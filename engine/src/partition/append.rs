@@ -130,8 +130,16 @@ mod tests {
         let object = ObjectId::from_bytes([1; 16]);
         let part = |number| {
             let (k, m, disks) = (1, 1, vec![0, 1]);
-            let placement =
-                Placement { partition: 0, generation: 1, k, m, block_bytes: 4096, disks, missing: 0 };
+            let placement = Placement {
+                partition: 0,
+                generation: 1,
+                k,
+                m,
+                narrowed_by: 0,
+                block_bytes: 4096,
+                disks,
+                missing: 0,
+            };
             Part { object, number, size: 1, encrypted_as: None, uncompressed_len: None, placement }
         };
         let added = || {

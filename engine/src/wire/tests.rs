@@ -80,6 +80,7 @@ fn part() -> Part {
         generation: 8,
         k: 2,
         m: 1,
+        narrowed_by: 0,
         block_bytes: 4096,
         disks: vec![2, 0, 1],
         missing: 0b10,

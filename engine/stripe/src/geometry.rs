@@ -26,6 +26,8 @@ const BLOCK_BYTES_MIN: u32 = 64 << 10;
 const BLOCK_BYTES_MAX: u32 = 256 << 10;
 /// The length of a short block is a multiple of this: a cache line, and the widest vector used for coding.
 const SHORT_BLOCK_UNIT_BYTES: u64 = 64;
+/// A body may get fewer data chunks only if each of its chunks would have at most this many pages. In longer ones, padding hardly matters.
+const NARROW_CHUNK_PAGES_MAX: u64 = 4;
 
 const _: () = {
     assert!(
@@ -34,6 +36,18 @@ const _: () = {
     );
     assert!((BLOCK_ALIGN_BYTES as u64).is_multiple_of(SHORT_BLOCK_UNIT_BYTES));
 };
+
+/// The number of data chunks, at most `k`, with which a small body and its `m` parity chunks take the fewest pages. Among equals, the lowest.
+pub fn data_chunks_for(body_bytes: u64, k: u8, m: u8) -> u8 {
+    let pages = body_bytes.div_ceil(BLOCK_ALIGN_BYTES.into());
+    if pages > NARROW_CHUNK_PAGES_MAX * u64::from(k) {
+        return k;
+    }
+    // Plain copies of several pages never take less than two data chunks do.
+    let fewest = if pages > 1 { 2 } else { 1 };
+    let pages_with = |data: &u8| pages.div_ceil(u64::from(*data)) * (u64::from(*data) + u64::from(m));
+    (fewest..=k).min_by_key(pages_with).unwrap_or(k)
+}
 
 /// The layout of one object's body, stored in its manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -219,6 +233,34 @@ mod tests {
         ];
         for (k, block_bytes) in table {
             assert_eq!(StripeLayout::for_data_chunks(k).block_bytes(), block_bytes, "k = {k}");
+        }
+    }
+
+    #[test]
+    fn small_bodies_get_the_data_chunks_that_take_the_fewest_pages() {
+        // (body, k, m, data chunks)
+        let table = [
+            (1, 8, 4, 1),
+            (4096, 8, 4, 1),
+            (4097, 8, 4, 2),
+            (9 << 10, 8, 4, 3),
+            (16 << 10, 8, 4, 4),
+            (20 << 10, 8, 4, 5),
+            (32 << 10, 8, 4, 8),
+            (33 << 10, 8, 4, 5),
+            (40 << 10, 8, 4, 5),
+            (64 << 10, 8, 4, 8),
+            (65 << 10, 8, 4, 6),
+            (129 << 10, 8, 4, 8),
+            (u64::MAX, 8, 4, 8),
+            // Longer chunks, but 55 pages instead of 56.
+            (196 << 10, 16, 1, 10),
+            (4096, 2, 2, 1),
+            (12 << 10, 2, 1, 2),
+            (12 << 10, 1, 2, 1),
+        ];
+        for (body, k, m, expected) in table {
+            assert_eq!(data_chunks_for(body, k, m), expected, "{body} bytes with {k}+{m}");
         }
     }
 

@@ -14,7 +14,7 @@ mod kernel;
 pub use buckets_ring::format::BlockChecksum;
 pub use checksum::{Checksum, ChunkIdentity, checksum};
 pub use codec::{Codec, ReconstructError};
-pub use geometry::{BLOCK_ALIGN_BYTES, Piece, StripeLayout, StripeShape};
+pub use geometry::{BLOCK_ALIGN_BYTES, Piece, StripeLayout, StripeShape, data_chunks_for};
 
 /// Limit on the data chunks of an object.
 pub const DATA_CHUNKS_MAX: usize = 16;

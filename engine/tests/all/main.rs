@@ -16,6 +16,7 @@ mod lifecycle;
 mod model;
 mod models;
 mod moves_under_load;
+mod narrow_parts;
 mod nodes;
 mod one_node;
 mod packs;

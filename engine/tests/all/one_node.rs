@@ -685,7 +685,7 @@ fn a_disk_that_cannot_read_its_chunk_table_becomes_read_only() {
         let env = store.env();
         let fill = async |keys: std::ops::Range<u64>| {
             for number in keys {
-                let content = Content { seed: number, len: 20_000 };
+                let content = Content { seed: number, len: 22_000 };
                 put(&store, &format!("key-{number}"), content, WriteCondition::Always).await.unwrap();
             }
         };

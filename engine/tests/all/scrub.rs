@@ -294,7 +294,7 @@ fn a_damaged_table_of_chunks_counts_as_damage_until_its_chunks_are_queued_for_re
 fn a_disk_that_cannot_read_its_damaged_table_of_chunks_becomes_read_only() {
     const OBJECTS: u64 = 300;
     let (_simulation, node) = model::new_node(1, layout());
-    add_objects(&node, 0..OBJECTS, &[9000]);
+    add_objects(&node, 0..OBJECTS, &[22_000]);
     let cluster = start(&node, None);
     cluster.run(0, async |store| {
         let len = |table: &PathBuf| node.peek_file(table).unwrap().len();
@@ -304,7 +304,7 @@ fn a_disk_that_cannot_read_its_damaged_table_of_chunks_becomes_read_only() {
         assert!(node.disk(path(0)).flip_byte(&table, 100, 1));
         assert!(node.disk(path(0)).make_unreadable(&table, 4096));
         for number in 0..OBJECTS {
-            check_content(&store, &format!("key-{number}"), Content { seed: number, len: 9000 }).await;
+            check_content(&store, &format!("key-{number}"), Content { seed: number, len: 22_000 }).await;
         }
         let began = store.env().now();
         while cluster.map.disk(0).state() != DiskState::ReadOnly {

@@ -205,7 +205,7 @@ fn a_new_leader_counts_the_parts_to_repair_before_it_reports_their_number() {
         let plan = Plan { nodes: 3, cores: 1, disks_per_node: 2, coding: Coding::new(4, 2).unwrap() };
         run_partition(seed, plan, async |_, nodes, env| {
             let store = with_bucket(nodes, &env).await;
-            let content = Content { seed, len: 20_000 };
+            let content = Content { seed, len: 130_000 };
             for number in 0..30 {
                 put(&store, &format!("k{number}"), content, WriteCondition::Always).await.unwrap();
             }

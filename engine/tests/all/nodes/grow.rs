@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// Objects of various sizes, inline and in chunks.
 pub(super) fn content(number: usize) -> Content {
-    const LENS: [u64; 5] = [0, 5000, 20_000, 100_000, 300_000];
+    const LENS: [u64; 5] = [0, 5000, 22_000, 100_000, 300_000];
     Content { seed: number as u64, len: LENS[number % LENS.len()] }
 }
 
@@ -72,6 +72,16 @@ async fn check_all(store: &Store, count: usize) {
 
 /// Writes and reads without any failure until the returned flag is set.
 pub(super) fn start_load(env: &Env, store: Store, name: &str) -> Rc<Cell<bool>> {
+    start_load_with(env, store, name, content)
+}
+
+/// The same with these bodies.
+pub(super) fn start_load_with(
+    env: &Env,
+    store: Store,
+    name: &str,
+    content: fn(usize) -> Content,
+) -> Rc<Cell<bool>> {
     let stop = Rc::new(Cell::new(false));
     let (inside, stopped, name) = (env.clone(), stop.clone(), name.to_owned());
     env.spawn(async move {

@@ -1,6 +1,6 @@
 //! Sets get another erasure code, while all requests are served.
 
-use super::grow::{content, key, start_load};
+use super::grow::{content, key, start_load_with};
 use super::{counters, run, wait_until_complete, with_bucket};
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{
@@ -179,7 +179,12 @@ fn objects_get_another_code_while_requests_are_served() {
             let before = list(&store).await;
             env.sleep(Duration::from_secs(1)).await;
             assert!(chunks_of_parts(&store).await.into_values().all(|numbers| numbers == (0..4).collect()));
-            let stop = start_load(&env, nodes.store(&env, 2, 0).await, "busy");
+            // None of them is narrow with 4+2, compressed or not.
+            let wide = |number: usize| Content {
+                seed: number as u64,
+                len: [0, 5000, 130_000, 130_000, 300_000][number % 5],
+            };
+            let stop = start_load_with(&env, nodes.store(&env, 2, 0).await, "busy", wide);
             let writer = write_slowly(nodes, nodes.store(&env, 4, 0).await);
             let reader = read_slowly(nodes, nodes.store(&env, 5, 0).await, "large", large);
             env.sleep(Duration::from_millis(300)).await;

@@ -91,7 +91,7 @@ fn the_topology_knows_which_disks_objects_need_while_places_move() {
     sweep(0..2, |seed| {
         run_partition(seed, plan, async |_, nodes, env| {
             let store = with_bucket(nodes, &env).await;
-            let content = Content { seed, len: 20_000 };
+            let content = Content { seed, len: 22_000 };
             put(&store, "before", content, WriteCondition::Always).await.unwrap();
             let paused = Throttle { paused: true, ..Throttle::default() };
             store.change_topology(Change::SetThrottle(paused)).await.unwrap();
@@ -791,8 +791,8 @@ async fn written_blocks(nodes: &Nodes) -> BTreeMap<u16, u64> {
 /// It returns while other disks still copy what it had.
 #[test]
 fn a_missing_node_that_returns_gets_only_what_it_lacks() {
-    // A chunk is one block.
-    let content = |number| Content { seed: number, len: 20_000 };
+    // A chunk is one block. Also a compressed body is longer than a page, so that it has all four chunks.
+    let content = |number| Content { seed: number, len: 22_000 };
     sweep(0..2, |seed| {
         run(seed, four_nodes(), async |_, nodes, env| {
             let store = with_second_disks(nodes, &env, 4).await;

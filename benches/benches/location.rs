@@ -5,7 +5,7 @@
 use buckets_benches::is_measured;
 use buckets_engine::api::{ETag, ETagKind};
 use buckets_engine::bench::BenchManifestCache;
-use buckets_engine::manifest::{Body, Manifest};
+use buckets_engine::manifest::{Body, FormerPart, Manifest};
 use buckets_engine::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, ObjectId};
@@ -32,6 +32,7 @@ fn manifest(size: u64) -> Arc<Manifest> {
         checksum: None,
         part_checksums: Vec::new(),
         body: Body::Inline,
+        former_part: FormerPart::default(),
     })
 }
 

@@ -5,7 +5,8 @@ use crate::api::{
     DocumentId, ETag, ETagKind, ObjectLock, Retention, RetentionMode, Versioning,
 };
 use crate::manifest::{
-    Body, ChunkOwner, GarbageRecord, Manifest, ManifestSummary, Part, PartRecord, Placement, UploadRecord,
+    Body, ChunkOwner, FormerPart, GarbageRecord, Manifest, ManifestSummary, Part, PartRecord, Placement,
+    UploadRecord,
 };
 use crate::root_state::records::{BucketRecord, encode_bucket};
 use crate::wire;
@@ -79,6 +80,7 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
         }),
         part_checksums: (0..16).collect(),
         body: Body::Chunked(vec![part(1), part(2)]),
+        former_part: FormerPart::default(),
     };
     let inline = Manifest {
         size: 3,

@@ -24,6 +24,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const SMALL_CHUNK_BYTES: u64 = 16 << 10;
 /// Padding of less than this fraction of a chunk is not worth a move.
 const PADDING_SHARE_MIN: u64 = 6;
+/// Longer bodies, in plain bytes, stay in their chunks however well they are compressed: a rename or an append copies a packed body.
+const PACKED_BYTES_MAX: u64 = 1 << 20;
 
 /// The record is damaged, although the index's checksums match, or has a newer format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,6 +69,17 @@ pub struct Manifest {
     pub part_checksums: Vec<u8>,
     /// Where the body is stored.
     pub body: Body,
+    /// Empty unless the body has moved from its chunks to a pack, and perhaps from there to the index.
+    pub former_part: FormerPart,
+}
+
+/// What is needed to read a body that was copied from its part as it was stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FormerPart {
+    /// If compressed: the length after that and before encryption, in bytes.
+    pub compressed_len: Option<u32>,
+    /// See [`Part::encrypted_as`]. `None` also if that is the id of the version.
+    pub encrypted_as: Option<ObjectId>,
 }
 
 /// The encrypted data key of a version.
@@ -183,6 +196,7 @@ impl Manifest {
             checksum: None,
             part_checksums: Vec::new(),
             body: Body::Deleted,
+            former_part: FormerPart::default(),
         }
     }
 
@@ -272,9 +286,18 @@ impl Manifest {
         self.checksum.as_ref().filter(|checksum| checksum.kind == ChecksumKind::FullObject)
     }
 
-    /// Size of the body as stored, if it is inline or in a pack, in bytes.
+    /// If the body is compressed and not in several parts: its length after that and before encryption, in bytes.
+    pub(crate) fn compressed_len(&self) -> Option<u64> {
+        match self.parts() {
+            [part] => part.uncompressed_len.map(|_| part.decrypted_len()),
+            _ => self.former_part.compressed_len.map(u64::from),
+        }
+    }
+
+    /// Size of the body as stored, if it is inline, in a pack or in one part, in bytes.
     pub(crate) fn small_len(&self) -> u64 {
-        if self.encryption.is_some() { packages::stored_len(self.size) } else { self.size }
+        let len = self.compressed_len().unwrap_or(self.size);
+        if self.encryption.is_some() { packages::stored_len(len) } else { len }
     }
 
     /// Whether the body is to be moved to a pack: it is inline, or in small chunks of its own. Such a version has a row by which it is
@@ -286,18 +309,28 @@ impl Manifest {
             Body::Chunked(parts) if self.part_checksums.is_empty() || self.whole_checksum().is_some() => {
                 matches!(
                     &parts[..],
-                    [Part { size, encrypted_as, uncompressed_len: None, placement, .. }]
+                    [Part { size, placement, .. }]
                         if *size == self.small_len()
                             && has_much_padding(size.div_ceil(placement.full_k()))
-                            && encrypted_as.is_none_or(|id| id == self.object)
+                            && self.size <= PACKED_BYTES_MAX
                 )
             }
             Body::Chunked(_) | Body::Packed(_) | Body::Renamed(_) | Body::Deleted => false,
         }
     }
 
+    /// Refers to a copy of the stored bytes in a pack. The body must be in a pack, or to be packed.
+    pub(crate) fn move_to_pack(&mut self, to: PackedAt) {
+        if let [part] = self.parts() {
+            let encrypted_as = part.encrypted_as.filter(|id| *id != self.object);
+            let compressed_len = self.compressed_len().map(|len| len as u32);
+            self.former_part = FormerPart { compressed_len, encrypted_as };
+        }
+        self.body = Body::Packed(to);
+    }
+
     /// The record of a version after its inline body was copied to a pack, and its order. `None` if this is the record of another write, or if the body
-    /// must not move now. Nothing else is decoded, because thousands of bodies move at a time.
+    /// is compressed or must not move now. Nothing else is decoded, because thousands of bodies move at a time.
     pub(crate) fn move_inline_body(record: &[u8], copied: &PackEntry, to: PackedAt) -> Option<(u64, Bytes)> {
         let (version, moved) = v1::move_inline_body(record, to)?;
         let stored_lens = [version.size, packages::stored_len(version.size)];

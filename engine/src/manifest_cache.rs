@@ -281,6 +281,7 @@ impl Hasher for IdentityHasher {
 mod tests {
     use super::*;
     use crate::api::{ETag, ETagKind, ObjectLock};
+    use crate::manifest::FormerPart;
     use crate::rows;
     use buckets_ring::id::ObjectId;
 
@@ -307,6 +308,7 @@ mod tests {
             checksum: None,
             part_checksums: Vec::new(),
             body: Body::Inline,
+            former_part: FormerPart::default(),
         })
     }
 

@@ -48,6 +48,7 @@ fn example() -> Manifest {
                 })
                 .collect(),
         ),
+        former_part: FormerPart::default(),
     }
 }
 
@@ -140,6 +141,36 @@ fn the_record_of_an_inline_body_that_moves_to_a_pack_stays_the_same_otherwise() 
         packed,
     ];
     assert!(others.iter().all(|other| moved(other).is_none()));
+}
+
+/// An upload in one part that is compressed and encrypted.
+fn small_upload(size: u64) -> Manifest {
+    let part = Part { size: 3016, uncompressed_len: Some(size), ..example().parts()[1].clone() };
+    let etag = ETag { kind: ETagKind::Parts(1), ..example().etag };
+    Manifest { size, etag, part_checksums: Vec::new(), body: Body::Chunked(vec![part]), ..example() }
+}
+
+#[test]
+fn a_body_keeps_its_compression_and_its_key_wherever_it_moves() {
+    let mut manifest = small_upload(200_000);
+    assert!(manifest.is_to_be_packed());
+    let former = FormerPart { compressed_len: Some(3000), encrypted_as: manifest.parts()[0].encrypted_as };
+    let check = |manifest: &Manifest| {
+        assert_eq!((manifest.former_part, manifest.small_len()), (former, 3016));
+        assert_eq!(Manifest::decode(&manifest.encode()).as_ref(), Ok(manifest));
+    };
+    for offset in 0..2 {
+        manifest.move_to_pack(PackedAt { pack: ObjectId::from_random([3; 16]), offset });
+        check(&manifest);
+        manifest.body = Body::Inline;
+        check(&manifest);
+    }
+}
+
+#[test]
+fn a_long_body_is_not_packed_however_well_it_is_compressed() {
+    assert!(small_upload(PACKED_BYTES_MAX).is_to_be_packed());
+    assert!(!small_upload(PACKED_BYTES_MAX + 1).is_to_be_packed());
 }
 
 #[test]

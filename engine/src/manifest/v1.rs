@@ -1,8 +1,9 @@
 //! The first format. Integers are little-endian, strings are length-prefixed; see `docs/formats/records.md`.
 
 use super::{
-    Body, BucketState, ChunkOwner, ETag, ETagKind, GarbageRecord, Manifest, ManifestSummary, PackEntry,
-    PackedAt, Part, PartRecord, Placement, RenameRecord, RepairRecord, RepairWork, SealedKey, UploadRecord,
+    Body, BucketState, ChunkOwner, ETag, ETagKind, FormerPart, GarbageRecord, Manifest, ManifestSummary,
+    PackEntry, PackedAt, Part, PartRecord, Placement, RenameRecord, RepairRecord, RepairWork, SealedKey,
+    UploadRecord,
 };
 use crate::api::{
     BucketLock, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, DefaultEncryption,
@@ -22,6 +23,10 @@ const BODY_DELETED: u8 = 2;
 const BODY_PACKED: u8 = 3;
 const BODY_RENAMED: u8 = 4;
 
+/// Flags of a manifest: which fields of its [`FormerPart`] it has.
+const HAS_COMPRESSED_LEN: u8 = 1 << 2;
+const HAS_ENCRYPTED_AS: u8 = 1 << 3;
+
 /// In place of the number of parts, of which there are at most 10,000.
 const ETAG_OF_CRC64: u16 = u16::MAX;
 
@@ -30,7 +35,10 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     out.put_u8(VERSION);
     out.put_slice(manifest.object.as_bytes());
     out.put_u64_le(manifest.order);
-    out.put_u8(u8::from(manifest.is_null) | u8::from(manifest.is_being_renamed) << 1);
+    let FormerPart { compressed_len, encrypted_as } = manifest.former_part;
+    let former =
+        compressed_len.map_or(0, |_| HAS_COMPRESSED_LEN) | encrypted_as.map_or(0, |_| HAS_ENCRYPTED_AS);
+    out.put_u8(u8::from(manifest.is_null) | u8::from(manifest.is_being_renamed) << 1 | former);
     out.put_u8(match &manifest.body {
         Body::Inline => BODY_INLINE,
         Body::Chunked(_) => BODY_CHUNKED,
@@ -45,6 +53,8 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     put_headers(&mut out, &manifest.headers);
     put_lock(&mut out, &manifest.lock);
     put_sealed_key(&mut out, manifest.encryption.as_ref());
+    compressed_len.iter().for_each(|len| out.put_u32_le(*len));
+    encrypted_as.iter().for_each(|id| out.put_slice(id.as_bytes()));
     match &manifest.body {
         Body::Chunked(parts) => {
             put_parts(&mut out, parts);
@@ -118,6 +128,7 @@ struct Head<'a> {
     /// The value of the checksum, if there is one.
     checksum: &'a [u8],
     is_being_renamed: bool,
+    flags: u8,
     /// The kind of the body.
     body: u8,
 }
@@ -133,7 +144,7 @@ fn head<'a>(fields: &mut Fields<'a>) -> Result<Head<'a>, BadField> {
     let object = ObjectId::from_bytes(*head.take_array()?);
     let order = head.u64()?;
     let flags = head.u8()?;
-    if flags > 3 {
+    if flags > 15 {
         return Err(BadField::Invalid("the flags of a manifest"));
     }
     let (is_null, is_being_renamed) = (flags & 1 != 0, flags & 2 != 0);
@@ -146,14 +157,17 @@ fn head<'a>(fields: &mut Fields<'a>) -> Result<Head<'a>, BadField> {
     let summary =
         ManifestSummary { object, order, is_null, is_delete_marker, size, etag, modified_unix_ms, checksum };
     let checksum = fields.take(checksum.map_or(0, |(algorithm, _)| algorithm.value_bytes()))?;
-    Ok(Head { summary, checksum, is_being_renamed, body })
+    Ok(Head { summary, checksum, is_being_renamed, flags, body })
 }
 
 pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
-    let Head { summary, checksum: value, is_being_renamed, body } = head(fields)?;
+    let Head { summary, checksum: value, is_being_renamed, flags, body } = head(fields)?;
     let ManifestSummary { object, order, is_null, size, etag, modified_unix_ms, checksum, .. } = summary;
     let checksum = checksum.map(|(algorithm, kind)| Checksum { algorithm, kind, value: value.to_vec() });
     let (headers, lock, encryption) = (headers(fields)?, lock(fields)?, sealed_key(fields)?);
+    let compressed_len = if flags & HAS_COMPRESSED_LEN != 0 { Some(fields.u32()?) } else { None };
+    let encrypted_as =
+        if flags & HAS_ENCRYPTED_AS != 0 { Some(ObjectId::from_bytes(fields.array()?)) } else { None };
     let mut part_checksums = Vec::new();
     let body = match body {
         BODY_INLINE => Body::Inline,
@@ -187,6 +201,7 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
         checksum,
         part_checksums,
         body,
+        former_part: FormerPart { compressed_len, encrypted_as },
     })
 }
 

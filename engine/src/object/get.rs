@@ -8,7 +8,7 @@ use crate::api::{
 use crate::block_reader::{BlockReader, BlockStream};
 use crate::budget::Reservation;
 use crate::chunk::{PartStream, find_cached};
-use crate::compression::DecompressingStream;
+use crate::compression::{BLOCK_BYTES, DecompressingStream};
 use crate::core::Core;
 use crate::counters::count;
 use crate::encryption::DataKey;
@@ -16,7 +16,7 @@ use crate::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, SealedKey};
 use crate::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
 use crate::partition::{self, find_kept};
 use crate::reads::{self, Reading};
-use buckets_ring::id::{BucketId, ObjectId};
+use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -212,12 +212,12 @@ impl ObjectReader {
         let lock = self.lock.map(|(sealed, owner)| (sealed, owner, self.customer_key));
         match self.source {
             Source::Inline { manifest, body } => {
-                next = Some(Segment::Inline { part: manifest.object, body, range });
+                next = Some(Segment::Inline { manifest, body, range });
             }
             Source::Packed { manifest, at, pack, _reading } => {
                 let start = u64::from(at.offset);
                 let stored = start..start + manifest.small_len();
-                next = Some(Segment::Packed { version: manifest.object, pack, stored, range });
+                next = Some(Segment::Packed { manifest, pack, stored, range });
                 reading = Some(_reading);
             }
             Source::Chunked { manifest, owner, _reading } => {
@@ -248,16 +248,16 @@ impl ObjectReader {
 }
 
 enum Segment {
-    /// As stored, possibly encrypted.
+    /// As stored, possibly compressed and encrypted.
     Inline {
-        part: ObjectId,
+        manifest: Arc<Manifest>,
         body: Bytes,
         range: Range<u64>,
     },
     Packed {
-        version: ObjectId,
+        manifest: Arc<Manifest>,
         pack: Arc<Manifest>,
-        /// Where the pack has the body, possibly encrypted.
+        /// Where the pack has the body, possibly compressed and encrypted.
         stored: Range<u64>,
         range: Range<u64>,
     },
@@ -268,13 +268,45 @@ enum Segment {
 enum Current {
     Stored(DecryptedPart),
     Compressed(Box<DecompressingStream<DecryptedPart>>),
+    /// A compressed body from a pack or from the index.
+    SmallCompressed {
+        stream: Box<DecompressingStream<InMemory>>,
+        _memory: Reservation,
+    },
+}
+
+/// Bytes that were already read.
+struct InMemory(Bytes);
+
+impl BlockStream for InMemory {
+    async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
+        let bytes = std::mem::take(&mut self.0);
+        Ok(if bytes.is_empty() { None } else { Some(BodyBlock::Inline(bytes)) })
+    }
 }
 
 impl Current {
+    /// Reads a range of a small body of `size` plain bytes.
+    async fn decompressing(
+        core: &Core,
+        compressed: Bytes,
+        size: u64,
+        range: Range<u64>,
+    ) -> Result<Current, ObjectError> {
+        let memory =
+            core.reserve_body_memory(compressed.len() + size.min(BLOCK_BYTES) as usize, false).await?;
+        let open =
+            |range: Range<u64>| Ok(InMemory(compressed.slice(range.start as usize..range.end as usize)));
+        let (zstd, stored) = (core.codecs.zstd.clone(), compressed.len() as u64);
+        let stream = DecompressingStream::open(zstd, range, size, stored, open).await?;
+        Ok(Current::SmallCompressed { stream: Box::new(stream), _memory: memory })
+    }
+
     async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
         match self {
             Current::Stored(stream) => stream.next().await,
             Current::Compressed(stream) => stream.next().await,
+            Current::SmallCompressed { stream, .. } => stream.next().await,
         }
     }
 }
@@ -318,7 +350,7 @@ impl BodyStream {
             if let Some(stream) = &mut self.current {
                 if let Some(block) = stream.next().await? {
                     count(&self.core.counters.bytes_read, block.len() as u64);
-                    if matches!(stream, Current::Compressed(_)) {
+                    if !matches!(stream, Current::Stored(_)) {
                         self.core.env.yield_if_needed().await;
                     }
                     return Ok(Some(block));
@@ -328,17 +360,23 @@ impl BodyStream {
             match self.next.take().or_else(|| self.queue.pop_front()) {
                 None => return Ok(None),
                 Some(Segment::Inline { range, .. } | Segment::Packed { range, .. }) if range.is_empty() => {}
-                Some(Segment::Inline { part, body, range }) => {
+                Some(Segment::Inline { manifest, body, range }) => {
+                    let part = manifest.former_part.encrypted_as.unwrap_or(manifest.object);
                     let body = match &self.key {
                         Some(key) => key.of_part(part).open_all(&body)?,
                         None => body,
                     };
+                    if manifest.compressed_len().is_some() {
+                        let stream = Box::pin(Current::decompressing(&self.core, body, manifest.size, range));
+                        self.current = Some(stream.await?);
+                        continue;
+                    }
                     // The body is in memory, so its length is a `usize`.
                     let body = body.slice(range.start as usize..range.end as usize);
                     count(&self.core.counters.bytes_read, body.len() as u64);
                     return Ok(Some(BodyBlock::Inline(body)));
                 }
-                Some(Segment::Packed { version, pack, stored, range }) => {
+                Some(Segment::Packed { manifest, pack, stored, range }) => {
                     let [part] = pack.parts() else {
                         return Err(ObjectError::Internal("a pack does not have one part".into()));
                     };
@@ -346,15 +384,14 @@ impl BodyStream {
                         return Err(ObjectError::Internal("a pack is shorter than a manifest says".into()));
                     }
                     let wanted = stored.start + range.start..stored.start + range.end;
-                    if self.key.is_none()
-                        && let Some(body) = find_cached(&self.core, part, wanted.clone())
-                    {
+                    let is_plain = self.key.is_none() && manifest.compressed_len().is_none();
+                    if is_plain && let Some(body) = find_cached(&self.core, part, wanted.clone()) {
                         count(&self.core.counters.bytes_read, body.len() as u64);
                         return Ok(Some(body));
                     }
                     let (bucket, key) = (BucketId::PACKS, pack.object.to_string());
                     let owner = Rc::new(ChunkOwner { bucket, key, version: pack.object, upload: None });
-                    if self.key.is_none() {
+                    if is_plain {
                         let stream = PartStream::new(&self.core, part, wanted, &owner)?;
                         self.current = Some(Current::Stored(DecryptedPart::Plain(stream)));
                         continue;
@@ -362,7 +399,7 @@ impl BodyStream {
                     let bytes = (stored.end - stored.start) as usize;
                     let mut stream = BlockReader::new(PartStream::new(&self.core, part, stored, &owner)?);
                     let body = stream.read_exact(bytes).await?.into();
-                    self.next = Some(Segment::Inline { part: version, body, range });
+                    self.next = Some(Segment::Inline { manifest, body, range });
                 }
                 Some(Segment::Part(part, range, owner)) => {
                     let has_begun = std::mem::replace(&mut self.has_begun, true);

@@ -12,10 +12,10 @@ use crate::core::Core;
 use crate::counters::count;
 use crate::digest::{BodyDigest, Digested};
 use crate::encryption::{DataKey, EncryptingBody};
-use crate::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, Placement};
+use crate::manifest::{Body, ChunkOwner, FormerPart, Manifest, Part, PartRecord, Placement};
 use crate::message::{PartitionOp, Refusal, Reply};
 use crate::packages;
-use buckets_env::{ALIGNMENT, AlignedBuf};
+use buckets_env::AlignedBuf;
 use buckets_md5::Md5;
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
@@ -72,6 +72,7 @@ impl Store {
                 Stored::Inline(_) => Body::Inline,
                 Stored::Chunked(part) => Body::Chunked(vec![part.clone()]),
             },
+            former_part: FormerPart::default(),
         };
         let mut outcome = PutOutcome::of(&manifest);
         let inline = match &stored {
@@ -297,8 +298,7 @@ impl BodyWriter<'_> {
             // What would be inline takes no less space on the disks if it is compressed.
             let may_be_inline = first.len() <= inline_max && (first.len() as u64) < BLOCK_BYTES;
             let compressed = if may_be_inline { None } else { core.codecs.zstd.compress_first(&first) };
-            let Some(compressed) = compressed.filter(|compressed| self.saves_space(&first, compressed))
-            else {
+            let Some(compressed) = compressed else {
                 drop(held);
                 return self.write_encrypted(length, &mut Preceded { head: &first, body }, digest).await;
             };
@@ -316,16 +316,6 @@ impl BodyWriter<'_> {
             })
         })
         .await
-    }
-
-    /// Whether a body with this first block takes fewer bytes on the disks if it is compressed. Each chunk takes whole pages, and compressed
-    /// bodies never move to packs, where a plain one takes only its length.
-    fn saves_space(self, first: &[u8], compressed: &[u8]) -> bool {
-        let map = &self.core.map;
-        let partition = map.group_for(self.owner.bucket, &self.owner.key).as_partition().unwrap_or_default();
-        let data_chunks = usize::from(map.disks_for(partition).coding.k());
-        let is_whole_body = (first.len() as u64) < BLOCK_BYTES;
-        !is_whole_body || compressed.len().next_multiple_of(data_chunks * ALIGNMENT) < first.len()
     }
 
     /// Stores a body, encrypted if there is a key.

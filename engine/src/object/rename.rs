@@ -6,7 +6,7 @@ use crate::api::{CustomerKey, ObjectError, ObjectInfo, RenameRequest, Versioning
 use crate::block_reader::BlockReader;
 use crate::digest::BodyDigest;
 use crate::encryption::DataKey;
-use crate::manifest::{Body, ChunkOwner, Manifest, RenameRecord};
+use crate::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord};
 use crate::message::{PartitionOp, Refusal, Reply};
 use buckets_ring::id::{BucketId, ObjectId};
 use md5::{Digest, Md5};
@@ -134,6 +134,7 @@ impl Store {
             encryption,
             part_checksums: Vec::new(),
             body,
+            former_part: FormerPart::default(),
             ..manifest.clone()
         };
         let op = PartitionOp::PutRenamed {
@@ -172,7 +173,7 @@ impl Store {
         // It is small, and read completely before anything is written: the object is locked, so this must not wait for other copies.
         let bytes =
             BlockReader::new(reader.read(0..manifest.size)).read_exact(manifest.size as usize).await?;
-        let is_compressed = manifest.parts().iter().any(|part| part.uncompressed_len.is_some());
+        let is_compressed = manifest.compressed_len().is_some();
         let (core, object) = (&self.core, owner.version);
         let writer = BodyWriter { core, object, owner, may_inline: true, is_compressed, key };
         writer.write(Some(manifest.size), &mut bytes.as_slice(), &mut BodyDigest::off()).await
@@ -182,8 +183,8 @@ impl Store {
 fn is_to_be_copied(manifest: &Manifest) -> bool {
     match manifest.body {
         Body::Inline | Body::Packed(_) => true,
-        // A copy would be in one part.
-        _ => manifest.etag.parts() == 0 && manifest.size <= COPIED_BYTES_MAX,
+        // A copy is in one part, like a body in a pack.
+        _ => (manifest.etag.parts() == 0 || manifest.is_to_be_packed()) && manifest.size <= COPIED_BYTES_MAX,
     }
 }
 

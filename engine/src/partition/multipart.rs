@@ -21,7 +21,9 @@ use crate::core::groups::Lead;
 use crate::core::{Core, View};
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
 use crate::lifecycle::Written;
-use crate::manifest::{Body, ChunkOwner, Manifest, ManifestSummary, Part, PartRecord, UploadRecord};
+use crate::manifest::{
+    Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, UploadRecord,
+};
 use crate::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
 use crate::rows;
 use buckets_index::WriteBatch;
@@ -160,6 +162,7 @@ pub(super) async fn complete(core: &Rc<Core>, group: GroupId, op: PartitionOp) -
         checksum: whole_checksum(record.checksum, &chosen, checksum)?,
         part_checksums: Vec::new(),
         body: Body::Chunked(numbered.filter(|part| part.size > 0).collect()),
+        former_part: FormerPart::default(),
     };
 
     manifest.part_checksums = part_checksums(manifest.checksum.as_ref(), &chosen);
@@ -247,6 +250,7 @@ fn answered(manifest: &Manifest) -> Manifest {
         checksum: manifest.checksum.clone(),
         part_checksums: Vec::new(),
         body: Body::Chunked(Vec::new()),
+        former_part: FormerPart::default(),
     }
 }
 

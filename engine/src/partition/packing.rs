@@ -6,7 +6,7 @@
 //!
 //! What must hold:
 //! - A version that is to be packed has a row `i`. One batch removes the row and changes the manifest, under the key's latch, and only
-//!   if the version still is what was copied. A copy has the bytes as they were stored, encrypted or not.
+//!   if the version still is what was copied. A copy has the bytes as they were stored, also if they are compressed or encrypted.
 //! - Packing never lowers the redundancy of a body: only a pack with M parity chunks is used, of which no chunk is missing.
 //! - The size in the manifest of a pack, less its rows `y`, is what versions still need of it. Whatever removes or moves a packed
 //!   body adds such a row in its own batch.

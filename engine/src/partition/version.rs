@@ -467,7 +467,7 @@ impl Key<'_> {
         let Some(mut version) = version.filter(is_same) else { return Ok(false) };
         self.free_small_body(change, &version.manifest);
         change.add_garbage(version.manifest.object, version.manifest.parts());
-        version.manifest.body = Body::Packed(to);
+        version.manifest.move_to_pack(to);
         self.rewrite(change, &version);
         Ok(true)
     }

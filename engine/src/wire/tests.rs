@@ -15,7 +15,8 @@ use crate::api::{
 };
 use crate::counters::{CoreCounters, RefusedConnections};
 use crate::manifest::{
-    Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement, RenameRecord, SealedKey, UploadRecord,
+    Body, ChunkOwner, FormerPart, Manifest, PackedAt, Part, PartRecord, Placement, RenameRecord, SealedKey,
+    UploadRecord,
 };
 use crate::map::DiskState;
 use crate::message::{
@@ -115,6 +116,7 @@ fn manifest() -> Manifest {
         checksum: Some(checksum(ChecksumKind::Composite)),
         part_checksums: vec![1, 2, 3, 4],
         body: Body::Chunked(vec![part()]),
+        former_part: FormerPart::default(),
     }
 }
 

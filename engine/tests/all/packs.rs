@@ -8,8 +8,8 @@ use crate::one_node::{Model, check_all, client};
 use crate::renames::rename;
 use crate::verify::{change, check_clean, count_rows, stop, verify};
 use buckets_engine::api::{
-    Deletion, NewBucket, ObjectError, ObjectLock, Retention, RetentionMode, SettingsChange, VersionId,
-    WriteCondition,
+    Deletion, NewBucket, ObjectError, ObjectLock, PutRequest, Retention, RetentionMode, SettingsChange,
+    VersionId, WriteCondition,
 };
 use buckets_engine::counters::CoreCounters;
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule};
@@ -21,7 +21,7 @@ use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use futures::future::join_all;
 use std::cell::Cell;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -60,7 +60,13 @@ pub(crate) async fn packed(store: &Store, bodies: u64) {
     panic!("{} of {bodies} bodies were packed", counters(store).await.bodies_packed);
 }
 
+/// Bodies from this number on are compressed, to between 2 and 6 KB. Some are encrypted, too.
+const COMPRESSED: u64 = 1000;
+
 pub(crate) fn content(number: u64) -> Content {
+    if number >= COMPRESSED {
+        return Content { seed: 3 * number, len: 9000 + number * 977 % 11_000 };
+    }
     // Some are in chunks of their own at first.
     let len = if number % 12 == 1 { 17_000 } else { 1 + number * 977 % 8000 };
     Content { seed: number, len }
@@ -77,18 +83,34 @@ pub(crate) async fn check(store: &Store, numbers: impl Iterator<Item = u64>) {
         let (key, content) = (format!("k{number:02}"), content(number));
         check_content(store, &key, content).await;
         // Now the block of a packed body is cached.
-        let object = store.open(BUCKET, &key, None).await.unwrap();
-        let object = match customer_key(content) {
-            Some(customer_key) => object.unlocked_by(customer_key),
-            None => object,
-        };
         let (start, end) = (content.len / 3, content.len - content.len / 3);
-        let (mut stream, mut range) = (object.read(start..end), Vec::new());
-        while let Some(block) = stream.next().await.unwrap() {
-            range.extend_from_slice(&block);
-        }
+        let range = read_range(store, &key, content, start..end).await;
         assert!(range == content.bytes()[start as usize..end as usize], "{start}..{end} of {key}");
     }
+}
+
+async fn read_range(store: &Store, key: &str, content: Content, range: Range<u64>) -> Vec<u8> {
+    let object = store.open(BUCKET, key, None).await.unwrap();
+    let object = match customer_key(content) {
+        Some(customer_key) => object.unlocked_by(customer_key),
+        None => object,
+    };
+    let (mut stream, mut bytes) = (object.read(range), Vec::new());
+    while let Some(block) = stream.next().await.unwrap() {
+        bytes.extend_from_slice(&block);
+    }
+    bytes
+}
+
+/// What all chunks take on the disks.
+async fn chunk_bytes(store: &Store) -> u64 {
+    let mut bytes = 0;
+    for disk in store.readable_disks() {
+        let chunks = store.list_chunks(disk, None).await.unwrap().0;
+        let sizes = store.chunk_sizes(disk, &chunks).await.unwrap();
+        bytes += sizes.iter().flatten().map(|size| size.next_multiple_of(4096)).sum::<u64>();
+    }
+    bytes
 }
 
 #[test]
@@ -237,11 +259,12 @@ fn deletes_free_the_space_of_packs_soon_even_if_bodies_are_packed_late() {
 #[test]
 fn deletes_free_the_space_of_packs_on_full_disks() {
     const OBJECTS: u64 = 60;
-    for full_disks in [1, 2, 4] {
+    for (full_disks, first) in [(1, 0), (2, 0), (4, 0), (4, COMPRESSED)] {
+        let numbers = || first..first + OBJECTS;
         let (_simulation, node) = model::new_node(0, layout());
         let all = async |store: Store| {
             store.create_bucket(BUCKET, "").await.unwrap();
-            write(&store, 0..OBJECTS).await;
+            write(&store, numbers()).await;
             packed(&store, OBJECTS).await;
             (0..full_disks).for_each(|disk| node.disk(path(disk)).leave_free(300 << 10));
             // Until the disks are full.
@@ -253,12 +276,12 @@ fn deletes_free_the_space_of_packs_on_full_disks() {
                     }
                 }
             }
-            for number in (0..OBJECTS).filter(|number| number % 4 != 0) {
+            for number in numbers().filter(|number| number % 4 != 0) {
                 store.delete(BUCKET, &format!("k{number:02}"), None, WriteCondition::Always).await.unwrap();
             }
             store.env().sleep(Duration::from_secs(20)).await;
             assert!(counters(&store).await.packs_removed > 0);
-            check(&store, (0..OBJECTS).step_by(4)).await;
+            check(&store, numbers().step_by(4)).await;
         };
         start(&node).run(0, all);
     }
@@ -301,23 +324,33 @@ fn small_objects_fit_where_large_ones_were_deleted() {
 /// Programs that do not know the length of a body before its end upload it in parts, even if there is only one.
 #[test]
 fn an_upload_in_one_part_moves_to_a_pack_and_looks_the_same() {
-    let (_simulation, node) = model::new_node(0, layout());
-    let all = async |store: Store| {
-        store.create_bucket(BUCKET, "").await.unwrap();
-        let content = Content { seed: 2, len: 17_000 };
-        let (upload, parts) = upload(&store, "key", content).await.unwrap();
-        complete(&store, "key", upload, parts, WriteCondition::Always).await.unwrap();
-        let info = async |key| store.open(BUCKET, key, None).await.unwrap().info().clone();
-        let before = info("key").await;
-        assert_eq!(before.parts.len(), 1);
-        packed(&store, 1).await;
-        assert_eq!(info("key").await, before);
-        rename(&store, "key", "renamed", content).await.unwrap();
-        assert_eq!(info("renamed").await.parts, before.parts);
-        check_content(&store, "renamed", content).await;
-        check_clean(&verify(&store).await);
-    };
-    start_packing_after(&node, Duration::from_secs(1)).run(0, all);
+    // Plain, with the deployment's key, with the client's, compressed, and both compressed and encrypted.
+    for seed in [2, 8, 4, 36, 48] {
+        let (_simulation, node) = model::new_node(0, layout());
+        let all = async |store: Store| {
+            store.create_bucket(BUCKET, "").await.unwrap();
+            let content = Content { seed, len: 17_000 };
+            for key in ["key", "early"] {
+                let (upload, parts) = upload(&store, key, content).await.unwrap();
+                complete(&store, key, upload, parts, WriteCondition::Always).await.unwrap();
+            }
+            let info = async |key| store.open(BUCKET, key, None).await.unwrap().info().clone();
+            let before = info("key").await;
+            assert_eq!(before.parts.len(), 1);
+            rename(&store, "early", "renamed early", content).await.unwrap();
+            assert_eq!(counters(&store).await.bodies_packed, 0);
+            packed(&store, 2).await;
+            assert_eq!(info("key").await, before);
+            check_content(&store, "key", content).await;
+            rename(&store, "key", "renamed", content).await.unwrap();
+            for key in ["renamed", "renamed early"] {
+                assert_eq!(info(key).await.parts, before.parts);
+                check_content(&store, key, content).await;
+            }
+            check_clean(&verify(&store).await);
+        };
+        start_packing_after(&node, Duration::from_secs(1)).run(0, all);
+    }
 }
 
 /// Clients change objects while their bodies are packed, and the node crashes at any write or flush.
@@ -390,6 +423,12 @@ fn crash_in_the_life_of_a_pack(seed: u64, crash_at: Option<u64>) -> u64 {
     let (_simulation, node) = model::new_node(seed, layout);
     let options = NodeOptions { pack_after: Some(Duration::from_secs(1)), ..model::options() };
     let key = |number: usize| format!("k{}", number / 2);
+    // Two are compressed. One of them is deleted, and the other one is encrypted.
+    let content_of = |number: usize| match number {
+        3 => Content { seed: 36, len: 12_000 },
+        5 => Content { seed: 33, len: 20_000 },
+        _ => content(number as u64),
+    };
     let cluster = model::start_with(&node, layout, &options);
     let versions = cluster.run(0, async |store| {
         let bucket = NewBucket { name: BUCKET.to_owned(), has_lock: true, ..NewBucket::default() };
@@ -399,7 +438,7 @@ fn crash_in_the_life_of_a_pack(seed: u64, crash_at: Option<u64>) -> u64 {
         let mut versions: Vec<VersionId> = Vec::new();
         for number in 0..VERSIONS {
             let lock = ObjectLock { retention: (number == LOCKED).then_some(retention), legal_hold: None };
-            let put = put_locked(&store, BUCKET, &key(number), content(number as u64), lock).await;
+            let put = put_locked(&store, BUCKET, &key(number), content_of(number), lock).await;
             versions.push(put.unwrap().unwrap());
         }
         versions
@@ -422,10 +461,7 @@ fn crash_in_the_life_of_a_pack(seed: u64, crash_at: Option<u64>) -> u64 {
             match read_version(store, &key(number), Some(*version)).await.unwrap() {
                 Some(found) => {
                     assert!(!is_among(acknowledged.get()), "version {number} is back");
-                    assert!(
-                        found.bytes == content(number as u64).bytes(),
-                        "version {number} has other bytes"
-                    );
+                    assert!(found.bytes == content_of(number).bytes(), "version {number} has other bytes");
                 }
                 None => assert!(is_among(sent.get()), "version {number} is lost"),
             }
@@ -531,31 +567,73 @@ fn versions_of_a_key_are_packed_while_it_is_always_being_written() {
     start_packing_at_once(&node, layout, Duration::from_secs(7 * 86_400)).run(0, all);
 }
 
-/// Compressed, each would take a page of every disk for ever, which is more than its length.
+/// In chunks of its own, each would take a page of every disk, which is more than its plain length.
 #[test]
-fn small_bodies_of_a_compressed_bucket_are_packed() {
-    let layout = Layout { coding: Coding::new(4, 2).unwrap(), ..layout() };
+fn small_compressed_bodies_take_little_space_in_packs() {
+    const OBJECTS: u64 = 24;
+    let layout = Layout { coding: Coding::new(4, 2).unwrap(), partitions: 1, ..layout() };
     let (_simulation, node) = model::new_node(0, layout);
-    let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
+    let options = NodeOptions { pack_after: Some(Duration::from_secs(5)), ..model::options() };
+    // With and without a known length, and with and without encryption.
+    let numbers = || COMPRESSED..COMPRESSED + OBJECTS;
     let all = async |store: Store| {
         store.create_bucket(BUCKET, "").await.unwrap();
-        // With and without a known length, and with and without encryption.
-        let small = [33, 36, 39, 42].map(|seed| Content { seed, len: 10_000 });
-        // Plain, it would be packed, too. But it takes less space if it is compressed.
-        let larger = Content { seed: 48, len: 20_000 };
-        for content in small.into_iter().chain([larger]) {
-            assert!(model::compression(content).is_some());
-            put(&store, &content.seed.to_string(), content, WriteCondition::Always).await.unwrap();
+        write(&store, numbers()).await;
+        packed(&store, OBJECTS).await;
+        // Chunks are kept for ten seconds.
+        store.env().sleep(Duration::from_secs(15)).await;
+        assert_eq!(counters(&store).await.bodies_packed, OBJECTS);
+        check(&store, numbers()).await;
+        let plain: u64 = numbers().map(|number| content(number).len).sum();
+        let stored = chunk_bytes(&store).await;
+        assert!(stored < plain * 3 / 4, "{stored} bytes for {plain}");
+        // The others move to another pack.
+        for number in numbers().filter(|number| number % 4 != 0) {
+            store.delete(BUCKET, &format!("k{number:02}"), None, WriteCondition::Always).await.unwrap();
         }
-        packed(&store, 4).await;
-        store.env().sleep(10 * PACK_AFTER).await;
-        assert_eq!(counters(&store).await.bodies_packed, 4);
-        for content in small.into_iter().chain([larger]) {
-            check_content(&store, &content.seed.to_string(), content).await;
-        }
+        packed(&store, OBJECTS + 1).await;
+        check(&store, numbers().step_by(4)).await;
         check_clean(&verify(&store).await);
     };
     model::start_with(&node, layout, &options).run(0, all);
+}
+
+/// The log has three compressed blocks.
+#[test]
+fn a_packed_compressed_log_is_read_renamed_and_appended_to() {
+    const LEN: u64 = 300_000;
+    let log: Vec<u8> =
+        (0..LEN as usize + 100).map(|at| b"a line of a log\n"[(at + at / 1000) % 16]).collect();
+    // Not encrypted, with the deployment's key, and with the client's.
+    for seed in [36, 33, 39] {
+        let (_simulation, node) = model::new_node(0, layout());
+        let content = Content { seed, len: LEN };
+        let all = async |store: Store| {
+            let check_ranges = async |key: &str, len: u64| {
+                for range in [0..len, 0..0, 5..6, 131_000..131_100, 140_000..150_000, 270_000..len] {
+                    let read = read_range(&store, key, content, range.clone()).await;
+                    assert!(read == log[range.start as usize..range.end as usize], "{range:?} of {key}");
+                }
+            };
+            store.create_bucket(BUCKET, "").await.unwrap();
+            let (mut first, mut more) = log.split_at(LEN as usize);
+            store.put(model::put_request(BUCKET, "key", content), &mut first).await.unwrap();
+            let before = store.head(BUCKET, "key", None).await.unwrap();
+            packed(&store, 1).await;
+            assert_eq!(store.head(BUCKET, "key", None).await.unwrap(), before);
+            check_ranges("key", LEN).await;
+            // Each copy is compressed again: otherwise it would be too long for a pack.
+            rename(&store, "key", "renamed", content).await.unwrap();
+            packed(&store, 2).await;
+            check_ranges("renamed", LEN).await;
+            let request = PutRequest { length: Some(100), ..model::put_request(BUCKET, "renamed", content) };
+            store.append(request, LEN, &mut more).await.unwrap();
+            packed(&store, 3).await;
+            check_ranges("renamed", LEN + 100).await;
+            check_clean(&verify(&store).await);
+        };
+        start_packing_after(&node, Duration::from_secs(1)).run(0, all);
+    }
 }
 
 /// One proposal moves them, and with long manifests it has room for fewer than a pack.
@@ -661,20 +739,14 @@ fn small_objects_take_about_as_little_space_as_large_ones() {
         }
         packed(&store, OBJECTS).await;
         store.env().sleep(Duration::from_secs(30)).await;
-        let mut chunk_bytes = 0;
-        for disk in store.readable_disks() {
-            let chunks = store.list_chunks(disk, None).await.unwrap().0;
-            let sizes = store.chunk_sizes(disk, &chunks).await.unwrap();
-            chunk_bytes += sizes.iter().flatten().map(|size| size.next_multiple_of(4096)).sum::<u64>();
-        }
-        chunk_bytes
+        chunk_bytes(&store).await
     };
-    let chunk_bytes = cluster.run(0, stored);
+    let in_chunks = cluster.run(0, stored);
     let files = (0..4).flat_map(|disk| node.files(path(disk)));
     let tables = files.filter(|file| file.extension().is_some_and(|kind| kind == "tbl"));
     let table_bytes: u64 = tables.map(|table| node.peek_file(table).unwrap().len() as u64).sum();
     let ratio = |bytes: u64| bytes as f64 / (OBJECTS * BYTES) as f64;
-    println!("chunks {:.2}, tables {:.2}", ratio(chunk_bytes), ratio(table_bytes));
+    println!("chunks {:.2}, tables {:.2}", ratio(in_chunks), ratio(table_bytes));
     // The tables of so few objects keep many deleted rows. With 20,000 objects it is 0.2.
-    assert!(ratio(chunk_bytes) < 2.5 && ratio(table_bytes) < 2.0);
+    assert!(ratio(in_chunks) < 2.5 && ratio(table_bytes) < 2.0);
 }

@@ -10,6 +10,7 @@
 
 pub mod buffer;
 mod core_link;
+mod cpu_cache;
 mod fair_lock;
 mod fault;
 mod file;
@@ -24,6 +25,7 @@ mod wait;
 
 pub use buffer::{ALIGNMENT, AlignedBuf, AlignedBytes};
 pub use core_link::{CoreReceiver, CoreSender, Overloaded, WakeCore, core_queue};
+pub use cpu_cache::prefetch;
 pub use fair_lock::{FairGuard, FairLock};
 pub use fault::{DiskFaults, Fault};
 pub use file::{File, OpenMode, WriteMode};

@@ -3,6 +3,7 @@
 use super::core::Core;
 use super::faults::FaultInjector;
 use super::ring::{FileStatus, PIECE_BYTES_MAX, QueueId, ReadBuffer};
+use crate::cpu_cache;
 use crate::{ALIGNMENT, AlignedBuf, AlignedBytes, Fault, OpenMode, WriteMode};
 use futures::future::{join_all, try_join_all};
 use std::collections::BTreeMap;
@@ -181,6 +182,7 @@ impl RealFile {
                     format!("the kernel wrote {written} of {} bytes at {offset}", data.len()),
                 ));
             }
+            cpu_cache::evict(&data[..progress]);
             offset += progress as u64;
             data = data.slice(progress..data.len());
         }

@@ -1,0 +1,90 @@
+//! Hints for the caches of the CPU. They change no byte, only how long later accesses take.
+#![cfg_attr(
+    target_arch = "x86_64",
+    expect(unsafe_code, reason = "std has no interface to these instructions")
+)]
+
+/// Size of a cache line, in bytes.
+#[cfg(target_arch = "x86_64")]
+const LINE_BYTES: usize = 64;
+
+/// Starts to load all of `bytes` at once. A search that jumps around in them would wait for one line after the other.
+#[inline]
+pub fn prefetch(bytes: &[u8]) {
+    #[cfg(target_arch = "x86_64")]
+    for line in lines(bytes) {
+        // SAFETY: every x86-64 CPU has the instruction. It changes nothing, and never faults.
+        unsafe {
+            std::arch::asm!("prefetcht0 [{}]", in(reg) line, options(nostack, preserves_flags, readonly))
+        };
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = bytes;
+}
+
+/// Removes a buffer that was written to a disk from all caches, so that it can be filled again quickly.
+///
+/// The server CPUs of AMD consist of several dies. Once a core on another die has read a buffer, to hash it or as the host of a virtual disk, overwriting it
+/// takes 500 instead of 40 us per MiB (Zen 4). Removing it first takes 40. Other CPUs are left alone: nothing was measured there.
+pub(crate) fn evict(bytes: &[u8]) {
+    #[cfg(target_arch = "x86_64")]
+    if *IS_AMD_WITH_CLFLUSHOPT {
+        for line in lines(bytes) {
+            // SAFETY: the CPU has the instruction, and the line has a byte of the slice. Its content stays the same.
+            unsafe {
+                std::arch::asm!("clflushopt [{}]", in(reg) line, options(nostack, preserves_flags, readonly));
+            }
+        }
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = bytes;
+}
+
+#[cfg(target_arch = "x86_64")]
+static IS_AMD_WITH_CLFLUSHOPT: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+    const FEATURES_LEAF: u32 = 7;
+    const CLFLUSHOPT: u32 = 1 << 23;
+    #[allow(unused_unsafe, reason = "the function is only safe in the newest versions of Rust")]
+    // SAFETY: every x86-64 CPU has the instruction.
+    let cpuid = |leaf| unsafe { std::arch::x86_64::__cpuid_count(leaf, 0) };
+    let vendor = cpuid(0);
+    let name = [vendor.ebx, vendor.edx, vendor.ecx].map(u32::to_le_bytes);
+    name.as_flattened() == b"AuthenticAMD"
+        && vendor.eax >= FEATURES_LEAF
+        && cpuid(FEATURES_LEAF).ebx & CLFLUSHOPT != 0
+});
+
+/// The start of each line that has a byte of `bytes`.
+#[cfg(target_arch = "x86_64")]
+#[inline]
+fn lines(bytes: &[u8]) -> impl Iterator<Item = *const u8> {
+    let start = bytes.as_ptr();
+    let before = start.addr() % LINE_BYTES;
+    let count = if bytes.is_empty() { 0 } else { (before + bytes.len()).div_ceil(LINE_BYTES) };
+    (0..count).map(move |line| start.wrapping_sub(before).wrapping_add(line * LINE_BYTES))
+}
+
+#[cfg(all(test, target_arch = "x86_64"))]
+mod tests {
+    use super::*;
+    use crate::AlignedBuf;
+
+    #[test]
+    fn only_lines_with_a_byte_of_the_slice_are_touched() {
+        let buffer = AlignedBuf::zeroed(4096);
+        let offsets =
+            |bytes| lines(bytes).map(|line| line.addr() - buffer.as_ptr().addr()).collect::<Vec<_>>();
+        assert_eq!(offsets(&buffer[5..5]), [0usize; 0]);
+        assert_eq!(offsets(&buffer[64..128]), [64]);
+        assert_eq!(offsets(&buffer[63..129]), [0, 64, 128]);
+        assert_eq!(offsets(&buffer[4095..]), [4032]);
+    }
+
+    #[test]
+    fn bytes_that_are_only_in_a_cache_survive() {
+        let bytes: Vec<u8> = (0..=255).collect();
+        evict(&bytes);
+        prefetch(&bytes);
+        assert!(bytes.into_iter().eq(0..=255));
+    }
+}

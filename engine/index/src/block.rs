@@ -11,6 +11,7 @@
 
 use crate::checksum::FileSeed;
 use crate::limits::PAGE_BYTES;
+use buckets_env::prefetch;
 use buckets_fields::{BadField, Fields};
 use bytes::{BufMut, Bytes};
 use std::cmp::Ordering;
@@ -221,6 +222,8 @@ impl Block {
 
     /// The last restart point whose key is at or before `target`, and the order of the two keys.
     fn restart_before(&self, target: &[u8]) -> Result<Option<(usize, Ordering)>, Malformed> {
+        // In a large index, no part of the block is in the CPU's caches.
+        prefetch(&self.bytes[self.entries_end..self.entries_end + self.restarts * RESTART_BYTES]);
         let prefix = &self.bytes[self.prefix.clone()];
         let start = target.len().min(prefix.len());
         match target[..start].cmp(prefix) {
@@ -271,6 +274,7 @@ impl Block {
         // Every key up to `group_end` shares at most `matched` bytes with the target, and all before `at` are smaller. The entry at
         // `group_end`, the next restart point, is greater.
         let mut matched = 0;
+        prefetch(self.bytes.get(at..group_end.min(at + RESTART_SPAN_BYTES)).unwrap_or_default());
         while at < self.entries_end {
             let entry = Entry::parse(&self.bytes, at, self.entries_end)?;
             if at >= group_end || entry.shared < matched {

@@ -98,7 +98,7 @@ impl IndexOptions {
     }
 }
 
-/// Changes that become visible together, in order. Values share the caller's memory.
+/// Changes that become visible together, in order. Long values share the caller's memory.
 #[derive(Clone, Debug, Default)]
 pub struct WriteBatch {
     changes: Vec<(Bytes, Option<Bytes>)>,

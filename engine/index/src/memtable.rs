@@ -4,11 +4,13 @@
 //! - A reader that pinned sequence number `s` sees, for each key, the newest change with a number up to `s`, whatever is applied
 //!   later. Older changes that a pinned reader needs are kept behind the newer one.
 //! - A frozen memtable never changes.
-//! - `bytes` counts keys, values and a fixed cost for each row, so that a limit on it bounds the memory.
+//! - `bytes` counts keys, values and a fixed cost for each row, so that a limit on it bounds the memory. Short values that were replaced
+//!   may still take some, which `changed_bytes` bounds.
 
 use crate::limits::{MEMTABLE_ROWS_IN_PLACE, MEMTABLE_ROWS_PER_STEP};
 use crate::row_map::{RowKey, RowMap};
-use bytes::Bytes;
+use buckets_env::prefetch;
+use bytes::{Bytes, BytesMut};
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -16,6 +18,13 @@ use std::rc::Rc;
 
 /// Memory of one row beside its key and value, in bytes (tree node share, handles, counters).
 const ROW_BYTES: usize = 128;
+/// Values of up to this length are copied, in bytes. They are slices of log entries, most of which also have the body of an object. Each row would
+/// keep its whole entry, and a listing would touch the memory of thousands of entries.
+const SHORT_VALUE_BYTES_MAX: usize = 512;
+/// Short values are copied to buffers of this size, one after the other.
+const VALUE_BUFFER_BYTES: usize = 8 << 10;
+/// A scan loads so much of each value ahead, in bytes: most manifests.
+const PREFETCHED_VALUE_BYTES: usize = 128;
 
 /// The number of a batch of changes, since the index was opened.
 pub(crate) type Sequence = u64;
@@ -40,6 +49,8 @@ impl Drop for Change {
 #[derive(Default)]
 pub(crate) struct Memtable {
     rows: RefCell<RowMap<Change>>,
+    /// Where the next short values go.
+    buffer: RefCell<BytesMut>,
     bytes: Cell<usize>,
     changed_bytes: Cell<usize>,
     tombstones: Cell<u64>,
@@ -77,6 +88,7 @@ impl Memtable {
         sequence: Sequence,
         newest_pin: Option<Sequence>,
     ) {
+        let value = value.map(|value| self.copy_if_short(value));
         let value_bytes = value.as_ref().map_or(0, Bytes::len);
         let key_bytes = key.len();
         let mut tombstones = self.tombstones.get() + u64::from(value.is_none());
@@ -99,6 +111,18 @@ impl Memtable {
         self.bytes.set(bytes);
         self.changed_bytes.set(self.changed_bytes.get() + key_bytes + value_bytes);
         self.tombstones.set(tombstones);
+    }
+
+    fn copy_if_short(&self, value: Bytes) -> Bytes {
+        if value.len() > SHORT_VALUE_BYTES_MAX {
+            return value;
+        }
+        let mut buffer = self.buffer.borrow_mut();
+        if buffer.capacity() < value.len() {
+            *buffer = BytesMut::with_capacity(VALUE_BUFFER_BYTES);
+        }
+        buffer.extend_from_slice(&value);
+        buffer.split().freeze()
     }
 
     /// All rows with their newest changes. Nothing can be applied while this exists, so it is for frozen memtables.
@@ -131,6 +155,10 @@ impl Memtable {
                 return true;
             }
             if let Some(change) = visible(change, pin) {
+                if let Some(value) = &change.value {
+                    // It is read soon, and seldom follows the one before it in memory.
+                    prefetch(&value[..value.len().min(PREFETCHED_VALUE_BYTES)]);
+                }
                 rows.push_back((key.clone(), change.value.clone()));
             }
         }
@@ -293,6 +321,22 @@ mod tests {
         memtable.apply(entry.slice(..SHORT_KEY_BYTES_MAX), None, 1, None);
         memtable.apply(entry.slice(..SHORT_KEY_BYTES_MAX + 1), None, 1, None);
         assert!(memtable.entries() == 2 && entry.is_unique());
+    }
+
+    #[test]
+    fn only_long_values_keep_the_memory_of_their_batch() {
+        let (memtable, entry) =
+            (Memtable::default(), (0..4096u32).map(|at| (at / 3) as u8).collect::<Bytes>());
+        let key = |len: usize| Bytes::copy_from_slice(&len.to_be_bytes());
+        for len in 0..=SHORT_VALUE_BYTES_MAX {
+            memtable.apply(key(len), Some(entry.slice(len..2 * len)), 1, None);
+        }
+        assert!(entry.is_unique());
+        for len in 0..=SHORT_VALUE_BYTES_MAX {
+            assert_eq!(memtable.get(&key(len)).flatten().unwrap(), entry[len..2 * len]);
+        }
+        memtable.apply(bytes("long"), Some(entry.slice(..=SHORT_VALUE_BYTES_MAX)), 1, None);
+        assert!(!entry.is_unique());
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The payload of a Raft entry: an ordered list of puts and deletes.
 //!
 //! What must hold: the result of applying a payload depends on nothing but the payload, so that all replicas end with the same rows
-//! (conditions are checked before it is proposed). Long values are slices of the entry's memory, from the leader's log to the followers'
-//! memtables. Short values are copied here, and keys by the memtables, so that neither keeps a whole entry in memory.
+//! (conditions are checked before it is proposed). Keys and values are slices of the entry's memory, from the leader's log to the followers'
+//! memtables. These copy keys and short values, so that neither keeps a whole entry in memory.
 //!
 //! ```text
 //! payload v1:  version u8 = 1 | operation ...
@@ -21,9 +21,6 @@ const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const PUT_HEAD_BYTES: usize = 1 + 2 + 4;
 const DELETE_HEAD_BYTES: usize = 1 + 2;
-/// Values of up to this length are copied out of an entry, in bytes. Most entries also have the body of an object. A listing of
-/// such objects would touch memory of thousands of entries, and each row would keep its whole entry.
-const COPIED_VALUE_BYTES_MAX: usize = 512;
 
 /// A batch that is too large for an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,7 +66,7 @@ pub(crate) fn encode(batch: &WriteBatch, sums: Option<&Bytes>) -> Result<BytesMu
     Ok(payload)
 }
 
-/// Decodes the payload of an entry. Keys and long values share its memory.
+/// Decodes the payload of an entry. Keys and values share its memory.
 pub(crate) fn decode(payload: &Bytes) -> Result<WriteBatch, BadField> {
     let mut batch = WriteBatch::default();
     let mut fields = Fields::of(payload);
@@ -90,8 +87,6 @@ pub(crate) fn decode(payload: &Bytes) -> Result<WriteBatch, BadField> {
         let key = fields.take_shared(key_bytes)?;
         if kind == DELETE {
             batch.delete(key);
-        } else if value_bytes <= COPIED_VALUE_BYTES_MAX {
-            batch.put(key, Bytes::copy_from_slice(fields.take(value_bytes)?));
         } else {
             batch.put(key, fields.take_shared(value_bytes)?);
         }
@@ -124,16 +119,15 @@ mod tests {
     }
 
     #[test]
-    fn a_decoded_batch_is_the_same_and_short_values_are_copied() {
-        let mut batch = sample();
-        batch.put(Bytes::from_static(b"long"), Bytes::from(vec![8; COPIED_VALUE_BYTES_MAX + 1]));
+    fn a_decoded_batch_is_the_same_and_its_values_are_not_copied() {
+        let batch = sample();
         let payload = encode(&batch, None).unwrap().freeze();
         let decoded = rows(&decode(&payload).unwrap());
         assert_eq!(decoded, rows(&batch));
-        let is_shared = |bytes: &Bytes| payload.as_ptr_range().contains(&bytes.as_ptr());
+        let is_shared = |bytes: &Bytes| !bytes.is_empty() && payload.as_ptr_range().contains(&bytes.as_ptr());
         let shared: Vec<bool> =
             decoded.iter().map(|(_, value)| value.as_ref().is_some_and(is_shared)).collect();
-        assert_eq!(shared, [false, false, false, true, true]);
+        assert_eq!(shared, [true, false, false, true]);
         assert!(rows(&decode(&Bytes::new()).unwrap()).is_empty());
     }
 

@@ -9,8 +9,8 @@ use buckets_env::AlignedBuf;
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
 use std::collections::{HashMap, VecDeque};
-use std::hash::BuildHasherDefault;
-use xxhash_rust::xxh3::Xxh3Default;
+use std::hash::{BuildHasherDefault, Hasher};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 type Key = (ChunkId, u32);
 
@@ -33,9 +33,24 @@ pub(crate) struct BlockCache {
     bytes_max: usize,
     probation_bytes: usize,
     protected_bytes: usize,
-    entries: HashMap<Key, Entry, BuildHasherDefault<Xxh3Default>>,
+    entries: HashMap<Key, Entry, BuildHasherDefault<KeyHasher>>,
     probation: VecDeque<Key>,
     protected: VecDeque<Key>,
+}
+
+/// Hashes each field of a key by itself. The streaming XXH3 would first set up half a kilobyte of state.
+#[derive(Default)]
+struct KeyHasher(u64);
+
+impl Hasher for KeyHasher {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = xxh3_64_with_seed(bytes, self.0);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 struct Entry {

@@ -35,7 +35,7 @@ const PREEMPT_TIMER: Duration = Duration::from_secs(1);
 const RING_CHECK_INTERVAL: Duration = Duration::from_micros(50);
 /// When tasks have run for so long since the last check of the ring, computing tasks yield, so that it is checked. A request that has just arrived
 /// waits for that.
-pub(super) const WORK_SLICE: Duration = RING_CHECK_INTERVAL;
+const WORK_SLICE: Duration = RING_CHECK_INTERVAL;
 /// The same for tasks that use sockets. It is longer than most requests take: one that yields waits for all others before it goes on.
 const SOCKET_SLICE: Duration = Duration::from_micros(200);
 /// The longest sleep, so that the watchdog sees that the core is alive.
@@ -384,13 +384,16 @@ impl Core {
 
     /// Lets other tasks run before a socket is used, if the time slice is used up or if messages have arrived.
     pub(super) async fn yield_if_needed(&self) {
-        self.yield_after(SOCKET_SLICE).await;
+        if self.wake_receivers() || self.last_check.get().elapsed() >= SOCKET_SLICE {
+            yield_once().await;
+        }
     }
 
-    /// Lets other tasks run if the ring was not checked for this long, or if messages have arrived.
-    pub(super) async fn yield_after(&self, slice: Duration) {
-        if self.wake_receivers() || self.last_check.get().elapsed() >= slice {
-            yield_once().await;
+    /// The same for a computing task. It checks the ring first: otherwise it would be queued before the requests that have arrived meanwhile, and they
+    /// would wait for its next slice, too.
+    pub(super) async fn yield_after_work(&self) {
+        if self.wake_receivers() || self.last_check.get().elapsed() >= WORK_SLICE {
+            self.yield_now().await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! The environment of a real core.
 
-use super::core::{Core, DESCRIPTOR_RETRY_INTERVAL, WORK_SLICE, lacks_descriptor};
+use super::core::{Core, DESCRIPTOR_RETRY_INTERVAL, lacks_descriptor};
 use super::disk_health;
 use super::faults::faults_of;
 use super::file::{RealFile, c_path, is_transient};
@@ -78,7 +78,7 @@ impl RealEnv {
     }
 
     pub(crate) async fn yield_if_needed(&self) {
-        self.core.yield_after(WORK_SLICE).await;
+        self.core.yield_after_work().await;
     }
 
     pub(crate) async fn yield_now(&self) {

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::io::Write;
 use std::process::Command;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -316,7 +317,35 @@ fn computing_tasks_do_not_delay_timers() {
     });
 }
 
-/// A request that has arrived waits for them, and then for the next ones.
+#[test]
+fn what_arrives_during_a_slice_of_work_is_read_before_the_next_one() {
+    const ROUNDS: u32 = 20;
+    let in_time = on_core(|env| async move {
+        let listener = env.listen(([127, 0, 0, 1], 0).into()).unwrap();
+        let mut client = std::net::TcpStream::connect(listener.local_address().unwrap()).unwrap();
+        client.set_nodelay(true).unwrap();
+        let (mut stream, received) = (listener.accept().await.unwrap(), Rc::new(Cell::new(0)));
+        let counted = received.clone();
+        env.spawn(async move {
+            while let Ok(bytes @ 1..) = stream.read(&mut [0; 64]).await {
+                counted.set(counted.get() + bytes as u32);
+            }
+        });
+        let mut in_time = 0;
+        for round in 1..=ROUNDS {
+            env.sleep(Duration::from_millis(1)).await;
+            client.write_all(b"x").unwrap();
+            compute(Duration::from_micros(100));
+            env.yield_if_needed().await;
+            in_time += u32::from(received.get() == round);
+        }
+        in_time
+    });
+    // A busy kernel may deliver a packet later, and the thread may be interrupted.
+    assert!(in_time > ROUNDS / 2, "{in_time}");
+}
+
+/// A request that has arrived waits for them.
 #[test]
 fn computing_tasks_yield_after_a_few_pieces_of_work() {
     let most = on_core(|env| async move {

@@ -35,7 +35,7 @@ use crate::digest::BodyDigest;
 use crate::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part, decode_number};
 use crate::message::Refusal;
 use crate::rows;
-use buckets_env::Instant;
+use buckets_env::{ALIGNMENT, Instant};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::{Buf, Bytes};
@@ -48,7 +48,7 @@ use std::time::Duration;
 
 /// Maximum size of the bodies in a pack, in bytes. Their rows must also fit into one proposal.
 const PACK_BYTES_MAX: usize = 4 << 20;
-/// Fewer bytes of bodies for each data chunk are not worth a pack, because each chunk ends with a page that is not full.
+/// Bodies that take fewer bytes for each disk are not worth a pack, because each of its chunks ends with a page that is not full.
 const CHUNK_BYTES_MIN: usize = if cfg!(debug_assertions) { 0 } else { 32 << 10 };
 /// What the rows of a packed body usually take in a proposal beside its keys, in bytes.
 const ROWS_BYTES: usize = 320;
@@ -140,7 +140,7 @@ async fn pack_in(core: &Rc<Core>, group: GroupId, after: Option<Duration>) -> Re
         None => Ok(()),
     };
     let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
-    if packer.next.is_worth_a_pack(coding) {
+    if packer.next.is_worth_a_pack(coding, CHUNK_BYTES_MIN) {
         packer.write().await?;
     }
     added
@@ -192,10 +192,24 @@ impl Content {
         self.bodies.push(body);
     }
 
-    fn is_worth_a_pack(&self, coding: Coding) -> bool {
-        // The former packs can be removed only after this.
-        self.bodies.iter().any(|(_, from)| matches!(from, Body::Packed(_)))
-            || self.body_bytes >= usize::from(coding.k()) * CHUNK_BYTES_MIN
+    /// Whether the bodies take at least `bytes_min` for each disk. One in chunks counts with all their pages, because it may be compressed to a
+    /// few bytes. An inline one counts with what it would take in a pack.
+    fn is_worth_a_pack(&self, coding: Coding, bytes_min: usize) -> bool {
+        let (k, n) = (usize::from(coding.k()), usize::from(coding.n()));
+        let in_chunks = |Part { size, placement, .. }: &Part| {
+            let chunk_bytes = (*size as usize).div_ceil(usize::from(placement.k));
+            chunk_bytes.next_multiple_of(ALIGNMENT) * placement.disks.len()
+        };
+        let mut bytes = 0;
+        for (body, from) in &self.bodies {
+            bytes += match from {
+                // The former packs can be removed only after this.
+                Body::Packed(_) => return true,
+                Body::Chunked(parts) => parts.iter().map(in_chunks).sum::<usize>(),
+                _ => (body.len() * n).div_ceil(k),
+            };
+        }
+        bytes >= n * bytes_min
     }
 
     /// The bytes of the pack. Sets the offsets of the entries.
@@ -670,6 +684,7 @@ async fn read_directory(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::Placement;
 
     /// Sixty bodies, each of the length for its number.
     fn content_with(len: impl Fn(usize) -> usize) -> Content {
@@ -680,6 +695,33 @@ mod tests {
             content.add(bucket, format!("key-{number}"), version, (body, Body::Inline));
         }
         content
+    }
+
+    /// In chunks of their own, sixty bodies of a hundred bytes take more than a mebibyte.
+    #[test]
+    fn tiny_bodies_are_worth_a_pack_only_if_they_are_in_chunks() {
+        let is_worth = |content: &Content| content.is_worth_a_pack(Coding::new(8, 4).unwrap(), 32 << 10);
+        assert!(!is_worth(&content_with(|_| 4300)) && is_worth(&content_with(|_| 4400)));
+        let mut content = content_with(|_| 100);
+        assert!(!is_worth(&content));
+        let placement = Placement {
+            partition: 0,
+            generation: 1,
+            k: 1,
+            m: 4,
+            narrowed_by: 7,
+            block_bytes: 4096,
+            disks: (0..5).collect(),
+            missing: 0,
+        };
+        let (object, uncompressed_len) = (ObjectId::from_bytes([1; 16]), Some(20_000));
+        let part = Part { object, number: 0, size: 100, encrypted_as: None, uncompressed_len, placement };
+        for (_, from) in &mut content.bodies {
+            *from = Body::Chunked(vec![part.clone()]);
+        }
+        assert!(is_worth(&content));
+        content.bodies.truncate(19);
+        assert!(!is_worth(&content));
     }
 
     /// A body of two thirds of a block would get a whole one.

@@ -9,7 +9,7 @@ use super::audit;
 use super::call::{Call, CallState};
 use super::compressed_pages::compress;
 use super::connection_table::TrackedConnection;
-use super::op::bucket_cors::add_cors_headers;
+use super::op::bucket_cors::{add_cors_headers, preflight};
 use super::op::get_object::{get_object, head_object};
 use super::outcome::Outcome;
 use super::response::{RequestContext, Response, ResponseBody, error_head};
@@ -34,6 +34,7 @@ pub(super) async fn serve<'a>(
     let operation = match head.method() {
         Method::Get => Operation::GetObject,
         Method::Head => Operation::HeadObject,
+        Method::Options => Operation::Preflight,
         _ => Operation::Unknown,
     };
     let mut permit = match RequestPermit::acquire(shared, entry, None, context.client) {
@@ -58,7 +59,7 @@ pub(super) async fn serve<'a>(
 
 async fn answer(call: &Call<'_>, permit: &mut RequestPermit<'_>) -> S3Result<Response> {
     if call.operation == Operation::Unknown {
-        return Err(S3Error::from(Code::MethodNotAllowed).with_header("Allow", "GET, HEAD"));
+        return Err(S3Error::from(Code::MethodNotAllowed).with_header("Allow", "GET, HEAD, OPTIONS"));
     }
     call.resource.check()?;
     let bucket = call.bucket_access(call.bucket()).await?;
@@ -66,6 +67,10 @@ async fn answer(call: &Call<'_>, permit: &mut RequestPermit<'_>) -> S3Result<Res
         return Err(Code::NoSuchWebsiteConfiguration.into());
     };
     permit.limit(LimitHolder::Bucket(call.bucket()), &bucket.limits)?;
+    // Before the routing rules: browsers do not follow a redirect of a preflight request.
+    if call.operation == Operation::Preflight {
+        return preflight(call).await;
+    }
 
     let (host, path) = (call.header("host").unwrap_or_default(), call.key());
     if let Some(redirection) = website.redirection(host, path, None) {

@@ -82,6 +82,35 @@ fn a_bucket_is_a_website_if_everybody_may_read_it() {
 }
 
 #[test]
+fn a_website_answers_preflight_requests_by_the_cors_rules_of_its_bucket() {
+    const CORS: &str = "<CORSConfiguration><CORSRule><AllowedOrigin>https://app.org</AllowedOrigin>\
+        <AllowedMethod>GET</AllowedMethod><AllowedHeader>*</AllowedHeader></CORSRule></CORSConfiguration>";
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        root.put("/photos", "").await.expect(200);
+        root.put("/photos?website", WEBSITE).await.expect(200);
+        let mut browser = fixture.client_on(fixture.connect_to_websites().await);
+        let mut ask = async |path: &str, origin: &str| {
+            let headers = format!(
+                "Origin: {origin}\r\nAccess-Control-Request-Method: GET\r\nAccess-Control-Request-Headers: x-app\r\n"
+            );
+            browse_with(&mut browser, "OPTIONS", "photos.web.org:9080", path, &headers).await
+        };
+        ask("/data.json", "https://app.org").await.expect(403);
+
+        root.put("/photos?cors", CORS).await.expect(200);
+        // A routing rule redirects the last one.
+        for path in ["/", "/data.json", "/old/data.json"] {
+            let reply = ask(path, "https://app.org").await.expect(200);
+            assert_eq!(reply.header("access-control-allow-origin"), Some("https://app.org"), "{path}");
+            assert_eq!(reply.header("access-control-allow-headers"), Some("x-app"), "{path}");
+        }
+        let reply = ask("/data.json", "https://other.org").await.expect(403);
+        assert_eq!(reply.header("access-control-allow-origin"), None);
+    });
+}
+
+#[test]
 fn whoever_reads_pages_keeps_the_connection_longer_than_who_does_not() {
     let options = Options { serves: Serves::Websites, limits: small_limits(), ..Options::default() };
     with_options(0, options, |fixture| async move {

@@ -156,6 +156,26 @@ def test_objects_and_uploads_end(client, ruled):
     wait_until(lambda: keys(client, ruled), [])
 
 
+def test_objects_end_by_their_size_and_on_a_date(client, ruled):
+    sizes = {"And": {"Prefix": "size/", "ObjectSizeGreaterThan": 5, "ObjectSizeLessThan": 10}}
+    set_rules(
+        client,
+        ruled,
+        {**rule("size", Expiration={"Days": 1}), "Filter": sizes},
+        rule("past", "past/", Expiration={"Date": datetime.datetime(2020, 1, 1)}),
+        rule("future", "future/", Expiration={"Date": datetime.datetime(2100, 1, 1)}),
+    )
+    for size in (5, 6, 9, 10):
+        client.put_object(Bucket=ruled, Key=f"size/{size}", Body=b"x" * size)
+    for key in ("future/k", "past/k", "size/grown"):
+        client.put_object(Bucket=ruled, Key=key, Body=b"xxx")
+    client.put_object(Bucket=ruled, Key="size/grown", Body=b"xxx", WriteOffsetBytes=3)
+    kept = ["future/k", "size/10", "size/5"]
+    wait_until(lambda: keys(client, ruled), kept)
+    time.sleep(DAY)
+    assert keys(client, ruled) == kept
+
+
 def test_old_versions_end_but_for_the_newest(client, ruled, short_days):
     with pytest.raises(AssertionError, match="enable versioning first"):
         short_days.control("version", "keep", ruled, "--newest", "2", check=True)

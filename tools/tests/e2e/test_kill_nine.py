@@ -53,10 +53,10 @@ def test_crashes_under_load_lose_nothing():
 
 def check_change_feed(server):
     """Asserts that the change feed, read from its beginning, gives the listing once all changes are there."""
-    followed, position, deadline = {}, "", time.monotonic() + 60
+    followed, position, has_more, deadline = {}, "", True, time.monotonic() + 60
     with Wire(server) as wire:
         listed = {key: (size, etag) for key, size, etag in wire.list_all("load")}
-        while followed != listed:
+        while has_more or followed != listed:
             assert time.monotonic() < deadline, (followed.items() ^ listed.items())
             answer = wire.request("GET", "/load", [("changes", ""), ("position", position)])
             assert answer.status == 200, answer
@@ -66,8 +66,8 @@ def check_change_feed(server):
                     followed[change["key"]] = (change["size"], change["etag"])
                 else:
                     followed.pop(change["key"], None)
-            position = page["position"]
-            if not page["hasMore"]:
+            position, has_more = page["position"], page["hasMore"]
+            if not has_more:
                 time.sleep(0.1)
 
 

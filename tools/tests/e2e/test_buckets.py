@@ -116,3 +116,13 @@ def test_what_a_client_disabled_is_returned_as_disabled(s3, bucket):
     assert "Status" not in s3.get_bucket_accelerate_configuration(Bucket=bucket)
     s3.put_bucket_accelerate_configuration(Bucket=bucket, AccelerateConfiguration={"Status": "Suspended"})
     assert s3.get_bucket_accelerate_configuration(Bucket=bucket)["Status"] == "Suspended"
+
+
+@pytest.mark.parametrize("kind", ["analytics", "intelligent_tiering", "inventory", "metrics"])
+def test_reports_and_tiering_answer_as_in_a_bucket_that_has_none(s3, bucket, kind):
+    listed = getattr(s3, f"list_bucket_{kind}_configurations")(Bucket=bucket)
+    assert (listed.keys(), listed["IsTruncated"]) == ({"IsTruncated", "ResponseMetadata"}, False)
+    for verb in ("get", "delete"):
+        for name, code in [(bucket, "NoSuchConfiguration"), (f"{bucket}-none", "NoSuchBucket")]:
+            with refused(404, code):
+                getattr(s3, f"{verb}_bucket_{kind}_configuration")(Bucket=name, Id="daily")

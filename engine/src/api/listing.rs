@@ -2,6 +2,7 @@
 
 use super::{ChecksumAlgorithm, ChecksumKind, ETag, ObjectHeaders, VersionId};
 use buckets_ring::id::ObjectId;
+use bytestring::ByteString;
 
 /// A ListObjects request (v1 and v2).
 #[derive(Clone, Debug, Default)]
@@ -59,8 +60,8 @@ impl ListEntry {
 /// An object as listings show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectSummary {
-    /// The key.
-    pub key: String,
+    /// The key. It shares its memory with others of the page.
+    pub key: ByteString,
     /// Bytes.
     pub size: u64,
     /// Its ETag.

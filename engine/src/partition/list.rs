@@ -15,7 +15,8 @@ use crate::manifest::ManifestSummary;
 use crate::message::{Answer, ReadFrom, Refusal, Reply};
 use crate::rows;
 use buckets_ring::id::{BucketId, GroupId};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use bytestring::ByteString;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::pin::pin;
@@ -27,6 +28,8 @@ const ENTRIES_PER_SLICE: usize = 256;
 const VERSIONS_PER_SLICE: usize = 64;
 /// The most entries for which a scan reserves memory before it finds them.
 const ENTRIES_RESERVED_MAX: usize = 1024;
+/// So many keys are copied to one piece of memory, if they are about as long as the first.
+const KEYS_PER_BUFFER: usize = 128;
 
 pub(super) async fn run(
     core: &Rc<Core>,
@@ -46,10 +49,11 @@ pub(super) async fn run(
     let end = rows::after_prefix(&all).map_or(Bound::Unbounded, Bound::Excluded);
     let mut scan = view.scan(start, end);
     let mut entries = Vec::with_capacity(request.max_keys.min(ENTRIES_RESERVED_MAX));
-    let mut header_bytes = 0;
+    let (mut keys, mut header_bytes) = (BytesMut::new(), 0);
     loop {
-        let found = scan
-            .find_map(|row, record| add(request, row, record, &mut entries, &mut header_bytes).transpose());
+        let found = scan.find_map(|row, record| {
+            add(request, row, record, &mut entries, &mut keys, &mut header_bytes).transpose()
+        });
         let Some(stop) = core.unless_deposed(group, pin!(found)).await? else { break };
         if stop? == Stop::PageFull {
             return Ok(Reply::Listed { entries, more: true });
@@ -79,26 +83,32 @@ enum Stop {
     Pause,
 }
 
-/// Adds what a listing shows for the row of an object. `None`: the scan goes on.
+/// Adds what a listing shows for the row of an object. `None`: the scan goes on. `keys`: the memory for the next keys. With an allocation for
+/// each, a listing would spend a third of its time waiting for memory.
 fn add(
     request: &ListRequest,
     row: &[u8],
     record: &[u8],
     entries: &mut Vec<ListEntry>,
+    keys: &mut BytesMut,
     header_bytes: &mut usize,
 ) -> Result<Option<Stop>, Refusal> {
-    let Some(key) = rows::parse_object(row).and_then(|key| std::str::from_utf8(key).ok()) else {
-        return Ok(None);
-    };
+    let Some(key) = rows::parse_object(row) else { return Ok(None) };
+    if keys.capacity() < key.len() {
+        let left = (request.max_keys - entries.len()).clamp(1, KEYS_PER_BUFFER);
+        *keys = BytesMut::with_capacity(left * key.len());
+    }
+    keys.extend_from_slice(key);
+    let Ok(key) = ByteString::try_from(keys.split().freeze()) else { return Ok(None) };
     if entries.len() == request.max_keys || *header_bytes > request.header_bytes_max() {
         return Ok(Some(Stop::PageFull));
     }
-    if let Some(prefix) = rolled_up(key, request) {
+    if let Some(prefix) = rolled_up(&key, request) {
         entries.push(ListEntry::Prefix(prefix.to_owned()));
         return Ok(Some(Stop::Pause));
     }
     let (summary, headers) = summary(request, record)?;
-    let entry = entry(key.to_owned(), summary, None, headers);
+    let entry = entry(key, summary, None, headers);
     *header_bytes += entry.header_bytes();
     entries.push(entry);
     Ok(entries.len().is_multiple_of(ENTRIES_PER_SLICE).then_some(Stop::Pause))
@@ -117,7 +127,7 @@ fn summary(request: &ListRequest, record: &[u8]) -> Result<(ManifestSummary, Obj
 
 #[inline]
 fn entry(
-    key: String,
+    key: ByteString,
     summary: ManifestSummary,
     version: Option<ListedVersion>,
     headers: ObjectHeaders,
@@ -182,7 +192,7 @@ async fn versions(
                     is_latest,
                     is_delete_marker: summary.is_delete_marker,
                 };
-                let entry = entry(key, summary, Some(version), headers);
+                let entry = entry(key.into(), summary, Some(version), headers);
                 header_bytes += entry.header_bytes();
                 entries.push(entry);
             }

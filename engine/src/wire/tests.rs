@@ -719,7 +719,7 @@ fn answers() -> Vec<Answer> {
         Reply::Listed {
             entries: vec![
                 ListEntry::Object(ObjectSummary {
-                    key: key(),
+                    key: key().into(),
                     size: 1,
                     etag: ETag { digest: [7; 16], kind: ETagKind::Parts(1) },
                     modified_unix_ms: 2,

@@ -19,6 +19,7 @@ use buckets_ring::endpoint::{Endpoint, NodeAddress};
 use buckets_ring::id::{BucketId, DiskUuid, GroupId, ObjectId, UploadId};
 use buckets_ring::times_of_day::TimesOfDay;
 use bytes::{BufMut, Bytes};
+use bytestring::ByteString;
 use std::any::type_name;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ values! {
         |fields| fields.take_array().map(|bytes| Self::from_le_bytes(*bytes));
     usize: |size, head| head.put_size(*size), |fields| fields.size();
     String: |text, head| head.put_text(text), |fields| fields.text();
+    ByteString: |text, head| head.put_text(text), |fields| fields.text().map(ByteString::from);
     Bytes: |bytes, head| head.put_bytes_of(bytes), |fields| fields.shared();
     // In milliseconds. Fields in other units name them.
     Duration:

@@ -463,7 +463,7 @@ pub(crate) async fn replayed_and_listed(store: &Store) -> (Versions, Versions) {
         let version = object.version.unwrap();
         let etag = if version.is_delete_marker { String::new() } else { object.etag.text() };
         let id = is_versioned.then(|| version.id().to_string());
-        ((object.key, id), (object.size, etag, object.modified_unix_ms))
+        ((object.key.to_string(), id), (object.size, etag, object.modified_unix_ms))
     });
     (replayed, listed.collect())
 }

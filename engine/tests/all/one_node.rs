@@ -166,7 +166,7 @@ pub(crate) async fn check_all(store: Store, model: Model) {
         let page = store.list(BUCKET, request).await.unwrap();
         for entry in page.entries {
             match entry {
-                ListEntry::Object(object) => listed.push((object.key, object.size)),
+                ListEntry::Object(object) => listed.push((object.key.to_string(), object.size)),
                 ListEntry::Prefix(prefix) => panic!("{prefix} without a delimiter"),
             }
         }

@@ -95,7 +95,7 @@ fn versions_are_kept_until_they_are_removed() {
             list(&store, max_keys, async |page| {
                 let deletion = |entry: &ListEntry| match entry {
                     ListEntry::Object(object) => Deletion {
-                        key: object.key.clone(),
+                        key: object.key.to_string(),
                         version: object.version.map(|version| version.id()),
                         condition: WriteCondition::Always,
                         bypasses_governance: true,

@@ -261,10 +261,11 @@ impl<'a> World<'a> {
             let mut last = after.clone();
             for entry in page.entries {
                 let ListEntry::Object(object) = entry else { panic!("a prefix without a delimiter") };
-                assert!(last.as_ref() < Some(&object.key), "{} comes after {last:?}", object.key);
-                assert!(self.keys.contains(&object.key), "{} was never written", object.key);
-                last = Some(object.key.clone());
-                shown.insert(object.key, (object.etag.text(), object.size));
+                let key = object.key.to_string();
+                assert!(last.as_ref() < Some(&key), "{key} comes after {last:?}");
+                assert!(self.keys.contains(&key), "{key} was never written");
+                last = Some(key.clone());
+                shown.insert(key, (object.etag.text(), object.size));
             }
             assert!(page.next.is_none() || page.next == last, "the next page does not start after this one");
             let loose = self.tracker.lost_majority(watch);

@@ -366,7 +366,7 @@ fn deletions_are_not_repeated_when_the_leader_changes() {
                 let listed = store.list(BUCKET, page.clone()).await.unwrap();
                 for entry in listed.entries {
                     let ListEntry::Object(marker) = entry else { panic!("a prefix without a delimiter") };
-                    *markers.entry(marker.key).or_default() += 1;
+                    *markers.entry(marker.key.to_string()).or_default() += 1;
                 }
                 (page.after, page.after_version) = (listed.next, listed.next_version);
                 if page.after.is_none() {

@@ -474,7 +474,7 @@ impl World {
             let mut shown = BTreeMap::new();
             for entry in page.entries {
                 let ListEntry::Object(object) = entry else { panic!("a prefix without a delimiter") };
-                shown.insert(object.key, (object.etag.text(), object.size));
+                shown.insert(object.key.to_string(), (object.etag.text(), object.size));
             }
             let covered = |key: &String| {
                 after.as_ref().is_none_or(|after| key > after)

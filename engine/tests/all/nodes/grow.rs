@@ -63,7 +63,7 @@ async fn check_all(store: &Store, count: usize) {
     }
     let page = store.list(BUCKET, ListRequest { max_keys: 1000, ..Default::default() }).await.unwrap();
     let keys = |entry: ListEntry| match entry {
-        ListEntry::Object(object) => object.key,
+        ListEntry::Object(object) => object.key.to_string(),
         ListEntry::Prefix(prefix) => panic!("{prefix} without a delimiter"),
     };
     let keys: Vec<String> = page.entries.into_iter().map(keys).filter(|key| key.starts_with('k')).collect();

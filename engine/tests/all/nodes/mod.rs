@@ -91,7 +91,7 @@ fn objects_written_to_one_node_are_readable_from_all() {
                 }
                 let page = store.list(BUCKET, ListRequest { max_keys: 100, ..Default::default() }).await;
                 let keys = |entry: ListEntry| match entry {
-                    ListEntry::Object(object) => object.key,
+                    ListEntry::Object(object) => object.key.to_string(),
                     ListEntry::Prefix(prefix) => panic!("{prefix} without a delimiter"),
                 };
                 let keys: Vec<String> = page.unwrap().entries.into_iter().map(keys).collect();
@@ -143,7 +143,7 @@ fn listings_over_many_partitions_equal_one_sorted_list() {
                         let page = store.list(BUCKET, request).await.unwrap();
                         assert!(page.entries.len() == max_keys || page.next.is_none());
                         listed.extend(page.entries.into_iter().map(|entry| match entry {
-                            ListEntry::Object(object) => object.key,
+                            ListEntry::Object(object) => object.key.to_string(),
                             ListEntry::Prefix(prefix) => prefix,
                         }));
                         after = page.next;

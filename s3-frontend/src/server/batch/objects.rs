@@ -69,6 +69,7 @@ impl Job<'_> {
             objects.retain(|object| object.version.is_some_and(|version| version.is_delete_marker));
         }
         let items = objects.into_iter().map(|ObjectSummary { key, .. }| {
+            let key = String::from(key);
             let next = Position { after: Some(key.clone()), offset: 0 };
             Item { key, fault: None, next }
         });

@@ -46,7 +46,7 @@ pub(crate) async fn get_bucket_archive(call: &Call<'_>) -> S3Result<Response> {
             } else {
                 call.check(Action::GetObject, subject).await?;
             }
-            keys.push((object.key, checked));
+            keys.push((String::from(object.key), checked));
             call.env.yield_if_needed().await;
         }
         if keys.len() > OBJECTS_MAX {

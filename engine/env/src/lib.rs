@@ -43,9 +43,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// How long background work computes at least before it pauses ([`Env::with_share`]). It is less than the time slice of computing tasks, some 50 us,
+/// How long background work computes at least before it pauses ([`Env::with_share`]). It is less than the time slice of computing tasks, some 25 us,
 /// so that it pauses after one: until the core sleeps, clients on the same machine may wait for its CPU.
-const BACKGROUND_STRETCH: Duration = Duration::from_micros(40);
+const BACKGROUND_STRETCH: Duration = Duration::from_micros(20);
 /// What takes longer did not compute all the time: the process was stopped, or another one had the CPU. The rest does not count, because requests
 /// may wait for the work.
 const BACKGROUND_STRETCH_MAX: Duration = Duration::from_millis(1);
@@ -144,7 +144,7 @@ impl Env {
         dispatch!(self, e => e.sleep(duration).await)
     }
 
-    /// Lets other tasks run if the computing tasks have used up their time slice of about 50 us. Call it between pieces of CPU work.
+    /// Lets other tasks run if the computing tasks have used up their time slice of about 25 us. Call it between pieces of CPU work.
     pub async fn yield_if_needed(&self) {
         dispatch!(self, e => e.yield_if_needed().await)
     }

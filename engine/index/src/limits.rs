@@ -58,7 +58,7 @@ pub(crate) const LONG_VALUE_BYTES_MIN: usize = 1 << 10;
 /// A memtable is not flushed at rest while such values take more than one part in so many of its limit.
 pub(crate) const REST_LONG_VALUES_SHARE_MAX: usize = 16;
 /// Of this many parts of the time, a flush computes for one, unless writes wait for it, or soon will.
-pub(crate) const FLUSH_SHARE: u32 = 4;
+pub(crate) const FLUSH_SHARE: u32 = 8;
 /// How often to check whether a flushed memtable is still read, in milliseconds.
 pub(crate) const READERS_CHECK_MILLIS: u64 = 10;
 /// Tables that are opened at the same time.

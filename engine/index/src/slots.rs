@@ -19,7 +19,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// Below this lag, a compaction computes for one in [`SHARE`] parts of the time. With short rows, the rate alone would let it compute for
 /// half a millisecond without a pause.
 const SHARE_LAG_MAX: f64 = 0.25;
-const SHARE: u32 = 4;
+const SHARE: u32 = 8;
 
 /// Limits the simultaneous compactions of one disk's indexes, each of which takes some megabytes, and their speed. Clones share it.
 #[derive(Clone)]

@@ -87,7 +87,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             message_bytes_max: 1 << 20,
-            apply_slice_rows: 128,
+            apply_slice_rows: 64,
             snapshot_page_bytes: 512 << 10,
             snapshots_served_max: 8,
             snapshots_fetched_max: 2,

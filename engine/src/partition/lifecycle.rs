@@ -45,7 +45,7 @@ const ROWS_PER_BUFFER: usize = 64;
 /// Number of keys that are checked in parallel; each waits for the logs of its disks.
 const KEYS_AT_ONCE: usize = 32;
 /// Keys without versions are checked together, but a log entry ends after so many rows: requests wait while a voter applies it.
-const ENTRY_ROWS: usize = 128;
+const ENTRY_ROWS: usize = 64;
 /// Number of latches that are taken or released before other tasks may run.
 const LATCHES_PER_SLICE: usize = 16;
 /// Number of versions of a key that are removed in one step.

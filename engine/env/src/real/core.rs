@@ -35,7 +35,7 @@ const PREEMPT_TIMER: Duration = Duration::from_secs(1);
 const RING_CHECK_INTERVAL: Duration = Duration::from_micros(50);
 /// When tasks have run for so long since the last check of the ring, computing tasks yield, so that it is checked. A request that has just arrived
 /// waits for that.
-const WORK_SLICE: Duration = RING_CHECK_INTERVAL;
+const WORK_SLICE: Duration = Duration::from_micros(25);
 /// The same for tasks that use sockets. It is longer than most requests take: one that yields waits for all others before it goes on.
 const SOCKET_SLICE: Duration = Duration::from_micros(200);
 /// The longest sleep, so that the watchdog sees that the core is alive.
@@ -392,8 +392,12 @@ impl Core {
     /// The same for a computing task. It checks the ring first: otherwise it would be queued before the requests that have arrived meanwhile, and they
     /// would wait for its next slice, too.
     pub(super) async fn yield_after_work(&self) {
-        if self.wake_receivers() || self.last_check.get().elapsed() >= WORK_SLICE {
-            self.yield_now().await;
+        let is_used_up = self.last_check.get().elapsed() >= WORK_SLICE;
+        if is_used_up {
+            self.check_ring();
+        }
+        if self.wake_receivers() || is_used_up {
+            yield_once().await;
         }
     }
 

@@ -371,7 +371,7 @@ fn computing_tasks_yield_after_a_few_pieces_of_work() {
         stop.set(true);
         most
     });
-    assert!((1..=6).contains(&most), "{most}");
+    assert!((1..=4).contains(&most), "{most}");
 }
 
 #[test]
@@ -410,8 +410,8 @@ fn background_work_pauses_after_one_time_slice() {
             5
         };
         env.with_share(share, work).await;
-        // A slice has five. If one had begun before the work, it was too short, and there was another one.
-        assert!((1..=8).contains(&most.get()), "{}", most.get());
+        // A slice has three. If one had begun before the work, it was too short, and there was another one.
+        assert!((1..=5).contains(&most.get()), "{}", most.get());
     });
 }
 

@@ -31,7 +31,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const PREEMPT_TIMER: Duration = Duration::from_secs(1);
-/// While tasks are runnable, the ring is checked at most once in this time, because each check may be a system call.
+/// While tasks are runnable, the ring is checked at most once in this time, because each check may be a system call. Computing tasks check it more
+/// often ([`WORK_SLICE`]).
 const RING_CHECK_INTERVAL: Duration = Duration::from_micros(50);
 /// When tasks have run for so long since the last check of the ring, computing tasks yield, so that it is checked. A request that has just arrived
 /// waits for that.
@@ -168,6 +169,7 @@ fn run_here<M, F>(
         waker: waker.clone(),
         tasks: Rc::default(),
         last_check: Cell::new(Instant::now()),
+        slice_ended_in: Cell::new(None),
         random: RefCell::new(Vec::new()),
     });
     executor.run(async move {
@@ -303,6 +305,8 @@ pub(super) struct Core {
     tasks: Rc<Tasks>,
     /// When the ring was checked last.
     last_check: Cell<Instant>,
+    /// The poll, counted by [`Tasks::polled`], in which a time slice was used up last.
+    slice_ended_in: Cell<Option<u64>>,
     /// Random numbers from the operating system that were not used yet.
     random: RefCell<Vec<u64>>,
 }
@@ -391,12 +395,15 @@ impl Core {
 
     /// The same for a computing task. It checks the ring first: otherwise it would be queued before the requests that have arrived meanwhile, and they
     /// would wait for its next slice, too.
+    ///
+    /// The slice stays used up until the task returns to the executor. A task may poll many futures, and goes on with the others when one yields.
     pub(super) async fn yield_after_work(&self) {
-        let is_used_up = self.last_check.get().elapsed() >= WORK_SLICE;
-        if is_used_up {
+        let this_poll = Some(self.tasks.polled.get());
+        if self.slice_ended_in.get() != this_poll && self.last_check.get().elapsed() >= WORK_SLICE {
+            self.slice_ended_in.set(this_poll);
             self.check_ring();
         }
-        if self.wake_receivers() || is_used_up {
+        if self.wake_receivers() || self.slice_ended_in.get() == this_poll {
             yield_once().await;
         }
     }

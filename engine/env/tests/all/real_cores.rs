@@ -345,6 +345,17 @@ fn what_arrives_during_a_slice_of_work_is_read_before_the_next_one() {
     assert!(in_time > ROUNDS / 2, "{in_time}");
 }
 
+/// Otherwise each future of a task would get a slice of its own, and a loop around [`Env::run_at_once`] might never yield.
+#[test]
+fn a_slice_stays_used_up_until_the_task_has_yielded() {
+    on_core(|env| async move {
+        compute(Duration::from_micros(100));
+        for _ in 0..10 {
+            assert!(env.yield_if_needed().now_or_never().is_none());
+        }
+    });
+}
+
 /// A request that has arrived waits for them.
 #[test]
 fn computing_tasks_yield_after_a_few_pieces_of_work() {

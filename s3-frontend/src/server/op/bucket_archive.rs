@@ -46,7 +46,8 @@ pub(crate) async fn get_bucket_archive(call: &Call<'_>) -> S3Result<Response> {
             } else {
                 call.check(Action::GetObject, subject).await?;
             }
-            keys.push((String::from(object.key), checked));
+            // A copy: `String::from` would keep the buffer that the key shares with others.
+            keys.push((object.key.to_string(), checked));
             call.env.yield_if_needed().await;
         }
         if keys.len() > OBJECTS_MAX {

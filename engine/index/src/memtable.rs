@@ -4,8 +4,8 @@
 //! - A reader that pinned sequence number `s` sees, for each key, the newest change with a number up to `s`, whatever is applied
 //!   later. Older changes that a pinned reader needs are kept behind the newer one.
 //! - A frozen memtable never changes.
-//! - `bytes` counts keys, values and a fixed cost for each row, so that a limit on it bounds the memory. Short values that were replaced
-//!   may still take some, which `changed_bytes` bounds.
+//! - `bytes` counts keys, values and a fixed cost for each row, so that a limit on it bounds the memory. Short values still count
+//!   when they were replaced, because they share their buffers with others.
 
 use crate::limits::{MEMTABLE_ROWS_IN_PLACE, MEMTABLE_ROWS_PER_STEP};
 use crate::row_map::{RowKey, RowMap};
@@ -102,7 +102,8 @@ impl Memtable {
                     std::mem::swap(row, &mut change);
                     row.older = Some(Box::new(change));
                 } else {
-                    bytes = bytes + value_bytes - row.value.as_ref().map_or(0, Bytes::len);
+                    let freed = row.value.as_ref().map(Bytes::len).filter(|len| *len > SHORT_VALUE_BYTES_MAX);
+                    bytes = bytes + value_bytes - freed.unwrap_or(0);
                     row.sequence = sequence;
                     row.value = change.value.take();
                 }
@@ -337,6 +338,16 @@ mod tests {
         }
         memtable.apply(bytes("long"), Some(entry.slice(..=SHORT_VALUE_BYTES_MAX)), 1, None);
         assert!(!entry.is_unique());
+    }
+
+    #[test]
+    fn short_values_count_after_they_were_replaced() {
+        for (len, left) in [(SHORT_VALUE_BYTES_MAX, SHORT_VALUE_BYTES_MAX), (SHORT_VALUE_BYTES_MAX + 1, 0)] {
+            let memtable = Memtable::default();
+            memtable.apply(bytes("a"), Some(vec![7; len].into()), 1, None);
+            memtable.apply(bytes("a"), None, 2, None);
+            assert_eq!(memtable.bytes(), ROW_BYTES + 1 + left);
+        }
     }
 
     #[test]

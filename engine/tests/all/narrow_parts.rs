@@ -76,6 +76,8 @@ fn narrow_parts_are_spread_evenly_and_survive_the_loss_of_m_disks() {
         model::start_with(&node, layout, &options).run(0, async |store| {
             store.create_bucket(BUCKET, "").await.unwrap();
             write(&store, KEYS, plain(9)).await;
+            // The last chunks are listed once they are confirmed.
+            store.env().sleep(Duration::from_secs(1)).await;
             // With 3+2, a disk has 50 on average.
             let chunks = chunks_of_disks(&store).await;
             assert_eq!(chunks.iter().sum::<usize>(), 5 * KEYS as usize);

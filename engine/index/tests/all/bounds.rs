@@ -284,7 +284,8 @@ fn a_reader_does_not_free_the_memtable_that_was_flushed_meanwhile() {
     let simulation = Simulation::new(1);
     simulation.node("a").run(0, |env| async move {
         let index = open(&env, &IndexOptions::new(BlockCache::new(1 << 20))).await.unwrap();
-        let value: Arc<[u8]> = Arc::from([7u8; 100]);
+        // A short one would be copied.
+        let value: Arc<[u8]> = Arc::from([7u8; 1000]);
         let mut batch = WriteBatch::new();
         batch.put(key(0), Bytes::from_owner(value.clone()));
         index.apply(batch, position(1));

@@ -128,6 +128,11 @@ async fn chunks_of_parts(store: &Store) -> BTreeMap<ObjectId, BTreeSet<u8>> {
     chunks
 }
 
+/// None of these is narrow with 4+2, compressed or not.
+fn wide(number: usize) -> Content {
+    Content { seed: number as u64, len: [0, 5000, 130_000, 130_000, 300_000][number % 5] }
+}
+
 /// The client waits a second after each block that it gets, longer than replaced chunks are kept.
 fn read_slowly(nodes: &Nodes, store: Store, key: &str, content: Content) -> oneshot::Receiver<bool> {
     let (done, is_equal) = oneshot::channel();
@@ -179,11 +184,6 @@ fn objects_get_another_code_while_requests_are_served() {
             let before = list(&store).await;
             env.sleep(Duration::from_secs(1)).await;
             assert!(chunks_of_parts(&store).await.into_values().all(|numbers| numbers == (0..4).collect()));
-            // None of them is narrow with 4+2, compressed or not.
-            let wide = |number: usize| Content {
-                seed: number as u64,
-                len: [0, 5000, 130_000, 130_000, 300_000][number % 5],
-            };
             let stop = start_load_with(&env, nodes.store(&env, 2, 0).await, "busy", wide);
             let writer = write_slowly(nodes, nodes.store(&env, 4, 0).await);
             let reader = read_slowly(nodes, nodes.store(&env, 5, 0).await, "large", large);
@@ -217,7 +217,7 @@ fn renamed_objects_get_another_code() {
         run(seed, six_nodes(), async |simulation, nodes, env| {
             let (store, mut random) = (with_bucket(nodes, &env).await, simulation.rng());
             for number in 0..30 {
-                put(&store, &key(number), content(number), WriteCondition::Always).await.unwrap();
+                put(&store, &key(number), wide(number), WriteCondition::Always).await.unwrap();
             }
             for number in 0..30 {
                 if number == 10 {
@@ -225,7 +225,7 @@ fn renamed_objects_get_another_code() {
                 }
                 let renamed = || RenameRequest {
                     token: Some(number.to_string()),
-                    ..request(&key(number), &format!("new{number}"), content(number))
+                    ..request(&key(number), &format!("new{number}"), wide(number))
                 };
                 while let Err(error) = send(&store, renamed()).await {
                     assert!(
@@ -246,7 +246,7 @@ fn renamed_objects_get_another_code() {
             env.sleep(Duration::from_secs(5)).await;
             for number in 0..30 {
                 assert!(read(&store, &key(number)).await.unwrap().is_none());
-                check_content(&store, &format!("new{number}"), content(number)).await;
+                check_content(&store, &format!("new{number}"), wide(number)).await;
             }
         });
     });

@@ -312,6 +312,23 @@ def test_the_keyboard_stays_where_it_is_used(page, server, bucket_name):
     server.control("user", "remove", bucket_name, check=True)
 
 
+def test_a_page_that_loads_late_leaves_the_keyboard_in_the_navigation(page, server):
+    held = []
+    page.route("**/assets/overview-*.js", lambda route: held.append(route))
+    with page.expect_request("**/assets/overview-*.js"):
+        sign_in(page, server.access_key, server.secret_key)
+    link = page.get_by_role("navigation").get_by_role("link", name="Users and access")
+    link.focus()
+    while not held:
+        page.wait_for_timeout(10)
+    held[0].fallback()
+    # The page sets the title after it has decided about the keyboard.
+    expect(page).to_have_title(re.compile("^Overview"))
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("tab", name="Users", exact=True)).to_be_visible()
+    expect(page.get_by_role("main")).to_be_focused()
+
+
 def test_ten_thousand_buckets_are_listed_and_chosen(page, server):
     names = [f"bucket-{number:05}" for number in range(10_000)]
     usage = {"createdUnixMs": 0, "objects": 1, "bytes": 1, "quota": {}, "compression": {"suffixes": [], "types": []}}

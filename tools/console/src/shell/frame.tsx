@@ -37,6 +37,12 @@ function ConcernCount() {
   );
 }
 
+/** Otherwise, the keyboard and screen readers would stay in the navigation. */
+function enterPage() {
+  scrollTo(0, 0);
+  document.getElementById("main")?.focus({ preventScroll: true });
+}
+
 /** Navigation, header and uploads around every page. */
 export function Frame({ session, route, children }: FrameProps) {
   const [isOpen, { toggle, close }] = useDisclosure();
@@ -77,7 +83,7 @@ export function Frame({ session, route, children }: FrameProps) {
             <NavLink
               key={segment}
               href={pageLink(segment ? [segment] : [])}
-              onClick={() => scrollTo(0, 0)}
+              onClick={enterPage}
               label={label}
               leftSection={<Icon size={18} />}
               rightSection={!segment && <ConcernCount />}

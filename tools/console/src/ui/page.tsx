@@ -12,10 +12,10 @@ interface PageProps {
 }
 
 export function Page({ title, about, actions, above, children }: PageProps) {
-  // Otherwise, the keyboard and screen readers stay in the navigation.
+  // What led here may be gone. But a page may load late, when somebody has moved on to the navigation or the header.
   useEffect(() => {
-    const main = document.getElementById("main");
-    if (!main?.contains(document.activeElement)) main?.focus({ preventScroll: true });
+    if (!document.activeElement?.closest("main, nav, header"))
+      document.getElementById("main")?.focus({ preventScroll: true });
   }, []);
   useEffect(() => {
     document.title = `${title} · Buckets`;

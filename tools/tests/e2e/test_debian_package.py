@@ -44,8 +44,8 @@ node=$!
 for _ in $(seq 100); do curl -sf http://127.0.0.1:9000/ready && break; sleep 0.1; done || { cat /log; exit 1; }
 bucketsctl info
 test "$(stat -c '%U %a' /var/lib/buckets/master.keys)" = 'buckets 600'
-# As after mkfs. Root may format the disk.
-rm -r /mnt/disk2/.buckets.sys
+# As after mkfs. Root may format the disk. The files are moved away, because the server could create more during a removal.
+mv /mnt/disk2/.buckets.sys /mnt/lost
 chown root: /mnt/disk2
 bucketsctl disk replace /mnt/disk2
 test -z "$(find /mnt/disk2 ! -user buckets)"

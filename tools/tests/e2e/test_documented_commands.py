@@ -43,7 +43,8 @@ LEFT_OUT = {
 LONG = ["bucketsctl speedtest", "bucketsctl profile", "disk replace '/mnt/disk{1...4}'", "disk add /mnt/disk5"]
 # What the pages expect to have happened before.
 BEFORE = {
-    "disk replace /mnt/disk3": "rm -r /mnt/disk3; mkdir /mnt/disk3",
+    # Moved away, because the server could create files during a removal.
+    "disk replace /mnt/disk3": "mv /mnt/disk3 $(mktemp -d -p .); mkdir /mnt/disk3",
     "chown -R buckets:": "bucketsctl local kill 3",
     "disk replace '/mnt/disk{1...4}'": "bucketsctl local kill 3; rm -r /mnt/disk{1..4}; mkdir /mnt/disk{1..4}",
     "disk add /mnt/disk5": "mkdir /mnt/disk5",

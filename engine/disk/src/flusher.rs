@@ -1,7 +1,8 @@
 //! The task that writes the log.
 //!
 //! What must hold: batches are written one at a time and in order, each after the previous one is durable. Every segment begins with a
-//! checkpoint of all replicas, in a write of its own.
+//! checkpoint of all replicas, in a write of its own. A batch of records is followed by another batch after at most `wal_seal_delay`, so
+//! that damage to it is not taken for a torn write.
 
 use crate::core::DiskCore;
 use crate::counters::add;
@@ -34,7 +35,10 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         }
         let written = if core.checkpoint_wanted.get() {
             write_checkpoint(&core).await
-        } else if let Some(batch) = core.wal.take_batch() {
+        } else if (core.wal.has_due_batch() || woken())
+            && let Some(batch) = core.wal.take_batch()
+        {
+            // Lazy records, too, are written before the log is closed or left for another segment.
             sealed = false;
             write_records(&core, batch).await
         } else if core.closing.get() {
@@ -45,16 +49,21 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         } else if core.segment_wanted.replace(false) {
             sealed = false;
             roll(&core, core.wal.next_unwritten_lsn()).await
-        } else if sealed {
-            core.wal.batch_ready(woken).await;
+        } else if sealed && !core.wal.has_records() {
+            core.wal.batch_ready(|| woken() || core.wal.has_records()).await;
             continue;
         } else {
             let idle = core.options.wal_seal_delay;
             if core.env.timeout(idle, core.wal.batch_ready(woken)).await.is_some() {
                 continue;
             }
-            sealed = true;
-            write_seal(&core).await
+            // Lazy records do for the batch before them what a seal would.
+            let lazy = core.wal.take_batch();
+            sealed = lazy.is_none();
+            match lazy {
+                Some(batch) => write_records(&core, batch).await,
+                None => write_seal(&core).await,
+            }
         };
         if let Err(error) = written {
             core.fence.fail("write to the log", &error);

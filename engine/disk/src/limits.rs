@@ -52,7 +52,7 @@ pub struct DiskOptions {
     pub wal_segments_soft_max: u32,
     /// With so many segments, no more are created before they are needed.
     pub wal_segments_max: u32,
-    /// How long the log is idle before its last batch is followed by a seal.
+    /// How long the log is idle before its last batch is followed by the records that nobody waits for, or else by a seal.
     pub wal_seal_delay: Duration,
     /// To free a segment, up to this many bytes of unflushed entries are logged again instead of flushing the index.
     pub relog_bytes_max: usize,

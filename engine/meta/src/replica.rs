@@ -341,7 +341,7 @@ impl Replica {
         let committed = self.node.raft.raft_log.committed;
         if self.flushes.is_idle(committed, now) && self.store.hard_state().commit < committed {
             // If the disk accepts no writes, the next entry will show it.
-            let _ = self.store.append(&[], Some(self.hard_state()), None);
+            let _ = self.store.note_hard_state(self.hard_state());
         }
     }
 

@@ -23,7 +23,7 @@ use crate::error::DiskError;
 use crate::fence::Fence;
 use crate::limits::DiskOptions;
 use crate::locks::Locks;
-use crate::wal::Wal;
+use crate::wal::{Lsn, Wal};
 use apply::{Overlay, Unapplied};
 use buckets_env::{Env, Instant, WaitList};
 use buckets_index::Index;
@@ -189,6 +189,7 @@ impl Chunks {
     pub(crate) async fn all_applied(&self) -> Result<(), DiskError> {
         let inner = &self.inner;
         let last = self.chain();
+        inner.wal.hurry(Lsn(last));
         inner
             .progress
             .wait(0, || {

@@ -12,8 +12,8 @@ use crate::error::{ChunkWriteError, DiskError};
 use crate::limits::{
     ABORTED_WRITERS_MAX, BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, OWNER_BYTES_MAX, ROW_BLOCKS_MAX, UNIT_BYTES,
 };
-use crate::wal::Lsn;
 use crate::wal::record::ChunkOp;
+use crate::wal::{Lsn, Urgency};
 use buckets_env::{AlignedBytes, FairLock, Instant, WaitList};
 use buckets_ring::format::BlockChecksum;
 use buckets_stripe::checksum::checksum;
@@ -429,7 +429,7 @@ impl Chunks {
         }
         let (entry, surplus) = writer.entry();
         let op = ChunkOp::Finish { entry: &entry, owner: &owner };
-        let lsn = inner.wal.append_chunk(chunk, state.chain, &op)?;
+        let lsn = inner.wal.append_chunk(chunk, state.chain, &op, Urgency::Urgent)?;
         inner.wal.data_pending(lsn);
         state.writers.remove(&chunk);
         let since = inner.env.now();
@@ -489,8 +489,8 @@ impl Chunks {
         }
     }
 
-    /// Confirms that an object refers to a finished chunk, which is not pending any more. Does not wait for the log: after a crash the chunk may
-    /// be pending again. False where it was not pending or is not durable yet.
+    /// Confirms that an object refers to a finished chunk, which is not pending any more. Starts no write of the log: after a crash the chunk
+    /// may be pending again. False where it was not pending or is not durable yet.
     pub fn confirm(&self, chunk: ChunkId) -> Result<bool, DiskError> {
         let inner = &self.inner;
         let mut state = inner.state.borrow_mut();
@@ -501,7 +501,7 @@ impl Chunks {
         if !state.pending.contains_key(&chunk) || !is_durable {
             return Ok(false);
         }
-        let lsn = inner.wal.append_chunk(chunk, state.chain, &ChunkOp::Confirm)?;
+        let lsn = inner.wal.append_chunk(chunk, state.chain, &ChunkOp::Confirm, Urgency::Lazy)?;
         state.pending.remove(&chunk);
         state.queue(Unapplied {
             lsn: lsn.0,
@@ -560,7 +560,7 @@ impl Chunks {
             return Ok(false);
         }
         let mut state = inner.state.borrow_mut();
-        let lsn = inner.wal.append_chunk(chunk, state.chain, &ChunkOp::Delete)?;
+        let lsn = inner.wal.append_chunk(chunk, state.chain, &ChunkOp::Delete, Urgency::Urgent)?;
         state.pending.remove(&chunk);
         state.queue(Unapplied {
             lsn: lsn.0,

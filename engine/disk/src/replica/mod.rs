@@ -13,7 +13,7 @@ use crate::error::DiskError;
 use crate::limits::DiskOptions;
 use crate::raft_log::{HardState, Log, LogEntry};
 use crate::wal::record::{ReplicaCheckpoint, ReplicaOp, Reset, State};
-use crate::wal::{Lsn, Wal};
+use crate::wal::{Lsn, Urgency, Wal};
 use buckets_env::Env;
 use buckets_index::{Index, Position};
 use buckets_ring::id::{DiskUuid, GroupId};
@@ -138,6 +138,16 @@ impl ReplicaStore {
         }
     }
 
+    /// Records a hard state that a crash may lose, such as a higher commit index. Starts no write of the log.
+    pub fn note_hard_state(&self, hard_state: HardState) -> Result<(), DiskError> {
+        let with = State { hard_state: Some(hard_state), conf: None };
+        let op = ReplicaOp::Append { state: &with, entries: &[], again: false };
+        let mut state = self.inner.state.borrow_mut();
+        self.log_with(&mut state, &op, Urgency::Lazy)?;
+        state.take(&with);
+        Ok(())
+    }
+
     /// How many entries go into one record.
     fn entries_in_record(&self, entries: &[LogEntry]) -> usize {
         let mut bytes = 0;
@@ -159,10 +169,19 @@ impl ReplicaStore {
 
     /// Writes a record of this replica.
     fn log(&self, state: &mut ReplicaState, op: &ReplicaOp<'_>) -> Result<Lsn, DiskError> {
+        self.log_with(state, op, Urgency::Urgent)
+    }
+
+    fn log_with(
+        &self,
+        state: &mut ReplicaState,
+        op: &ReplicaOp<'_>,
+        urgency: Urgency,
+    ) -> Result<Lsn, DiskError> {
         if state.removed {
             return Err(DiskError::Closed);
         }
-        let lsn = self.inner.wal.append_replica(self.inner.group, state.chain, op)?;
+        let lsn = self.inner.wal.append_replica(self.inner.group, state.chain, op, urgency)?;
         state.chain = lsn.0;
         Ok(lsn)
     }

@@ -3,6 +3,7 @@
 //! What must hold:
 //! - One write commits everything that waits for it. Records are encoded into the open batch. When no write is in flight, the flusher
 //!   writes that batch, and records that arrive meanwhile form the next one.
+//! - A record that nobody waits for starts no write ([`Urgency::Lazy`]). Whatever begins to wait for one must call [`Wal::hurry`].
 //! - At most one batch is in flight, so a crash can tear at most the last batch of the log. Anything else that does not verify is
 //!   damage.
 //! - A record is durable when the write of its batch (RWF_DSYNC) has succeeded. A failed write fences the disk.
@@ -33,16 +34,27 @@ pub struct Lsn(pub u64);
 /// Smallest capacity of the first buffer of a batch.
 const FIRST_BUFFER_BYTES: usize = 64 << 10;
 
+/// When a record is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// As soon as no write is in flight.
+    Urgent,
+    /// With the next urgent record, when its batch is full, or when the log has been idle for [`crate::DiskOptions::wal_seal_delay`].
+    Lazy,
+}
+
 /// A batch that is not written yet.
 pub(crate) struct OpenBatch {
     pub(crate) buffer: AlignedBuf,
     pub(crate) first_lsn: u64,
     pub(crate) count: u32,
+    /// That of its most urgent record.
+    urgency: Urgency,
 }
 
 impl OpenBatch {
     fn new(first_lsn: u64, capacity: usize) -> OpenBatch {
-        OpenBatch { buffer: empty_batch(capacity), first_lsn, count: 0 }
+        OpenBatch { buffer: empty_batch(capacity), first_lsn, count: 0, urgency: Urgency::Lazy }
     }
 
     /// The next batch. It has space for twice as much as this one, because a batch that outgrows its buffer is copied.
@@ -110,16 +122,26 @@ impl Wal {
 
     /// Waits until the record `lsn` and all before it are durable. Errors: the disk was fenced or closed.
     pub async fn durable(&self, lsn: Lsn) -> Result<(), DiskError> {
-        let inner = &self.inner;
-        inner.durable_wait.wait(lsn.0, || self.durable_now(lsn)).await
+        self.hurry(lsn);
+        self.inner.durable_wait.wait(lsn.0, || self.durable_now(lsn)).await
     }
 
-    /// The same without waiting: `None` while the record is not written yet.
+    /// The same without waiting, and without starting a write: `None` while the record is not written yet.
     pub fn durable_now(&self, lsn: Lsn) -> Option<Result<(), DiskError>> {
         if self.inner.durable.get() >= lsn.0 {
             return Some(Ok(()));
         }
         self.inner.fence.check().err().map(Err)
+    }
+
+    /// Makes the record `lsn` and all before it urgent.
+    pub(crate) fn hurry(&self, lsn: Lsn) {
+        let mut queue = self.inner.queue.borrow_mut();
+        if lsn.0 >= queue.open.first_lsn && queue.open.urgency == Urgency::Lazy {
+            queue.open.urgency = Urgency::Urgent;
+            drop(queue);
+            self.wake_flusher();
+        }
     }
 
     /// The last durable record.
@@ -151,8 +173,9 @@ impl Wal {
         group: GroupId,
         previous: u64,
         op: &ReplicaOp<'_>,
+        urgency: Urgency,
     ) -> Result<Lsn, DiskError> {
-        self.append(|out| record::write_replica(out, group, previous, op))
+        self.append(urgency, |out| record::write_replica(out, group, previous, op))
     }
 
     pub(crate) fn append_chunk(
@@ -160,11 +183,12 @@ impl Wal {
         chunk: ChunkId,
         previous: u64,
         op: &ChunkOp<'_>,
+        urgency: Urgency,
     ) -> Result<Lsn, DiskError> {
-        self.append(|out| record::write_chunk(out, chunk, previous, op))
+        self.append(urgency, |out| record::write_chunk(out, chunk, previous, op))
     }
 
-    fn append(&self, encode: impl FnOnce(&mut AlignedBuf)) -> Result<Lsn, DiskError> {
+    fn append(&self, urgency: Urgency, encode: impl FnOnce(&mut AlignedBuf)) -> Result<Lsn, DiskError> {
         self.inner.fence.check()?;
         let lsn;
         {
@@ -178,6 +202,9 @@ impl Wal {
                 "long records are split by the caller"
             );
             queue.open.count += 1;
+            if urgency == Urgency::Urgent {
+                queue.open.urgency = urgency;
+            }
             queue.next_lsn += 1;
             add(&self.inner.counters.wal_payload_bytes, (after - before) as u64);
             if after >= self.inner.close_bytes {
@@ -203,7 +230,19 @@ impl Wal {
         queue.data_pending.first().map_or(queue.next_lsn, |first| *first) - 1
     }
 
-    /// The next batch to write, if anything waits.
+    /// Whether there is a record that the flusher has not taken, lazy or urgent.
+    pub(crate) fn has_records(&self) -> bool {
+        let queue = self.inner.queue.borrow();
+        queue.open.count > 0 || !queue.closed.is_empty()
+    }
+
+    /// Whether there is a batch that is full or has an urgent record.
+    pub(crate) fn has_due_batch(&self) -> bool {
+        let queue = self.inner.queue.borrow();
+        (queue.open.count > 0 && queue.open.urgency == Urgency::Urgent) || !queue.closed.is_empty()
+    }
+
+    /// The next batch to write, due or not.
     pub(crate) fn take_batch(&self) -> Option<OpenBatch> {
         let mut queue = self.inner.queue.borrow_mut();
         if let Some(batch) = queue.closed.pop_front() {
@@ -216,16 +255,12 @@ impl Wal {
         Some(std::mem::replace(&mut queue.open, next))
     }
 
-    /// Waits until there is a batch, the fence is closed, or `or` is true when the flusher is woken.
+    /// Waits until a batch is due, the fence is closed, or `or` is true when the flusher is woken.
     pub(crate) async fn batch_ready(&self, or: impl Fn() -> bool) {
         let inner = &self.inner;
         inner
             .ready_wait
-            .wait(0, || {
-                let queue = inner.queue.borrow();
-                (queue.open.count > 0 || !queue.closed.is_empty() || inner.fence.is_closed() || or())
-                    .then_some(())
-            })
+            .wait(0, || (self.has_due_batch() || inner.fence.is_closed() || or()).then_some(()))
             .await;
     }
 

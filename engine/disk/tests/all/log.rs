@@ -88,6 +88,91 @@ fn whoever_has_waited_for_a_write_shares_the_next_one() {
 }
 
 #[test]
+fn confirmations_join_the_next_write() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    node.run(0, async |env| {
+        let options = DiskOptions { wal_seal_delay: Duration::from_secs(1), ..crate::rig::options() };
+        let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
+        write(&disk, chunk(0, 0), &CONTENT, b"who").await.unwrap();
+        let before = disk.counters().wal_batches;
+        for object in 1..=20 {
+            assert!(disk.chunks().confirm(chunk(object - 1, 0)).unwrap());
+            env.sleep(Duration::from_millis(10)).await;
+            write(&disk, chunk(object, 0), &CONTENT, b"who").await.unwrap();
+        }
+        assert_eq!(disk.counters().wal_batches - before, 20);
+    });
+    node.crash();
+    node.run(0, async |env| {
+        let pending = open(&env).await.chunks().pending();
+        assert_eq!(pending.iter().map(|found| found.chunk).collect::<Vec<_>>(), [chunk(20, 0)]);
+    });
+}
+
+#[test]
+fn an_idle_log_writes_lazy_records_together_and_seals_them() {
+    const DELAY: Duration = Duration::from_secs(1);
+    let hard_state = HardState { term: 1, vote: 0, commit: 1 };
+    for is_sealed in [false, true] {
+        let (_simulation, node) = crate::rig::formatted(1);
+        node.run(0, async move |env| {
+            let options = DiskOptions { wal_seal_delay: DELAY, ..crate::rig::options() };
+            let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
+            let replica = disk.replica(GroupId(1)).await.unwrap();
+            write(&disk, chunk(1, 0), &CONTENT, b"who").await.unwrap();
+            append(&disk, &replica, 1, 2, 100).await;
+            if is_sealed {
+                env.sleep(2 * DELAY).await;
+            }
+            let before = disk.counters();
+            let written = || {
+                let after = disk.counters();
+                (after.wal_batches - before.wal_batches, after.wal_seals - before.wal_seals)
+            };
+            assert!(disk.chunks().confirm(chunk(1, 0)).unwrap());
+            env.sleep(DELAY * 3 / 4).await;
+            assert_eq!(written(), (0, 0));
+            // This does not begin the delay again.
+            replica.note_hard_state(hard_state).unwrap();
+            env.sleep(DELAY / 2).await;
+            assert_eq!(written(), (1, 0));
+            env.sleep(5 * DELAY).await;
+            assert_eq!(written(), (2, 1));
+        });
+        node.crash();
+        node.run(0, async move |env| {
+            let disk = open(&env).await;
+            assert!(disk.chunks().pending().is_empty());
+            assert_eq!(disk.existing_replica(GroupId(1)).unwrap().hard_state(), hard_state);
+        });
+    }
+}
+
+#[test]
+fn waiting_for_a_lazy_record_starts_its_write() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    node.run(0, async |env| {
+        let options = DiskOptions { wal_seal_delay: Duration::from_secs(60), ..crate::rig::options() };
+        let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
+        for object in [1, 2, 3] {
+            write(&disk, chunk(object, 0), &CONTENT, b"who").await.unwrap();
+        }
+        let began = env.now();
+        assert!(disk.chunks().confirm(chunk(1, 0)).unwrap());
+        env.sleep(Duration::from_millis(10)).await;
+        disk.wal().durable(disk.wal().last_lsn()).await.unwrap();
+        assert!(disk.chunks().confirm(chunk(2, 0)).unwrap());
+        // It waits until all records are applied.
+        disk.chunks().audit().await.unwrap();
+        assert!(disk.chunks().confirm(chunk(3, 0)).unwrap());
+        disk.close().await.unwrap();
+        assert!(env.now().since(began) < Duration::from_secs(10));
+    });
+    node.crash();
+    node.run(0, async |env| assert!(open(&env).await.chunks().pending().is_empty()));
+}
+
+#[test]
 fn segments_are_reused_in_spite_of_idle_replicas() {
     let (_simulation, node) = crate::rig::formatted(2);
     let (idle, small, busy) = (GroupId(1), GroupId(2), GroupId(3));

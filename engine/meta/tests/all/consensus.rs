@@ -33,6 +33,29 @@ fn groups_write_and_read_without_faults() {
     });
 }
 
+#[test]
+fn the_commit_index_of_an_idle_group_joins_the_log_write_of_another() {
+    const PUTS: u64 = 80;
+    let cluster = Cluster::new(1, Layout::new(1, 1, 1, 2));
+    let (idle, busy) = (cluster.groups().next().unwrap(), cluster.groups().last().unwrap());
+    cluster.run_for(Duration::from_secs(5));
+    assert_eq!(cluster.put(idle, 0, 1), Some(true));
+    // The commit index is recorded after a second.
+    cluster.run_for(Duration::from_millis(900));
+    let counters = || cluster.disks.borrow().values().next().unwrap().counters();
+    let before = counters();
+    for value in 0..PUTS {
+        cluster.run_for(Duration::from_millis(5));
+        assert_eq!(cluster.put(busy, 0, value), Some(true));
+    }
+    let after = counters();
+    assert_eq!(after.wal_records - before.wal_records, PUTS + 1);
+    // Beginning a segment takes two batches.
+    let without_records =
+        2 * (after.wal_segments_started - before.wal_segments_started) + after.wal_seals - before.wal_seals;
+    assert_eq!(after.wal_batches - before.wal_batches - without_records, PUTS);
+}
+
 /// Otherwise requests would wait for thousands of rows that are committed at once.
 #[test]
 fn other_tasks_run_between_entries_with_many_rows() {

@@ -65,7 +65,8 @@ pub struct Manifest {
     pub encryption: Option<SealedKey>,
     /// The checksum of the whole object.
     pub checksum: Option<Checksum>,
-    /// For a multipart object: the concatenated checksums of its parts, by the same algorithm; or empty.
+    /// For a multipart object: the concatenated checksums of its parts, by the same algorithm; or empty. The checksum of an only part
+    /// stays here when the body moves to a pack or is copied by a rename.
     pub part_checksums: Vec<u8>,
     /// Where the body is stored.
     pub body: Body,
@@ -259,8 +260,7 @@ impl Manifest {
             Body::Chunked(parts) => matches!(parts[..], [Part { number: 0, .. }]),
         };
         if is_packed {
-            // See `is_to_be_packed`.
-            let checksum = self.whole_checksum().map(|checksum| checksum.value.clone());
+            let checksum = self.only_part_checksum().map(<[u8]>::to_vec);
             return vec![StoredPart { number: 1, size: self.size, checksum }];
         }
         let value_bytes = self.checksum.as_ref().map_or(0, |checksum| checksum.algorithm.value_bytes());
@@ -281,9 +281,10 @@ impl Manifest {
         parts
     }
 
-    /// The checksum, if it is that of the bytes, and not of the checksums of parts.
-    fn whole_checksum(&self) -> Option<&Checksum> {
-        self.checksum.as_ref().filter(|checksum| checksum.kind == ChecksumKind::FullObject)
+    /// The checksum of the part, if the body was uploaded in exactly one.
+    fn only_part_checksum(&self) -> Option<&[u8]> {
+        let value_bytes = self.checksum.as_ref()?.algorithm.value_bytes();
+        (self.part_checksums.len() == value_bytes).then_some(self.part_checksums.as_slice())
     }
 
     /// If the body is compressed and not in several parts: its length after that and before encryption, in bytes.
@@ -305,8 +306,7 @@ impl Manifest {
     pub(crate) fn is_to_be_packed(&self) -> bool {
         match &self.body {
             Body::Inline => self.size > 0,
-            // A pack does not keep the checksum of a part, unless this is that of the whole body.
-            Body::Chunked(parts) if self.part_checksums.is_empty() || self.whole_checksum().is_some() => {
+            Body::Chunked(parts) => {
                 matches!(
                     &parts[..],
                     [Part { size, placement, .. }]
@@ -315,7 +315,7 @@ impl Manifest {
                             && self.size <= PACKED_BYTES_MAX
                 )
             }
-            Body::Chunked(_) | Body::Packed(_) | Body::Renamed(_) | Body::Deleted => false,
+            Body::Packed(_) | Body::Renamed(_) | Body::Deleted => false,
         }
     }
 

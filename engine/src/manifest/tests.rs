@@ -168,6 +168,27 @@ fn a_body_keeps_its_compression_and_its_key_wherever_it_moves() {
 }
 
 #[test]
+fn a_body_keeps_the_checksum_of_its_part_wherever_it_moves() {
+    let (algorithm, kind) = (ChecksumAlgorithm::Sha256, ChecksumKind::Composite);
+    let mut manifest = Manifest {
+        is_being_renamed: false,
+        checksum: Some(Checksum { algorithm, kind, value: vec![1; 32] }),
+        part_checksums: vec![2; 32],
+        ..small_upload(200_000)
+    };
+    assert!(manifest.is_to_be_packed());
+    let to = PackedAt { pack: ObjectId::from_random([3; 16]), offset: 5 };
+    manifest.move_to_pack(to);
+    let inline = Manifest { body: Body::Inline, ..manifest.clone() };
+    for moved in [&manifest, &inline] {
+        assert_eq!(Manifest::decode(&moved.encode()).as_ref(), Ok(moved));
+        let part = StoredPart { number: 1, size: 200_000, checksum: Some(vec![2; 32]) };
+        assert_eq!(moved.info(Versioning::Off).parts, [part]);
+    }
+    assert_eq!(v1::move_inline_body(&inline.encode(), to).unwrap().1, manifest.encode());
+}
+
+#[test]
 fn a_long_body_is_not_packed_however_well_it_is_compressed() {
     assert!(small_upload(PACKED_BYTES_MAX).is_to_be_packed());
     assert!(!small_upload(PACKED_BYTES_MAX + 1).is_to_be_packed());

@@ -26,6 +26,8 @@ const BODY_RENAMED: u8 = 4;
 /// Flags of a manifest: which fields of its [`FormerPart`] it has.
 const HAS_COMPRESSED_LEN: u8 = 1 << 2;
 const HAS_ENCRYPTED_AS: u8 = 1 << 3;
+/// Flag of a manifest: its body is inline or in a pack, and it has the checksum of the part in which that was uploaded.
+const HAS_PART_CHECKSUM: u8 = 1 << 4;
 
 /// In place of the number of parts, of which there are at most 10,000.
 const ETAG_OF_CRC64: u16 = u16::MAX;
@@ -36,8 +38,11 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     out.put_slice(manifest.object.as_bytes());
     out.put_u64_le(manifest.order);
     let FormerPart { compressed_len, encrypted_as } = manifest.former_part;
-    let former =
-        compressed_len.map_or(0, |_| HAS_COMPRESSED_LEN) | encrypted_as.map_or(0, |_| HAS_ENCRYPTED_AS);
+    let part_checksum =
+        manifest.only_part_checksum().filter(|_| matches!(manifest.body, Body::Inline | Body::Packed(_)));
+    let former = compressed_len.map_or(0, |_| HAS_COMPRESSED_LEN)
+        | encrypted_as.map_or(0, |_| HAS_ENCRYPTED_AS)
+        | part_checksum.map_or(0, |_| HAS_PART_CHECKSUM);
     out.put_u8(u8::from(manifest.is_null) | u8::from(manifest.is_being_renamed) << 1 | former);
     out.put_u8(match &manifest.body {
         Body::Inline => BODY_INLINE,
@@ -55,6 +60,7 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     put_sealed_key(&mut out, manifest.encryption.as_ref());
     compressed_len.iter().for_each(|len| out.put_u32_le(*len));
     encrypted_as.iter().for_each(|id| out.put_slice(id.as_bytes()));
+    out.put_slice(part_checksum.unwrap_or_default());
     match &manifest.body {
         Body::Chunked(parts) => {
             put_parts(&mut out, parts);
@@ -144,7 +150,7 @@ fn head<'a>(fields: &mut Fields<'a>) -> Result<Head<'a>, BadField> {
     let object = ObjectId::from_bytes(*head.take_array()?);
     let order = head.u64()?;
     let flags = head.u8()?;
-    if flags > 15 {
+    if flags > 31 {
         return Err(BadField::Invalid("the flags of a manifest"));
     }
     let (is_null, is_being_renamed) = (flags & 1 != 0, flags & 2 != 0);
@@ -168,7 +174,11 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
     let compressed_len = if flags & HAS_COMPRESSED_LEN != 0 { Some(fields.u32()?) } else { None };
     let encrypted_as =
         if flags & HAS_ENCRYPTED_AS != 0 { Some(ObjectId::from_bytes(fields.array()?)) } else { None };
-    let mut part_checksums = Vec::new();
+    let mut part_checksums = match (&checksum, body) {
+        _ if flags & HAS_PART_CHECKSUM == 0 => Vec::new(),
+        (Some(whole), BODY_INLINE | BODY_PACKED) => fields.take(whole.algorithm.value_bytes())?.to_vec(),
+        _ => return Err(BadField::Invalid("the checksum of a part")),
+    };
     let body = match body {
         BODY_INLINE => Body::Inline,
         BODY_CHUNKED => {

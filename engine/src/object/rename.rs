@@ -132,7 +132,8 @@ impl Store {
             object: rename.object,
             is_being_renamed: false,
             encryption,
-            part_checksums: Vec::new(),
+            // Otherwise they are kept with the chunks.
+            part_checksums: if rename.is_copied { manifest.part_checksums.clone() } else { Vec::new() },
             body,
             former_part: FormerPart::default(),
             ..manifest.clone()

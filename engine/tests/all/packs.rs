@@ -2,14 +2,14 @@
 
 use crate::model::{
     self, BUCKET, Cluster, Content, Layout, PACK_AFTER, UNPACKED_BYTES_MAX, check_content, complete,
-    customer_key, keep_versions, path, put, put_locked, read_version, upload,
+    customer_key, keep_versions, path, put, put_locked, read_version, upload_with_checksum,
 };
 use crate::one_node::{Model, check_all, client};
 use crate::renames::rename;
 use crate::verify::{change, check_clean, count_rows, stop, verify};
 use buckets_engine::api::{
-    Deletion, NewBucket, ObjectError, ObjectLock, PutRequest, Retention, RetentionMode, SettingsChange,
-    VersionId, WriteCondition,
+    ChecksumAlgorithm, ChecksumKind, Deletion, NewBucket, ObjectError, ObjectLock, PutRequest, Retention,
+    RetentionMode, SettingsChange, VersionId, WriteCondition,
 };
 use buckets_engine::counters::CoreCounters;
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule};
@@ -324,19 +324,33 @@ fn small_objects_fit_where_large_ones_were_deleted() {
 /// Programs that do not know the length of a body before its end upload it in parts, even if there is only one.
 #[test]
 fn an_upload_in_one_part_moves_to_a_pack_and_looks_the_same() {
+    check_uploads_in_one_part(17_000, None);
+}
+
+#[test]
+fn an_upload_with_a_composite_checksum_moves_to_a_pack_and_looks_the_same() {
+    // A rename makes the shorter one inline.
+    for len in [100, 17_000] {
+        check_uploads_in_one_part(len, Some((ChecksumAlgorithm::Sha256, ChecksumKind::Composite)));
+    }
+}
+
+fn check_uploads_in_one_part(len: u64, checksum: Option<(ChecksumAlgorithm, ChecksumKind)>) {
     // Plain, with the deployment's key, with the client's, compressed, and both compressed and encrypted.
     for seed in [2, 8, 4, 36, 48] {
         let (_simulation, node) = model::new_node(0, layout());
         let all = async |store: Store| {
             store.create_bucket(BUCKET, "").await.unwrap();
-            let content = Content { seed, len: 17_000 };
+            let content = Content { seed, len };
             for key in ["key", "early"] {
-                let (upload, parts) = upload(&store, key, content).await.unwrap();
+                let (upload, parts) =
+                    upload_with_checksum(&store, BUCKET, key, content, checksum).await.unwrap();
                 complete(&store, key, upload, parts, WriteCondition::Always).await.unwrap();
             }
             let info = async |key| store.open(BUCKET, key, None).await.unwrap().info().clone();
             let before = info("key").await;
             assert_eq!(before.parts.len(), 1);
+            assert!(before.parts[0].checksum.is_some());
             rename(&store, "early", "renamed early", content).await.unwrap();
             assert_eq!(counters(&store).await.bodies_packed, 0);
             packed(&store, 2).await;
@@ -345,6 +359,7 @@ fn an_upload_in_one_part_moves_to_a_pack_and_looks_the_same() {
             rename(&store, "key", "renamed", content).await.unwrap();
             for key in ["renamed", "renamed early"] {
                 assert_eq!(info(key).await.parts, before.parts);
+                assert_eq!(info(key).await.checksum, before.checksum);
                 check_content(&store, key, content).await;
             }
             check_clean(&verify(&store).await);

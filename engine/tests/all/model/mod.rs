@@ -9,9 +9,10 @@ pub(crate) mod versions;
 
 use buckets_disk::{ChunkId, Disk, DiskOptions, FormatMode};
 use buckets_engine::api::{
-    BodyError, BodySource, CompletePart, CompleteUploadRequest, CompressionRules, CreateUploadRequest,
-    CustomerKey, ETagDigest, Encryption, ListEntry, ListRequest, ListUploadsRequest, ObjectError, ObjectLock,
-    PutRequest, SettingsChange, UploadPartRequest, Usage, VersionId, Versioning, WriteCondition,
+    BodyError, BodySource, ChecksumAlgorithm, ChecksumKind, CompletePart, CompleteUploadRequest,
+    CompressionRules, CreateUploadRequest, CustomerKey, ETagDigest, Encryption, ListEntry, ListRequest,
+    ListUploadsRequest, ObjectError, ObjectLock, PutRequest, SettingsChange, UploadPartRequest, Usage,
+    VersionId, Versioning, WriteCondition,
 };
 use buckets_engine::encryption::MasterKeys;
 use buckets_engine::format;
@@ -363,6 +364,16 @@ pub(crate) async fn upload_into(
     key: &str,
     content: Content,
 ) -> Result<(UploadId, Vec<CompletePart>), ObjectError> {
+    upload_with_checksum(store, bucket, key, content, None).await
+}
+
+pub(crate) async fn upload_with_checksum(
+    store: &Store,
+    bucket: &str,
+    key: &str,
+    content: Content,
+    checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
+) -> Result<(UploadId, Vec<CompletePart>), ObjectError> {
     let (upload, _) = store
         .create_upload(CreateUploadRequest {
             bucket: bucket.into(),
@@ -370,11 +381,11 @@ pub(crate) async fn upload_into(
             headers: vec![("x-amz-meta-seed".into(), content.seed.to_string())],
             lock: ObjectLock::default(),
             encryption: encryption(content),
-            checksum: None,
+            checksum,
             initiator: String::new(),
         })
         .await?;
-    let mut etag = String::new();
+    let mut parts = Vec::new();
     for _ in 0..2 {
         let request = UploadPartRequest {
             bucket: bucket.into(),
@@ -388,9 +399,11 @@ pub(crate) async fn upload_into(
             compression: compression(content),
             etags: etags(content),
         };
-        etag = store.upload_part(request, &mut Body::new(content, 9999)).await?.0.etag;
+        let (part, _) = store.upload_part(request, &mut Body::new(content, 9999)).await?;
+        let checksum = checksum.and(part.checksum).map(|stored| (stored.algorithm, stored.value));
+        parts = vec![CompletePart { number: part_number(content), etag: part.etag, checksum }];
     }
-    Ok((upload, vec![CompletePart { number: part_number(content), etag, checksum: None }]))
+    Ok((upload, parts))
 }
 
 /// Completes an upload.

@@ -77,8 +77,8 @@ impl Drop for Cluster {
 /// The first of `count` ports that nobody uses, below those that the kernel gives to outgoing connections.
 fn free_ports(count: u16) -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    // Not where another run of this test looks at the same time.
-    let start = 12_000 + (std::process::id() % 400) as u16 * 40;
+    // Not where another run of this test looks at the same time, and above the ports of the end-to-end suite (e2e/bucketsd.py).
+    let start = 20_000 + (std::process::id() % 250) as u16 * 40;
     (start..32_000).step_by(7).find(|first| (*first..first + count).all(is_free)).unwrap()
 }
 

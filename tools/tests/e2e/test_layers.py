@@ -1,6 +1,7 @@
 """Rules for the source that the compiler does not check."""
 
 import re
+import subprocess
 from collections import defaultdict
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -8,8 +9,9 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[3]
-CRATES = sorted(manifest.parent for manifest in ROOT.glob("**/Cargo.toml")
-                if "target" not in manifest.parts and (manifest.parent / "src").is_dir())
+# A search would enter the target folder, where a running build removes directories.
+MANIFESTS = subprocess.check_output(["git", "ls-files", "*Cargo.toml"], cwd=ROOT, text=True).splitlines()
+CRATES = sorted(crate for manifest in MANIFESTS if ((crate := (ROOT / manifest).parent) / "src").is_dir())
 UNIT_TESTS = re.compile(r"#\[cfg\(test\)\]\nmod tests \{.*", re.S)
 USE = re.compile(r"\buse\s+([^;]+);")
 PATH = re.compile(r"\b(?:crate|super|self)(?:::\w+)+")

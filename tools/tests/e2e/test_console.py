@@ -796,9 +796,10 @@ def test_leaving_the_page_stops_a_deletion(page, server, s3, bucket):
         route.continue_()
 
     page.route("**/*?delete=*", leave_and_go_on)
-    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    # The console lists the last folder when it has finished with the others.
+    with page.expect_response(lambda response: "prefix=folder-2" in response.url):
+        page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("heading", name=bucket)).to_be_hidden()
-    page.wait_for_load_state("networkidle")
     assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 2
 
 

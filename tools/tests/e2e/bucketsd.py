@@ -241,6 +241,7 @@ class Bucketsd:
 
     def has_on_disks(self, text):
         """Whether a file on the disks of this node contains the text."""
+        assert self.process is None, "a running node may remove files during the search"
         files = (path for disk in self.disks for path in disk.rglob("*") if path.is_file())
         return any(text in path.read_bytes() for path in files)
 

@@ -1,5 +1,6 @@
 """Simulated disk failures: directories moved away or emptied, and flipped bits in files."""
 
+import contextlib
 import os
 import pathlib
 import random
@@ -28,7 +29,13 @@ def empty(disk):
 
 
 def files_of(disk):
-    return sorted(path for path in disk.rglob("*") if path.is_file() and path.stat().st_size > 0)
+    found = []
+    for path in disk.rglob("*"):
+        # A running server renames and removes files.
+        with contextlib.suppress(FileNotFoundError):
+            if path.is_file() and path.stat().st_size > 0:
+                found.append(path)
+    return sorted(found)
 
 
 def written_blocks(path):
@@ -63,10 +70,10 @@ def flip(disk, seed, share=0.2, only=lambda path: True):
         if not only(path):
             continue
         draw = random.Random(f"{seed}/{path.name}")
-        blocks = written_blocks(path)
-        chosen = draw.sample(blocks, min(len(blocks), max(3, int(len(blocks) * share))))
-        with open(path, "r+b", buffering=0) as file:
-            for block in chosen:
+        # A running server may have removed the file by now.
+        with contextlib.suppress(FileNotFoundError), open(path, "r+b", buffering=0) as file:
+            blocks = written_blocks(path)
+            for block in draw.sample(blocks, min(len(blocks), max(3, int(len(blocks) * share)))):
                 file.seek(block)
                 data = file.read(BLOCK)
                 # Not in trailing zeros, which may be padding.

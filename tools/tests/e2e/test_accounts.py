@@ -138,4 +138,5 @@ def test_everybody_sees_what_is_theirs_on_every_node(tmp_path):
 
         # The disks have names, but no secret keys.
         access_key, secret_key = (text.encode() for text in alice)
+        first.kill()
         assert first.has_on_disks(access_key) and not first.has_on_disks(secret_key)

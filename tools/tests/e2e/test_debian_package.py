@@ -42,7 +42,8 @@ $as_buckets bucketsctl format --disks '/mnt/disk{1...4}' --ec 2+2 --small-disks
 $as_buckets bucketsd --config /etc/buckets/node.toml --cores 1 >/log 2>&1 &
 node=$!
 for _ in $(seq 100); do curl -sf http://127.0.0.1:9000/ready && break; sleep 0.1; done || { cat /log; exit 1; }
-bucketsctl info
+# A node is ready before its last disk is open.
+bucketsctl info --wait=60
 test "$(stat -c '%U %a' /var/lib/buckets/master.keys)" = 'buckets 600'
 # As after mkfs. Root may format the disk. The files are moved away, because the server could create more during a removal.
 mv /mnt/disk2/.buckets.sys /mnt/lost

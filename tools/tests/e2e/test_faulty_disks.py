@@ -30,11 +30,14 @@ class FaultyNode:
     def faults(self, **by_disk):
         """Sets the faults of disks: disk0={...}. All other disks work."""
         described = {str(self.server.disks[int(disk.removeprefix("disk"))]): what for disk, what in by_disk.items()}
+        text, applied = json.dumps(described), "injected disk faults have changed"
+        is_change = self.server.process is not None and text != self.file.read_text()
+        before = self.server.log().count(applied)
         new = self.file.with_suffix(".new")
-        new.write_text(json.dumps(described))
+        new.write_text(text)
         new.rename(self.file)
-        # The daemon reads the file every 50 ms.
-        time.sleep(0.2)
+        if is_change:
+            wait_until(lambda: self.server.log().count(applied) > before, tell=self.server.log_tail)
 
     def let_failures_be_noticed(self):
         """The daemon looks at its disks every half second."""

@@ -344,6 +344,7 @@ def test_strangers_on_the_port_between_nodes_are_refused_and_harmless():
         victim.spawn(
             ["--cluster", wrong, "--node", victim.name, "--cores", "1", "--listen", f"127.0.0.1:{victim.port}"]
         )
+        wait_until(lambda: victim.ask("/health")[0] == 200, tell=victim.log_tail)
         time.sleep(3)
         assert victim.ask("/ready")[0] == 503
         assert "secret" in victim.log() or "proof" in victim.log(), victim.log_tail()

@@ -322,7 +322,6 @@ def test_dev_makes_four_disks_and_keys_and_finds_them_again(place):
         for turn in range(2):
             node.log_path = place / f"log{turn}"
             node.spawn(arguments, environment={}).wait_ready()
-            seen.append(node.log())
             kept = (place / "dev" / "credentials.toml").read_text()
             node.access_key = re.search(r'access_key = "(.+)"', kept)[1]
             node.secret_key = re.search(r'secret_key = "(.+)"', kept)[1]
@@ -332,6 +331,7 @@ def test_dev_makes_four_disks_and_keys_and_finds_them_again(place):
                     assert wire.put("bucket", "k", b"kept").status == 200
                 assert wire.get("bucket", "k").body == b"kept"
             assert node.terminate() == 0
+            seen.append(node.log())
             exported = re.search("export AWS_ACCESS_KEY_ID.*", node.log())[0] + "; printenv AWS_SECRET_ACCESS_KEY"
             assert subprocess.check_output(exported, shell=True, cwd="/", text=True).strip() == node.secret_key
         first, second = seen
@@ -568,11 +568,17 @@ exec "$@"
 def test_a_cpu_quota_limits_the_cores(node):
     node.wrapper = lambda: ["unshare", "--mount", "sh", "-ec", QUOTA, "sh"]
     node.spawn(["--disks", node.pattern, "--listen", f"127.0.0.1:{node.port}"]).wait_ready()
+    # The cores serve before the main thread says so.
+    wait_until(lambda: "serving S3" in node.log(), tell=node.log_tail)
     assert re.search(r"serving S3 .*\bcores=1\b", node.log()), node.log_tail()
     # It is not pinned to the first CPU, which it would share with all other containers. Threads that it has started may have its name.
-    threads = pathlib.Path(f"/proc/{node.process.pid}/task").iterdir()
-    cores = [int(thread.name) for thread in threads if (thread / "comm").read_text() == "core-0\n"]
-    assert cores and all(os.sched_getaffinity(core) == os.sched_getaffinity(0) for core in cores)
+    affinities = []
+    for thread in pathlib.Path(f"/proc/{node.process.pid}/task").iterdir():
+        # Threads that ask a disk end after one system call.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "comm").read_text() == "core-0\n":
+                affinities.append(os.sched_getaffinity(int(thread.name)))
+    assert affinities and all(cpus == os.sched_getaffinity(0) for cpus in affinities)
 
 
 def test_health_ready_and_metrics(node):

@@ -36,6 +36,7 @@ def stays_out(deployment, node, arguments, cluster=None):
     arguments = ["--cluster", cluster or deployment.file, "--node", node.name, *arguments]
     before = len(node.log())
     node.spawn([*arguments, "--cores", "1", "--listen", f"{node.host}:{node.port}"])
+    wait_until(lambda: node.ask("/health")[0] == 200, tell=node.log_tail)
     time.sleep(2)
     assert node.ask("/ready")[0] == 503
     node.kill()

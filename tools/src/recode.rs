@@ -35,6 +35,8 @@ pub(crate) fn recoded_sets(topology: &TopologyJson, since: Option<u64>) -> Vec<R
 /// Fails if a disk would be too full once all objects of a set have the code that it gets: that is so on the smallest one first, and then no object
 /// can be written. `after`: the topology with the new code. `spaces`: what chunks take and could take on each disk. A change can be taken back in any
 /// case until a partition has finished it.
+///
+/// Only the used space is known, so all parts count as large. Narrow ones gain nothing from a larger K, and may need more than is estimated.
 pub(crate) fn check_space(
     before: &TopologyJson,
     after: &TopologyJson,

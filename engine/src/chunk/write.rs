@@ -13,8 +13,8 @@
 //!   part keeps M parity chunks.
 //! - A small body of known length is *narrow*: it has only the data chunks with which it takes the fewest pages, and all M parity chunks. So it
 //!   survives the loss of any M disks, and its write survives as many failures as that of a large body. It lacks nothing, and is not repaired.
-//! - None of this applies to a copy that replaces a stored part, which may have all its chunks: the copy has all K+M, or
-//!   it is given up.
+//! - A copy that replaces a stored part leaves out no disk and lacks no chunk, because that part may have all of its own. The copy is narrow like
+//!   any other small body. It has all its data chunks and all M parity chunks, or it is given up.
 
 use super::pace::PacedStream;
 use super::read::PartStream;
@@ -58,7 +58,7 @@ pub(crate) const PACK_BLOCK_BYTES: u32 = if cfg!(debug_assertions) { 8 << 10 } e
 enum Wanted {
     /// Enough for some redundancy, because a client is waiting.
     Enough,
-    /// K+M, however long that takes.
+    /// All its data chunks and M parity chunks, however long that takes.
     All,
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn write_part<B: BodySource>(
     }
 }
 
-/// Writes a part again under a new id, with the present erasure code of its partition. Fails unless the copy has all K+M
+/// Writes a part again under a new id, with the present erasure code of its partition. Fails unless the copy has all its
 /// chunks. Adds to `waited` how long it has waited for the throttle.
 pub(crate) async fn recode_part(
     core: &Rc<Core>,
@@ -225,9 +225,7 @@ impl<'a> PartWriter<'a> {
                 ))
             })?;
         let k = match length {
-            Some(length) if wanted == Wanted::Enough && !is_pack => {
-                data_chunks_for(length, possible.k(), possible.m())
-            }
+            Some(length) if !is_pack => data_chunks_for(length, possible.k(), possible.m()),
             _ => possible.k(),
         };
         let narrowed_by = possible.k() - k;
@@ -237,7 +235,7 @@ impl<'a> PartWriter<'a> {
             // At least k + 1.
             Wanted::Enough if !is_pack => possible.write_quorum() - narrowed_by,
             // A pack replaces copies of its bodies, so it needs all its chunks, too. Otherwise it is written again to the disks that are left.
-            Wanted::Enough | Wanted::All => possible.n(),
+            Wanted::Enough | Wanted::All => possible.n() - narrowed_by,
         };
         // Only a part with a single data chunk needs more disks than these for its parity.
         let coding = Coding::new(k, planned.m()).unwrap_or(possible);

@@ -3,8 +3,9 @@
 //! What must hold:
 //! - A version stays what it is; only the placement of its parts changes. The new chunks are durable before one batch replaces the parts in the
 //!   record and makes the former chunks garbage. Readers can keep these like those of a replaced version.
-//! - A copy has all K+M chunks, because the part that it replaces may have all of its own. So nothing is written again in a partition while one of
+//! - A copy has all its chunks, because the part that it replaces may have all of its own. So nothing is written again in a partition while one of
 //!   its disks is out of service.
+//! - A small part is narrow, as if a client had written it. Its places say that it has the new code, not the number of its chunks.
 //! - The former places are given up only when nothing is stored there. First the Raft group gets its new voters ([`crate::replica_placement`]). Then
 //!   all parts are written again, while writers that have begun earlier may still add some. Then the topology refuses those
 //!   ([`check_placement`](super::change::check_placement)), the partition records that its leaders must know this topology, and passes go on until one

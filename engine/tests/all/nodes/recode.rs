@@ -31,7 +31,7 @@ fn six_nodes() -> Plan {
     Plan { nodes: 6, cores: 1, disks_per_node: 1, coding: Coding::new(2, 2).unwrap() }
 }
 
-fn recode(coding: &str) -> Change {
+pub(super) fn recode(coding: &str) -> Change {
     Change::Recode { set: None, coding: coding.parse().unwrap() }
 }
 
@@ -53,7 +53,7 @@ fn first_nodes(topology: &TopologyJson) -> Vec<usize> {
 }
 
 /// Waits until all objects have the present code, and all disks are complete.
-async fn wait_until_recoded(env: &Env, nodes: &Nodes) {
+pub(super) async fn wait_until_recoded(env: &Env, nodes: &Nodes) {
     wait_for_code(env, nodes).await;
     wait_until_complete(env, nodes).await;
 }
@@ -79,6 +79,11 @@ const LOCK: ObjectLock = ObjectLock { retention: None, legal_hold: Some(true) };
 
 /// Writes inline and chunked objects, old, deleted and locked versions, and an upload that is not complete.
 async fn fill(store: &Store) -> Filled {
+    fill_with(store, content).await
+}
+
+/// The same with these bodies.
+async fn fill_with(store: &Store, content: fn(usize) -> Content) -> Filled {
     let bucket = NewBucket { name: BUCKET.to_owned(), has_lock: true, ..NewBucket::default() };
     store.add_bucket(bucket).await.unwrap();
     let mut versions = Vec::new();
@@ -116,7 +121,7 @@ async fn list(store: &Store) -> Vec<ObjectSummary> {
 }
 
 /// The numbers of the chunks that each part has.
-async fn chunks_of_parts(store: &Store) -> BTreeMap<ObjectId, BTreeSet<u8>> {
+pub(super) async fn chunks_of_parts(store: &Store) -> BTreeMap<ObjectId, BTreeSet<u8>> {
     let mut chunks: BTreeMap<ObjectId, BTreeSet<u8>> = BTreeMap::new();
     for disk in store.readable_disks() {
         let (listed, next) = store.list_chunks(disk, None).await.unwrap();
@@ -178,7 +183,7 @@ fn objects_get_another_code_while_requests_are_served() {
     sweep(0..1, |seed| {
         run(seed, six_nodes(), async |_, nodes, env| {
             let store = nodes.store(&env, 0, 0).await;
-            let filled = fill(&store).await;
+            let filled = fill_with(&store, wide).await;
             let large = Content { seed: 8, len: 3_500_000 };
             put_into(&store, BUCKET, "large", large, WriteCondition::Always).await.unwrap();
             let before = list(&store).await;

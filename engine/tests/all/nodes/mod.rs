@@ -5,6 +5,7 @@ mod drain;
 mod faults;
 mod grow;
 mod master_keys;
+mod narrow_parts;
 mod old_copy;
 mod packs;
 mod rebalance;

@@ -23,8 +23,11 @@ const BYTES_MIN: usize = 64 << 20;
 /// Caches shrink in steps of this many bytes, between which other tasks run.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// Index blocks get at most this fraction of a core's caches.
+/// Index blocks get this fraction of a core's caches.
 const INDEX_SHARE: usize = 4;
+/// Where the caches follow the available memory, bodies get what index blocks do not need. So these may take more: this fraction of the
+/// size to which the caches can grow.
+const GROWN_INDEX_SHARE: usize = 2;
 /// Manifests get this fraction.
 const MANIFEST_CACHE_SHARE: usize = 8;
 
@@ -63,6 +66,14 @@ pub(crate) fn limit(held: usize, available: u64, cores: usize) -> usize {
     usize::try_from(limit).unwrap_or(0).max(BYTES_MIN / cores)
 }
 
+/// The limit for the index blocks among these caches, which hold `index` bytes now. A fraction of [`limit`] alone would keep them small
+/// where few bodies are read, because that only grows with what the caches hold.
+fn index_limit(index: usize, held: usize, available: u64, cores: usize) -> usize {
+    let step = limit(held, available, cores) / INDEX_SHARE;
+    let grown = usize::try_from(available / cores as u64).unwrap_or(usize::MAX).midpoint(held);
+    (grown / GROWN_INDEX_SHARE).clamp(step, index + step)
+}
+
 /// Adjusts the caches of a core to the available memory. Runs as long as the core.
 pub(crate) async fn follow_memory(core: Rc<Core>) {
     let Caches { index, manifests, blocks, .. } = &core.caches;
@@ -71,14 +82,16 @@ pub(crate) async fn follow_memory(core: Rc<Core>) {
         // It cannot be read while no file descriptor is free.
         let Some(available) = core.env.available_memory() else { continue };
         let held = || index.bytes() + manifests.bytes();
-        let limit = limit(held() + blocks.borrow().bytes(), available, core.cores());
-        resize(&core, index.bytes_max(), limit / INDEX_SHARE, |bytes| index.set_bytes_max(bytes)).await;
+        let all = held() + blocks.borrow().bytes();
+        let limit = limit(all, available, core.cores());
+        let index_limit = index_limit(index.bytes(), all, available, core.cores());
+        resize(&core, index.bytes_max(), index_limit, |bytes| index.set_bytes_max(bytes)).await;
         resize(&core, manifests.bytes_max(), limit / MANIFEST_CACHE_SHARE, |bytes| {
             manifests.set_bytes_max(bytes)
         })
         .await;
         // Bodies get what the others do not use.
-        let (before, bodies) = (blocks.borrow().bytes_max(), limit - held());
+        let (before, bodies) = (blocks.borrow().bytes_max(), limit.saturating_sub(held()));
         resize(&core, before, bodies, |bytes| blocks.borrow_mut().set_bytes_max(bytes)).await;
     }
 }
@@ -134,6 +147,25 @@ mod tests {
             converge(&mut caches, 0, 60);
             assert!(caches.iter().all(|cache| is_about(*cache, 64 * GIB / (count + 1))), "{caches:?}");
         }
+    }
+
+    #[test]
+    fn index_blocks_get_half_of_the_caches_whether_bodies_are_read_or_not() {
+        for reads_bodies in [false, true] {
+            let (mut index, mut bodies) = (0, 0);
+            // Another program takes half of the machine after a minute.
+            for (memory, expected) in [(64 * GIB, 16 * GIB), (32 * GIB, 8 * GIB)] {
+                for _ in 0..60 {
+                    let held = index + bodies;
+                    let available = memory.saturating_sub(held) as u64;
+                    index = index_limit(index, held, available, 1);
+                    bodies = if reads_bodies { limit(held, available, 1) - index } else { 0 };
+                }
+                assert!(is_about(index, expected), "{index} of {memory}");
+            }
+        }
+        // They grow in steps, so that other nodes of the machine notice it.
+        assert_eq!(index_limit(0, 0, 64 << 30, 1), 2 * GIB);
     }
 
     #[test]

@@ -513,36 +513,49 @@ impl<'a> Packer<'a> {
     /// Subtracts from the packs what is not needed of them any more. Returns the packs of which less than half is needed, those
     /// of which least is needed first; they keep their rows.
     async fn subtract_released(&self) -> Result<Vec<ObjectId>, Refusal> {
+        let (core, group) = (self.core, self.group);
         let Range { start, end } = rows::all_released();
         let (mut start, mut sparse) = (Bound::Included(start), BTreeMap::new());
         loop {
-            let found = read_rows(self.core, &self.lead, self.group, start, &end, RELEASED_ROWS_MAX).await?;
+            let found = read_rows(core, &self.lead, group, start, &end, RELEASED_ROWS_MAX).await?;
             let Some((last, _)) = found.last().cloned() else {
                 let mut sparse: Vec<(ObjectId, u64)> = sparse.into_iter().collect();
                 sparse.sort_by_key(|(_, needed)| *needed);
                 return Ok(sparse.into_iter().map(|(pack, _)| pack).collect());
             };
+            // One proposal for all of them: among many packs, nearly each deleted body was in another one.
+            let (mut change, mut latches) = (Change::default(), Vec::new());
             for of_pack in
                 found.chunk_by(|(one, _), (next, _)| rows::parse_released(one) == rows::parse_released(next))
             {
                 let Some(pack) = rows::parse_released(&of_pack[0].0) else { continue };
-                match self.subtract(pack, of_pack).await {
+                // In ascending order, as always when several latches are held.
+                let row = rows::object(BucketId::PACKS, pack.to_string().as_bytes());
+                latches.push(core.partitions.latches.lock(group, row).await);
+                match self.subtract(&mut change, pack, of_pack).await {
                     // The other packs do not wait for it.
                     Err(refusal) if is_damage(&refusal) => {}
                     needed => sparse.extend(needed?.map(|needed| (pack, needed))),
                 }
+                core.env.yield_if_needed().await;
+            }
+            if !change.batch.is_empty() {
+                change.commit(core, group, self.lead.term).await?;
             }
             start = Bound::Excluded(last);
         }
     }
 
-    /// Returns how much of the pack is needed if that is less than half. Then nothing has changed.
-    async fn subtract(&self, pack: ObjectId, released: &[(Bytes, Bytes)]) -> Result<Option<u64>, Refusal> {
+    /// Adds the new size of a pack to `change`, under the pack's latch. Returns how much of it is needed if that is less than half. Then nothing is
+    /// added, nor after an error.
+    async fn subtract(
+        &self,
+        change: &mut Change,
+        pack: ObjectId,
+        released: &[(Bytes, Bytes)],
+    ) -> Result<Option<u64>, Refusal> {
         let (core, group, name) = (self.core, self.group, pack.to_string());
         let key = Key { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
-        let _latch =
-            core.partitions.latches.lock(group, rows::object(BucketId::PACKS, name.as_bytes())).await;
-        let mut change = Change::default();
         // A row without a pack is of a body that was removed together with it.
         if let Some(mut manifest) = key.current().await? {
             // If a row is damaged, the directory says what is needed.
@@ -550,12 +563,11 @@ impl<'a> Packer<'a> {
             if needed * 2 < manifest.parts().iter().map(|part| part.size).sum::<u64>() {
                 return Ok(Some(needed));
             }
-            change.usage(BucketId::PACKS).bytes = needed as i64 - manifest.size as i64;
+            change.usage(BucketId::PACKS).bytes += needed as i64 - manifest.size as i64;
             manifest.size = needed;
-            key.rewrite(&mut change, &FoundVersion { manifest, is_current: true });
+            key.rewrite(change, &FoundVersion { manifest, is_current: true });
         }
         released.iter().for_each(|(row, _)| change.batch.delete(row.clone()));
-        change.commit(core, group, self.lead.term).await?;
         Ok(None)
     }
 

@@ -232,6 +232,54 @@ fn deleting_many_packed_objects_together_leaves_few_rows() {
     assert!(rows > 0 && rows < 2 * OBJECTS as usize, "{rows}");
 }
 
+/// Otherwise, among many packs, each deleted or replaced object would cost another flush of the log.
+#[test]
+fn deletes_from_many_packs_are_subtracted_in_one_proposal() {
+    const PACKS: u64 = 24;
+    let layout = Layout { partitions: 1, ..layout() };
+    let (_simulation, node) = model::new_node(0, layout);
+    let start = |pack_after| {
+        let options = NodeOptions { pack_after, ..model::options() };
+        model::start_with(&node, layout, &options)
+    };
+    let entries =
+        || change(&node, 0, async |disk| disk.existing_replica(GroupId::partition(0)).unwrap().last_index());
+    start(Some(PACK_AFTER)).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for number in 0..PACKS {
+            let writes = [("stays", 4000), ("goes", 10)].map(async |(name, len)| {
+                let (key, content) = (format!("{name}{number}"), Content { seed: 1, len });
+                put(&store, &key, content, WriteCondition::Always).await.unwrap();
+            });
+            join_all(writes).await;
+            packed(&store, 2 * (number + 1)).await;
+        }
+    });
+    node.crash();
+    let cluster = start(None);
+    cluster.run(0, async |store| {
+        for number in 0..PACKS {
+            store.delete(BUCKET, &format!("goes{number}"), None, WriteCondition::Always).await.unwrap();
+        }
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    // On four disks.
+    assert_eq!(count_rows(&node, layout, b"y"), 4 * PACKS as usize);
+    let before = entries();
+    let cluster = start(Some(PACK_AFTER));
+    cluster.run(0, async |store| {
+        store.env().sleep(Duration::from_secs(3)).await;
+        // This compares the usage of the packs with their sizes.
+        check_clean(&verify(&store).await);
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    assert_eq!(count_rows(&node, layout, b"y"), 0);
+    let added = entries() - before;
+    assert!(added < PACKS / 2, "{added} entries");
+}
+
 #[test]
 fn deletes_free_the_space_of_packs_soon_even_if_bodies_are_packed_late() {
     const OBJECTS: u64 = 30;

@@ -21,8 +21,11 @@ use futures::future::join_all;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Number of chunks that are looked for at once: each time, all records are read. Small in debug builds, so that tests have several sections.
-const SECTION_CHUNKS: usize = if cfg!(debug_assertions) { 64 } else { 1 << 18 };
+/// Least number of chunks that are looked for at once: each time, all records are read. Small in debug builds, so that tests have several sections.
+const SECTION_CHUNKS_MIN: usize = if cfg!(debug_assertions) { 64 } else { 1 << 18 };
+/// A disk with many chunks has larger sections instead of more: otherwise the work would grow with the square of their number. A section then takes a
+/// third of a byte of memory for each chunk of the disk.
+const SECTIONS_MAX: u64 = 64;
 /// Number of chunks that are listed at once.
 const LISTED_CHUNKS: usize = if cfg!(debug_assertions) { 16 } else { 4096 };
 /// Number of chunks that are removed at once. They share the flushes of the log.
@@ -61,6 +64,11 @@ pub(crate) async fn remove_unreferenced(core: &Rc<Core>, index: DiskIndex, disk:
     }
 }
 
+/// How many chunks are looked for at once, if the chunk table has so many rows. Each chunk has at least one.
+fn section_chunks(table_rows: u64) -> usize {
+    SECTION_CHUNKS_MIN.max(table_rows.div_ceil(SECTIONS_MAX) as usize)
+}
+
 struct Search<'a> {
     core: &'a Rc<Core>,
     index: DiskIndex,
@@ -80,7 +88,8 @@ impl Search<'_> {
         }
         let generation = core.map.generation();
         let (mut section, mut after, mut is_last) = (Vec::new(), self.after, false);
-        while section.len() < SECTION_CHUNKS && !is_last {
+        let wanted = section_chunks(chunks.table().counters().table_rows);
+        while section.len() < wanted && !is_last {
             let listed = chunks.list(after, LISTED_CHUNKS).await.map_err(|_| Refusal::ChunkDamaged)?;
             is_last = listed.len() < LISTED_CHUNKS;
             after = listed.last().copied().or(after);
@@ -163,6 +172,19 @@ impl Search<'_> {
                 return Ok(());
             }
             self.core.env.sleep(until.since(now).min(CHECK_INTERVAL)).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_records_are_read_a_limited_number_of_times() {
+        assert_eq!(section_chunks(0), SECTION_CHUNKS_MIN);
+        for chunks in [100_000_000u64, 1_000_000_001] {
+            assert_eq!(chunks.div_ceil(section_chunks(chunks) as u64), SECTIONS_MAX);
         }
     }
 }

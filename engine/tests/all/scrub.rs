@@ -108,7 +108,7 @@ fn damage(node: &SimNode, disk: u8, part: &str, random: &mut SimRng) {
 }
 
 /// The scrubs of all disks, in the order of their numbers, once all have begun.
-async fn scrubs(store: &Store) -> Vec<ScrubProgress> {
+pub(crate) async fn scrubs(store: &Store) -> Vec<ScrubProgress> {
     loop {
         let status = store.status_of_all().await.unwrap();
         let scrubs = status.sets.iter().flat_map(|set| &set.disks).map(|disk| disk.scrub);

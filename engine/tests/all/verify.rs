@@ -2,6 +2,7 @@
 
 use crate::model::{self, BUCKET, Cluster, Content, Layout, complete, keep_versions, path, put, upload};
 use crate::renames::rename;
+use crate::scrub::scrubs;
 use buckets_disk::{ChunkId, Disk, DiskOptions};
 use buckets_engine::api::{ObjectError, Usage, WriteCondition};
 use buckets_engine::manifest::{Body, ChunkOwner, Manifest};
@@ -431,6 +432,8 @@ fn unreadable_objects_are_named_by_their_present_keys() {
         }
         model::start(&node, layout()).run(0, async |store| {
             if are_damaged {
+                // A node is ready before all its disks are open.
+                scrubs(&store).await;
                 assert!(store.change_scrubs(ScrubChange::Start).await.is_empty());
                 store.env().sleep(Duration::from_secs(10)).await;
             }

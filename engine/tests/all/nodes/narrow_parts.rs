@@ -181,5 +181,7 @@ fn a_narrow_copy_that_lacks_a_chunk_replaces_no_part() {
         assert_eq!(counted.chunks_unplaced, 0);
         failing.restore();
         wait_until_recoded(env, nodes).await;
+        // The disk has lost its last confirmations. These chunks are not listed until it asks their partition, after half a minute.
+        env.sleep(Duration::from_secs(40)).await;
     });
 }

@@ -28,7 +28,7 @@ use buckets_env::WaitList;
 use buckets_index::{IndexError, Position, WriteBatch};
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::{StreamExt, stream};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -259,16 +259,8 @@ impl Chunks {
     ) -> Result<(Option<u64>, bool), RecoverError> {
         let inner = &self.inner;
         let (mut discarded, mut conflicts) = (None, false);
-        // A confirmation needs no rows.
-        let is_looked_up = |tail: &ChunkTail| !matches!(tail.record, ChunkRecord::Confirm);
-        let chunks: Vec<Option<ChunkId>> =
-            tail.iter().map(|tail| is_looked_up(tail).then_some(tail.chunk)).collect();
-        for (at, ChunkTail { lsn, chunk, record }) in tail.into_iter().enumerate() {
-            if at.is_multiple_of(LOOK_UPS_AT_ONCE) {
-                // Fills the cache: one look-up after the other would take a hard disk minutes. Errors are handled below.
-                let next = chunks[at..].iter().take(LOOK_UPS_AT_ONCE).flatten();
-                join_all(next.map(|chunk| read_extents(&inner.table, *chunk))).await;
-            }
+        let mut stored = self.look_up_chunks(&tail).await;
+        for ChunkTail { lsn, chunk, record } in tail {
             inner.env.yield_if_needed().await;
             let change = match record {
                 ChunkRecord::Finish { entry, owner } => {
@@ -278,7 +270,7 @@ impl Chunks {
                         discarded.get_or_insert(lsn);
                         continue;
                     }
-                    let replaced = self.replaced_at_replay(chunk, &mut conflicts).await?;
+                    let replaced = self.replaced_at_replay(chunk, &mut stored, &mut conflicts).await?;
                     conflicts |= self.take_at_replay(&entry.extents);
                     let since = inner.env.now();
                     let pending = PendingChunk { chunk, owner: owner.clone(), began: since, since };
@@ -291,7 +283,8 @@ impl Chunks {
                 }
                 ChunkRecord::Delete => {
                     inner.state.borrow_mut().pending.remove(&chunk);
-                    Change::Delete { replaced: self.replaced_at_replay(chunk, &mut conflicts).await? }
+                    let replaced = self.replaced_at_replay(chunk, &mut stored, &mut conflicts).await?;
+                    Change::Delete { replaced }
                 }
             };
             let mut batch = WriteBatch::new();
@@ -301,14 +294,40 @@ impl Chunks {
         Ok((discarded, conflicts))
     }
 
-    /// Frees the units of the chunk version that a replayed record replaces or deletes.
+    /// What the table has of the chunks that these records finish or delete. Chunks whose rows cannot be read are left out.
+    ///
+    /// They are looked up in the order of their keys, so that each block is read once, however small the cache is. Many are looked up at the
+    /// same time: one after the other would take a hard disk minutes.
+    async fn look_up_chunks(&self, tail: &[ChunkTail]) -> BTreeMap<ChunkId, Replaced> {
+        let inner = &self.inner;
+        let changes = tail.iter().filter(|tail| !matches!(tail.record, ChunkRecord::Confirm));
+        let chunks: BTreeSet<ChunkId> = changes.map(|tail| tail.chunk).collect();
+        let look_up = |chunk: ChunkId| async move { (chunk, read_extents(&inner.table, chunk).await) };
+        let mut look_ups = stream::iter(chunks).map(look_up).buffer_unordered(LOOK_UPS_AT_ONCE);
+        let mut stored = BTreeMap::new();
+        while let Some((chunk, found)) = look_ups.next().await {
+            if let Ok(found) = found {
+                stored.insert(chunk, found);
+            }
+            inner.env.yield_if_needed().await;
+        }
+        stored
+    }
+
+    /// Frees the units of the chunk version that a replayed record replaces or deletes. `stored` is from [`Chunks::look_up_chunks`].
     async fn replaced_at_replay(
         &self,
         chunk: ChunkId,
+        stored: &mut BTreeMap<ChunkId, Replaced>,
         conflicts: &mut bool,
     ) -> Result<Replaced, RecoverError> {
         let inner = &self.inner;
-        let replaced = match read_extents(&inner.table, chunk).await {
+        // Only the records of a chunk change its rows, so what was looked up holds until the first of them is applied.
+        let found = match stored.remove(&chunk) {
+            Some(replaced) => Ok(replaced),
+            None => read_extents(&inner.table, chunk).await,
+        };
+        let replaced = match found {
             Ok(replaced) => replaced,
             Err(error) if !error.is_lost(inner.options.gives_up_unreadable) => {
                 return Err(RecoverError::Table(error.to_string()));

@@ -100,6 +100,54 @@ fn many_deletions_before_a_crash_do_not_delay_the_next_start() {
     assert!(took[0] < took[1] + Duration::from_millis(800), "{took:?}");
 }
 
+/// With a hundred million chunks on each disk, even the filters of the chunk tables may not fit into the cache.
+#[test]
+fn a_start_after_a_crash_reads_hardly_more_with_a_small_cache() {
+    const CHUNKS: u64 = 1200;
+    const AT_ONCE: u64 = 20;
+    let content = Content { seed: 1, blocks: 1, block_bytes: 100, last_block_bytes: 100 };
+    let options = |cache_bytes: usize| DiskOptions {
+        // So that the deletions are only in the log.
+        chunk_memtable_bytes_max: 1 << 20,
+        wal_segment_bytes: 4 << 20,
+        // About a hundred blocks, of which the small cache holds thirty.
+        index: IndexOptions { block_bytes: 1024, ..IndexOptions::new(BlockCache::new(cache_bytes)) },
+        ..crate::rig::options()
+    };
+    let (small, large) = (128 << 10, 8 << 20);
+    let (_simulation, node) = crate::rig::formatted_with(Simulation::new(3), &options(large));
+    node.run(0, async |env| {
+        let disk = Disk::open(&env, crate::rig::path(), options(large)).await.unwrap();
+        for first in (0..CHUNKS).step_by(AT_ONCE as usize) {
+            let ids = (first..first + AT_ONCE).map(|object| chunk(object, 0));
+            let written = join_all(ids.clone().map(|id| write(&disk, id, &content, b""))).await;
+            assert!(written.iter().all(Result::is_ok));
+            assert!(ids.into_iter().all(|id| disk.chunks().confirm(id).unwrap()));
+        }
+        disk.close().await.unwrap();
+    });
+    node.run(0, async |env| {
+        let disk = Disk::open(&env, crate::rig::path(), options(large)).await.unwrap();
+        // Its deletion has to free other units than those in the flushed table.
+        write(&disk, chunk(0, 0), &content, b"").await.unwrap();
+        for first in (0..CHUNKS).step_by(AT_ONCE as usize) {
+            let deletions = (first..first + AT_ONCE).map(|object| disk.chunks().delete(chunk(object, 0)));
+            assert!(join_all(deletions).await.into_iter().all(|deleted| deleted == Ok(true)));
+        }
+    });
+    let reads_with = |cache_bytes: usize| {
+        node.crash();
+        let before = node.disk(crate::rig::PATH).io_counts().reads;
+        node.run(0, async |env| {
+            let disk = Disk::open(&env, crate::rig::path(), options(cache_bytes)).await.unwrap();
+            assert_eq!((disk.chunks().used_bytes(), disk.counters().free_map_rebuilds), (0, 0));
+        });
+        node.disk(crate::rig::PATH).io_counts().reads - before
+    };
+    let (with_small, with_large) = (reads_with(small), reads_with(large));
+    assert!(with_small < with_large + CHUNKS / 4, "{with_small} reads, and {with_large} with a large cache");
+}
+
 /// A disk has up to a hundred.
 #[test]
 fn closing_a_disk_flushes_several_indexes_at_once() {

@@ -31,6 +31,8 @@ pub(crate) const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const PROPOSALS_MAX: usize = 4096;
 /// After this time a proposal ends with an unknown outcome.
 pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// While writes are slowed down for a follower, a proposal that has waited this long for its turn is refused.
+pub(crate) const PACED_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Reads of one core that wait for a majority to confirm their leaders.
 pub(crate) const READS_MAX: usize = 65_536;
 /// After this time a read whose leader is not confirmed fails.
@@ -56,6 +58,10 @@ pub(crate) const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(150);
 const _: () = {
     assert!(ELECTION_TICKS_MIN > 2 * HEARTBEAT_TICKS, "one lost heartbeat must not start an election");
     assert!(ELECTION_TICKS_MAX > ELECTION_TICKS_MIN + 4, "the timeouts of voters must differ");
+    assert!(
+        2 * PACED_WAIT_MAX.as_secs() < PROPOSE_TIMEOUT.as_secs(),
+        "a leader steps down if an entry expires"
+    );
     assert!(UNCOMMITTED_BYTES_MAX >= ENTRY_BYTES_MAX as u64);
 };
 

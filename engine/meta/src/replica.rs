@@ -18,6 +18,7 @@ mod lagging;
 mod last_flushes;
 mod leadership;
 mod membership;
+mod pace;
 mod proposals;
 mod reads;
 mod recovery;
@@ -426,7 +427,8 @@ impl Replica {
             self.begin_next_era(now);
         } else if self.failed.is_none() {
             if !self.is_inactive() {
-                self.append_proposals();
+                self.update_pace(now);
+                self.append_proposals(now);
                 self.announce_commit(now);
             }
             self.check_founding_record(now);
@@ -446,7 +448,7 @@ impl Replica {
         effects
     }
 
-    fn append_proposals(&mut self) {
+    fn append_proposals(&mut self, now: Instant) {
         let bytes_max = usize::try_from(self.core.options.message_bytes_max).unwrap_or(usize::MAX);
         while self.proposals.has_queued() {
             let term = self.node.raft.term;
@@ -455,9 +457,17 @@ impl Replica {
                 None if self.leads() => (Some(term), Some(self.disk)),
                 transferee => (None, transferee.and_then(|id| self.disk_of(id)).or(self.leader())),
             };
-            let mut batch = self.proposals.next_batch(accepted, leader, bytes_max);
+            // Refusals do not wait.
+            let pace = self.lagging.pace.filter(|_| accepted.is_some());
+            let Some(allowed_bytes) = pace.map_or(Some(bytes_max), |pace| pace.allowed_bytes(now)) else {
+                return self.proposals.refuse_overdue(now);
+            };
+            let mut batch = self.proposals.next_batch(accepted, leader, allowed_bytes.min(bytes_max));
             if batch.entries.is_empty() {
                 return;
+            }
+            if let Some(pace) = &mut self.lagging.pace {
+                pace.appended(batch.entries.iter().map(|entry| entry.data.len()).sum(), now);
             }
             let mut message = Message { from: self.id, ..Message::default() };
             message.set_msg_type(MessageType::MsgPropose);

@@ -47,6 +47,7 @@ struct Inner {
     record_entries_bytes_max: usize,
     tail_bytes_max: usize,
     tail_entries_max: usize,
+    retained_bytes_max: usize,
     /// Entries after this index are retained.
     retained_after: Cell<Option<u64>>,
     /// See [`ReplicaStore::may_soon_drop_retained`].
@@ -79,6 +80,7 @@ impl ReplicaStore {
             counters,
             tail_bytes_max: options.log_tail_bytes_max,
             tail_entries_max: options.log_tail_entries_max,
+            retained_bytes_max: options.log_retained_bytes_max,
             retained_after: Cell::new(None),
             is_much_retained: Cell::new(false),
             state: RefCell::new(state),
@@ -334,6 +336,11 @@ impl ReplicaStore {
     /// that. Over [`DiskOptions::log_retained_bytes_max`] the oldest are dropped.
     pub fn retain_log(&self, after: Option<u64>) {
         self.inner.retained_after.set(after);
+    }
+
+    /// [`DiskOptions::log_retained_bytes_max`] of its disk.
+    pub fn retained_bytes_max(&self) -> usize {
+        self.inner.retained_bytes_max
     }
 
     /// Whether the replicas of the disk retain so much that they may soon drop the oldest entries.

@@ -251,6 +251,9 @@ impl Core {
             }
         }
         serving.rows.set(serving.rows.get() + rows.len() as u64);
+        let store = handle.replica.borrow().store.clone();
+        // The time that it takes then sets the pace of writes during the next one.
+        let is_in_vain = serving.position.index < store.truncated().0;
         let page = SnapshotPage {
             session,
             page: serving.next_page.get(),
@@ -258,7 +261,7 @@ impl Core {
             members: serving.members.clone(),
             rows,
             rows_total: is_last.then_some(serving.rows.get()),
-            is_urgent: handle.replica.borrow().store.may_soon_drop_retained(),
+            is_urgent: is_in_vain || store.may_soon_drop_retained(),
         };
         serving.next_page.set(page.page + 1);
         serving.last_page.replace(Some(page.clone()));

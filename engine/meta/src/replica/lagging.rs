@@ -2,16 +2,17 @@
 //!
 //! What must hold:
 //! - The log keeps the entries after a snapshot until the follower has them. Otherwise it would need another snapshot, and so on for as
-//!   long as there are writes.
+//!   long as there are writes. If the disk cannot retain so many, writes are slowed down during the next snapshot ([`super::pace`]).
 //! - It also keeps those that a voter lacks, for as long as that may only be restarting: a snapshot has all rows of the group.
 //! - It is not kept for ever for a voter that answers but takes no entries. Only a snapshot helps that one.
 
 use super::Replica;
+use super::pace::{Attempts, Pace};
 use crate::limits::ELECTION_TIMEOUT_MAX;
 use crate::members::raft_id;
 use buckets_env::Instant;
 use buckets_ring::id::DiskUuid;
-use raft::{ProgressState, SnapshotStatus};
+use raft::{Progress, ProgressState, SnapshotStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -38,6 +39,15 @@ pub(super) struct LaggingFollowers {
     voters: BTreeMap<u64, Retained>,
     /// Some of them need the entries after this one.
     needed_after: Option<u64>,
+    /// Of those that have needed a snapshot lately.
+    attempts: BTreeMap<u64, Attempts>,
+    /// Present while writes are slowed down for one of them.
+    pub(super) pace: Option<Pace>,
+}
+
+/// Whether a follower has nearly all entries up to `last`.
+fn has_caught_up(progress: &Progress, last: u64) -> bool {
+    progress.state == ProgressState::Replicate && last.saturating_sub(progress.matched) <= CAUGHT_UP_WITHIN
 }
 
 impl LaggingFollowers {
@@ -77,14 +87,38 @@ impl Replica {
             if progress.recent_active || retained.last_contact == Instant(0) {
                 retained.last_contact = now;
             }
-            let has_caught_up = progress.state == ProgressState::Replicate
-                && last - progress.matched.min(last) <= CAUGHT_UP_WITHIN;
             retained.after >= truncated
-                && !has_caught_up
+                && !has_caught_up(progress, last)
                 && now.since(retained.last_contact) < RETAIN_FOR_ABSENT
         });
         self.lagging.needed_after = self.needed_by_voters(now);
         self.store.retain_log(self.lagging.retain_after());
+    }
+
+    /// Notices snapshots that were in vain, and sets the pace of writes. Has to be called before Raft's next offer is sent.
+    pub(super) fn update_pace(&mut self, now: Instant) {
+        let LaggingFollowers { retained, attempts, pace, .. } = &mut self.lagging;
+        for (id, retained) in retained.iter() {
+            attempts.entry(*id).or_insert_with(|| Attempts::new(now)).snapshot_needed(retained.after, now);
+        }
+        let mut longest: Option<Duration> = None;
+        attempts.retain(|id, attempts| {
+            let Some(progress) = self.node.raft.prs().get(*id) else { return false };
+            if attempts.end_if_in_vain(progress.matched, self.store.truncated().0, now) {
+                tracing::warn!(
+                    group = %self.group, disk = %self.disk,
+                    "a follower needs another snapshot: more was written during the last one than the log retains"
+                );
+                // The log is retained from the next offer on.
+                retained.remove(id);
+            } else if has_caught_up(progress, self.store.last_index()) {
+                attempts.caught_up();
+            } else if retained.contains_key(id) {
+                longest = longest.max(attempts.period(now));
+            }
+            !attempts.is_outdated(now)
+        });
+        *pace = longest.map(|period| Pace::new(self.store.retained_bytes_max(), period, *pace, now));
     }
 
     /// Voters that may only be restarting, or are slow, need the entries after the returned one.

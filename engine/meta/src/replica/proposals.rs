@@ -4,6 +4,7 @@
 //! proposals ascend.
 
 use crate::error::{ProposeError, Proposed};
+use crate::limits::{PACED_WAIT_MAX, PROPOSE_TIMEOUT};
 use crate::sums::{SUMS_BYTES, SumChange, put_sums};
 use buckets_env::Instant;
 use buckets_index::Position;
@@ -143,6 +144,16 @@ impl Proposals {
         while self.queued.front().is_some_and(|proposal| proposal.deadline <= now) {
             if let Some(proposal) = self.queued.pop_front() {
                 proposal.refuse(ProposeError::NotLeader { leader });
+            }
+        }
+    }
+
+    /// Refuses the queued proposals that have waited for [`PACED_WAIT_MAX`].
+    pub(super) fn refuse_overdue(&mut self, now: Instant) {
+        let deadline_max = now.after(PROPOSE_TIMEOUT - PACED_WAIT_MAX);
+        while self.queued.front().is_some_and(|proposal| proposal.deadline <= deadline_max) {
+            if let Some(proposal) = self.queued.pop_front() {
+                proposal.refuse(ProposeError::Overloaded);
             }
         }
     }

@@ -46,6 +46,8 @@ pub(crate) struct Layout {
     pub(crate) large_disks: bool,
     /// Free space below which a disk is short of space.
     pub(crate) floor_bytes: u64,
+    /// Size of the entries that a small disk retains for followers.
+    pub(crate) retained_bytes_max: usize,
     /// First voters of each group. The other disks have prepared replicas.
     pub(crate) voters: usize,
 }
@@ -61,6 +63,7 @@ impl Layout {
             options,
             large_disks: false,
             floor_bytes: 0,
+            retained_bytes_max: 4 << 20,
             voters: nodes * disks_per_node,
         }
     }
@@ -129,7 +132,7 @@ fn disk_options(layout: &Layout) -> DiskOptions {
     DiskOptions {
         log_tail_entries_max: 8,
         log_tail_bytes_max: 8 << 10,
-        log_retained_bytes_max: 4 << 20,
+        log_retained_bytes_max: layout.retained_bytes_max,
         floor_bytes: layout.floor_bytes,
         ..DiskOptions::small(index)
     }

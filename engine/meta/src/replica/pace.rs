@@ -1,0 +1,135 @@
+//! Slows down the writes of a group so that a follower can catch up after a snapshot.
+//!
+//! A snapshot is in vain if the leader has dropped the entries after it before the follower has them. During the next one, the leader
+//! appends so slowly that the retained log lasts twice as long as that one took. The factor doubles with each snapshot in vain, because
+//! other groups share the disk's limit.
+//!
+//! What must hold:
+//! - Writes never stop: the group may write as much as its disk retains within [`PERIOD_MAX`].
+//! - A follower slows them down for at most [`PACED_SNAPSHOTS_MAX`] periods, until it has needed no snapshot for [`FORGET_AFTER`].
+
+use crate::limits::TICK;
+use buckets_env::Instant;
+use std::time::Duration;
+
+/// Longest time for which one snapshot slows down writes.
+const PERIOD_MAX: Duration = Duration::from_secs(300);
+/// Most snapshots of one follower that slow down writes.
+const PACED_SNAPSHOTS_MAX: u32 = 4;
+/// The snapshots of a follower are forgotten when it has needed none for so long.
+const FORGET_AFTER: Duration = Duration::from_secs(3600);
+
+/// A snapshot, and the entries that follow it until the follower has caught up.
+#[derive(Clone, Copy)]
+struct Attempt {
+    /// The snapshot contains at least the entries up to this one.
+    index_min: u64,
+    began: Instant,
+}
+
+/// The attempts of one follower to catch up.
+pub(super) struct Attempts {
+    current: Option<Attempt>,
+    in_vain: u32,
+    /// How long the retained log has to last in the current or next attempt. Zero: writes are not slowed down.
+    period: Duration,
+    last_needed: Instant,
+}
+
+impl Attempts {
+    pub(super) fn new(now: Instant) -> Attempts {
+        Attempts { current: None, in_vain: 0, period: Duration::ZERO, last_needed: now }
+    }
+
+    /// The follower needs or loads a snapshot that contains at least the entries up to `index_min`.
+    pub(super) fn snapshot_needed(&mut self, index_min: u64, now: Instant) {
+        self.current.get_or_insert(Attempt { index_min, began: now });
+        self.last_needed = now;
+    }
+
+    /// Ends the attempt if the follower has its snapshot, but the log lacks the next entry. Returns whether it did.
+    pub(super) fn end_if_in_vain(&mut self, matched: u64, truncated: u64, now: Instant) -> bool {
+        let ended = self.current.take_if(|attempt| (attempt.index_min..truncated).contains(&matched));
+        let Some(attempt) = ended else { return false };
+        self.in_vain = self.in_vain.saturating_add(1);
+        self.period = match self.in_vain <= PACED_SNAPSHOTS_MAX {
+            true => (now.since(attempt.began) * 2u32.pow(self.in_vain)).min(PERIOD_MAX),
+            false => Duration::ZERO,
+        };
+        true
+    }
+
+    /// The number of snapshots in vain is kept: a follower that is too slow for the load soon falls behind again.
+    pub(super) fn caught_up(&mut self) {
+        self.current = None;
+        self.period = Duration::ZERO;
+    }
+
+    /// How long the retained log has to last, if writes are slowed down for this follower now.
+    pub(super) fn period(&self, now: Instant) -> Option<Duration> {
+        self.current.filter(|attempt| now.since(attempt.began) < self.period).map(|_| self.period)
+    }
+
+    pub(super) fn is_outdated(&self, now: Instant) -> bool {
+        now.since(self.last_needed) >= FORGET_AFTER
+    }
+}
+
+/// Limits the rate at which a leader appends proposals.
+#[derive(Clone, Copy)]
+pub(super) struct Pace {
+    bytes_per_second: f64,
+    next_append: Instant,
+}
+
+impl Pace {
+    /// Allows `bytes` in `period`, which is not zero. Continues the `previous` pace.
+    pub(super) fn new(bytes: usize, period: Duration, previous: Option<Pace>, now: Instant) -> Pace {
+        Pace {
+            bytes_per_second: bytes.max(1) as f64 / period.as_secs_f64(),
+            next_append: previous.map_or(now, |previous| previous.next_append),
+        }
+    }
+
+    /// About how many bytes may be appended now. `None`: proposals have to wait.
+    pub(super) fn allowed_bytes(&self, now: Instant) -> Option<usize> {
+        (now >= self.next_append).then_some((self.bytes_per_second * TICK.as_secs_f64()) as usize)
+    }
+
+    pub(super) fn appended(&mut self, bytes: usize, now: Instant) {
+        // Waiting proposals may only be looked at with the next tick. That delay must not lower the rate.
+        let from = self.next_append.max(now.before(TICK * 2));
+        self.next_append = from.after(Duration::from_secs_f64(bytes as f64 / self.bytes_per_second));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant(0).after(Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn a_follower_that_is_too_slow_stops_slowing_down_writes() {
+        let mut attempts = Attempts::new(at(0));
+        let mut periods = Vec::new();
+        for number in 0..7 {
+            let (index, began) = (100 * (number + 1), 30 * number);
+            attempts.snapshot_needed(index, at(began));
+            periods.push(attempts.period(at(began)).map(|period| period.as_secs()));
+            assert_eq!(attempts.period(at(began + 300)), None, "a snapshot that never ends");
+            assert!(!attempts.end_if_in_vain(index - 1, index + 50, at(began + 29)), "it still loads");
+            assert!(!attempts.end_if_in_vain(index, index, at(began + 29)), "the log has the next entry");
+            assert!(attempts.end_if_in_vain(index, index + 50, at(began + 30)));
+        }
+        assert_eq!(periods, [None, Some(60), Some(120), Some(240), Some(300), None, None]);
+        attempts.caught_up();
+        attempts.snapshot_needed(1000, at(400));
+        assert!(attempts.end_if_in_vain(1000, 1050, at(430)));
+        attempts.snapshot_needed(1100, at(430));
+        assert_eq!(attempts.period(at(430)), None, "catching up once does not make it fast");
+        assert!(!attempts.is_outdated(at(4000)) && attempts.is_outdated(at(4030)));
+    }
+}

@@ -18,6 +18,8 @@ const PERIOD_MAX: Duration = Duration::from_secs(300);
 const PACED_SNAPSHOTS_MAX: u32 = 4;
 /// The snapshots of a follower are forgotten when it has needed none for so long.
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
+/// A follower was absent if it asks for a snapshot again after so long.
+const ABSENT_AFTER: Duration = Duration::from_secs(10);
 
 /// A snapshot, and the entries that follow it until the follower has caught up.
 #[derive(Clone, Copy)]
@@ -25,6 +27,8 @@ struct Attempt {
     /// The snapshot contains at least the entries up to this one.
     index_min: u64,
     began: Instant,
+    /// When it began, or the follower returned from an absence. The time before says nothing about how long a snapshot takes.
+    resumed: Instant,
 }
 
 /// The attempts of one follower to catch up.
@@ -43,7 +47,10 @@ impl Attempts {
 
     /// The follower needs or loads a snapshot that contains at least the entries up to `index_min`.
     pub(super) fn snapshot_needed(&mut self, index_min: u64, now: Instant) {
-        self.current.get_or_insert(Attempt { index_min, began: now });
+        let attempt = self.current.get_or_insert(Attempt { index_min, began: now, resumed: now });
+        if now.since(self.last_needed) >= ABSENT_AFTER {
+            attempt.resumed = now;
+        }
         self.last_needed = now;
     }
 
@@ -53,7 +60,7 @@ impl Attempts {
         let Some(attempt) = ended else { return false };
         self.in_vain = self.in_vain.saturating_add(1);
         self.period = match self.in_vain <= PACED_SNAPSHOTS_MAX {
-            true => (now.since(attempt.began) * 2u32.pow(self.in_vain)).min(PERIOD_MAX),
+            true => (now.since(attempt.resumed) * 2u32.pow(self.in_vain)).min(PERIOD_MAX),
             false => Duration::ZERO,
         };
         true
@@ -131,5 +138,17 @@ mod tests {
         attempts.snapshot_needed(1100, at(430));
         assert_eq!(attempts.period(at(430)), None, "catching up once does not make it fast");
         assert!(!attempts.is_outdated(at(4000)) && attempts.is_outdated(at(4030)));
+    }
+
+    #[test]
+    fn an_absence_does_not_lengthen_the_period() {
+        let mut attempts = Attempts::new(at(0));
+        attempts.snapshot_needed(100, at(0));
+        (600..610).for_each(|second| attempts.snapshot_needed(200, at(second)));
+        assert!(attempts.end_if_in_vain(200, 250, at(610)));
+        attempts.snapshot_needed(300, at(610));
+        assert_eq!(attempts.period(at(610)), Some(Duration::from_secs(20)));
+        attempts.snapshot_needed(400, at(640));
+        assert_eq!(attempts.period(at(640)), None, "it does not begin anew when the follower returns");
     }
 }

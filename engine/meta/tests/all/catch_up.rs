@@ -103,6 +103,21 @@ fn a_follower_that_dies_stops_slowing_down_writes() {
     group.finish();
 }
 
+/// A snapshot of four seconds allows about thirty writes in a second. If the absence counted, it would be fewer than four.
+#[test]
+fn the_absence_of_a_follower_does_not_slow_down_writes_further() {
+    let group = BusyGroup::new(1);
+    group.add_voter();
+    group.cluster.run_for(2 * SECOND);
+    group.cluster.crash(NEW);
+    group.cluster.run_for(30 * SECOND);
+    assert!(group.cluster.start(NEW));
+    group.until_slowed_down();
+    let writes = group.writes_in_a_second();
+    assert!(writes > 8, "{writes} writes");
+    group.finish();
+}
+
 /// With its pauses, the rest of the first snapshot would take most of a minute.
 #[test]
 fn a_new_member_does_not_pause_in_a_snapshot_that_is_in_vain() {

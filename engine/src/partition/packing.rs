@@ -15,6 +15,7 @@
 //! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
 //! - Only new bodies do not wait, where there are many: before the first compaction, packing them costs less than all the compactions that they
 //!   would need. They are found among the newest rows of the index, so nothing is kept for each of them.
+//! - Bodies do not wait until all sparse packs are emptied, which takes hours after many deletes: they are packed between two of these.
 //! - Deletes free space, also where all of it is taken: without room for another pack, what is left of one goes back to the index, which has
 //!   room of its own.
 
@@ -82,22 +83,55 @@ pub(crate) async fn pack_bodies(core: Rc<Core>, after: Option<Duration>) {
     let age = after.unwrap_or(CLEAN_INTERVAL);
     let search_every = age.clamp(CHECK_INTERVAL_MIN, HOUR.max(age / SEARCHES));
     let pause = search_every.min(CLEAN_INTERVAL);
-    let mut waited = Duration::ZERO;
+    let mut rounds = Rounds { after, search_every, pause, waited: Duration::ZERO, ended: core.env.now() };
     loop {
         core.env.sleep(pause).await;
-        waited += pause;
-        let is_search = waited >= search_every;
+        rounds.run(&core).await;
+        for group in core.led_groups() {
+            if let Err(refusal) = clean_in(&core, group, &mut rounds).await {
+                tracing::debug!(%group, %refusal, "cannot rewrite and remove packs yet");
+            }
+            rounds.run_if_due(&core).await;
+        }
+    }
+}
+
+/// The rounds in which old bodies are packed, in all partitions that this core leads.
+struct Rounds {
+    after: Option<Duration>,
+    search_every: Duration,
+    /// The time between two rounds.
+    pause: Duration,
+    /// The sum of the pauses since the last search.
+    waited: Duration,
+    /// When the last round ended.
+    ended: Instant,
+}
+
+impl Rounds {
+    async fn run(&mut self, core: &Rc<Core>) {
+        self.waited += self.pause;
+        let is_search = self.waited >= self.search_every;
         if is_search {
-            waited = Duration::ZERO;
+            self.waited = Duration::ZERO;
         }
         for group in core.led_groups() {
-            let age = match after {
+            let age = match self.after {
                 Some(_) if core.check_space(group).is_err() => Some(Duration::ZERO),
                 after => after.filter(|_| is_search),
             };
-            if let Err(refusal) = pack_in(&core, group, age).await {
+            if let Some(age) = age
+                && let Err(refusal) = pack_old_in(core, group, age).await
+            {
                 tracing::debug!(%group, %refusal, "cannot pack small bodies yet");
             }
+        }
+        self.ended = core.env.now();
+    }
+
+    async fn run_if_due(&mut self, core: &Rc<Core>) {
+        if core.env.now().since(self.ended) >= self.pause {
+            self.run(core).await;
         }
     }
 }
@@ -119,13 +153,24 @@ async fn pack_new_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     packer.pack_new(core.partitions.unpacked_bodies.bytes_max() / NEW_SHARE_MIN).await
 }
 
-/// One task at a time packs bodies of a partition.
+/// One task at a time packs the bodies of a partition that are in no pack yet.
 async fn packing_latch(core: &Core, group: GroupId) -> KeyLatch {
     core.partitions.latches.lock(group, rows::all_small_bodies().start).await
 }
 
-async fn pack_in(core: &Rc<Core>, group: GroupId, after: Option<Duration>) -> Result<(), Refusal> {
+async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(), Refusal> {
     let _latch = packing_latch(core, group).await;
+    let Some(mut packer) = Packer::begin(core, group, Some(core.env.now()))? else { return Ok(()) };
+    let added = packer.add_old(age.as_millis() as u64).await;
+    let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
+    if packer.next.is_worth_a_pack(coding, CHUNK_BYTES_MIN) {
+        packer.write().await?;
+    }
+    added
+}
+
+/// Rewrites and removes the sparse packs of a partition. Needs no [`packing_latch`], because it copies only bodies that are in packs already.
+async fn clean_in(core: &Rc<Core>, group: GroupId, rounds: &mut Rounds) -> Result<(), Refusal> {
     let Some(mut packer) = Packer::begin(core, group, Some(core.env.now()))? else { return Ok(()) };
     for pack in packer.subtract_released().await? {
         match packer.empty(pack).await {
@@ -134,16 +179,14 @@ async fn pack_in(core: &Rc<Core>, group: GroupId, after: Option<Duration>) -> Re
             Err(refusal) => tracing::debug!(%group, %pack, %refusal, "cannot remove a pack yet"),
             Ok(()) => {}
         }
+        // After each pack: otherwise one pause would be as long as all removals before it, and rounds would wait for it.
+        packer.pause().await;
+        rounds.run_if_due(core).await;
+        // A round makes its own pauses.
+        packer.began = Some(core.env.now());
     }
-    let added = match after {
-        Some(after) => packer.add_old(after.as_millis() as u64).await,
-        None => Ok(()),
-    };
-    let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
-    if packer.next.is_worth_a_pack(coding, CHUNK_BYTES_MIN) {
-        packer.write().await?;
-    }
-    added
+    // However few bodies it has: their former packs can be removed only after this.
+    packer.write().await
 }
 
 /// A row of a body that is to be packed.
@@ -203,8 +246,6 @@ impl Content {
         let mut bytes = 0;
         for (body, from) in &self.bodies {
             bytes += match from {
-                // The former packs can be removed only after this.
-                Body::Packed(_) => return true,
                 Body::Chunked(parts) => parts.iter().map(in_chunks).sum::<usize>(),
                 _ => (body.len() * n).div_ceil(k),
             };
@@ -272,7 +313,7 @@ struct Packer<'a> {
     group: GroupId,
     lead: Lead,
     next: Content,
-    /// When the work on the next pack began. `None`: without pauses.
+    /// When the work since the last pause began. `None`: without pauses.
     began: Option<Instant>,
     _memory: Reservation,
 }
@@ -399,11 +440,16 @@ impl<'a> Packer<'a> {
         if written.as_ref().is_err_and(is_no_space) || is_unavailable && self.check_disks().is_ok() {
             written = self.unpack(&content).await.and(Err(Refusal::NoSpace));
         }
+        self.pause().await;
+        written
+    }
+
+    /// Pauses as long as the work since the last pause took.
+    async fn pause(&mut self) {
         if let Some(began) = self.began {
             self.core.env.sleep(self.core.env.now().since(began)).await;
             self.began = Some(self.core.env.now());
         }
-        written
     }
 
     /// Writes a pack, and lets the versions refer to it.

@@ -15,7 +15,7 @@ use buckets_engine::counters::CoreCounters;
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule};
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::store::Store;
-use buckets_env::sim::{SimNode, sweep};
+use buckets_env::sim::{DiskFaults, SimNode, sweep};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
@@ -812,4 +812,68 @@ fn small_objects_take_about_as_little_space_as_large_ones() {
     println!("chunks {:.2}, tables {:.2}", ratio(in_chunks), ratio(table_bytes));
     // The tables of so few objects keep many deleted rows. With 20,000 objects it is 0.2.
     assert!(ratio(in_chunks) < 2.5 && ratio(table_bytes) < 2.0);
+}
+
+/// After many deletes, all packs are sparse at once. To empty them can take hours.
+#[test]
+fn old_bodies_are_packed_during_a_long_cleaning() {
+    check_packing_during_a_long_cleaning(3 * PACK_AFTER, usize::MAX);
+}
+
+#[test]
+fn new_bodies_are_packed_during_a_long_cleaning() {
+    check_packing_during_a_long_cleaning(Duration::from_secs(10), UNPACKED_BYTES_MAX);
+}
+
+fn check_packing_during_a_long_cleaning(pack_after: Duration, unpacked_bytes_max: usize) {
+    const OBJECTS: u64 = 720;
+    const LATER: Content = Content { seed: 1, len: 4000 };
+    let layout = Layout { cores: 1, partitions: 1, ..layout() };
+    let (_simulation, node) = model::new_node(0, layout);
+    let key = |number: u64| format!("k{number:03}");
+    let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
+    model::start_with(&node, layout, &options).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for number in 0..OBJECTS {
+            put(&store, &key(number), Content { seed: 1, len: 100 }, WriteCondition::Always).await.unwrap();
+            // Sixty packs or more, however many bodies fit into one.
+            if number % 12 == 11 {
+                packed(&store, number + 1).await;
+            }
+        }
+    });
+    node.crash();
+    // All are deleted, so that only later bodies count as packed.
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        let deletion = |number| Deletion { key: key(number), ..Deletion::default() };
+        let deleted = store.delete_many(BUCKET, (0..OBJECTS).map(deletion).collect(), None).await;
+        assert!(deleted.iter().all(Result::is_ok), "{deleted:?}");
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    for disk in 0..layout.disks() {
+        node.disk(path(disk)).faults(DiskFaults { slow_factor: 50, ..DiskFaults::default() });
+    }
+    let options = NodeOptions { pack_after: Some(pack_after), unpacked_bytes_max, ..model::options() };
+    model::start_with(&node, layout, &options).run(0, async |store| {
+        let began = store.env().now();
+        while counters(&store).await.packs_removed == 0 {
+            assert!(store.env().now().since(began) < Duration::from_secs(60), "no pack is removed");
+            store.env().sleep(Duration::from_millis(50)).await;
+        }
+        let keys = ["a", "b", "c"];
+        for written in join_all(keys.map(|key| put(&store, key, LATER, WriteCondition::Always))).await {
+            written.unwrap();
+        }
+        packed(&store, 1).await;
+        let removed = counters(&store).await.packs_removed;
+        store.env().sleep(Duration::from_secs(20)).await;
+        let all = counters(&store).await.packs_removed;
+        assert!(all >= OBJECTS / 12, "{all} packs were removed");
+        assert!(removed < all, "the bodies have waited until all {all} packs were removed");
+        for key in keys {
+            check_content(&store, key, LATER).await;
+        }
+    });
 }

@@ -24,6 +24,7 @@
 //! 'm'                                      -> generation          the leader must know this topology or a newer one
 //! 'c'                                      -> Unix ms             lock clock: determines when locks and objects expire
 //! 't'                                      -> clock, ms           upload clock: determines the age of uploads
+//! 'L'                                      -> Unix ms, row        the last long search for lost chunks: its start, where it continues
 //! 'q' bucket(16)                           -> sums                objects, noncurrent versions, bytes, bytes of uploads (8 each)
 //! 'Q' bucket(16) key                       -> nothing             its damaged record was deleted: the usage must be counted again
 //! 'j' term(8, BE) number(8, BE)            -> ids, JSON           an event whose targets are not known yet
@@ -456,6 +457,11 @@ pub fn lock_clock() -> Bytes {
 /// The partition's upload clock.
 pub fn upload_clock() -> Bytes {
     Bytes::from_static(b"t")
+}
+
+/// How far the last long search for lost chunks is.
+pub fn lost_chunks_search() -> Bytes {
+    Bytes::from_static(b"L")
 }
 
 /// A sealed bucket. The value is empty until its removal was noticed, and then the time of that.

@@ -2,13 +2,20 @@
 //!
 //! What must hold: the leader of each partition looks for all of them once in the time in which disks verify their data. It pauses for much
 //! longer than it works, so that clients come first. What is missing is queued for repair.
+//!
+//! A long search stores its position now and then, and its end. So after a restart it continues, and the partitions before it are not searched
+//! again. A short search writes nothing.
 
+use super::scan::read_row;
 use super::{references, verify};
 use crate::core::Core;
 use crate::message::Refusal;
+use crate::rows;
+use buckets_index::WriteBatch;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,24 +24,56 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a page takes this many times as long as the page, and at least `PAUSE_MIN`.
 const PAUSE_FACTOR: u32 = 49;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The position of a search is stored this many times in the time between two searches, within these limits.
+const STORES: u32 = 100;
+const STORE_INTERVAL_MIN: Duration = Duration::from_secs(4);
+const STORE_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The last search of a partition.
+struct Search {
+    /// Wall clocks decide only when the next one begins.
+    began_unix_ms: u64,
+    /// Where it continues; `None` after its end.
+    next: Option<Bytes>,
+    /// Whether a position of it is in the partition's row. Then its end is stored, too.
+    is_stored: bool,
+}
+
+impl Search {
+    fn begin(core: &Core) -> Search {
+        Search {
+            began_unix_ms: core.env.unix_millis(),
+            next: Some(references::first_page()),
+            is_stored: false,
+        }
+    }
+
+    fn encode(&self) -> Bytes {
+        Bytes::from(
+            [&self.began_unix_ms.to_le_bytes()[..], self.next.as_deref().unwrap_or_default()].concat(),
+        )
+    }
+
+    /// `None` if the row is damaged.
+    fn decode(value: &[u8]) -> Option<Search> {
+        let (began, next) = value.split_first_chunk::<8>()?;
+        let next = match next {
+            [] => None,
+            row if references::is_page_start(row) => Some(Bytes::copy_from_slice(row)),
+            _ => return None,
+        };
+        Some(Search { began_unix_ms: u64::from_le_bytes(*began), next, is_stored: true })
+    }
+}
 
 /// Runs as long as the core.
 pub(crate) async fn find_lost_chunks(core: Rc<Core>) {
     let Some(every) = core.options.scrub.every else { return };
-    // When the last search of each partition began, and where it continues, if it has not ended.
     let mut searches = BTreeMap::new();
     loop {
         core.env.sleep(CHECK_INTERVAL).await;
         for group in core.led_groups() {
-            let now = core.env.now();
-            let (began, next) = searches.entry(group).or_insert((now, Some(references::first_page())));
-            if next.is_none() {
-                if now.since(*began) < every {
-                    continue;
-                }
-                (*began, *next) = (now, Some(references::first_page()));
-            }
-            match search(&core, group, next).await {
+            match search_if_due(&core, group, &mut searches, every).await {
                 Ok(0) => {}
                 Ok(lost) => tracing::warn!(%group, lost, "chunks were lost and are being rebuilt"),
                 Err(refusal) => tracing::debug!(%group, %refusal, "cannot look for lost chunks yet"),
@@ -43,18 +82,52 @@ pub(crate) async fn find_lost_chunks(core: Rc<Core>) {
     }
 }
 
-/// Returns how many chunks are lost. `next` is where to continue, or `None` at the end.
-async fn search(core: &Rc<Core>, group: GroupId, next: &mut Option<Bytes>) -> Result<u64, Refusal> {
-    let mut lost = 0;
-    while let Some(from) = next.clone() {
+/// Continues the search of a partition, or begins the next one if that is due. Returns how many chunks are lost.
+async fn search_if_due(
+    core: &Rc<Core>,
+    group: GroupId,
+    searches: &mut BTreeMap<GroupId, Search>,
+    every: Duration,
+) -> Result<u64, Refusal> {
+    let search = match searches.entry(group) {
+        Entry::Occupied(known) => known.into_mut(),
+        Entry::Vacant(unknown) => {
+            let lead = core.lead(group)?;
+            let stored = read_row(core, &lead.view, group, &rows::lost_chunks_search()).await?;
+            unknown.insert(stored.as_deref().and_then(Search::decode).unwrap_or_else(|| Search::begin(core)))
+        }
+    };
+    let age = Duration::from_millis(core.env.unix_millis().abs_diff(search.began_unix_ms));
+    if search.next.is_none() && age >= every {
+        *search = Search::begin(core);
+    }
+    let store_interval = (every / STORES).clamp(STORE_INTERVAL_MIN, STORE_INTERVAL_MAX);
+    let (mut lost, mut stored_at) = (0, core.env.now());
+    while let Some(from) = search.next.clone() {
         // Many lost chunks must not fill a nearly full disk with rows that request repairs.
         if core.check_space_for_repair(group, true).is_err() {
             break;
         }
         let began = core.env.now();
         let (found, following) = verify::verify_chunks(core, group, from).await?;
-        (lost, *next) = (lost + found, following);
-        core.env.sleep((core.env.now().since(began) * PAUSE_FACTOR).max(PAUSE_MIN)).await;
+        (lost, search.next) = (lost + found, following);
+        let pause = (core.env.now().since(began) * PAUSE_FACTOR).max(PAUSE_MIN);
+        let is_stored_end = search.is_stored && search.next.is_none();
+        if is_stored_end || core.env.now().since(stored_at) + pause >= store_interval {
+            if let Err(refusal) = store(core, group, search).await {
+                tracing::debug!(%group, %refusal, "cannot store how far the search for lost chunks is");
+            }
+            (search.is_stored, stored_at) = (true, core.env.now());
+        }
+        core.env.sleep(pause).await;
     }
     Ok(lost)
+}
+
+async fn store(core: &Rc<Core>, group: GroupId, search: &Search) -> Result<(), Refusal> {
+    core.check_space(group)?;
+    let term = core.lead(group)?.term;
+    let mut batch = WriteBatch::new();
+    batch.put(rows::lost_chunks_search(), search.encode());
+    core.propose(group, term, batch).await.map(drop)
 }

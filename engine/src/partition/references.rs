@@ -144,6 +144,11 @@ pub(crate) fn first_page() -> Bytes {
     Bytes::from_static(UPLOADS)
 }
 
+/// Whether a scan can continue from this row.
+pub(super) fn is_page_start(row: &[u8]) -> bool {
+    [UPLOADS, VERSIONS, KEPT].iter().any(|kind| row.starts_with(kind))
+}
+
 /// What a scan does when a record is damaged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OnDamage {

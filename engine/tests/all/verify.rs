@@ -369,6 +369,74 @@ fn missing_and_unreferenced_chunks_are_found_and_missing_ones_repaired() {
     });
 }
 
+/// With many objects, the search takes days. Here it is slow because each partition begins with objects that are lost: the search looks twice for
+/// their chunks, and then pauses for five seconds.
+#[test]
+fn the_search_for_lost_chunks_reaches_the_last_keys_despite_restarts() {
+    let layout = Layout { cores: 1, partitions: 2, ..layout() };
+    let (_simulation, node) = model::new_node(0, layout);
+    let add = |prefix: &str, count: u64| {
+        let cluster = model::start(&node, layout);
+        cluster.run(0, async |store| {
+            // It may be there.
+            let _ = store.create_bucket(BUCKET, "").await;
+            for number in 0..count {
+                let (key, content) = (format!("{prefix}{number}"), Content { seed: 1, len: 16_000 });
+                put(&store, &key, content, WriteCondition::Always).await.unwrap();
+            }
+            stop(&store, &cluster).await;
+        });
+        node.crash();
+    };
+    // Returns the chunks that it has removed.
+    let remove_chunks = |disk: u8, except: Vec<ChunkId>| {
+        change(&node, disk, async move |disk| {
+            let mut chunks = disk.chunks().list(None, usize::MAX).await.unwrap();
+            chunks.retain(|chunk| !except.contains(chunk));
+            for chunk in &chunks {
+                assert!(disk.chunks().delete(*chunk).await.unwrap());
+            }
+            chunks
+        })
+    };
+    add("a", 12);
+    for disk in 0..layout.disks() {
+        remove_chunks(disk, Vec::new());
+    }
+    // More than a page in each partition.
+    add("b", 300);
+    let earlier = model::chunks(&node, layout);
+    add("c", 12);
+    let removed = remove_chunks(0, earlier);
+    assert_eq!(removed.len(), 12);
+
+    let scrub = ScrubOptions { every: Some(Duration::from_secs(400)), ..model::options().scrub };
+    let options = NodeOptions { scrub, ..model::options() };
+    for _ in 0..7 {
+        let cluster = model::start_with(&node, layout, &options);
+        cluster.run(0, async |store| {
+            store.env().sleep(Duration::from_secs(2)).await;
+            stop(&store, &cluster).await;
+        });
+        node.crash();
+    }
+    let found = model::chunks(&node, layout);
+    assert_eq!(removed.iter().filter(|chunk| !found.contains(chunk)).count(), 0, "chunks are still missing");
+}
+
+#[test]
+fn a_short_search_for_lost_chunks_stores_no_position() {
+    let (_simulation, node) = filled(0);
+    let scrub = ScrubOptions { every: Some(Duration::from_secs(86_400)), ..model::options().scrub };
+    let cluster = model::start_with(&node, layout(), &NodeOptions { scrub, ..model::options() });
+    cluster.run(0, async |store| {
+        store.env().sleep(Duration::from_secs(10)).await;
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    assert_eq!(count_rows(&node, layout(), b"L"), 0);
+}
+
 /// Any disk may have their last chunks, so all disks keep what they have.
 #[test]
 fn all_chunks_of_lost_objects_are_kept() {

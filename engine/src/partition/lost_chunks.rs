@@ -4,7 +4,7 @@
 //! longer than it works, so that clients come first. What is missing is queued for repair.
 //!
 //! A long search stores its position now and then, and its end. So after a restart it continues, and the partitions before it are not searched
-//! again. A short search writes nothing.
+//! again. A short search writes nothing. What a core remembers of a search holds only for one term: another leader may have continued it.
 
 use super::scan::read_row;
 use super::{references, verify};
@@ -39,6 +39,9 @@ struct Search {
     is_stored: bool,
 }
 
+/// The last searches of partitions, each with the term in which this core has read it.
+type Searches = BTreeMap<GroupId, (u64, Search)>;
+
 impl Search {
     fn begin(core: &Core) -> Search {
         Search {
@@ -69,7 +72,7 @@ impl Search {
 /// Runs as long as the core.
 pub(crate) async fn find_lost_chunks(core: Rc<Core>) {
     let Some(every) = core.options.scrub.every else { return };
-    let mut searches = BTreeMap::new();
+    let mut searches = Searches::new();
     loop {
         core.env.sleep(CHECK_INTERVAL).await;
         for group in core.led_groups() {
@@ -82,21 +85,35 @@ pub(crate) async fn find_lost_chunks(core: Rc<Core>) {
     }
 }
 
+/// The last search of a partition that this core leads; a new one if none is known.
+async fn last_search<'a>(
+    core: &Rc<Core>,
+    group: GroupId,
+    searches: &'a mut Searches,
+) -> Result<&'a mut Search, Refusal> {
+    let lead = core.lead(group)?;
+    if searches.get(&group).is_some_and(|(term, _)| *term != lead.term) {
+        searches.remove(&group);
+    }
+    let (_, search) = match searches.entry(group) {
+        Entry::Occupied(known) => known.into_mut(),
+        Entry::Vacant(unknown) => {
+            let stored = read_row(core, &lead.view, group, &rows::lost_chunks_search()).await?;
+            let search = stored.as_deref().and_then(Search::decode).unwrap_or_else(|| Search::begin(core));
+            unknown.insert((lead.term, search))
+        }
+    };
+    Ok(search)
+}
+
 /// Continues the search of a partition, or begins the next one if that is due. Returns how many chunks are lost.
 async fn search_if_due(
     core: &Rc<Core>,
     group: GroupId,
-    searches: &mut BTreeMap<GroupId, Search>,
+    searches: &mut Searches,
     every: Duration,
 ) -> Result<u64, Refusal> {
-    let search = match searches.entry(group) {
-        Entry::Occupied(known) => known.into_mut(),
-        Entry::Vacant(unknown) => {
-            let lead = core.lead(group)?;
-            let stored = read_row(core, &lead.view, group, &rows::lost_chunks_search()).await?;
-            unknown.insert(stored.as_deref().and_then(Search::decode).unwrap_or_else(|| Search::begin(core)))
-        }
-    };
+    let search = last_search(core, group, searches).await?;
     let age = Duration::from_millis(core.env.unix_millis().abs_diff(search.began_unix_ms));
     if search.next.is_none() && age >= every {
         *search = Search::begin(core);

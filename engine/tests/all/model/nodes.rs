@@ -8,7 +8,7 @@ use buckets_disk::FormatMode;
 use buckets_engine::encryption::MasterKeys;
 use buckets_engine::format;
 use buckets_engine::map::{DiskState, NodeMap};
-use buckets_engine::node::{self, NodeOptions};
+use buckets_engine::node::{self, NodeOptions, ScrubOptions};
 use buckets_engine::object::store::Store;
 use buckets_engine::peers::Network;
 use buckets_env::Env;
@@ -63,6 +63,8 @@ pub(crate) struct Nodes {
     pub(crate) rebalance_every: Cell<Option<Duration>>,
     /// [`NodeOptions::lifecycle_day`] of those that are started from now on.
     pub(crate) day: Cell<Duration>,
+    /// [`ScrubOptions::every`] of those that are started from now on.
+    pub(crate) scrub_every: Cell<Option<Duration>>,
 }
 
 /// A running node.
@@ -196,6 +198,7 @@ impl Nodes {
             heal_after,
             rebalance_every,
             day,
+            scrub_every: Cell::new(options().scrub.every),
         }
     }
 
@@ -416,6 +419,7 @@ impl Nodes {
             heal_after: self.heal_after.get(),
             rebalance_every: self.rebalance_every.get(),
             lifecycle_day: self.day.get(),
+            scrub: ScrubOptions { every: self.scrub_every.get(), ..options().scrub },
             ..options()
         };
         let setups = node::connect(map.clone(), wakers, &options, Some(&network));

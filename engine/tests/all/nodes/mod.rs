@@ -4,6 +4,7 @@ mod clocks;
 mod drain;
 mod faults;
 mod grow;
+mod lost_chunks;
 mod master_keys;
 mod narrow_parts;
 mod old_copy;

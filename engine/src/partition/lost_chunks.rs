@@ -75,7 +75,17 @@ pub(crate) async fn find_lost_chunks(core: Rc<Core>) {
     let mut searches = Searches::new();
     loop {
         core.env.sleep(CHECK_INTERVAL).await;
+        // Unfinished searches first, then the oldest. In a fixed order, the first partitions could be due again after each restart, and the last
+        // ones would never be searched.
+        let mut order = Vec::new();
         for group in core.led_groups() {
+            match last_search(&core, group, &mut searches).await {
+                Ok(search) => order.push((search.next.is_none(), search.began_unix_ms, group)),
+                Err(refusal) => tracing::debug!(%group, %refusal, "cannot look for lost chunks yet"),
+            }
+        }
+        order.sort_unstable();
+        for (_, _, group) in order {
             match search_if_due(&core, group, &mut searches, every).await {
                 Ok(0) => {}
                 Ok(lost) => tracing::warn!(%group, lost, "chunks were lost and are being rebuilt"),

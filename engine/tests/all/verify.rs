@@ -369,11 +369,22 @@ fn missing_and_unreferenced_chunks_are_found_and_missing_ones_repaired() {
     });
 }
 
-/// With many objects, the search takes days. Here it is slow because each partition begins with objects that are lost: the search looks twice for
-/// their chunks, and then pauses for five seconds.
 #[test]
 fn the_search_for_lost_chunks_reaches_the_last_keys_despite_restarts() {
-    let layout = Layout { cores: 1, partitions: 2, ..layout() };
+    check_search_with_restarts(2, Duration::from_secs(400));
+}
+
+/// The next search of the first partition is due after each restart.
+#[test]
+fn the_search_for_lost_chunks_reaches_the_last_partition_though_others_are_due_again() {
+    check_search_with_restarts(4, Duration::from_secs(3));
+}
+
+/// With many objects, the search takes days. Here it is slow because each partition begins with objects that are lost: the search looks twice for
+/// their chunks, and then pauses for five seconds.
+fn check_search_with_restarts(partitions: u16, every: Duration) {
+    let layout = Layout { cores: 1, partitions, ..layout() };
+    let partitions = u64::from(partitions);
     let (_simulation, node) = model::new_node(0, layout);
     let add = |prefix: &str, count: u64| {
         let cluster = model::start(&node, layout);
@@ -399,20 +410,20 @@ fn the_search_for_lost_chunks_reaches_the_last_keys_despite_restarts() {
             chunks
         })
     };
-    add("a", 12);
+    add("a", 6 * partitions);
     for disk in 0..layout.disks() {
         remove_chunks(disk, Vec::new());
     }
     // More than a page in each partition.
-    add("b", 300);
+    add("b", 150 * partitions);
     let earlier = model::chunks(&node, layout);
-    add("c", 12);
+    add("c", 6 * partitions);
     let removed = remove_chunks(0, earlier);
-    assert_eq!(removed.len(), 12);
+    assert_eq!(removed.len() as u64, 6 * partitions);
 
-    let scrub = ScrubOptions { every: Some(Duration::from_secs(400)), ..model::options().scrub };
+    let scrub = ScrubOptions { every: Some(every), ..model::options().scrub };
     let options = NodeOptions { scrub, ..model::options() };
-    for _ in 0..7 {
+    for _ in 0..=3 * partitions {
         let cluster = model::start_with(&node, layout, &options);
         cluster.run(0, async |store| {
             store.env().sleep(Duration::from_secs(2)).await;

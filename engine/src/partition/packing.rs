@@ -15,7 +15,8 @@
 //! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
 //! - Only new bodies do not wait, where there are many: before the first compaction, packing them costs less than all the compactions that they
 //!   would need. They are found among the newest rows of the index, so nothing is kept for each of them.
-//! - Bodies do not wait until all sparse packs are emptied, which takes hours after many deletes: they are packed between two of these.
+//! - Bodies do not wait until all sparse packs are emptied, which takes hours after many deletes: they are packed between two of these. Cleaning
+//!   still gets as much time as they take, so it frees space however many bodies clients write.
 //! - Deletes free space, also where all of it is taken: without room for another pack, what is left of one goes back to the index, which has
 //!   room of its own.
 
@@ -83,7 +84,8 @@ pub(crate) async fn pack_bodies(core: Rc<Core>, after: Option<Duration>) {
     let age = after.unwrap_or(CLEAN_INTERVAL);
     let search_every = age.clamp(CHECK_INTERVAL_MIN, HOUR.max(age / SEARCHES));
     let pause = search_every.min(CLEAN_INTERVAL);
-    let mut rounds = Rounds { after, search_every, pause, waited: Duration::ZERO, ended: core.env.now() };
+    let now = core.env.now();
+    let mut rounds = Rounds { after, search_every, pause, waited: Duration::ZERO, last: now..now };
     loop {
         core.env.sleep(pause).await;
         rounds.run(&core).await;
@@ -104,12 +106,13 @@ struct Rounds {
     pause: Duration,
     /// The sum of the pauses since the last search.
     waited: Duration,
-    /// When the last round ended.
-    ended: Instant,
+    /// When the last round began and ended.
+    last: Range<Instant>,
 }
 
 impl Rounds {
     async fn run(&mut self, core: &Rc<Core>) {
+        let began = core.env.now();
         self.waited += self.pause;
         let is_search = self.waited >= self.search_every;
         if is_search {
@@ -126,11 +129,17 @@ impl Rounds {
                 tracing::debug!(%group, %refusal, "cannot pack small bodies yet");
             }
         }
-        self.ended = core.env.now();
+        self.last = began..core.env.now();
+    }
+
+    /// Whether cleaning has to make way for a round. It first gets as much time as the last one took: while clients write more bodies than can be
+    /// packed, each round takes hours.
+    fn is_due(&self, now: Instant) -> bool {
+        now.since(self.last.end) >= self.pause.max(self.last.end.since(self.last.start))
     }
 
     async fn run_if_due(&mut self, core: &Rc<Core>) {
-        if core.env.now().since(self.ended) >= self.pause {
+        if self.is_due(core.env.now()) {
             self.run(core).await;
         }
     }
@@ -753,6 +762,17 @@ mod tests {
             content.add(bucket, format!("key-{number}"), version, (body, Body::Inline));
         }
         content
+    }
+
+    #[test]
+    fn cleaning_gets_as_much_time_as_a_long_round_of_packing_took() {
+        let at = |seconds| Instant(0).after(Duration::from_secs(seconds));
+        let pause = Duration::from_secs(180);
+        let rounds =
+            |last| Rounds { after: Some(pause), search_every: pause, pause, waited: Duration::ZERO, last };
+        let (short, long) = (rounds(at(0)..at(10)), rounds(at(0)..at(3600)));
+        assert!(!short.is_due(at(189)) && short.is_due(at(190)));
+        assert!(!long.is_due(at(7199)) && long.is_due(at(7200)));
     }
 
     /// In chunks of their own, sixty bodies of a hundred bytes take more than a mebibyte.

@@ -9,7 +9,7 @@ use crate::lifecycle::Lifecycle;
 use buckets_ring::id::BucketId;
 use futures::channel::oneshot;
 use futures::future::select;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
@@ -17,12 +17,14 @@ use std::time::Duration;
 
 /// How long a reply to a client waits for rules.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-/// Maximum size of the cached rules, as text.
-const KNOWN_BYTES_MAX: usize = 16 << 20;
+/// Maximum size of the cached rules, as text. Small in debug builds, so that tests reach the limit.
+const KNOWN_BYTES_MAX: usize = if cfg!(debug_assertions) { 512 << 10 } else { 16 << 20 };
 
 #[derive(Default)]
 pub(crate) struct RuleCache {
     of_buckets: RefCell<BTreeMap<BucketId, Known>>,
+    /// The sum over `of_buckets`.
+    text_bytes: Cell<usize>,
     loading: RefCell<BTreeSet<BucketId>>,
 }
 
@@ -38,12 +40,18 @@ impl RuleCache {
         of_buckets.get(&bucket).filter(|known| known.id == id).map(|known| known.rules.clone())
     }
 
+    /// Evicts only the rules of other buckets: those with the next lower ids. Ids are random, so no bucket is always the one to go.
     fn add(&self, bucket: BucketId, known: Known) {
         let mut of_buckets = self.of_buckets.borrow_mut();
-        of_buckets.insert(bucket, known);
-        while of_buckets.values().map(|known| known.text_bytes).sum::<usize>() > KNOWN_BYTES_MAX {
-            of_buckets.pop_first();
+        let size = |removed: Option<Known>| removed.map_or(0, |removed| removed.text_bytes);
+        let mut text_bytes = self.text_bytes.get() + known.text_bytes - size(of_buckets.remove(&bucket));
+        while text_bytes > KNOWN_BYTES_MAX {
+            let lower = of_buckets.range(..bucket).next_back();
+            let Some((&evicted, _)) = lower.or(of_buckets.last_key_value()) else { break };
+            text_bytes -= size(of_buckets.remove(&evicted));
         }
+        of_buckets.insert(bucket, known);
+        self.text_bytes.set(text_bytes);
     }
 }
 

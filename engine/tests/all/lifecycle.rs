@@ -516,3 +516,26 @@ fn a_damaged_record_keeps_no_other_object_from_expiring() {
     };
     start(&node).run(0, expire);
 }
+
+/// Replies name the time of an expiration only if the rules are cached. The maximum age of uploads depends on that, too.
+#[test]
+fn the_rules_of_each_bucket_can_be_cached_if_not_all_fit() {
+    // About twice as many as fit.
+    const BUCKETS: usize = 12;
+    let (_simulation, node) = model::new_node(1, layout());
+    start(&node).run(0, async |store| {
+        let names: Vec<String> = (0..BUCKETS).map(|number| format!("bucket{number}")).collect();
+        for name in &names {
+            store.create_bucket(name, "").await.unwrap();
+            let expiration = Some(Expiration { days: Some(1), ..Expiration::default() });
+            let rules = vec![LifecycleRule { id: "i".repeat(80_000), expiration, ..rule("") }];
+            let change = SettingsChange::Lifecycle(Some(Lifecycle { rules, ..Lifecycle::default() }.text()));
+            store.change_settings(&store.bucket(name).await.unwrap(), change).await.unwrap();
+        }
+        store.env().sleep(Duration::from_millis(LATE_MS)).await;
+        for name in names.iter().chain(&names) {
+            let expiration = store.expiration(name, "k", 1, None, store.env().unix_millis()).await;
+            assert!(expiration.is_some(), "the rules of {name} are not cached");
+        }
+    });
+}

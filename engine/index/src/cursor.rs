@@ -504,6 +504,19 @@ impl Merge {
         self.sources[*self.heap.first()?].value()
     }
 
+    /// Counts skipped tombstones for the memtable or the table that has the current row.
+    pub(crate) fn note_skipped(&self, tombstones: u64) {
+        match self.heap.first().map(|&top| &self.sources[top]) {
+            Some(Source::Memtable(cursor)) => cursor.note_skipped(tombstones),
+            Some(Source::Run(run)) => {
+                if let Some(table) = run.tables.get(run.table) {
+                    table.note_skipped(tombstones);
+                }
+            }
+            None => {}
+        }
+    }
+
     /// Lets the next [`Merge::advance`] go to the first row at or after `target`, but never back.
     pub(crate) fn seek(&mut self, target: &[u8]) {
         let forward = match &self.phase {

@@ -14,8 +14,8 @@ use crate::cursor::verify_rows;
 use crate::error::IndexError;
 use crate::levels::{Levels, ROWS_PER_TOMBSTONE_MAX, Shape};
 use crate::limits::{
-    COMPACTIONS_AT_ONCE, FROZEN_MEMTABLES_MAX, KEY_BYTES_MAX, LONG_VALUE_BYTES_MIN, OPENS_AT_ONCE,
-    REST_LONG_VALUES_SHARE_MAX,
+    BYTES_PER_SKIPPED_TOMBSTONE, COMPACTIONS_AT_ONCE, FROZEN_MEMTABLES_MAX, KEY_BYTES_MAX,
+    LONG_VALUE_BYTES_MIN, OPENS_AT_ONCE, REST_LONG_VALUES_SHARE_MAX,
 };
 use crate::memtable::{Memtable, Sequence};
 use crate::root::{OpenedRoot, Position, RootFiles, TableEntry, is_root_name};
@@ -424,7 +424,7 @@ impl Index {
     }
 
     /// Flushes the memtable if it has so many deletions that compacting them is worth it: only then is the space of the deleted rows
-    /// reclaimed. Call it from time to time.
+    /// reclaimed. Also flushes and compacts the deletions that scans keep skipping. Call it from time to time.
     pub fn flush_deletions(&self) {
         let state = &self.state;
         let older = state.view.borrow().levels.upper_entries();
@@ -433,9 +433,12 @@ impl Index {
             active.bytes() >= state.options.short_memtable_bytes_min
                 && active.tombstones() * ROWS_PER_TOMBSTONE_MAX >= active.entries() + older
         };
-        if older > 0 && is_worth {
+        let skipped = state.active.borrow().skipped_tombstones();
+        let slows_scans = skipped * BYTES_PER_SKIPPED_TOMBSTONE >= state.options.memtable_bytes_max as u64;
+        if older > 0 && is_worth || slows_scans && !self.has_many_long_values() {
             self.freeze();
         }
+        self.start_compaction();
     }
 
     /// Reclaims the space of deleted rows of a small index, if nothing was applied since the last call. Call it from time to time.

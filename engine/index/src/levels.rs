@@ -10,7 +10,9 @@
 //! look-up checks one table for each level, where the filters avoid nearly all needless reads.
 
 use crate::error::IndexError;
-use crate::limits::{LEVELS, REST_BYTES_PER_TOMBSTONE_MAX, REST_ROWS_MAX, REST_TOMBSTONES_MIN};
+use crate::limits::{
+    BYTES_PER_SKIPPED_TOMBSTONE, LEVELS, REST_BYTES_PER_TOMBSTONE_MAX, REST_ROWS_MAX, REST_TOMBSTONES_MIN,
+};
 use crate::root::TableEntry;
 use crate::table::{LostPart, Table};
 use bytes::Bytes;
@@ -189,8 +191,8 @@ impl Levels {
         &tables[start..start + count]
     }
 
-    /// The most useful compaction, if a table is damaged, a level is too large, or if there are enough tombstones to reclaim space. Where
-    /// `space_is_short`, a few are enough.
+    /// The most useful compaction, if a table is damaged, a level is too large, or if there are enough tombstones to reclaim space, or scans
+    /// keep skipping them. Where `space_is_short`, a few are enough.
     pub(crate) fn pick(&self, shape: &Shape, space_is_short: bool) -> Option<Compaction> {
         // The oldest first: where rows are lost, older tables are read, too.
         if let Some((level, damaged)) = self.tables().filter(|(_, table)| table.is_damaged()).last() {
@@ -218,7 +220,10 @@ impl Levels {
                 self.reclaim(|compaction| compaction.has_tombstone_in(RECLAIM_ROWS_PER_TOMBSTONE, false))
             }
             None => self.fullest_of_tombstones().or_else(|| {
-                self.reclaim(|compaction| compaction.has_tombstone_in(ROWS_PER_TOMBSTONE_MAX, true))
+                self.reclaim(|compaction| {
+                    compaction.has_tombstone_in(ROWS_PER_TOMBSTONE_MAX, true)
+                        || compaction.is_worth_for_scans()
+                })
             }),
         }
     }
@@ -389,6 +394,12 @@ impl Compaction {
     fn has_tombstone_in(&self, rows: u64, of_all: bool) -> bool {
         let entries = |tables: &[Rc<Table>]| tables.iter().map(|table| table.entries()).sum::<u64>();
         self.tombstones() * rows >= entries(&self.upper) + if of_all { entries(&self.lower) } else { 0 }
+    }
+
+    /// Whether scans have spent more on skipping the tombstones that it moves down than it costs.
+    fn is_worth_for_scans(&self) -> bool {
+        let skipped: u64 = self.upper.iter().map(|table| table.skipped_tombstones()).sum();
+        skipped * BYTES_PER_SKIPPED_TOMBSTONE >= bytes_of(&self.upper) + bytes_of(&self.lower)
     }
 
     /// Whether a tombstone of `key` can be dropped. `levels` are those from which the compaction was picked.

@@ -46,6 +46,8 @@ pub(crate) const FOUND_IN_A_ROW_MIN: u8 = 8;
 pub(crate) const HIDING_TOMBSTONES_MIN: usize = 16;
 /// See [`HIDING_TOMBSTONES_MIN`].
 pub(crate) const TOMBSTONES_PER_CHECK: usize = 8;
+/// Each tombstone that scans have skipped in a long run is worth writing so many bytes to remove it. That takes less time than the scans took.
+pub(crate) const BYTES_PER_SKIPPED_TOMBSTONE: u64 = 32;
 /// An index at rest is compacted where this rewrites at most so many bytes for each tombstone. If each hides a body of 4 KiB, an eighth of
 /// the tables is left to deleted rows at most.
 pub(crate) const REST_BYTES_PER_TOMBSTONE_MAX: u64 = 32 << 10;

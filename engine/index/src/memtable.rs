@@ -54,6 +54,7 @@ pub(crate) struct Memtable {
     bytes: Cell<usize>,
     changed_bytes: Cell<usize>,
     tombstones: Cell<u64>,
+    skipped_tombstones: Cell<u64>,
 }
 
 impl Memtable {
@@ -78,6 +79,11 @@ impl Memtable {
     /// Number of deleted rows.
     pub(crate) fn tombstones(&self) -> u64 {
         self.tombstones.get()
+    }
+
+    /// About how often scans have skipped one of its tombstones in a long run of them.
+    pub(crate) fn skipped_tombstones(&self) -> u64 {
+        self.skipped_tombstones.get()
     }
 
     /// Puts or deletes. The previous value is kept if `newest_pin` or an earlier pin sees it.
@@ -189,6 +195,11 @@ impl MemtableCursor {
     /// Not positioned; call [`MemtableCursor::seek`] first.
     pub(crate) fn new(memtable: Rc<Memtable>, pin: Sequence) -> MemtableCursor {
         MemtableCursor { memtable, pin, rows: VecDeque::new(), more: true, step_rows: 4 }
+    }
+
+    /// See [`Memtable::skipped_tombstones`].
+    pub(crate) fn note_skipped(&self, tombstones: u64) {
+        self.memtable.skipped_tombstones.set(self.memtable.skipped_tombstones() + tombstones);
     }
 
     /// Moves to the first row at or after `target`.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use std::ops::Bound;
 use std::rc::Rc;
 
-/// Tombstones that a scan skips before it yields to other tasks.
+/// Tombstones that a scan skips before it yields to other tasks. So many in a row are a long run, and are counted for the source of the last one.
 const TOMBSTONES_PER_SLICE: usize = 64;
 
 /// Walks rows in key order. After an error the next call tries the same row again. It keeps memory and files in use, so drop it soon.
@@ -139,6 +139,7 @@ impl Scan {
             }
             tombstones += 1;
             if tombstones.is_multiple_of(TOMBSTONES_PER_SLICE) {
+                self.merge.note_skipped(TOMBSTONES_PER_SLICE as u64);
                 self.index.state.env.yield_if_needed().await;
             }
         }

@@ -65,6 +65,8 @@ pub(crate) struct Table {
     tail: Tail,
     /// How many of the last look-ups have found their key.
     found_in_a_row: Cell<u8>,
+    /// See [`Table::skipped_tombstones`].
+    skipped_tombstones: Cell<u64>,
     /// A read has found damage, and it is not known yet which rows are lost.
     is_suspect: Cell<bool>,
     /// See [`Table::replace_soon`].
@@ -138,6 +140,7 @@ impl Table {
             cache_number,
             tail: Tail::default(),
             found_in_a_row: Cell::new(0),
+            skipped_tombstones: Cell::new(0),
             is_suspect: Cell::new(false),
             is_damaged: Cell::new(false),
             lost: RefCell::default(),
@@ -228,6 +231,15 @@ impl Table {
     /// True where the keys of this table overlap `first..=last`.
     pub(crate) fn overlaps(&self, first: &[u8], last: &[u8]) -> bool {
         self.first_key() <= last && first <= self.last_key()
+    }
+
+    /// About how often scans have skipped one of its tombstones in a long run of them, since it was opened.
+    pub(crate) fn skipped_tombstones(&self) -> u64 {
+        self.skipped_tombstones.get()
+    }
+
+    pub(crate) fn note_skipped(&self, tombstones: u64) {
+        self.skipped_tombstones.set(self.skipped_tombstones.get() + tombstones);
     }
 
     /// The first partition that may hold `key` or a later key.

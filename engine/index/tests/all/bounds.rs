@@ -459,3 +459,44 @@ fn the_space_of_deleted_rows_is_reclaimed_when_it_is_short() {
         assert_eq!(index.counters().compactions, compacted);
     });
 }
+
+/// A folder was deleted, and no more writes follow. Its tombstones are too few to be worth a flush or a compaction for their space.
+#[test]
+fn scans_do_not_skip_the_same_tombstones_for_ever() {
+    let simulation = Simulation::new(1);
+    let node = simulation.node("a");
+    let disk = node.disk("/disk");
+    node.run(0, |env| async move {
+        let options = IndexOptions {
+            memtable_bytes_max: 1 << 20,
+            block_bytes: 4 << 10,
+            ..IndexOptions::new(BlockCache::new(0))
+        };
+        let index = open(&env, &options).await.unwrap();
+        let key = |number: u64| Bytes::from(format!("{number:08}"));
+        let mut loader = index.load();
+        for number in 0..20_000 {
+            loader.push(&key(number), &[1; 100]).await.unwrap();
+        }
+        loader.finish(position(1)).await.unwrap();
+        let mut batch = WriteBatch::new();
+        (0..2000).for_each(|number| batch.delete(key(number)));
+        index.apply(batch, position(2));
+        let mut bytes_read = Vec::new();
+        for round in 0..100 {
+            let before = disk.io_counts().bytes_read;
+            let first = index.scan(Bound::Unbounded, Bound::Unbounded).next().await.unwrap();
+            assert_eq!(first.map(|(key, _)| key), Some(key(2000)));
+            bytes_read.push(disk.io_counts().bytes_read - before);
+            index.flush_deletions();
+            env.sleep(std::time::Duration::from_secs(1)).await;
+            // A few scans cost less than to write the rows again.
+            let counters = index.counters();
+            assert!(round > 10 || counters.flushes == 0, "{counters:?}");
+            assert!(round > 30 || counters.table_rows >= 20_000, "{counters:?}");
+        }
+        assert!(bytes_read[99] * 10 < bytes_read[0], "{bytes_read:?}");
+        assert_eq!(index.counters().table_rows, 18_000);
+        index.close().await;
+    });
+}

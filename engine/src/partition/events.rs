@@ -666,9 +666,10 @@ async fn trim_feeds(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     let is_old = |record: &[u8]| {
         serde_json::from_slice::<EventDetails>(record).is_ok_and(|change| change.unix_ms < oldest_unix_ms)
     };
-    let Range { mut start, end } = rows::all_changes();
+    let Range { start, end } = rows::all_changes();
+    let mut start = Bound::Included(start);
     loop {
-        let found = read_rows(core, &lead, group, Bound::Included(start), &end, ROWS_AT_ONCE).await?;
+        let found = read_rows(core, &lead, group, start, &end, ROWS_AT_ONCE).await?;
         let Some(bucket) = found.first().and_then(|(row, _)| rows::parse_bucket(row)) else { return Ok(()) };
         let mut batch = WriteBatch::new();
         let of_bucket: Vec<_> =
@@ -677,9 +678,9 @@ async fn trim_feeds(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         let old = of_bucket.iter().rposition(|(_, record)| is_old(record)).map_or(0, |last| last + 1);
         of_bucket[..old].iter().for_each(|(row, _)| batch.delete(row.clone()));
         start = match batch.len() {
-            // There may be more.
-            ROWS_AT_ONCE => rows::bucket_start(b'k', bucket),
-            _ => rows::after_changes(bucket),
+            // There may be more. From the bucket's first row, each page would have to skip the tombstones of all before it.
+            ROWS_AT_ONCE => Bound::Excluded(of_bucket[old - 1].0.clone()),
+            _ => Bound::Included(rows::after_changes(bucket)),
         };
         if !batch.is_empty() {
             core.propose(group, lead.term, batch).await?;

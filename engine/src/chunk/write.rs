@@ -10,7 +10,7 @@
 //!   not the write.
 //! - For each disk out of service the part has one data chunk less, so that it keeps its M parity chunks. Where there is only one data chunk,
 //!   the chunks of these disks are missing, and are written when the disks are back. Slow and full disks get no chunk either, as long as the
-//!   part keeps M parity chunks.
+//!   part keeps M parity chunks. Packs do not avoid slow disks.
 //! - A small body of known length is *narrow*: it has only the data chunks with which it takes the fewest pages, and all M parity chunks. So it
 //!   survives the loss of any M disks, and its write survives as many failures as that of a large body. It lacks nothing, and is not repaired.
 //! - A copy that replaces a stored part leaves out no disk and lacks no chunk, because that part may have all of its own. The copy is narrow like
@@ -209,7 +209,10 @@ impl<'a> PartWriter<'a> {
         let (on_trial, needed) = match wanted {
             Wanted::Enough => {
                 leave_out_full(core, &target.disks, planned, &mut places);
-                (leave_out_slow(core, &target.disks, planned, &mut places), planned.k())
+                // No client waits for a pack, and with fewer data chunks it would take more space for good.
+                let on_trial =
+                    if is_pack { None } else { leave_out_slow(core, &target.disks, planned, &mut places) };
+                (on_trial, planned.k())
             }
             Wanted::All => (None, planned.n()),
         };

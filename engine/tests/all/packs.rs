@@ -113,6 +113,32 @@ async fn chunk_bytes(store: &Store) -> u64 {
     bytes
 }
 
+/// Without the slow disk, a pack would have one data chunk, and take three times its size for good.
+#[test]
+fn packs_are_also_written_to_a_slow_disk() {
+    let layout = Layout { cores: 1, partitions: 1, ..layout() };
+    let (_simulation, node) = model::new_node(0, layout);
+    let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
+    model::start_with(&node, layout, &options).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        node.disk(path(3)).faults(DiskFaults { slow_factor: 300, ..DiskFaults::default() });
+        let large = Content { seed: 2, len: 200_000 };
+        for number in 0..20 {
+            put(&store, &format!("large{number}"), large, WriteCondition::Always).await.unwrap();
+        }
+        store.env().sleep(Duration::from_secs(5)).await;
+        let left_out = counters(&store).await.slow_disks_left_out;
+        assert!(left_out > 0, "the disk does not count as slow");
+        let chunks = async || store.list_chunks(3, None).await.unwrap().0.len();
+        let before = chunks().await;
+        write(&store, 2..3).await;
+        packed(&store, 1).await;
+        store.env().sleep(Duration::from_secs(5)).await;
+        assert_eq!((counters(&store).await.slow_disks_left_out, chunks().await), (left_out, before + 1));
+        check(&store, 2..3).await;
+    });
+}
+
 #[test]
 fn packs_are_rewritten_and_removed_as_their_objects_are() {
     const OBJECTS: u64 = 60;

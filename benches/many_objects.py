@@ -86,9 +86,9 @@ class GrowingNode(Node):
             try:
                 job = self.bench(*KEYS, "--rw", "put", *numbers, "--iodepth", str(clients))
                 break
-            except subprocess.CalledProcessError as error:
+            except subprocess.CalledProcessError:
                 if attempt == ATTEMPTS:
-                    raise SystemExit(error.stdout + error.stderr) from error
+                    raise
         self.objects += count
         return job
 

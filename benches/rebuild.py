@@ -41,7 +41,11 @@ class Node:
 
     def run(self, program, *arguments, may_fail=False, environment=ENVIRONMENT):
         command = ["taskset", "--cpu-list", "1", self.binaries / program, *arguments]
-        return subprocess.run(command, env=environment, check=not may_fail, capture_output=True, text=True).stdout
+        done = subprocess.run(command, env=environment, capture_output=True, text=True)
+        if done.returncode and not may_fail:
+            print(done.stdout, done.stderr, file=sys.stderr)
+            done.check_returncode()
+        return done.stdout
 
     def bench(self, *arguments, node=None, environment=ENVIRONMENT):
         """Measures this node, or another one with the client of this one."""

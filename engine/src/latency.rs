@@ -151,6 +151,14 @@ impl Latencies {
         self.above_limit_at(disks.get(&disk)?, self.limit(&disks, others, now), now)
     }
 
+    /// Whether a disk takes longer than `limit`, however fast the others are.
+    pub(crate) fn takes_longer_than(&self, disk: DiskIndex, limit: Duration, now: Instant) -> bool {
+        self.disks
+            .borrow()
+            .get(&disk)
+            .is_some_and(|of_disk| self.above_limit_at(of_disk, limit, now).is_some())
+    }
+
     /// If a disk takes longer than `limit`: when that was last observed.
     fn above_limit_at(&self, of_disk: &OfDisk, limit: Duration, now: Instant) -> Option<Instant> {
         let waits = of_disk.longest_wait(now).is_some_and(|waited| waited > limit);

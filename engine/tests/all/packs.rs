@@ -116,12 +116,23 @@ async fn chunk_bytes(store: &Store) -> u64 {
 /// Without the slow disk, a pack would have one data chunk, and take three times its size for good.
 #[test]
 fn packs_are_also_written_to_a_slow_disk() {
+    // The first write of a chunk takes many operations of the disk.
+    check_pack_beside_a_slow_disk(10, true);
+}
+
+/// Otherwise bodies could arrive faster than they are packed.
+#[test]
+fn packs_leave_out_a_very_slow_disk() {
+    check_pack_beside_a_slow_disk(250, false);
+}
+
+fn check_pack_beside_a_slow_disk(delay_ms: u32, is_used: bool) {
     let layout = Layout { cores: 1, partitions: 1, ..layout() };
     let (_simulation, node) = model::new_node(0, layout);
     let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
     model::start_with(&node, layout, &options).run(0, async |store| {
         store.create_bucket(BUCKET, "").await.unwrap();
-        node.disk(path(3)).faults(DiskFaults { slow_factor: 300, ..DiskFaults::default() });
+        node.disk(path(3)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
         let large = Content { seed: 2, len: 200_000 };
         for number in 0..20 {
             put(&store, &format!("large{number}"), large, WriteCondition::Always).await.unwrap();
@@ -134,7 +145,8 @@ fn packs_are_also_written_to_a_slow_disk() {
         write(&store, 2..3).await;
         packed(&store, 1).await;
         store.env().sleep(Duration::from_secs(5)).await;
-        assert_eq!((counters(&store).await.slow_disks_left_out, chunks().await), (left_out, before + 1));
+        let expected = if is_used { (left_out, before + 1) } else { (left_out + 1, before) };
+        assert_eq!((counters(&store).await.slow_disks_left_out, chunks().await), expected);
         check(&store, 2..3).await;
     });
 }

@@ -151,7 +151,7 @@ impl Latencies {
         self.above_limit_at(disks.get(&disk)?, self.limit(&disks, others, now), now)
     }
 
-    /// Whether a disk takes longer than `limit`, however fast the others are.
+    /// Whether the recent average of a disk, or one of its running operations, is above `limit`, however fast the others are.
     pub(crate) fn takes_longer_than(&self, disk: DiskIndex, limit: Duration, now: Instant) -> bool {
         self.disks
             .borrow()

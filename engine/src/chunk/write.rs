@@ -10,7 +10,7 @@
 //!   not the write.
 //! - For each disk out of service the part has one data chunk less, so that it keeps its M parity chunks. Where there is only one data chunk,
 //!   the chunks of these disks are missing, and are written when the disks are back. Slow and full disks get no chunk either, as long as the
-//!   part keeps M parity chunks. Packs only avoid very slow disks.
+//!   part keeps M parity chunks. Packs avoid slow disks only while one of the partition is very slow.
 //! - A small body of known length is *narrow*: it has only the data chunks with which it takes the fewest pages, and all M parity chunks. So it
 //!   survives the loss of any M disks, and its write survives as many failures as that of a large body. It lacks nothing, and is not repaired.
 //! - A copy that replaces a stored part leaves out no disk and lacks no chunk, because that part may have all of its own. The copy is narrow like
@@ -52,8 +52,8 @@ const TRIAL_TIMEOUT: Duration = Duration::from_millis(100);
 /// Size of a full block in a pack, in bytes. A read of a small body reads and verifies a whole block. Smaller in debug builds, so that the packs of tests
 /// have several.
 pub(crate) const PACK_BLOCK_BYTES: u32 = if cfg!(debug_assertions) { 8 << 10 } else { 32 << 10 };
-/// A pack is written to a slow disk, too, if its writes take no longer than this. No client waits for a pack, and with fewer data chunks it
-/// would take more space for good. But packing must keep up with the clients.
+/// A pack is written to slow disks, too, unless the writes of some disk of its partition take longer than this. No client waits for a pack,
+/// and with fewer data chunks it would take more space for good. But packing must keep up with the clients.
 const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
 
 /// How many chunks a new part must have.

@@ -117,36 +117,52 @@ async fn chunk_bytes(store: &Store) -> u64 {
 #[test]
 fn packs_are_also_written_to_a_slow_disk() {
     // The first write of a chunk takes many operations of the disk.
-    check_pack_beside_a_slow_disk(10, true);
+    check_pack_beside_slow_disks(layout().coding, &[(3, 10)], &[]);
 }
 
 /// Otherwise bodies could arrive faster than they are packed.
 #[test]
 fn packs_leave_out_a_very_slow_disk() {
-    check_pack_beside_a_slow_disk(250, false);
+    check_pack_beside_slow_disks(layout().coding, &[(3, 250)], &[3]);
 }
 
-fn check_pack_beside_a_slow_disk(delay_ms: u32, is_used: bool) {
-    let layout = Layout { cores: 1, partitions: 1, ..layout() };
+/// Without both, the pack would be 2+2 instead of 3+2.
+#[test]
+fn of_two_slow_disks_packs_leave_out_only_the_very_slow_one() {
+    check_pack_beside_slow_disks(Coding::new(4, 2).unwrap(), &[(3, 250), (4, 10)], &[3]);
+}
+
+/// `delays_ms`: the slow disks, and how much longer each of their operations takes. Writes of clients leave out all of them, and a pack only
+/// those in `unused`.
+fn check_pack_beside_slow_disks(coding: Coding, delays_ms: &[(u8, u32)], unused: &[u8]) {
+    const PUTS: u64 = 20;
+    let layout = Layout { cores: 1, coding, partitions: 1 };
     let (_simulation, node) = model::new_node(0, layout);
     let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
     model::start_with(&node, layout, &options).run(0, async |store| {
         store.create_bucket(BUCKET, "").await.unwrap();
-        node.disk(path(3)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
+        for &(disk, delay_ms) in delays_ms {
+            node.disk(path(disk)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
+        }
         let large = Content { seed: 2, len: 200_000 };
-        for number in 0..20 {
+        for number in 0..PUTS {
             put(&store, &format!("large{number}"), large, WriteCondition::Always).await.unwrap();
         }
         store.env().sleep(Duration::from_secs(5)).await;
         let left_out = counters(&store).await.slow_disks_left_out;
-        assert!(left_out > 0, "the disk does not count as slow");
-        let chunks = async || store.list_chunks(3, None).await.unwrap().0.len();
-        let before = chunks().await;
+        assert!(left_out > PUTS * (delays_ms.len() as u64 - 1), "a disk does not count as slow");
+        let chunks = async |disk: u8| store.list_chunks(disk.into(), None).await.unwrap().0.len();
+        let mut expected = Vec::new();
+        for &(disk, _) in delays_ms {
+            expected.push((disk, chunks(disk).await + usize::from(!unused.contains(&disk))));
+        }
         write(&store, 2..3).await;
         packed(&store, 1).await;
         store.env().sleep(Duration::from_secs(5)).await;
-        let expected = if is_used { (left_out, before + 1) } else { (left_out + 1, before) };
-        assert_eq!((counters(&store).await.slow_disks_left_out, chunks().await), expected);
+        for (disk, expected) in expected {
+            assert_eq!(chunks(disk).await, expected, "chunks on disk {disk}");
+        }
+        assert_eq!(counters(&store).await.slow_disks_left_out, left_out + unused.len() as u64);
         check(&store, 2..3).await;
     });
 }

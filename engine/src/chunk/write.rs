@@ -10,7 +10,7 @@
 //!   not the write.
 //! - For each disk out of service the part has one data chunk less, so that it keeps its M parity chunks. Where there is only one data chunk,
 //!   the chunks of these disks are missing, and are written when the disks are back. Slow and full disks get no chunk either, as long as the
-//!   part keeps M parity chunks. Packs avoid slow disks only while one of the partition is very slow.
+//!   part keeps M parity chunks. A pack leaves out a slow disk only if that disk is very slow.
 //! - A small body of known length is *narrow*: it has only the data chunks with which it takes the fewest pages, and all M parity chunks. So it
 //!   survives the loss of any M disks, and its write survives as many failures as that of a large body. It lacks nothing, and is not repaired.
 //! - A copy that replaces a stored part leaves out no disk and lacks no chunk, because that part may have all of its own. The copy is narrow like
@@ -52,8 +52,8 @@ const TRIAL_TIMEOUT: Duration = Duration::from_millis(100);
 /// Size of a full block in a pack, in bytes. A read of a small body reads and verifies a whole block. Smaller in debug builds, so that the packs of tests
 /// have several.
 pub(crate) const PACK_BLOCK_BYTES: u32 = if cfg!(debug_assertions) { 8 << 10 } else { 32 << 10 };
-/// A pack is written to slow disks, too, unless the writes of some disk of its partition take longer than this. No client waits for a pack,
-/// and with fewer data chunks it would take more space for good. But packing must keep up with the clients.
+/// A pack leaves out a slow disk only if the writes of that disk take longer than this. No client waits for a pack, and with fewer data chunks
+/// it would take more space for good. But packing must keep up with the clients.
 const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
 
 /// How many chunks a new part must have.
@@ -212,14 +212,7 @@ impl<'a> PartWriter<'a> {
         let (on_trial, needed) = match wanted {
             Wanted::Enough => {
                 leave_out_full(core, &target.disks, planned, &mut places);
-                let is_too_slow = |disk: &DiskIndex| {
-                    core.latencies.writes.takes_longer_than(*disk, PACK_WRITE_MAX, core.env.now())
-                };
-                let on_trial = match !is_pack || target.disks.iter().any(is_too_slow) {
-                    true => leave_out_slow(core, &target.disks, planned, &mut places),
-                    false => None,
-                };
-                (on_trial, planned.k())
+                (leave_out_slow(core, &target.disks, planned, is_pack, &mut places), planned.k())
             }
             Wanted::All => (None, planned.n()),
         };
@@ -600,16 +593,21 @@ fn leave_out_full(core: &Core, of_partition: &[DiskIndex], planned: Coding, plac
 
 /// Removes slow disks from `places`, because they would delay every write. If more are slow than can be left out, those
 /// observed most recently go first: the others may have recovered. Returns a disk that was slow long ago and is tried again.
+/// For packs see [`PACK_WRITE_MAX`].
 fn leave_out_slow(
     core: &Core,
     of_partition: &[DiskIndex],
     planned: Coding,
+    is_pack: bool,
     places: &mut Vec<u8>,
 ) -> Option<DiskIndex> {
     let (now, latencies) = (core.env.now(), &core.latencies.writes);
     let disk_at = |place: &u8| of_partition[usize::from(*place)];
     let others: Vec<DiskIndex> = places.iter().map(disk_at).collect();
     let on_trial = others.iter().copied().find(|disk| latencies.is_on_trial(*disk, &others, now));
+    let may_leave_out = |disk: DiskIndex| {
+        Some(disk) != on_trial && (!is_pack || latencies.takes_longer_than(disk, PACK_WRITE_MAX, now))
+    };
     let missing = usize::from(planned.n()) - places.len();
     // The code needs at least one data chunk to keep its parity, and a write needs at least K disks.
     let spare = places.len().saturating_sub(usize::from(planned.k()));
@@ -619,7 +617,7 @@ fn leave_out_slow(
             let waits = on_trial.is_some() && latencies.is_on_trial(disk, &others, now);
             latencies.slow_at(disk, &others, now).or(waits.then_some(Instant(0)))
         };
-        let candidates = places.iter().map(disk_at).enumerate().filter(|(_, disk)| Some(*disk) != on_trial);
+        let candidates = places.iter().map(disk_at).enumerate().filter(|(_, disk)| may_leave_out(*disk));
         let Some((_, at)) = candidates.filter_map(|(at, disk)| Some((slow_at(disk)?, at))).max() else {
             break;
         };

@@ -10,15 +10,13 @@
 //! - Tasks run only while there is something to do, at most one flush and one compaction for each index, and yield between slices of
 //!   work.
 
-use crate::checksum::key_hash;
 use crate::cursor::{Merge, RunCursor, Source};
 use crate::error::IndexError;
 use crate::index::{Frozen, Index, View};
 use crate::levels::Compaction;
 use crate::limits::{
-    FILTER_READS_MAX, FLUSH_SHARE, FROZEN_MEMTABLES_MAX, FULL_DISK_RETRY_MILLIS, HIDING_TOMBSTONES_MIN,
-    MERGE_BYTES_PER_SLICE, MERGE_ROWS_PER_SLICE, READ_RETRIES_MAX, READ_RETRY_MILLIS, READ_RETRY_MILLIS_MAX,
-    READERS_CHECK_MILLIS, SWEEP_MILLIS, TOMBSTONES_PER_CHECK,
+    FLUSH_SHARE, FROZEN_MEMTABLES_MAX, FULL_DISK_RETRY_MILLIS, MERGE_BYTES_PER_SLICE, MERGE_ROWS_PER_SLICE,
+    READ_RETRIES_MAX, READ_RETRY_MILLIS, READ_RETRY_MILLIS_MAX, READERS_CHECK_MILLIS, SWEEP_MILLIS,
 };
 use crate::memtable::Memtable;
 use crate::output::Output;
@@ -26,6 +24,7 @@ use crate::root::{Position, Root};
 use crate::slots::Slot;
 use crate::table::Table;
 use crate::table_name;
+use crate::tombstones::TombstoneCheck;
 use futures::future::{Either, select};
 use std::cell::Cell;
 use std::io;
@@ -172,18 +171,12 @@ impl Index {
         let epoch = state.background.epoch.get();
         let levels = state.view.borrow().levels.clone();
         let mut output = Output::new(self, 0, u64::MAX);
-        let (mut filter_reads_left, mut hiding) = (FILTER_READS_MAX, 0);
+        let mut tombstones = TombstoneCheck::new(&levels, 0);
         let rows = frozen.memtable.rows();
         for (number, (key, change)) in rows.iter().enumerate() {
             let value = change.value.as_deref();
             // A tombstone that hides no older row is dropped: its row only existed in memory.
-            let is_checked = value.is_none()
-                && (hiding < HIDING_TOMBSTONES_MIN || number.is_multiple_of(TOMBSTONES_PER_CHECK));
-            if is_checked {
-                let hides = levels.may_have(key, key_hash(key), &mut filter_reads_left).await;
-                hiding = if hides { hiding + 1 } else { 0 };
-            }
-            if !is_checked || hiding > 0 {
+            if value.is_some() || !tombstones.is_needless(key).await {
                 output.add(key, value).await?;
             }
             if number.is_multiple_of(MERGE_ROWS_PER_SLICE) {
@@ -325,6 +318,8 @@ impl Index {
         let state = &self.state;
         let levels = state.view.borrow().levels.clone();
         let mut ends = levels.table_ends(compaction, &state.options.level_shape());
+        let into = usize::from(compaction.target_level());
+        let mut tombstones = TombstoneCheck::new(&levels, into + 1);
         let mut lost = compaction.lost.iter().peekable();
         let mut merge = Merge::new(compaction_sources(compaction), Vec::new(), None);
         let (mut count, mut bytes) = (0usize, 0u64);
@@ -335,7 +330,10 @@ impl Index {
                 self.hide_older(compaction, &levels, lost, output, slot).await?;
             }
             bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
-            if value.is_some() || !compaction.drops_tombstone(&levels, key) {
+            let is_dropped = value.is_none()
+                && compaction.is_downward()
+                && (levels.is_bottom_for(into, key) || tombstones.is_needless(key).await);
+            if !is_dropped {
                 if ends.is_before(key) {
                     output.end_table().await?;
                 }

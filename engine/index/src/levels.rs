@@ -97,9 +97,18 @@ impl Levels {
         Ok(None)
     }
 
-    /// Whether a table may have `key`, according to their filters: see [`Table::may_have`].
-    pub(crate) async fn may_have(&self, key: &[u8], hash: u64, reads_left: &mut u32) -> bool {
-        for table in self.tables_with_range_of(key) {
+    /// Whether a table of `first_level` or a deeper one may have `key`, according to their filters: see [`Table::may_have`].
+    pub(crate) async fn may_have(
+        &self,
+        first_level: usize,
+        key: &[u8],
+        hash: u64,
+        reads_left: &mut u32,
+    ) -> bool {
+        let of_level0 = self.level0().iter().filter(|table| first_level == 0 && table.overlaps(key, key));
+        let deeper =
+            self.levels[first_level.max(1)..].iter().filter_map(|level| table_with_range_of(level, key));
+        for table in of_level0.chain(deeper) {
             if table.may_have(key, hash, reads_left).await {
                 return true;
             }
@@ -110,10 +119,7 @@ impl Levels {
     /// The tables whose range of keys includes this one, the newest first.
     fn tables_with_range_of(&self, key: &[u8]) -> impl Iterator<Item = &Rc<Table>> {
         let of_level0 = self.level0().iter().filter(move |table| table.overlaps(key, key));
-        let deeper = self.deeper().iter().filter_map(move |level| {
-            let at = level.partition_point(|table| table.last_key() < key);
-            level.get(at).filter(|table| table.first_key() <= key)
-        });
+        let deeper = self.deeper().iter().filter_map(move |level| table_with_range_of(level, key));
         of_level0.chain(deeper)
     }
 
@@ -164,10 +170,7 @@ impl Levels {
 
     /// True where no table below `level` can have `key`, so that a tombstone there hides nothing.
     pub(crate) fn is_bottom_for(&self, level: usize, key: &[u8]) -> bool {
-        self.levels[level + 1..].iter().all(|tables| {
-            let at = tables.partition_point(|table| table.last_key() < key);
-            tables.get(at).is_none_or(|table| table.first_key() > key)
-        })
+        self.levels[level + 1..].iter().all(|tables| table_with_range_of(tables, key).is_none())
     }
 
     /// The tables that have older changes than the upper ones of a compaction: runs in key order, the newest first.
@@ -329,6 +332,13 @@ fn is_worth_at_rest(tombstones: u64, bytes: u64) -> bool {
     tombstones >= REST_TOMBSTONES_MIN && tombstones * REST_BYTES_PER_TOMBSTONE_MAX >= bytes
 }
 
+/// The table of a sorted level whose range of keys includes this one.
+#[inline]
+fn table_with_range_of<'a>(level: &'a [Rc<Table>], key: &[u8]) -> Option<&'a Rc<Table>> {
+    let at = level.partition_point(|table| table.last_key() < key);
+    level.get(at).filter(|table| table.first_key() <= key)
+}
+
 fn bytes_of(tables: &[Rc<Table>]) -> u64 {
     tables.iter().map(|table| table.bytes()).sum()
 }
@@ -402,9 +412,9 @@ impl Compaction {
         skipped * BYTES_PER_SKIPPED_TOMBSTONE >= bytes_of(&self.upper) + bytes_of(&self.lower)
     }
 
-    /// Whether a tombstone of `key` can be dropped. `levels` are those from which the compaction was picked.
-    pub(crate) fn drops_tombstone(&self, levels: &Levels, key: &[u8]) -> bool {
-        !self.within && levels.is_bottom_for(self.level + 1, key)
+    /// Whether all older rows with its keys are in its own tables, or below its target level. Only then may it drop tombstones.
+    pub(crate) fn is_downward(&self) -> bool {
+        !self.within
     }
 
     pub(crate) fn inputs(&self) -> Vec<Rc<Table>> {

@@ -9,8 +9,8 @@
 //! - Memory does not grow with the number of keys, except for the tails of the tables (some bytes for a thousand keys). Index,
 //!   filter and data blocks are in the core's [`BlockCache`].
 //!
-//! Modules, from the top: `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks)
-//! and `scan`; `index` (open, apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
+//! Modules, from the top: `background` (flush, compaction, root edits), `load` (replacing everything), `lost_rows` (damaged blocks),
+//! `tombstones` and `scan`; `index` (open, apply, get); `levels` (the set of tables, pure), `cursor` (merging), `memtable`, `table` and
 //! `table_writer`, `root`, `cache`; at the bottom `row_map`, `block`, `filter`, `checksum`. docs/formats/index.md describes the bytes.
 
 mod background;
@@ -37,6 +37,7 @@ mod slots;
 mod table;
 mod table_name;
 mod table_writer;
+mod tombstones;
 
 pub use cache::BlockCache;
 pub use error::IndexError;

@@ -35,13 +35,13 @@ pub(crate) const MEMTABLE_ROWS_IN_PLACE: usize = 256;
 pub(crate) const MERGE_ROWS_PER_SLICE: usize = 64;
 /// The same limit in bytes, for long rows.
 pub(crate) const MERGE_BYTES_PER_SLICE: u64 = 256 << 10;
-/// Filter blocks that a flush reads at most to find tombstones that hide nothing. Those of packed bodies are close together and need a few. Other
+/// Filter blocks that a flush or a compaction reads at most to find tombstones that hide nothing. Those of packed bodies are close together and need a few. Other
 /// deletions may be spread over a large index, and mostly hide a row.
 pub(crate) const FILTER_READS_MAX: u32 = 32;
 /// After so many look-ups in a row have found their key in a table, its filters are only used if they are cached. This is mostly so in the last
 /// level, which has most keys, and so most filters.
 pub(crate) const FOUND_IN_A_ROW_MIN: u8 = 8;
-/// After so many tombstones in a row that hide an older row, a flush only checks one in [`TOMBSTONES_PER_CHECK`], because the next ones
+/// After so many tombstones in a row that hide an older row, only one in [`TOMBSTONES_PER_CHECK`] is checked, because the next ones
 /// are mostly alike.
 pub(crate) const HIDING_TOMBSTONES_MIN: usize = 16;
 /// See [`HIDING_TOMBSTONES_MIN`].

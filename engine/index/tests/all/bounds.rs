@@ -278,6 +278,37 @@ fn rows_that_only_existed_in_memory_leave_no_tombstones() {
     });
 }
 
+/// Other bodies move to a pack after their flush. Their keys are between those of the deeper levels, but no table there has them.
+#[test]
+fn a_compaction_keeps_only_the_tombstones_that_hide_a_deeper_row() {
+    const LOADED: u64 = 20_000;
+    let simulation = Simulation::new(1);
+    simulation.node("a").run(0, |env| async move {
+        let index = open(&env, &IndexOptions::new(BlockCache::new(1 << 20))).await.unwrap();
+        let key = |number: u64| format!("{number:08}").into_bytes();
+        let mut loader = index.load();
+        for number in 0..LOADED {
+            loader.push(&key(number * 2), &[1; 100]).await.unwrap();
+        }
+        loader.finish(position(1)).await.unwrap();
+        let short_lived = || (0..1000).map(|number| key(number * 40 + 1));
+        let of_loaded = || (0..10).map(|number| key(number * 4000));
+        let (mut puts, mut deletions) = (WriteBatch::new(), WriteBatch::new());
+        short_lived().chain(of_loaded()).for_each(|row| puts.put(row, vec![2u8; 100]));
+        short_lived().chain(of_loaded()).for_each(|row| deletions.delete(row));
+        for (number, batch) in [(2, puts), (3, deletions)] {
+            index.apply(batch, position(number));
+            index.flush().await.unwrap();
+        }
+        env.sleep(std::time::Duration::from_secs(5)).await;
+        // A filter is wrong about one key in a hundred.
+        let counters = index.counters();
+        assert!((LOADED + 10..LOADED + 100).contains(&counters.table_rows), "{counters:?}");
+        assert_eq!(crate::world::all_rows(&index).await.unwrap().len() as u64, LOADED - 10);
+        index.close().await;
+    });
+}
+
 /// To free it takes milliseconds, in which no other task would run. So that is done in slices, in the background.
 #[test]
 fn a_reader_does_not_free_the_memtable_that_was_flushed_meanwhile() {

@@ -1,0 +1,35 @@
+//! Finds the tombstones that hide no older row, so that flushes and compactions can leave them out.
+//!
+//! What must hold: a tombstone is only called needless if the filter of each older table that may have its key says that it does not. If a
+//! filter was not checked, or cannot be read, the tombstone stays.
+
+use crate::checksum::key_hash;
+use crate::levels::Levels;
+use crate::limits::{FILTER_READS_MAX, HIDING_TOMBSTONES_MIN, TOMBSTONES_PER_CHECK};
+
+/// Checks the tombstones of one flush or compaction.
+pub(crate) struct TombstoneCheck<'a> {
+    levels: &'a Levels,
+    /// The older tables are those of this level and of the deeper ones.
+    first_level: usize,
+    filter_reads_left: u32,
+    /// Tombstones that were kept since the last needless one.
+    kept_in_a_row: usize,
+}
+
+impl<'a> TombstoneCheck<'a> {
+    pub(crate) fn new(levels: &'a Levels, first_level: usize) -> TombstoneCheck<'a> {
+        TombstoneCheck { levels, first_level, filter_reads_left: FILTER_READS_MAX, kept_in_a_row: 0 }
+    }
+
+    /// True only where no older table has `key`.
+    pub(crate) async fn is_needless(&mut self, key: &[u8]) -> bool {
+        let kept = self.kept_in_a_row;
+        let is_checked = kept < HIDING_TOMBSTONES_MIN || kept.is_multiple_of(TOMBSTONES_PER_CHECK);
+        let reads_left = &mut self.filter_reads_left;
+        let is_needless =
+            is_checked && !self.levels.may_have(self.first_level, key, key_hash(key), reads_left).await;
+        self.kept_in_a_row = if is_needless { 0 } else { kept + 1 };
+        is_needless
+    }
+}

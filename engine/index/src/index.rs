@@ -56,9 +56,9 @@ pub struct IndexOptions {
     pub level0_tables_trigger: usize,
     /// [`Index::back_pressure`] waits when level 0 has so many tables.
     pub level0_tables_max: usize,
-    /// Size of level 1.
+    /// Largest size of level 1.
     pub level1_bytes: u64,
-    /// Size of each level relative to the one above it.
+    /// Largest size of each level relative to that of the one above it. Levels are smaller while the deepest one is far from full.
     pub level_ratio: u64,
     /// Limits the compactions of one disk; its indexes share it.
     pub compactions: CompactionSlots,

@@ -6,7 +6,7 @@
 //! - A compaction takes whole tables of one level and all tables of the next level that they overlap.
 //! - A compaction never needs much space before it frees some: no table overlaps many of the next level, unless they were added there later.
 //!
-//! Each level is larger by [`Shape::level_ratio`] than the one above it. So a row is rewritten a few times on its way down, and a
+//! Each level is larger than the one above it, by [`Shape::level_ratio`] at most. So a row is rewritten a few times on its way down, and a
 //! look-up checks one table for each level, where the filters avoid nearly all needless reads.
 
 use crate::error::IndexError;
@@ -21,7 +21,7 @@ use std::rc::Rc;
 /// Level 0 is merged into level 1 where at most this many bytes of level 1 are rewritten for each of its bytes.
 const LEVEL0_COST_MAX: f64 = 5.0;
 
-/// Tables of tombstones go down where at most this many bytes of the next level are rewritten for each of theirs. Usually it is ten, but after a
+/// Tables of tombstones go down where at most this many bytes of the next level are rewritten for each of theirs. Usually it is ten at most, but after a
 /// snapshot was loaded all its rows are in the last level, and the levels above are nearly empty.
 const TOMBSTONES_COST_MAX: f64 = 20.0;
 
@@ -39,6 +39,28 @@ pub(crate) struct Shape {
     pub(crate) level_ratio: u64,
     /// A table ends where it would overlap more bytes of the next level.
     pub(crate) overlap_bytes_max: u64,
+}
+
+impl Shape {
+    /// The largest size of each level from 1 on. The last level has no limit.
+    fn largest_limits(&self) -> [f64; LEVELS - 2] {
+        std::array::from_fn(|above| self.level1_bytes as f64 * (self.level_ratio as f64).powi(above as i32))
+    }
+
+    /// The limits where these levels have `bytes` together. The first level that is large enough for all of them gets most. Those above it
+    /// shrink until each is larger than the one before it by the same factor: with a given number of levels, that rewrites least.
+    fn limits(&self, bytes: u64) -> [f64; LEVELS - 2] {
+        let mut limits = self.largest_limits();
+        let too_small = limits.partition_point(|limit| *limit <= bytes as f64);
+        // What level 0 has when it is merged into a full level 1.
+        let mut balanced = self.level1_bytes as f64 / LEVEL0_COST_MAX;
+        let ratio = (bytes as f64 / balanced).powf(1.0 / (too_small + 1) as f64);
+        for limit in &mut limits[..too_small] {
+            balanced *= ratio;
+            *limit = limit.min(balanced);
+        }
+        limits
+    }
 }
 
 /// An immutable set of tables.
@@ -203,11 +225,15 @@ impl Levels {
             return Some(Compaction { level: level.into(), within: true, upper, lower: Vec::new(), lost });
         }
         let level0_score = self.levels[0].len() as f64 / shape.level0_tables_trigger as f64;
-        let mut limit = shape.level1_bytes as f64;
+        let limits = match space_is_short {
+            // Smaller limits would start compactions that need space and free none.
+            true => shape.largest_limits(),
+            // A loaded snapshot in the last level does not count: it would spread new rows over all levels.
+            false => shape.limits((1..LEVELS - 1).map(|level| self.level_bytes(level)).sum()),
+        };
         let mut fullest = (1.0, None);
-        for level in 1..LEVELS - 1 {
+        for (level, limit) in (1..LEVELS - 1).zip(limits) {
             let score = self.level_bytes(level) as f64 / limit;
-            limit *= shape.level_ratio as f64;
             if score >= fullest.0 {
                 fullest = (score, Some(level));
             }
@@ -419,5 +445,34 @@ impl Compaction {
 
     pub(crate) fn inputs(&self) -> Vec<Rc<Table>> {
         self.upper.iter().chain(&self.lower).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Shape;
+
+    #[test]
+    fn levels_grow_by_the_same_factor_and_are_no_more_than_needed() {
+        let shape = Shape {
+            level0_tables_trigger: 4,
+            level0_tables_max: 16,
+            level1_bytes: 50,
+            level_ratio: 10,
+            overlap_bytes_max: 250,
+        };
+        let largest = [50, 500, 5000, 50_000, 500_000];
+        for (bytes, expected) in [
+            (0, largest),
+            (49, largest),
+            (90, [30, 500, 5000, 50_000, 500_000]),
+            (490, largest),
+            (640, [40, 160, 5000, 50_000, 500_000]),
+            (2160, [50, 360, 5000, 50_000, 500_000]),
+            (6250, [50, 250, 1250, 50_000, 500_000]),
+            (1 << 40, largest),
+        ] {
+            assert_eq!(shape.limits(bytes).map(|limit| limit.round() as u64), expected, "{bytes} bytes");
+        }
     }
 }

@@ -337,7 +337,9 @@ impl Index {
                 if ends.is_before(key) {
                     output.end_table().await?;
                 }
-                output.add(key, value).await?;
+                if !output.try_add(key, value) {
+                    output.add(key, value).await?;
+                }
             }
             count += 1;
             if count.is_multiple_of(MERGE_ROWS_PER_SLICE) || bytes >= MERGE_BYTES_PER_SLICE {

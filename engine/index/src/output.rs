@@ -42,6 +42,15 @@ impl Output {
         writer.add(key, value).await
     }
 
+    /// Adds a row if that needs no new block. Otherwise it returns false, and [`Output::add`] has to add it. Most rows need no future this way.
+    #[inline]
+    pub(crate) fn try_add(&mut self, key: &[u8], value: Option<&[u8]>) -> bool {
+        let bytes_max = self.table_bytes_max;
+        self.writer
+            .as_mut()
+            .is_some_and(|writer| writer.data_bytes() < bytes_max && writer.try_add(key, value))
+    }
+
     /// Ends the last table. All tables are durable afterwards.
     pub(crate) async fn finish(&mut self) -> Result<(), IndexError> {
         self.end_table().await

@@ -108,25 +108,41 @@ impl TableWriter {
 
     /// Adds a row; `None` is a tombstone.
     pub(crate) async fn add(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), IndexError> {
-        assert!(key.len() <= KEY_BYTES_MAX && value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX));
-        let is_long = value.is_some_and(|value| value.len() * 4 >= self.shape.block_bytes);
-        let block_bytes_max = self.shape.block_bytes * if is_long { LONG_ROWS_FACTOR } else { 1 };
-        if !self.data.is_empty() && self.data.bytes_with(key, value) > block_bytes_max {
-            let last = separator(self.data.last_key(), key);
-            self.end_block(last);
-        }
-        if self.data.is_empty() {
-            let row_bytes = key.len() + value.map_or(0, <[u8]>::len) + 2 * PAGE_BYTES;
-            self.make_room(row_bytes.max(LONG_ROWS_FACTOR * self.shape.block_bytes)).await?;
+        if self.try_add(key, value) {
+            return Ok(());
         }
         if self.entries == 0 {
             self.first_key = key.to_vec();
         }
+        if !self.data.is_empty() {
+            let last = separator(self.data.last_key(), key);
+            self.end_block(last);
+        }
+        let row_bytes = key.len() + value.map_or(0, <[u8]>::len) + 2 * PAGE_BYTES;
+        self.make_room(row_bytes.max(LONG_ROWS_FACTOR * self.shape.block_bytes)).await?;
+        self.push(key, value);
+        Ok(())
+    }
+
+    /// Adds a row if it fits into the block that was begun.
+    #[inline]
+    pub(crate) fn try_add(&mut self, key: &[u8], value: Option<&[u8]>) -> bool {
+        let is_long = value.is_some_and(|value| value.len() * 4 >= self.shape.block_bytes);
+        let block_bytes_max = self.shape.block_bytes * if is_long { LONG_ROWS_FACTOR } else { 1 };
+        let fits = !self.data.is_empty() && self.data.bytes_with(key, value) <= block_bytes_max;
+        if fits {
+            self.push(key, value);
+        }
+        fits
+    }
+
+    #[inline]
+    fn push(&mut self, key: &[u8], value: Option<&[u8]>) {
+        assert!(key.len() <= KEY_BYTES_MAX && value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX));
         self.data.add(key, value);
         self.hashes.push(key_hash(key));
         self.entries += 1;
         self.tombstones += u64::from(value.is_none());
-        Ok(())
     }
 
     /// Writes and flushes everything. Nothing may be added afterwards.

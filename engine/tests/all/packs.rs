@@ -357,6 +357,40 @@ fn deletes_free_the_space_of_packs_soon_even_if_bodies_are_packed_late() {
     start_packing_after(&node, Duration::from_secs(7 * 86_400)).run(0, delete);
 }
 
+/// No later delete makes the partition look at this pack.
+#[test]
+fn a_pack_is_rewritten_if_most_bodies_were_deleted_while_it_was_written() {
+    const OBJECTS: u64 = 10;
+    const CONTENT: Content = Content { seed: 1, len: 100 };
+    let layout = Layout { cores: 1, partitions: 1, ..layout() };
+    let (_simulation, node) = model::new_node(0, layout);
+    let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
+    let delay_disks = |delay_ms| {
+        for disk in 0..layout.disks() {
+            node.disk(path(disk)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
+        }
+    };
+    model::start_with(&node, layout, &options).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let writes = (0..OBJECTS).map(async |number| {
+            put(&store, &format!("k{number}"), CONTENT, WriteCondition::Always).await.unwrap();
+        });
+        join_all(writes).await;
+        // The bodies are copied while the deletion waits for the logs.
+        delay_disks(400);
+        let deletion = |number| Deletion { key: format!("k{number}"), ..Deletion::default() };
+        let deleted = store.delete_many(BUCKET, (1..OBJECTS).map(deletion).collect(), None).await;
+        assert!(deleted.iter().all(Result::is_ok), "{deleted:?}");
+        delay_disks(0);
+        // Chunks are kept for ten seconds.
+        store.env().sleep(Duration::from_secs(20)).await;
+        let CoreCounters { bodies_packed, packs_removed, .. } = counters(&store).await;
+        assert_eq!((bodies_packed, packs_removed), (2, 1));
+        check_content(&store, "k0", CONTENT).await;
+        check_clean(&verify(&store).await);
+    });
+}
+
 /// Full disks may have no room for another pack, but the space of deleted objects must become free.
 #[test]
 fn deletes_free_the_space_of_packs_on_full_disks() {

@@ -9,7 +9,7 @@
 //!   if the version still is what was copied. A copy has the bytes as they were stored, also if they are compressed or encrypted.
 //! - Packing never lowers the redundancy of a body: only a pack with M parity chunks is used, of which no chunk is missing.
 //! - The size in the manifest of a pack, less its rows `y`, is what versions still need of it. Whatever removes or moves a packed
-//!   body adds such a row in its own batch.
+//!   body adds such a row in its own batch. So does the batch that adds a pack, for versions that have changed since they were copied.
 //! - A version begins to refer to a pack only in the batch that adds the pack. So a pack can be removed once each of the bodies in
 //!   its directory was looked up under its key's latch and none was needed. If its directory is lost, the size decides.
 //! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
@@ -545,9 +545,12 @@ impl<'a> Packer<'a> {
             }
             let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
             let to = PackedAt { pack: owner.version, offset: entry.offset };
-            if key.move_body(&mut change, entry, from, to).await? {
-                bodies += 1;
-                size += u64::from(entry.len) + PackEntry::bytes(&entry.key) as u64;
+            let bytes = u64::from(entry.len) + PackEntry::bytes(&entry.key) as u64;
+            size += bytes;
+            match key.move_body(&mut change, entry, from, to).await? {
+                true => bodies += 1,
+                // Cleaning only finds a sparse pack by such a row.
+                false => change.release(owner.version, entry.version, bytes),
             }
             core.env.yield_if_needed().await;
         }

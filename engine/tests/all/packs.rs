@@ -471,6 +471,25 @@ fn an_upload_with_a_composite_checksum_moves_to_a_pack_and_looks_the_same() {
     }
 }
 
+/// An empty upload has no part with chunks, so the appended one is the only one.
+#[test]
+fn what_is_appended_to_an_empty_upload_moves_to_a_pack() {
+    let (_simulation, node) = model::new_node(0, layout());
+    start(&node).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let [empty, added] = [0, 100].map(|len| Content { seed: 2, len });
+        let (upload, parts) = model::upload(&store, "key", empty).await.unwrap();
+        complete(&store, "key", upload, parts, WriteCondition::Always).await.unwrap();
+        let request = model::put_request(BUCKET, "key", added);
+        store.append(request, 0, &mut model::Body::new(added, 1000)).await.unwrap();
+        let before = store.head(BUCKET, "key", None).await.unwrap();
+        packed(&store, 1).await;
+        assert_eq!(store.head(BUCKET, "key", None).await.unwrap(), before);
+        check_content(&store, "key", added).await;
+        check_clean(&verify(&store).await);
+    });
+}
+
 fn check_uploads_in_one_part(len: u64, checksum: Option<(ChecksumAlgorithm, ChecksumKind)>) {
     // Plain, with the deployment's key, with the client's, compressed, and both compressed and encrypted.
     for seed in [2, 8, 4, 36, 48] {

@@ -61,10 +61,11 @@ pub(super) async fn append(
     abandoned_parts::check_not_abandoned(core, group, &lead, parts).await?;
     moves::check_new_parts(core, &lead, group, parts).await?;
     change.add_parts(parts, || ChunkOwner { bucket, key: key.key.to_owned(), version: object, upload: None });
-    key.free_small_body(&mut change, &current);
+    let was_to_be_packed = current.is_to_be_packed();
     let added = record.part.body_len();
     let mut manifest = longer(current, record)?;
     manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
+    key.update_small_body(&mut change, was_to_be_packed, &manifest);
     change.usage(bucket).bytes += added as i64;
     change.add_event(&open.settings, bucket, || key.event(EventKind::Put, &manifest, None));
     let longer = FoundVersion { manifest, is_current: true };

@@ -415,7 +415,7 @@ impl Key<'_> {
 
     /// Removes the row of an inline body, or of one that is to be packed. Of a body in a pack, records that the pack need not keep it
     /// for this version.
-    pub(super) fn free_small_body(&self, change: &mut Change, version: &Manifest) {
+    fn free_small_body(&self, change: &mut Change, version: &Manifest) {
         match version.body {
             _ if version.is_to_be_packed() => change.batch.delete(self.body_row(version.order)),
             Body::Packed(PackedAt { pack, .. }) => {
@@ -425,8 +425,8 @@ impl Key<'_> {
         }
     }
 
-    /// Adds or removes the row of a body in chunks, after these were written again with another erasure code: whether it is to be packed depends on
-    /// their size.
+    /// Adds or removes the row of a body in chunks, after an append or a change of the erasure code: whether it is to be packed depends on
+    /// the number and size of its parts.
     pub(super) fn update_small_body(&self, change: &mut Change, was_to_be_packed: bool, version: &Manifest) {
         let row = self.body_row(version.order);
         match (was_to_be_packed, version.is_to_be_packed()) {

@@ -203,6 +203,8 @@ fn the_usage_is_exact_again_after_damaged_records_were_deleted() {
     });
     node.crash();
     assert_eq!(count_rows(&node, layout, b"Q"), 0);
+    // Only the bodies of the two intact objects are left, on both disks.
+    assert_eq!(count_rows(&node, layout, b"i"), 2 * 2);
 }
 
 /// Waits until no place moves, and all disks are complete.

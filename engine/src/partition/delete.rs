@@ -123,6 +123,8 @@ async fn delete_current(
         Err(refusal) if may_be_damaged && is_damage(&refusal) => {
             change.removes_damage = true;
             change.batch.put(rows::deleted_damage(key.bucket, key.key.as_bytes()), Bytes::new());
+            // Without versioning, the order is always 0.
+            change.batch.delete(rows::inline_body(key.bucket, key.key.as_bytes(), 0));
             let unknown = Manifest::delete_marker(ObjectId::from_bytes([0; 16]), key.core.wall_unix_ms());
             Some(Manifest { is_null: true, ..unknown })
         }

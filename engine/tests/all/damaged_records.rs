@@ -7,7 +7,7 @@ use crate::model::{
 };
 use crate::packs;
 use crate::renames::rename;
-use crate::verify::{change, count_rows, damage_records, stop};
+use crate::verify::{change, check_clean, count_rows, damage_records, stop, verify};
 use buckets_disk::FormatMode;
 use buckets_engine::api::WriteCondition;
 use buckets_engine::format::{DiskSizes, format_disk};
@@ -16,7 +16,7 @@ use buckets_engine::node::NodeOptions;
 use buckets_engine::object::store::Store;
 use buckets_env::sim::SimNode;
 use buckets_ring::coding::Coding;
-use buckets_ring::id::DiskUuid;
+use buckets_ring::id::{BucketId, DiskUuid};
 use buckets_ring::plan::Change;
 use buckets_ring::rebuild_progress::RebuildProgress;
 use buckets_ring::topology::NewDisk;
@@ -205,6 +205,39 @@ fn the_usage_is_exact_again_after_damaged_records_were_deleted() {
     assert_eq!(count_rows(&node, layout, b"Q"), 0);
     // Only the bodies of the two intact objects are left, on both disks.
     assert_eq!(count_rows(&node, layout, b"i"), 2 * 2);
+}
+
+/// Clients cannot delete a pack, and its damaged record would keep moves between disks from ending.
+#[test]
+fn a_damaged_record_of_a_pack_is_removed_after_its_last_object() {
+    let layout = Layout { cores: 1, coding: Coding::new(1, 1).unwrap(), partitions: 1 };
+    let (_simulation, node) = model::new_node(1, layout);
+    let options = NodeOptions { pack_after: Some(Duration::from_secs(2)), ..model::options() };
+    let cluster = model::start_with(&node, layout, &options);
+    cluster.run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for key in ["first", "last"] {
+            put(&store, key, Content { seed: 1, len: 1000 }, WriteCondition::Always).await.unwrap();
+        }
+        packs::packed(&store, 2).await;
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    damage_records(&node, layout, |row| row[0] == b'o' && row[1..].starts_with(BucketId::PACKS.as_bytes()));
+    let cluster = model::start_with(&node, layout, &options);
+    cluster.run(0, async |store| {
+        for (key, removed) in [("first", 0), ("last", 1)] {
+            store.delete(BUCKET, key, None, WriteCondition::Always).await.unwrap();
+            store.env().sleep(Duration::from_secs(10)).await;
+            assert_eq!(packs::counters(&store).await.packs_removed, removed);
+        }
+        // Until the usage is corrected. The chunks stay until the next scrub.
+        store.env().sleep(Duration::from_secs(70)).await;
+        check_clean(&(verify(&store).await.0, 0));
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    assert_eq!(count_rows(&node, layout, b"oyQ"), 0);
 }
 
 /// Waits until no place moves, and all disks are complete.

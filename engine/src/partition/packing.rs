@@ -11,7 +11,8 @@
 //! - The size in the manifest of a pack, less its rows `y`, is what versions still need of it. Whatever removes or moves a packed
 //!   body adds such a row in its own batch. So does the batch that adds a pack, for versions that have changed since they were copied.
 //! - A version begins to refer to a pack only in the batch that adds the pack. So a pack can be removed once each of the bodies in
-//!   its directory was looked up under its key's latch and none was needed. If its directory is lost, the size decides.
+//!   its directory was looked up under its key's latch and none was needed. If its directory is lost, the size decides. If its record is
+//!   damaged, a search of all versions does.
 //! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
 //! - Only new bodies do not wait, where there are many: before the first compaction, packing them costs less than all the compactions that they
 //!   would need. They are found among the newest rows of the index, so nothing is kept for each of them.
@@ -21,6 +22,7 @@
 //!   room of its own.
 
 use super::change::Change;
+use super::references::{Versions, Walked};
 use super::repair::are_holders_there;
 use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_rows};
 use super::version::{FoundVersion, Key};
@@ -569,7 +571,7 @@ impl<'a> Packer<'a> {
     }
 
     /// Subtracts from the packs what is not needed of them any more. Returns the packs of which less than half is needed, those
-    /// of which least is needed first; they keep their rows.
+    /// of which least is needed first, and then those with a damaged record; they keep their rows.
     async fn subtract_released(&self) -> Result<Vec<ObjectId>, Refusal> {
         let (core, group) = (self.core, self.group);
         let Range { start, end } = rows::all_released();
@@ -591,8 +593,7 @@ impl<'a> Packer<'a> {
                 let row = rows::object(BucketId::PACKS, pack.to_string().as_bytes());
                 latches.push(core.partitions.latches.lock(group, row).await);
                 match self.subtract(&mut change, pack, of_pack).await {
-                    // The other packs do not wait for it.
-                    Err(refusal) if is_damage(&refusal) => {}
+                    Err(refusal) if is_damage(&refusal) => drop(sparse.insert(pack, u64::MAX)),
                     needed => sparse.extend(needed?.map(|needed| (pack, needed))),
                 }
                 core.env.yield_if_needed().await;
@@ -633,8 +634,11 @@ impl<'a> Packer<'a> {
     async fn empty(&mut self, pack: ObjectId) -> Result<(), Refusal> {
         let (core, group, view) = (self.core, self.group, self.lead.view.clone());
         let owner = Rc::new(owner_of(pack));
-        let manifest =
-            Key { core, group, view: &view, bucket: owner.bucket, key: &owner.key }.current().await?;
+        let key = Key { core, group, view: &view, bucket: owner.bucket, key: &owner.key };
+        let manifest = match key.current().await {
+            Err(refusal) if is_damage(&refusal) => return self.remove_damaged(&owner).await,
+            manifest => manifest?,
+        };
         let Some(manifest) = manifest else { return Ok(()) };
         let [part] = manifest.parts() else {
             return Err(ObjectError::Internal("a pack does not have one part".into()).into());
@@ -696,6 +700,45 @@ impl<'a> Packer<'a> {
         change.commit(core, group, self.lead.term).await?;
         count(&core.counters.packs_removed, 1);
         Ok(())
+    }
+
+    /// Removes the damaged record of a pack, unless a version may need it. Its chunks are removed like others that nothing refers to.
+    async fn remove_damaged(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
+        let (core, group) = (self.core, self.group);
+        let search = self.may_be_needed(owner.version);
+        if core.env.with_share(|| core.background_share(LOOK_UP_SHARE), search).await? {
+            return Ok(());
+        }
+        let row = rows::object(owner.bucket, owner.key.as_bytes());
+        let _latch = core.partitions.latches.lock(group, row.clone()).await;
+        let mut change = Change::default();
+        change.batch.delete(row);
+        change.batch.put(rows::deleted_damage(owner.bucket, owner.key.as_bytes()), Bytes::new());
+        change.removes_damage = true;
+        for (row, _) in self.released_of(owner.version).await? {
+            change.batch.delete(row);
+        }
+        change.commit(core, group, self.lead.term).await?;
+        count(&core.counters.packs_removed, 1);
+        Ok(())
+    }
+
+    /// Whether a version of the partition has its body in this pack, or has a damaged record.
+    async fn may_be_needed(&self, pack: ObjectId) -> Result<bool, Refusal> {
+        let (core, group) = (self.core, self.group);
+        let failed = |error| core.index_refusal(group, &error);
+        let mut versions = Versions::of_partition(&self.lead.view, Bytes::from_static(b"v"));
+        while let Some(Walked { row, record, .. }) = versions.next().await.map_err(failed)? {
+            let may_refer = match Manifest::decode(&record) {
+                Ok(manifest) => matches!(manifest.body, Body::Packed(at) if at.pack == pack),
+                Err(_) => rows::parse_bucket(&row) != Some(BucketId::PACKS),
+            };
+            if may_refer {
+                return Ok(true);
+            }
+            core.env.yield_if_needed().await;
+        }
+        Ok(false)
     }
 
     /// The rows with what is not needed of a pack any more.

@@ -306,3 +306,92 @@ pub(crate) fn release(free: &mut super::free::FreeMap, extent: Extent) {
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::{FREE_PAGE_UNITS, UNIT_BYTES};
+    use crate::{Disk, DiskOptions, FormatMode};
+    use buckets_env::AlignedBuf;
+    use buckets_env::sim::Simulation;
+    use buckets_index::{BlockCache, IndexOptions};
+    use buckets_ring::coding::Coding;
+    use buckets_ring::format::{BlockChecksum, FormatJson};
+    use buckets_ring::id::{DeploymentId, DiskUuid};
+    use std::path::Path;
+
+    /// More than twice as many as may wait for a flush of the table.
+    const PAGES: u64 = 600;
+
+    /// With memtables and a log so large that only the test flushes the table.
+    fn options() -> DiskOptions {
+        let index = IndexOptions::new(BlockCache::new(1 << 20));
+        let space_step_bytes = u64::from(FREE_PAGE_UNITS) * UNIT_BYTES;
+        DiskOptions { wal_segment_bytes: 4 << 20, space_step_bytes, ..DiskOptions::new(index) }
+    }
+
+    fn format_json() -> FormatJson {
+        let disks = [1, 2].map(|byte| DiskUuid::from_random([byte; 16]));
+        FormatJson {
+            deployment: DeploymentId::from_random([7; 16]),
+            disk: disks[0],
+            sets: vec![disks.to_vec()],
+            replaces: None,
+            coding: Coding::new(1, 1).unwrap(),
+            block_checksum: BlockChecksum::Xxh3,
+        }
+    }
+
+    fn chunk(page: u64, number: u8) -> ChunkId {
+        ChunkId { object: ObjectId::from_bytes(u128::from(page + 1).to_be_bytes()), number }
+    }
+
+    /// Writes two chunks of one unit for each page of the free map, and stores the map.
+    async fn write_scattered(chunks: &Chunks) {
+        let (space, mut gaps) = (&chunks.inner.space, Vec::new());
+        for page in 0..PAGES {
+            for number in 0..2 {
+                let block = AlignedBuf::padded_copy(&[1]).freeze();
+                chunks.append(chunk(page, number), 0, block, 1).await.unwrap();
+                chunks.finish(chunk(page, number), 1, Bytes::from_static(b"owner")).await.unwrap();
+            }
+            let rest = space.free.borrow().free() as u32;
+            gaps.extend(space.allocate_now(rest, None).unwrap());
+        }
+        for gap in gaps {
+            let mut free = space.free.borrow_mut();
+            release(&mut free, gap);
+            free.mark_dirty(gap);
+        }
+        chunks.all_applied().await.unwrap();
+        chunks.flush_table().await.unwrap();
+    }
+
+    #[test]
+    fn scattered_deletions_leave_few_pages_of_the_free_map_to_a_flush() {
+        let (simulation, path) = (Simulation::new(1), Path::new("/disk"));
+        let node = simulation.node("n");
+        node.disk(path);
+        node.run(0, |env| async move {
+            Disk::format(&env, path, &format_json(), FormatMode::New, &options()).await.unwrap();
+            let disk = Disk::open(&env, path, options()).await.unwrap();
+            let chunks = disk.chunks();
+            write_scattered(chunks).await;
+            for page in 0..PAGES {
+                assert!(chunks.delete(chunk(page, 0)).await.unwrap());
+            }
+            chunks.all_applied().await.unwrap();
+            let inner = &chunks.inner;
+            let left = changed_free_rows(&inner.state.borrow(), &inner.space);
+            assert!(left.len() < PAGES as usize / 2, "{} pages", left.len());
+            inner.table.apply(left, inner.table.applied());
+            chunks.flush_table().await.unwrap();
+        });
+        node.crash();
+        node.run(0, |env| async move {
+            let disk = Disk::open(&env, path, options()).await.unwrap();
+            assert_eq!(disk.counters().free_map_rebuilds, 0);
+            assert_eq!(disk.chunks().used_bytes(), PAGES * UNIT_BYTES);
+        });
+    }
+}

@@ -36,6 +36,8 @@ pub(crate) const WAL_SEGMENTS_INITIAL: u32 = 3;
 pub(crate) const SPACE_FILES_MAX: u32 = 1 << 16;
 /// Units in one stored page of the free map.
 pub(crate) const FREE_PAGE_UNITS: u32 = 4096;
+/// So many changed pages of the free map are added to the chunk table without waiting for its flush.
+pub(crate) const DIRTY_FREE_PAGES_MAX: usize = 256;
 
 const _: () = {
     assert!(RECORD_BYTES_MAX > CHUNK_BLOCKS_MAX as usize * 32 + OWNER_BYTES_MAX);

@@ -8,6 +8,7 @@ use super::{Chunks, State};
 use crate::chunk_entry::{
     ChunkEntry, ChunkId, Extent, chunk_key, encode_objects, free_key, lost_rows_key, pending_key,
 };
+use crate::limits::DIRTY_FREE_PAGES_MAX;
 use buckets_index::{IndexError, Position, WriteBatch};
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
@@ -153,6 +154,11 @@ impl Chunks {
         let position = Position { index: last, term: 0 };
         if last > inner.table.applied().index {
             inner.table.apply(batch, position);
+        }
+        // The rest is added when the memtable is frozen, which cannot pause. Scattered deletions change one page each.
+        if inner.space.free.borrow().dirty_pages() >= DIRTY_FREE_PAGES_MAX {
+            let rows = changed_free_rows(&inner.state.borrow(), &inner.space);
+            inner.table.apply(rows, inner.table.applied());
         }
         if inner.table.memtable_bytes() > inner.options.chunk_memtable_bytes_max {
             self.start_table_flush();

@@ -146,6 +146,11 @@ impl FreeMap {
         self.dirty.extend(first..=last);
     }
 
+    /// Number of pages that differ from the stored ones.
+    pub(crate) fn dirty_pages(&self) -> usize {
+        self.dirty.len()
+    }
+
     /// Marks the pages as changed that differ from `before`, a map of as many units, or had changed there.
     pub(crate) fn mark_changes_since(&mut self, before: &FreeMap) {
         assert_eq!(self.units, before.units);

@@ -252,6 +252,8 @@ struct StuckTarget {
     env: Env,
     is_stuck: Cell<bool>,
     accepted: RefCell<Vec<u64>>,
+    /// How often a notification was read from the queue.
+    reads: Cell<usize>,
 }
 
 impl EventHandler for StuckTarget {
@@ -277,6 +279,7 @@ impl EventHandler for StuckTarget {
     }
 
     fn is_large(&self, _: &str, size: &[u8]) -> bool {
+        self.reads.set(self.reads.get() + 1);
         size == 9_u64.to_le_bytes()
     }
 }
@@ -285,7 +288,8 @@ impl EventHandler for StuckTarget {
 fn events_that_were_routed_late_keep_the_order_of_their_key() {
     on_one_partition(async |store| {
         let (env, is_stuck) = (store.env().clone(), Cell::new(true));
-        let target = Rc::new(StuckTarget { env, is_stuck, accepted: RefCell::default() });
+        let target =
+            Rc::new(StuckTarget { env, is_stuck, accepted: RefCell::default(), reads: Cell::new(0) });
         store.handle_events(target.clone());
         for bucket in [BUCKET, "other"] {
             store.create_bucket(bucket, "").await.unwrap();
@@ -310,7 +314,8 @@ fn large_objects_hold_up_only_what_follows_for_their_keys() {
     const LARGE: usize = 110;
     on_one_partition(async |store| {
         let (env, is_stuck) = (store.env().clone(), Cell::new(false));
-        let target = Rc::new(StuckTarget { env, is_stuck, accepted: RefCell::default() });
+        let target =
+            Rc::new(StuckTarget { env, is_stuck, accepted: RefCell::default(), reads: Cell::new(0) });
         store.handle_events(target.clone());
         store.create_bucket(BUCKET, "").await.unwrap();
         notify(&store, false).await;
@@ -326,6 +331,34 @@ fn large_objects_hold_up_only_what_follows_for_their_keys() {
         assert_eq!(*target.accepted.borrow(), [1]);
         store.env().sleep(Duration::from_secs(1800)).await;
         assert_eq!(*target.accepted.borrow(), [&[1_u64][..], &[9; LARGE], &[2]].concat());
+    });
+}
+
+#[test]
+fn a_backlog_of_large_objects_is_seldom_read_and_keeps_its_order() {
+    // More than may wait in memory. They take half an hour.
+    const LARGE: usize = 120;
+    on_one_partition(async |store| {
+        let (env, is_stuck) = (store.env().clone(), Cell::new(false));
+        let target =
+            Rc::new(StuckTarget { env, is_stuck, accepted: RefCell::default(), reads: Cell::new(0) });
+        store.handle_events(target.clone());
+        store.create_bucket(BUCKET, "").await.unwrap();
+        notify(&store, false).await;
+        let write = async |key: &str, len: u64| {
+            put(&store, key, Content { seed: 1, len }, WriteCondition::Always).await.unwrap();
+        };
+        for number in 1..=LARGE {
+            write(&format!("large{number}"), 9).await;
+        }
+        write(&format!("large{LARGE}"), 2).await;
+        // They come faster than they are sent.
+        for number in 0..200 {
+            store.env().sleep(Duration::from_secs(10)).await;
+            write(&format!("later{number}"), 9).await;
+        }
+        assert!(target.accepted.borrow().contains(&2), "later ones have overtaken it");
+        assert!(target.reads.get() < 10_000, "{} reads", target.reads.get());
     });
 }
 

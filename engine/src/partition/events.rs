@@ -48,7 +48,7 @@ const REFUSED_MAX: usize = 64;
 const AWAY_MAX: Duration = Duration::from_secs(5);
 /// So many notifications may be in memory because they wait for others of the same keys, or are large and wait for other large ones.
 const WAITING_ROWS_MAX: usize = if cfg!(debug_assertions) { 100 } else { 1000 };
-/// Notifications wait so long for the next reading if too many would be in memory.
+/// Notifications wait at least so long for the next reading if too many would be in memory.
 const READ_AGAIN_PAUSE: Duration = Duration::from_secs(5);
 /// How often to look for new notifications while others are being sent or have to wait.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -339,6 +339,8 @@ struct Delivery<'a> {
     left: BTreeSet<u64>,
     /// When the first of those has its turn again.
     next_turn: Instant,
+    /// The same for large ones that did not fit in memory. They also wait until a place for a large one stays free: a backlog may last for days.
+    next_large_turn: Option<Instant>,
     refusals: Refusals,
     /// Rows of notifications that are being sent or were accepted.
     sent_rows: BTreeSet<Bytes>,
@@ -369,6 +371,7 @@ impl<'a> Delivery<'a> {
             busy: BTreeMap::new(),
             left: BTreeSet::new(),
             next_turn: Instant::default(),
+            next_large_turn: None,
             refusals: Refusals::default(),
             sent_rows: BTreeSet::new(),
             accepted: Vec::new(),
@@ -385,6 +388,7 @@ impl<'a> Delivery<'a> {
         self.waiting.clear();
         self.left.clear();
         self.next_turn = Instant(u64::MAX);
+        self.next_large_turn = None;
     }
 
     fn may_send(&self, is_large: bool) -> bool {
@@ -413,14 +417,20 @@ impl<'a> Delivery<'a> {
         Some(free)
     }
 
-    /// Reads some more. Returns false if there are none.
+    /// Whether some that were passed over have their turn again, if none in memory can be sent.
+    fn is_next_turn(&self) -> bool {
+        let now = self.core.env.now();
+        now >= self.next_turn || self.next_large_turn.is_some_and(|turn| now >= turn) && self.may_send(true)
+    }
+
+    /// Reads some more, because none in memory can be sent. Returns false if there are none.
     async fn read(&mut self) -> Result<bool, Refusal> {
         let Delivery { core, group, lead, target, handler, .. } = *self;
         let added = core.partitions.events.added_meanwhile(group, &self.work);
         let is_at_end = self.read_at == Some(added);
         let has_read_all =
             is_at_end || matches!(&self.next, Bound::Excluded(last) if *last >= self.reads_until);
-        if has_read_all && core.env.now() >= self.next_turn {
+        if has_read_all && self.is_next_turn() {
             self.begin_reading();
         } else if is_at_end {
             return Ok(false);
@@ -442,12 +452,18 @@ impl<'a> Delivery<'a> {
             // Nor a large one of its key.
             notification.is_large = notification.is_large
                 || self.waiting.iter().any(|before| before.is_large && before.key == key);
-            let has_too_many =
-                self.waiting.len() >= WAITING_ROWS_MAX && !self.is_free(&notification, may_send_large);
-            let pause = has_too_many.then(|| now.after(READ_AGAIN_PAUSE));
-            match self.refusals.pauses_until(key, now).or(pause) {
-                Some(until) => self.pass_over(key, until.max(now.after(RETRY_MIN))),
-                None => self.waiting.push_back(notification),
+            // If new large ones took the room in memory, those that were passed over might never have their turn.
+            let lacks_room = self.waiting.len() >= WAITING_ROWS_MAX
+                || notification.is_large && self.next_large_turn.is_some();
+            if let Some(until) = self.refusals.pauses_until(key, now) {
+                self.pass_over(key, until.max(now.after(RETRY_MIN)));
+            } else if !lacks_room || self.is_free(&notification, may_send_large) {
+                self.waiting.push_back(notification);
+            } else if notification.is_large {
+                self.left.insert(key);
+                self.next_large_turn.get_or_insert(now.after(READ_AGAIN_PAUSE));
+            } else {
+                self.pass_over(key, now.after(READ_AGAIN_PAUSE));
             }
         }
         core.env.yield_if_needed().await;

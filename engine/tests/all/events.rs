@@ -6,6 +6,7 @@ use buckets_engine::api::{
     ConfirmLead, Deletion, Event, EventDetails, EventHandler, EventKind, ListEntry, ListRequest,
     Notifications, ObjectError, Requester, SettingsChange, Versioning, WriteCondition,
 };
+use buckets_engine::format::DiskSizes;
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule, NoncurrentExpiration};
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::store::Store;
@@ -377,6 +378,34 @@ fn many_changes_of_one_key_are_all_notified() {
         target.is_away.set(false);
         store.env().sleep(Duration::from_secs(60)).await;
         assert_eq!(target.accepted.get(), WRITES);
+    });
+}
+
+/// An index is flushed if scans keep skipping its tombstones. Tiny memtables are full before that.
+#[test]
+fn events_that_come_one_by_one_cause_no_flush() {
+    const WRITES: u64 = 900;
+    let layout = Layout { cores: 1, partitions: 1, ..layout() };
+    let (_simulation, node) = model::new_node_with_sizes(1, layout, false, DiskSizes::Dev);
+    let options = NodeOptions { disk_sizes: DiskSizes::Dev, ..model::options() };
+    let tables = || {
+        let files = node.files("/").into_iter();
+        files.filter(|file| file.extension().is_some_and(|extension| extension == "tbl")).collect::<Vec<_>>()
+    };
+    model::start_with(&node, layout, &options).run(0, async |store| {
+        let target = Rc::new(Target::default());
+        store.handle_events(target.clone());
+        store.create_bucket(BUCKET, "").await.unwrap();
+        notify(&store, false).await;
+        let before = tables();
+        for seed in 0..WRITES {
+            put(&store, "k", Content { seed, len: 0 }, WriteCondition::Always).await.unwrap();
+            store.env().sleep(Duration::from_millis(100)).await;
+        }
+        // Disks look for such indexes once a minute.
+        store.env().sleep(Duration::from_secs(70)).await;
+        assert_eq!(target.accepted.get(), WRITES);
+        assert_eq!(tables(), before);
     });
 }
 

@@ -111,6 +111,16 @@ pub(crate) fn new_node(seed: u64, layout: Layout) -> (Simulation, SimNode) {
 
 /// The same with this [`TopologyJson::keeps_reserve`].
 pub(crate) fn new_node_with_reserve(seed: u64, layout: Layout, keeps_reserve: bool) -> (Simulation, SimNode) {
+    new_node_with_sizes(seed, layout, keeps_reserve, format::DiskSizes::Tiny)
+}
+
+/// The same with these sizes of logs and tables.
+pub(crate) fn new_node_with_sizes(
+    seed: u64,
+    layout: Layout,
+    keeps_reserve: bool,
+    sizes: format::DiskSizes,
+) -> (Simulation, SimNode) {
     let simulation = Simulation::new(seed);
     let node = simulation.node("a");
     let mut random = simulation.rng();
@@ -143,16 +153,9 @@ pub(crate) fn new_node_with_reserve(seed: u64, layout: Layout, keeps_reserve: bo
         };
         let topology = topology.clone();
         node.run(0, |env| async move {
-            format::format_disk(
-                &env,
-                path(disk).as_ref(),
-                &format,
-                Some(&topology),
-                FormatMode::New,
-                format::DiskSizes::Tiny,
-            )
-            .await
-            .unwrap();
+            format::format_disk(&env, path(disk).as_ref(), &format, Some(&topology), FormatMode::New, sizes)
+                .await
+                .unwrap();
         });
     }
     (simulation, node)

@@ -2,11 +2,14 @@
 //!
 //! What must hold: numbers ascend in a partition, so those of one key have the order of its writes: a write begins after the one before it
 //! was applied. Nobody begins to work on a queue before the one before has ended, so that events do not overtake each other.
+//! The rows of a queue are proposed in the order of their numbers, and a leader has applied those of all earlier terms. So no row appears
+//! before one that the leader has seen, and it need not read again where it has removed all rows.
 
 use crate::api::DocumentId;
 use crate::report::WaitingEvents;
 use buckets_env::{Instant, Notify};
 use buckets_ring::id::{BucketId, GroupId};
+use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -93,6 +96,8 @@ struct Queue {
     pause: Duration,
     /// Why rows had to wait the last time; empty if none had to since the queue was empty.
     why: String,
+    /// All rows up to this one were removed, as seen in this term. Scans begin after it, so that they need not skip their tombstones.
+    removed_until: Option<Bytes>,
 }
 
 impl Queue {
@@ -140,6 +145,9 @@ impl GroupEvents {
     fn begin_term(&mut self, term: u64) {
         if self.term < term {
             (self.term, self.is_counted, self.last_event, self.last_change) = (term, false, 0, 0);
+            for queue in self.targets.values_mut().chain([&mut self.events]) {
+                queue.removed_until = None;
+            }
         }
     }
 
@@ -306,6 +314,23 @@ impl EventQueue {
         }
     }
 
+    /// The leader of `term` has found that no row of a queue is left up to this one.
+    pub(crate) fn note_removed_until(&self, group: GroupId, term: u64, work: &EventWork, row: Bytes) {
+        self.of_term(group, term, |events| {
+            if events.term == term {
+                events.queue(work).removed_until = Some(row);
+            }
+        });
+    }
+
+    /// The last row of [`EventQueue::note_removed_until`] in this term.
+    pub(crate) fn removed_until(&self, group: GroupId, term: u64, work: &EventWork) -> Option<Bytes> {
+        self.of_term(group, term, |events| match events.term == term {
+            true => events.queue(work).removed_until.clone(),
+            false => None,
+        })
+    }
+
     /// Whether too many notifications wait for a target.
     pub(crate) fn is_full(&self, group: GroupId, target: &str) -> bool {
         let groups = self.groups.borrow();
@@ -417,6 +442,19 @@ mod tests {
         assert_eq!(reports(Instant(0)), [true, false, false]);
         assert!(queue.may_report("other", Instant(0)));
         assert_eq!(reports(Instant(0).after(REPORT_INTERVAL)), [true, false, false]);
+    }
+
+    #[test]
+    fn each_term_reads_a_queue_from_its_start() {
+        let (queue, row) = (EventQueue::new(10), Bytes::from_static(b"row"));
+        for (term, work) in [(1, EventWork::Route), (3, EventWork::Notify("target".to_owned()))] {
+            queue.note_removed_until(GROUP, term, &work, row.clone());
+            assert_eq!(queue.removed_until(GROUP, term, &work), Some(row.clone()));
+            assert_eq!(queue.removed_until(GROUP, term + 1, &work), None);
+            // Work of the earlier term ends late.
+            queue.note_removed_until(GROUP, term, &work, row.clone());
+            assert_eq!(queue.removed_until(GROUP, term + 1, &work), None);
+        }
     }
 
     #[test]

@@ -164,6 +164,7 @@ impl Change {
             // The numbers of another term are no longer given out.
             return Err(Refusal::NotLeader);
         }
+        // Nothing may wait from here to the proposal: an event that a higher number overtakes would not be routed in this term.
         for mut event in events {
             event.details.unix_ms = event.details.unix_ms.max(least_unix_ms);
             if adds_all_events || core.partitions.events.has_room(group, term, event.bucket, event.rules) {

@@ -156,6 +156,15 @@ enum Passed {
     Until(String),
 }
 
+/// Where to begin reading a queue.
+fn start_of(core: &Core, group: GroupId, term: u64, work: &EventWork) -> Bound<Bytes> {
+    match (core.partitions.events.removed_until(group, term, work), work) {
+        (Some(removed), _) => Bound::Excluded(removed),
+        (None, EventWork::Route) => Bound::Included(rows::all_events().start),
+        (None, EventWork::Notify(target)) => Bound::Included(rows::notifications(target).start),
+    }
+}
+
 /// Replaces new events by notifications and entries of change feeds.
 async fn route_events(
     core: &Rc<Core>,
@@ -167,7 +176,7 @@ async fn route_events(
     // Later events of such a bucket must not overtake those that wait.
     let mut stuck = BTreeSet::new();
     let end = rows::event(core.partitions.events.last_event(group, lead.term) + 1);
-    let mut start = Bound::Included(rows::all_events().start);
+    let mut start = start_of(core, group, lead.term, &EventWork::Route);
     loop {
         let found = read_rows(core, &lead, group, start, &end, ROWS_AT_ONCE).await?;
         let Some((first, _)) = found.first() else { return Ok(left.map_or(Passed::All, Passed::Until)) };
@@ -215,6 +224,11 @@ async fn route_events(
         if routed > 0 {
             core.propose(group, lead.term, batch).await?;
             core.partitions.events.removed(group, &EventWork::Route, routed);
+            if left.is_none()
+                && let Bound::Excluded(last) = &start
+            {
+                core.partitions.events.note_removed_until(group, lead.term, &EventWork::Route, last.clone());
+            }
             for (target, added) in notified {
                 core.partitions.events.added(group, &EventWork::Notify(target), added, core.env.now());
             }
@@ -383,7 +397,7 @@ impl<'a> Delivery<'a> {
 
     fn begin_reading(&mut self) {
         let last = self.core.partitions.events.last_change(self.group, self.lead.term);
-        self.next = Bound::Included(rows::notifications(self.target).start);
+        self.next = start_of(self.core, self.group, self.lead.term, &self.work);
         self.reads_until = rows::notification(self.target, last);
         self.waiting.clear();
         self.left.clear();
@@ -566,6 +580,9 @@ async fn notify(
         }
         if under_way.is_empty() {
             if delivery.is_done() {
+                if let Bound::Excluded(last) = &delivery.next {
+                    core.partitions.events.note_removed_until(group, term, &delivery.work, last.clone());
+                }
                 return Ok(Passed::All);
             }
             core.env.sleep(LOOK_INTERVAL).await;

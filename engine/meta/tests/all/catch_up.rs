@@ -103,6 +103,19 @@ fn a_follower_that_dies_stops_slowing_down_writes() {
     group.finish();
 }
 
+#[test]
+fn operators_see_that_writes_are_slowed_down() {
+    let group = BusyGroup::new(1);
+    let slowed_down = || group.cluster.leader(GROUP).unwrap().1.groups_slowed_down();
+    assert_eq!(slowed_down(), 0);
+    group.until_slowed_down();
+    assert_eq!(slowed_down(), 1);
+    group.cluster.crash(NEW);
+    group.cluster.until(12 * SECOND, "full speed", || group.writes_in_a_second() > FULL_SPEED);
+    assert_eq!(slowed_down(), 0);
+    group.finish();
+}
+
 /// A snapshot of four seconds allows about thirty writes in a second. If the absence counted, it would be fewer than four.
 #[test]
 fn the_absence_of_a_follower_does_not_slow_down_writes_further() {

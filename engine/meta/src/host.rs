@@ -308,6 +308,11 @@ impl GroupHost {
         self.core.replicas.borrow().values().map(|handle| handle.replica.borrow().status()).collect()
     }
 
+    /// Number of leaders on this core that slow down writes so that a follower can catch up.
+    pub fn groups_slowed_down(&self) -> usize {
+        self.core.replicas.borrow().values().filter(|handle| handle.replica.borrow().slows_writes()).count()
+    }
+
     /// Sends heartbeats now, if the group's leader is on this core. They tell the voters what is committed. Otherwise some learn that only with
     /// the next entry or the next regular heartbeat.
     pub fn send_heartbeats(&self, group: GroupId) {

@@ -255,6 +255,7 @@ impl Core {
         self.partitions.measure(&mut counters);
         let counted = self.partitions.repairs.counted(|group| self.host.leader_term(group));
         counters.partitions_counted = counted as u64;
+        counters.groups_slowed_down = self.host.groups_slowed_down() as u64;
         for (index, disk) in self.disks.borrow().iter() {
             counters.disks.insert(*index, disk.counters());
             counters.places_unlisted += self.partitions.progress.unlisted.borrow().get(index).unwrap_or(&0);

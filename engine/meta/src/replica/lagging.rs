@@ -101,7 +101,8 @@ impl Replica {
         for (id, retained) in retained.iter() {
             attempts.entry(*id).or_insert_with(|| Attempts::new(now)).snapshot_needed(retained.after, now);
         }
-        let mut longest: Option<Duration> = None;
+        // With the follower that needs it.
+        let mut longest: Option<(Duration, u64)> = None;
         attempts.retain(|id, attempts| {
             let Some(progress) = self.node.raft.prs().get(*id) else { return false };
             if attempts.end_if_in_vain(progress.matched, self.store.truncated().0, now) {
@@ -114,11 +115,25 @@ impl Replica {
             } else if has_caught_up(progress, self.store.last_index()) {
                 attempts.caught_up();
             } else if retained.contains_key(id) {
-                longest = longest.max(attempts.period(now));
+                longest = longest.max(attempts.period(now).map(|period| (period, *id)));
             }
             !attempts.is_outdated(now)
         });
-        *pace = longest.map(|period| Pace::new(self.store.retained_bytes_max(), period, *pace, now));
+        let was_paced = pace.is_some();
+        *pace = longest.map(|(period, _)| Pace::new(self.store.retained_bytes_max(), period, *pace, now));
+        match (was_paced, longest) {
+            (false, Some((period, id))) => tracing::warn!(
+                group = %self.group, follower = self.disk_of(id).map(tracing::field::display), seconds_max = period.as_secs(),
+                "writes are slowed down so that a follower can catch up: clients may get 503 SlowDown"
+            ),
+            (true, None) => tracing::info!(group = %self.group, "writes are no longer slowed down"),
+            _ => {}
+        }
+    }
+
+    /// Whether it leads, and slows down writes for a follower.
+    pub(crate) fn slows_writes(&self) -> bool {
+        self.lagging.pace.is_some() && self.leads() && !self.is_inactive()
     }
 
     /// Voters that may only be restarting, or are slow, need the entries after the returned one.

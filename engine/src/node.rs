@@ -99,7 +99,7 @@ pub struct NodeOptions {
 /// How many notifications may wait for a target in a partition.
 pub const EVENTS_WAITING_MAX: usize = 100_000;
 
-/// How much the new small bodies of a partition may take before they are packed, in bytes. With their manifests they must fit into a memtable: compactions write
+/// How much the new small bodies of a partition may take with their rows before they are packed, in bytes. They must fit into a memtable: compactions write
 /// what is in tables again and again.
 pub const UNPACKED_BYTES_MAX: usize = 3 << 20;
 

@@ -21,6 +21,11 @@ use std::rc::Rc;
 /// The most bytes that a byte of a text takes in JSON.
 const ESCAPED_BYTES_MAX: usize = "\\u0000".len();
 
+/// About what the rows of a small body take beside it, in bytes: in a memtable, or in the proposal that moves it to a pack.
+pub(super) fn row_bytes(key: &str) -> usize {
+    2 * key.len() + 320
+}
+
 #[derive(Default)]
 pub(super) struct Change {
     pub(super) batch: WriteBatch,
@@ -40,7 +45,7 @@ pub(super) struct Change {
     garbage: Vec<ObjectId>,
     /// New parts in the batch, and the records that refer to them.
     new_parts: Vec<(Part, ChunkOwner)>,
-    /// Size of the inline bodies in the batch.
+    /// Size of the inline bodies in the batch, with their [`row_bytes`].
     pub(super) inline_bytes: usize,
     /// Whether it removes a damaged record.
     pub(super) removes_damage: bool,

@@ -21,7 +21,7 @@
 //! - Deletes free space, also where all of it is taken: without room for another pack, what is left of one goes back to the index, which has
 //!   room of its own.
 
-use super::change::Change;
+use super::change::{Change, row_bytes};
 use super::references::{Versions, Walked};
 use super::repair::are_holders_there;
 use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_rows};
@@ -54,9 +54,7 @@ use std::time::Duration;
 const PACK_BYTES_MAX: usize = 4 << 20;
 /// Bodies that take fewer bytes for each disk are not worth a pack, because each of its chunks ends with a page that is not full.
 const CHUNK_BYTES_MIN: usize = if cfg!(debug_assertions) { 0 } else { 32 << 10 };
-/// What the rows of a packed body usually take in a proposal beside its keys, in bytes.
-const ROWS_BYTES: usize = 320;
-/// If they take more than this, because manifests are long, some bodies stay where they are.
+/// If the rows of a pack's bodies take more than this, because manifests are long, some bodies stay where they are.
 const ROWS_BYTES_MAX: usize = 3 * PROPOSAL_BYTES;
 /// Rows with bodies that are read at once.
 const BODY_ROWS_MAX: usize = 32;
@@ -341,15 +339,15 @@ impl<'a> Packer<'a> {
         Ok(Some(Packer { core, group, lead, next, began, _memory: memory }))
     }
 
-    /// Packs the inline bodies among the newest rows, if they fill packs of at least `bytes_min`.
+    /// Packs the inline bodies among the newest rows, if those of each pack take at least `bytes_min` with their rows.
     async fn pack_new(&mut self, bytes_min: usize) -> Result<(), Refusal> {
         self.check_disks()?;
         let Range { start, end } = rows::all_small_bodies();
         let mut start = Some(start);
         while let Some(from) = start {
             start = self.add_new(from, &end).await?;
-            // Most were replaced or deleted since, or they are tiny.
-            if self.next.body_bytes < bytes_min {
+            // Most were replaced or deleted since.
+            if self.next.body_bytes + self.next.row_bytes < bytes_min {
                 return Ok(());
             }
             self.write().await?;
@@ -749,10 +747,6 @@ impl<'a> Packer<'a> {
 }
 
 /// What the rows of a packed body usually take in a proposal.
-fn row_bytes(key: &str) -> usize {
-    2 * key.len() + ROWS_BYTES
-}
-
 fn is_no_space(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::NoSpace | Refusal::Object(ObjectError::NoSpace))
 }

@@ -8,7 +8,7 @@
 //! - The versions of a key are changed only under its latch.
 
 use super::bucket::OpenBucket;
-use super::change::Change;
+use super::change::{Change, row_bytes};
 use super::lock::check_removable;
 use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
@@ -229,7 +229,7 @@ impl Key<'_> {
                 change.usage(self.bucket).bytes += manifest.size as i64;
                 change.batch.put(self.current_row(), manifest.encode());
                 if manifest.is_to_be_packed() {
-                    change.inline_bytes += inline.as_ref().map_or(0, Bytes::len);
+                    change.inline_bytes += inline.as_ref().map_or(0, |body| body.len() + row_bytes(self.key));
                     let id = || Bytes::copy_from_slice(manifest.object.as_bytes());
                     change.batch.put(self.body_row(order), inline.unwrap_or_else(id));
                 }

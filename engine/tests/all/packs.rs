@@ -717,6 +717,27 @@ fn new_bodies_are_packed_once_there_are_many() {
     start_packing_at_once(&node, layout, Duration::from_secs(7 * 86_400)).run(0, all);
 }
 
+/// Their rows take far more than they do, and would be in tables long before their bytes are enough for a pack.
+#[test]
+fn many_tiny_bodies_are_packed_at_once() {
+    const OBJECTS: u64 = 100;
+    let layout = Layout { partitions: 1, ..layout() };
+    let (_simulation, node) = model::new_node(0, layout);
+    let tiny = |number| Content { seed: number, len: 10 };
+    let all = async |store: Store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for number in 0..OBJECTS {
+            put(&store, &format!("k{number:02}"), tiny(number), WriteCondition::Always).await.unwrap();
+        }
+        packed(&store, OBJECTS / 2).await;
+        for number in 0..OBJECTS {
+            check_content(&store, &format!("k{number:02}"), tiny(number)).await;
+        }
+        check_clean(&verify(&store).await);
+    };
+    start_packing_at_once(&node, layout, Duration::from_secs(7 * 86_400)).run(0, all);
+}
+
 /// Its latch is never free then, so the packer has to wait for its turn.
 #[test]
 fn versions_of_a_key_are_packed_while_it_is_always_being_written() {

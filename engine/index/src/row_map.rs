@@ -1,11 +1,13 @@
-//! The sorted map of a memtable: a B+ tree of two levels, from which nothing is removed.
+//! The sorted map of a memtable: a B+ tree of three levels, from which nothing is removed. The root lists branches, these list leaves, and
+//! those list rows.
 //!
 //! What must hold:
 //! - Rows never move. They are stored in the order of their arrival, and the leaves only have their numbers.
-//! - Each key belongs to one leaf: the last one that starts at or before it. The first leaf starts at the empty key.
-//! - All keys that belong to a leaf, present or not, begin with the same [`Leaf::prefix_len`] bytes.
+//! - Each key belongs to one leaf and to one branch: the last one that starts at or before it. The first ones start at the empty key. A branch
+//!   starts where its first leaf does.
+//! - All keys that belong to a node, present or not, begin with the same [`Node::prefix_len`] bytes.
 //!
-//! Most of the time of a search goes to waiting for memory. So it compares eight bytes that the leaf has of each key, and reads a row only
+//! Most of the time of a search goes to waiting for memory. So it compares eight bytes that a node has of each key, and reads a whole key only
 //! if these are equal. It also tries the leaf of the last similar key first, because batches mostly change neighbouring rows.
 
 use crate::block::common_prefix;
@@ -17,8 +19,8 @@ use std::ops::{Bound, Deref};
 
 /// Longer keys have memory of their own, in bytes. With the length and the kind this makes a cache line of the CPU.
 pub(crate) const SHORT_KEY_BYTES_MAX: usize = 62;
-/// A leaf with so many rows is split in half.
-const LEAF_ROWS_MAX: usize = 64;
+/// A node with so many slots is split in half.
+const SLOTS_MAX: usize = 64;
 /// So many rows are allocated and freed together.
 const CHUNK_ROWS: usize = MERGE_ROWS_PER_SLICE;
 /// The number of leaves that are remembered, by the first byte of the key.
@@ -56,12 +58,12 @@ impl Deref for RowKey {
     }
 }
 
-/// Rows that follow each other.
-struct Leaf {
+/// A leaf with rows that follow each other, or a branch with such leaves.
+struct Node {
     start: RowKey,
-    /// The number of the leaf with the following keys.
+    /// The number of the node with the following keys.
     next: Option<usize>,
-    /// What its start has in common with that of the next leaf, in bytes; 0 in the last leaf.
+    /// What its start has in common with that of the next node, in bytes; 0 in the last one.
     prefix_len: usize,
     /// In key order.
     slots: Vec<Slot>,
@@ -71,7 +73,8 @@ struct Leaf {
 struct Slot {
     /// See [`head_of`].
     head: u64,
-    row: usize,
+    /// Of a row or a leaf.
+    number: usize,
 }
 
 /// The eight bytes after the prefix, filled up with zeroes. Where those of two keys differ, they have the order of the keys.
@@ -84,22 +87,81 @@ fn head_of(key: &[u8], prefix_len: usize) -> u64 {
     }
 }
 
+impl Node {
+    fn first(slots: Vec<Slot>) -> Node {
+        Node { start: RowKey::new(b""), next: None, prefix_len: 0, slots }
+    }
+
+    /// The slot of a key that belongs to this node, or else where it would be. `key_of` returns the key for the number in a slot.
+    fn search<'a>(&self, key: &[u8], key_of: impl Fn(usize) -> &'a RowKey) -> Result<usize, usize> {
+        let head = head_of(key, self.prefix_len);
+        // One after the other, so that the CPU loads them ahead. A binary search would wait for memory in each step.
+        let first = self.slots.iter().take_while(|slot| slot.head < head).count();
+        let count = self.slots[first..].iter().take_while(|slot| slot.head == head).count();
+        let Some((last, others)) = self.slots[first..first + count].split_last() else { return Err(first) };
+        let compare = |slot: &Slot| key_of(slot.number)[..].cmp(key);
+        // Keys often arrive in ascending order.
+        match compare(last) {
+            Ordering::Less => Err(first + count),
+            Ordering::Equal => Ok(first + others.len()),
+            Ordering::Greater => {
+                others.binary_search_by(compare).map(|at| first + at).map_err(|at| first + at)
+            }
+        }
+    }
+
+    /// Adds a slot. Returns whether the node is full then.
+    fn insert(&mut self, at: usize, key: &[u8], number: usize) -> bool {
+        self.slots.insert(at, Slot { head: head_of(key, self.prefix_len), number });
+        self.slots.len() == SLOTS_MAX
+    }
+}
+
+/// Moves the second half of a node to a new one, and returns the number of that.
+fn split<'a>(nodes: &mut Vec<Node>, number: usize, key_of: impl Fn(usize) -> &'a RowKey) -> usize {
+    let new_number = nodes.len();
+    let node = &mut nodes[number];
+    let mut slots = Vec::with_capacity(SLOTS_MAX);
+    slots.extend(node.slots.drain(SLOTS_MAX / 2..));
+    let (next, prefix_len) = (node.next.replace(new_number), node.prefix_len);
+    nodes.push(Node { start: key_of(slots[0].number).clone(), next, prefix_len, slots });
+    // Fewer keys belong to each half, so they may have more in common.
+    for half in [number, new_number] {
+        let Some(next) = nodes[half].next else { continue };
+        let prefix_len = common_prefix(&nodes[half].start, &nodes[next].start);
+        if std::mem::replace(&mut nodes[half].prefix_len, prefix_len) != prefix_len {
+            for slot in &mut nodes[half].slots {
+                slot.head = head_of(key_of(slot.number), prefix_len);
+            }
+        }
+    }
+    new_number
+}
+
 /// Keys with their values, in the order of the keys.
 pub(crate) struct RowMap<V> {
     /// The rows by their numbers. Each chunk but the last has [`CHUNK_ROWS`].
     chunks: Vec<Vec<(RowKey, V)>>,
     len: usize,
     /// By their numbers. Number 0 has the first keys.
-    leaves: Vec<Leaf>,
-    /// The numbers of the leaves in key order.
-    order: Vec<usize>,
+    leaves: Vec<Node>,
+    /// The same.
+    branches: Vec<Node>,
+    /// The numbers of the branches in key order.
+    root: Vec<usize>,
     recent: [Cell<usize>; RECENT_LEAVES],
 }
 
 impl<V> Default for RowMap<V> {
     fn default() -> RowMap<V> {
-        let first = Leaf { start: RowKey::new(b""), next: None, prefix_len: 0, slots: Vec::new() };
-        RowMap { chunks: Vec::new(), len: 0, leaves: vec![first], order: vec![0], recent: Default::default() }
+        RowMap {
+            chunks: Vec::new(),
+            len: 0,
+            leaves: vec![Node::first(Vec::new())],
+            branches: vec![Node::first(vec![Slot { head: 0, number: 0 }])],
+            root: vec![0],
+            recent: Default::default(),
+        }
     }
 }
 
@@ -115,7 +177,7 @@ impl<V> RowMap<V> {
     pub(crate) fn get(&self, key: &[u8]) -> Option<&V> {
         let leaf = &self.leaves[self.leaf_of(key)];
         let at = self.search(leaf, key).ok()?;
-        Some(&self.row(leaf.slots[at].row).1)
+        Some(&self.row(leaf.slots[at].number).1)
     }
 
     /// Adds a row. If the key has one already, returns its value and the given one instead.
@@ -123,7 +185,7 @@ impl<V> RowMap<V> {
         let number = self.leaf_of(key);
         let at = match self.search(&self.leaves[number], key) {
             Ok(at) => {
-                let row = self.leaves[number].slots[at].row;
+                let row = self.leaves[number].slots[at].number;
                 return Some((&mut self.chunks[row / CHUNK_ROWS][row % CHUNK_ROWS].1, value));
             }
             Err(at) => at,
@@ -134,10 +196,8 @@ impl<V> RowMap<V> {
         }
         self.chunks[row / CHUNK_ROWS].push((RowKey::new(key), value));
         self.len += 1;
-        let leaf = &mut self.leaves[number];
-        leaf.slots.insert(at, Slot { head: head_of(key, leaf.prefix_len), row });
-        if leaf.slots.len() == LEAF_ROWS_MAX {
-            self.split(number);
+        if self.leaves[number].insert(at, key, row) {
+            self.split_leaf(number);
         }
         None
     }
@@ -166,7 +226,7 @@ impl<V> RowMap<V> {
         while let Some(chunk) = self.chunks.pop() {
             drop(chunk);
             // Leaves are at least half full, so none is left in the end.
-            self.leaves.truncate(self.leaves.len().saturating_sub(CHUNK_ROWS.div_ceil(LEAF_ROWS_MAX / 2)));
+            self.leaves.truncate(self.leaves.len().saturating_sub(CHUNK_ROWS.div_ceil(SLOTS_MAX / 2)));
             pause().await;
         }
     }
@@ -181,59 +241,37 @@ impl<V> RowMap<V> {
         let recent = &self.recent[key.first().map_or(0, |kind| usize::from(*kind) % RECENT_LEAVES)];
         let leaf = &self.leaves[recent.get()];
         if key < &leaf.start[..] || leaf.next.is_some_and(|next| key >= &self.leaves[next].start[..]) {
-            recent.set(self.order[self.leaves_up_to(key) - 1]);
+            let branch = &self.branches[self.root[self.branches_up_to(key) - 1]];
+            recent.set(branch.slots[self.leaves_up_to(branch, key) - 1].number);
         }
         recent.get()
     }
 
-    /// How many leaves start at or before a key: at least one.
-    fn leaves_up_to(&self, key: &[u8]) -> usize {
-        self.order.partition_point(|number| &self.leaves[*number].start[..] <= key)
+    /// How many branches start at or before a key: at least one.
+    fn branches_up_to(&self, key: &[u8]) -> usize {
+        self.root.partition_point(|number| &self.branches[*number].start[..] <= key)
+    }
+
+    /// The same for the leaves of the branch that the key belongs to.
+    fn leaves_up_to(&self, branch: &Node, key: &[u8]) -> usize {
+        branch.search(key, |leaf| &self.leaves[leaf].start).map_or_else(|at| at, |at| at + 1)
     }
 
     /// Where a key is in the leaf that it belongs to, or else where it would be.
-    fn search(&self, leaf: &Leaf, key: &[u8]) -> Result<usize, usize> {
-        let head = head_of(key, leaf.prefix_len);
-        // One after the other, so that the CPU loads them ahead. A binary search would wait for memory in each step.
-        let first = leaf.slots.iter().take_while(|slot| slot.head < head).count();
-        let count = leaf.slots[first..].iter().take_while(|slot| slot.head == head).count();
-        let Some((last, others)) = leaf.slots[first..first + count].split_last() else { return Err(first) };
-        let compare = |slot: &Slot| self.row(slot.row).0[..].cmp(key);
-        // Keys often arrive in ascending order.
-        match compare(last) {
-            Ordering::Less => Err(first + count),
-            Ordering::Equal => Ok(first + others.len()),
-            Ordering::Greater => {
-                others.binary_search_by(compare).map(|at| first + at).map_err(|at| first + at)
-            }
-        }
+    fn search(&self, leaf: &Node, key: &[u8]) -> Result<usize, usize> {
+        leaf.search(key, |row| &self.row(row).0)
     }
 
-    /// Moves the second half of a leaf to a new one.
-    fn split(&mut self, number: usize) {
-        let new_number = self.leaves.len();
-        let leaf = &mut self.leaves[number];
-        let mut slots = Vec::with_capacity(LEAF_ROWS_MAX);
-        slots.extend(leaf.slots.drain(LEAF_ROWS_MAX / 2..));
-        let (next, prefix_len) = (leaf.next.replace(new_number), leaf.prefix_len);
-        let start = self.row(slots[0].row).0.clone();
-        let at = self.leaves_up_to(&start);
-        self.order.insert(at, new_number);
-        self.leaves.push(Leaf { start, next, prefix_len, slots });
-        self.update_prefix(number);
-        self.update_prefix(new_number);
-    }
-
-    /// Fewer keys belong to a leaf now, so they may have more in common.
-    fn update_prefix(&mut self, number: usize) {
-        let Some(next) = self.leaves[number].next else { return };
-        let prefix_len = common_prefix(&self.leaves[number].start, &self.leaves[next].start);
-        if std::mem::replace(&mut self.leaves[number].prefix_len, prefix_len) != prefix_len {
-            let mut slots = std::mem::take(&mut self.leaves[number].slots);
-            for slot in &mut slots {
-                slot.head = head_of(&self.row(slot.row).0, prefix_len);
-            }
-            self.leaves[number].slots = slots;
+    fn split_leaf(&mut self, leaf: usize) {
+        let new_leaf =
+            split(&mut self.leaves, leaf, |row| &self.chunks[row / CHUNK_ROWS][row % CHUNK_ROWS].0);
+        let start = &self.leaves[new_leaf].start;
+        let after_branch = self.branches_up_to(start);
+        let branch = self.root[after_branch - 1];
+        let at = self.leaves_up_to(&self.branches[branch], start);
+        if self.branches[branch].insert(at, start, new_leaf) {
+            let new_branch = split(&mut self.branches, branch, |leaf| &self.leaves[leaf].start);
+            self.root.insert(after_branch, new_branch);
         }
     }
 }
@@ -253,7 +291,7 @@ impl<'a, V> Iterator for Iter<'a, V> {
     fn next(&mut self) -> Option<&'a (RowKey, V)> {
         loop {
             if let Some(slot) = self.slots.next() {
-                return Some(self.map.row(slot.row));
+                return Some(self.map.row(slot.number));
             }
             let leaf = &self.map.leaves[self.next?];
             (self.slots, self.next) = (leaf.slots.iter(), leaf.next);
@@ -293,6 +331,7 @@ mod tests {
                 assert_eq!(before, model.insert(key, number));
             }
             assert_eq!(map.len(), model.len());
+            assert!(map.branches.len() > 2, "too few keys to split branches");
             assert!(map.iter().map(|(key, _)| &key[..]).eq(model.keys().copied()));
             for key in keys.iter().map(Vec::as_slice) {
                 assert_eq!(map.get(key), model.get(key));
@@ -305,12 +344,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leaf_tells_neighbouring_keys_apart_without_their_rows() {
+    fn nodes_tell_neighbouring_keys_apart_by_their_heads() {
         let mut map = RowMap::default();
-        for number in 0..10 * LEAF_ROWS_MAX {
+        for number in 0..SLOTS_MAX * SLOTS_MAX {
             assert!(map.try_insert(format!("a long common prefix/{number:010}").as_bytes(), ()).is_none());
         }
-        let leaf = &map.leaves[map.order[map.order.len() / 2]];
-        assert!(leaf.slots.is_sorted_by(|slot, next| slot.head < next.head));
+        for node in [&map.leaves[1], &map.branches[1]] {
+            assert!(node.slots.is_sorted_by(|slot, next| slot.head < next.head));
+        }
     }
 }

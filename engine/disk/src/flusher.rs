@@ -6,6 +6,7 @@
 
 use crate::core::DiskCore;
 use crate::counters::add;
+use crate::group_commit::GroupCommit;
 use crate::wal::OpenBatch;
 use crate::wal::batch::{BatchHeader, BatchKind, HEADER_BYTES, batch_bytes, empty_batch};
 use crate::wal::record::Checkpoint;
@@ -27,9 +28,11 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
     let mut sealed = false;
     core.segments.borrow_mut().checkpoint_bytes = checkpoint_payload(&core.checkpoint()).len();
     let woken = || core.closing.get() || core.segment_wanted.get();
+    let mut group_commit = GroupCommit::default();
     loop {
         // Tasks that can run now first add their records to the batch. A write is submitted only after them anyway.
         core.env.yield_now().await;
+        group_commit.wait_for_more(&core.env, || core.wal.due_records_if_open()).await;
         if core.fence.is_closed() {
             break;
         }
@@ -40,7 +43,10 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         {
             // Lazy records, too, are written before the log is closed or left for another segment.
             sealed = false;
-            write_records(&core, batch).await
+            let (records, began) = (batch.count.into(), core.env.now());
+            let written = write_records(&core, batch).await;
+            group_commit = GroupCommit::after_flush(records, core.env.now().since(began));
+            written
         } else if core.closing.get() {
             if !sealed && let Err(error) = write_seal(&core).await {
                 core.fence.fail("write to the log", &error);

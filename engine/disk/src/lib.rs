@@ -9,7 +9,7 @@
 //! Modules, from the top: `open` (recovery, in order) and `disk` (the handle); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) and
 //! `flusher` (writes the log); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
 //! and its table); `identity` and `superblock` (files that say which disk this is); `wal` (the log: one write commits everything that
-//! waits); at the bottom `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
+//! waits); at the bottom `group_commit` (when a flush starts), `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
 
 mod chunk;
 mod chunk_entry;
@@ -22,6 +22,7 @@ mod flusher;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub mod fuzz;
+mod group_commit;
 mod housekeeping;
 mod identity;
 mod limits;

@@ -37,7 +37,7 @@ const FIRST_BUFFER_BYTES: usize = 64 << 10;
 /// When a record is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Urgency {
-    /// As soon as no write is in flight.
+    /// As soon as no write is in flight. With many writers, a busy core first lets them add their records.
     Urgent,
     /// With the next urgent record, when its batch is full, or when the log has been idle for [`crate::DiskOptions::wal_seal_delay`].
     Lazy,
@@ -240,6 +240,12 @@ impl Wal {
     pub(crate) fn has_due_batch(&self) -> bool {
         let queue = self.inner.queue.borrow();
         (queue.open.count > 0 && queue.open.urgency == Urgency::Urgent) || !queue.closed.is_empty()
+    }
+
+    /// The number of records in the next batch, if that is due and can take more.
+    pub(crate) fn due_records_if_open(&self) -> Option<u64> {
+        let queue = self.inner.queue.borrow();
+        (self.has_due_batch() && queue.closed.is_empty()).then_some(queue.open.count.into())
     }
 
     /// The next batch to write, due or not.

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::rig::{Content, chunk, entry, holds, open, write};
+use crate::rig::{Content, chunk, entry, holds, open, padded, write};
 use buckets_disk::{ChunkWriteError, Disk, DiskError, DiskOptions, HardState, ReplicaStore};
 use buckets_env::sim::{Fault, SimNode, sweep};
 use buckets_env::{Env, OpenMode, WriteMode};
@@ -84,6 +84,78 @@ fn whoever_has_waited_for_a_write_shares_the_next_one() {
         futures::join!(append(&disk, &first, 1, 11, 300), later);
         let batches = disk.counters().wal_batches - before;
         assert!(batches <= 12, "{batches} batches for 10 records of each");
+    });
+}
+
+/// Otherwise the fastest writer would get a write of its own each time.
+#[test]
+fn writers_that_keep_the_core_busy_share_a_write() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        let before = disk.counters().wal_batches;
+        let (env, disk, replica) = (&env, &disk, &replica);
+        let writers = (0..8).map(|writer| async move {
+            for _ in 0..10 {
+                for _ in 0..4 * writer {
+                    env.yield_now().await;
+                }
+                let index = replica.last_index() + 1;
+                append(disk, replica, index, index + 1, 100).await;
+            }
+        });
+        futures::future::join_all(writers).await;
+        let batches = disk.counters().wal_batches - before;
+        assert!(batches <= 13, "{batches} batches for 10 records of each");
+    });
+}
+
+#[test]
+fn chunks_that_keep_the_core_busy_share_a_flush() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        let before = disk.counters().data_flushes;
+        for round in 0..10 {
+            for writer in 0..8 {
+                disk.chunks().append(chunk(round, writer), 0, padded(b"block"), 5).await.unwrap();
+            }
+            let writers = (0..8).map(async |writer| {
+                for _ in 0..4 * writer {
+                    env.yield_now().await;
+                }
+                disk.chunks().finish(chunk(round, writer), 1, Bytes::new()).await.unwrap();
+            });
+            futures::future::join_all(writers).await;
+        }
+        let flushes = disk.counters().data_flushes - before;
+        assert!(flushes <= 13, "{flushes} flushes for 10 chunks of each");
+    });
+}
+
+#[test]
+fn a_core_that_is_never_idle_still_writes_its_log() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        let append_eight = || {
+            for _ in 0..8 {
+                replica.append(&[entry(replica.last_index() + 1, 1, 100)], None, None).unwrap();
+            }
+        };
+        append_eight();
+        replica.all_durable().await.unwrap();
+        let before = disk.counters().wal_batches;
+        for _ in 0..2 {
+            append_eight();
+            for _ in 0..200 {
+                env.yield_now().await;
+            }
+        }
+        replica.all_durable().await.unwrap();
+        assert!(disk.counters().wal_batches - before >= 2, "the first records have waited for the last");
     });
 }
 

@@ -2,8 +2,8 @@
 //!
 //! What must hold: numbers ascend in a partition, so those of one key have the order of its writes: a write begins after the one before it
 //! was applied. Nobody begins to work on a queue before the one before has ended, so that events do not overtake each other.
-//! The rows of a queue are proposed in the order of their numbers, and a leader has applied those of all earlier terms. So no row appears
-//! before one that the leader has seen, and it need not read again where it has removed all rows.
+//! The rows of a queue are proposed in the order of their numbers, and a leader has applied those of all earlier terms. So new rows always
+//! come after those that the leader has seen, and its scans can begin after the rows that it has removed.
 
 use crate::api::DocumentId;
 use crate::report::WaitingEvents;

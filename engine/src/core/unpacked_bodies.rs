@@ -24,7 +24,7 @@ impl UnpackedBodies {
         self.bytes_max
     }
 
-    /// Adds the size of new bodies, with their rows: those of a tiny body fill a memtable long before its bytes do.
+    /// Adds the size of new bodies, with their rows. The rows of tiny bodies take far more of a memtable than the bodies do.
     pub(crate) fn add(&self, group: GroupId, bytes: usize) {
         let mut of_groups = self.bytes.borrow_mut();
         let of_group = of_groups.entry(group).or_default();

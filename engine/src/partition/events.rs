@@ -353,7 +353,7 @@ struct Delivery<'a> {
     left: BTreeSet<u64>,
     /// When the first of those has its turn again.
     next_turn: Instant,
-    /// The same for large ones that did not fit in memory. They also wait until a place for a large one stays free: a backlog may last for days.
+    /// The same for large ones that did not fit in memory. They are read again only when one can be sent, because a backlog may last for days.
     next_large_turn: Option<Instant>,
     refusals: Refusals,
     /// Rows of notifications that are being sent or were accepted.
@@ -431,7 +431,7 @@ impl<'a> Delivery<'a> {
         Some(free)
     }
 
-    /// Whether some that were passed over have their turn again, if none in memory can be sent.
+    /// Whether to read again those that were passed over. Only asked while none in memory can be sent.
     fn is_next_turn(&self) -> bool {
         let now = self.core.env.now();
         now >= self.next_turn || self.next_large_turn.is_some_and(|turn| now >= turn) && self.may_send(true)

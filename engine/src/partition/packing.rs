@@ -549,7 +549,7 @@ impl<'a> Packer<'a> {
             size += bytes;
             match key.move_body(&mut change, entry, from, to).await? {
                 true => bodies += 1,
-                // Cleaning only finds a sparse pack by such a row.
+                // Cleaning looks only at packs with a row `y`, and this one may be sparse already.
                 false => change.release(owner.version, entry.version, bytes),
             }
             core.env.yield_if_needed().await;
@@ -721,7 +721,7 @@ impl<'a> Packer<'a> {
         Ok(())
     }
 
-    /// Whether a version of the partition has its body in this pack, or has a damaged record.
+    /// Whether a version of the partition has its body in this pack. One with a damaged record may have, unless it is a pack itself.
     async fn may_be_needed(&self, pack: ObjectId) -> Result<bool, Refusal> {
         let (core, group) = (self.core, self.group);
         let failed = |error| core.index_refusal(group, &error);
@@ -746,7 +746,6 @@ impl<'a> Packer<'a> {
     }
 }
 
-/// What the rows of a packed body usually take in a proposal.
 fn is_no_space(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::NoSpace | Refusal::Object(ObjectError::NoSpace))
 }

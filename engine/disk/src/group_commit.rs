@@ -3,18 +3,19 @@
 //! A flush takes about as much CPU time as a small request, however few writers share it. Without a wait, the first of many requests
 //! starts one while the core is still reading the others.
 //!
-//! What must hold: only the start of a flush changes, by about [`DELAY_MAX`] at most. An idle core never waits, and neither does a single writer.
+//! What must hold: only the start of a flush changes, by about [`DELAY_MAX`] at most. An idle core never waits, and neither
+//! does a flush that follows one with few writers. In the log, each record counts as a writer.
 
 use buckets_env::Env;
 use std::time::Duration;
 
-/// A flush for so many writers shows that there are many. Only then does the next one wait.
+/// A flush waits only if the previous one had at least this many writers.
 const MANY_WRITERS: u64 = 4;
-/// It waits for each further writer at most so many times as long as the last flush took.
+/// The longest wait for the next writer, as a multiple of the time that the previous flush took.
 const GAP_FLUSHES_MAX: u32 = 2;
-/// It waits at most this long for all of them. That is far less than what makes a disk count as slow.
+/// The longest wait for all writers together. It is far below the latency at which a disk counts as slow.
 const DELAY_MAX: Duration = Duration::from_millis(4);
-/// The other tasks run at most so many times meanwhile. In the simulator they take no time.
+/// A waiting flush yields at most this many times. This ends the wait in the simulator, where running tasks take no time.
 const TURNS_MAX: usize = 64;
 
 /// Belongs to the task that flushes a file.

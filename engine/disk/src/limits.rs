@@ -36,7 +36,7 @@ pub(crate) const WAL_SEGMENTS_INITIAL: u32 = 3;
 pub(crate) const SPACE_FILES_MAX: u32 = 1 << 16;
 /// Units in one stored page of the free map.
 pub(crate) const FREE_PAGE_UNITS: u32 = 4096;
-/// So many changed pages of the free map are added to the chunk table without waiting for its flush.
+/// When this many pages of the free map have changed, their rows are added to the memtable of the chunk table.
 pub(crate) const DIRTY_FREE_PAGES_MAX: usize = 256;
 
 const _: () = {

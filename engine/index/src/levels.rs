@@ -47,8 +47,9 @@ impl Shape {
         std::array::from_fn(|above| self.level1_bytes as f64 * (self.level_ratio as f64).powi(above as i32))
     }
 
-    /// The limits where these levels have `bytes` together. The first level that is large enough for all of them gets most. Those above it
-    /// shrink until each is larger than the one before it by the same factor: with a given number of levels, that rewrites least.
+    /// The limits of the same levels when they hold `bytes` in total. The first level that can hold all these bytes keeps its largest limit,
+    /// and so do the deeper ones. The levels above it get smaller limits, which grow by the same factor from level to level: for a given
+    /// number of levels, that rewrites the fewest bytes.
     fn limits(&self, bytes: u64) -> [f64; LEVELS - 2] {
         let mut limits = self.largest_limits();
         let too_small = limits.partition_point(|limit| *limit <= bytes as f64);
@@ -438,7 +439,8 @@ impl Compaction {
         skipped * BYTES_PER_SKIPPED_TOMBSTONE >= bytes_of(&self.upper) + bytes_of(&self.lower)
     }
 
-    /// Whether all older rows with its keys are in its own tables, or below its target level. Only then may it drop tombstones.
+    /// Whether the result goes to the next level. Only then may tombstones be dropped: every older row with the same key is either merged,
+    /// too, or below the target level.
     pub(crate) fn is_downward(&self) -> bool {
         !self.within
     }

@@ -42,7 +42,7 @@ impl Output {
         writer.add(key, value).await
     }
 
-    /// Adds a row if that needs no new block. Otherwise it returns false, and [`Output::add`] has to add it. Most rows need no future this way.
+    /// Adds a row if that needs no new block. Otherwise it returns false, and [`Output::add`] has to add it. This saves building and polling a future for most rows.
     #[inline]
     pub(crate) fn try_add(&mut self, key: &[u8], value: Option<&[u8]>) -> bool {
         let bytes_max = self.table_bytes_max;

@@ -117,7 +117,7 @@ impl Node {
     }
 }
 
-/// Moves the second half of a node to a new one, and returns the number of that.
+/// Moves the second half of a node to a new one, and returns the new node's number.
 fn split<'a>(nodes: &mut Vec<Node>, number: usize, key_of: impl Fn(usize) -> &'a RowKey) -> usize {
     let new_number = nodes.len();
     let node = &mut nodes[number];
@@ -145,7 +145,7 @@ pub(crate) struct RowMap<V> {
     len: usize,
     /// By their numbers. Number 0 has the first keys.
     leaves: Vec<Node>,
-    /// The same.
+    /// By their numbers. Number 0 has the first leaves.
     branches: Vec<Node>,
     /// The numbers of the branches in key order.
     root: Vec<usize>,
@@ -252,7 +252,7 @@ impl<V> RowMap<V> {
         self.root.partition_point(|number| &self.branches[*number].start[..] <= key)
     }
 
-    /// The same for the leaves of the branch that the key belongs to.
+    /// How many leaves of a branch start at or before a key that belongs to it: at least one.
     fn leaves_up_to(&self, branch: &Node, key: &[u8]) -> usize {
         branch.search(key, |leaf| &self.leaves[leaf].start).map_or_else(|at| at, |at| at + 1)
     }

@@ -1,6 +1,6 @@
 //! Finds the tombstones that hide no older row, so that flushes and compactions can leave them out.
 //!
-//! What must hold: a tombstone is only called needless if the filter of each older table that may have its key says that it does not. If a
+//! What must hold: a tombstone is needless only if each older table excludes its key, by its range of keys or by its filter. If a
 //! filter was not checked, or cannot be read, the tombstone stays.
 
 use crate::checksum::key_hash;

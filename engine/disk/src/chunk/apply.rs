@@ -155,7 +155,8 @@ impl Chunks {
         if last > inner.table.applied().index {
             inner.table.apply(batch, position);
         }
-        // The rest is added when the memtable is frozen, which cannot pause. Scattered deletions change one page each.
+        // Freezing the memtable adds all changed pages without yielding, and scattered deletions change one page each. So most pages are
+        // added here. Their rows reflect only applied records, and a page that changes again is added again.
         if inner.space.free.borrow().dirty_pages() >= DIRTY_FREE_PAGES_MAX {
             let rows = changed_free_rows(&inner.state.borrow(), &inner.space);
             inner.table.apply(rows, inner.table.applied());
@@ -326,7 +327,7 @@ mod tests {
     use buckets_ring::id::{DeploymentId, DiskUuid};
     use std::path::Path;
 
-    /// More than twice as many as may wait for a flush of the table.
+    /// More than twice `DIRTY_FREE_PAGES_MAX`.
     const PAGES: u64 = 600;
 
     /// With memtables and a log so large that only the test flushes the table.

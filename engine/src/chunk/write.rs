@@ -336,7 +336,11 @@ impl<'a> PartWriter<'a> {
         }
         // Also after an error: then the chunks are removed next.
         wait_for_writes(&mut writes, 0, &mut outcome).await;
-        outcome?;
+        // A full disk aborts the chunk, and so refuses the blocks of later stripes for another reason. Their writes may end first.
+        outcome.map_err(|error| match error {
+            ObjectError::Unavailable(_) if self.full.get() => ObjectError::NoSpace,
+            error => error,
+        })?;
         if !finished {
             self.finish(stripes).await?;
         }
@@ -492,7 +496,9 @@ impl<'a> PartWriter<'a> {
                 tracing::debug!(chunk, %refusal, object = %self.object, "writing a chunk failed");
                 let is_full = refusal == Refusal::NoSpace;
                 self.full.set(self.full.get() || is_full);
-                if let Some(disk) = self.disks[chunk].take().filter(|_| is_full) {
+                self.disks[chunk].set(None);
+                if is_full {
+                    let disk = self.target.disks[usize::from(self.places[chunk])];
                     self.core.partitions.repairs.note_full_for_writes(disk, self.core.env.now());
                 }
                 last = Some(refusal);

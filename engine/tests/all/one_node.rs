@@ -409,6 +409,26 @@ fn operations_of_a_large_body_overlap() {
     });
 }
 
+/// Several stripes are written at the same time. The disk that has space ends them in any order.
+#[test]
+fn full_disks_are_the_reason_whichever_stripe_fails_first() {
+    let layout = Layout { cores: 1, partitions: 1, ..layout() };
+    sweep(0..8, |seed| {
+        let (_simulation, node) = model::new_node(seed, layout);
+        model::start(&node, layout).run(0, async |store| {
+            store.create_bucket(BUCKET, "").await.unwrap();
+            for disk in 1..DISKS {
+                // Enough for rows, but not for chunks.
+                node.disk(path(disk)).leave_free(1536 << 10);
+            }
+            let content = Content { seed: 1, len: 4 << 20 };
+            let request = PutRequest { length: Some(content.len), ..put_request(BUCKET, "key", content) };
+            let refused = store.put(request, &mut Body::new(content, 1 << 20)).await;
+            assert_eq!(refused.err(), Some(ObjectError::NoSpace));
+        });
+    });
+}
+
 /// Otherwise all of them would lack a chunk until that disk has space.
 #[test]
 fn objects_keep_their_parity_while_a_disk_is_full() {

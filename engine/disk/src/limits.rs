@@ -23,7 +23,7 @@ pub const CHUNK_BLOCKS_MAX: u32 = 1 << 17;
 pub(crate) const ROW_BLOCKS_MAX: u32 = 64;
 /// Longest block, in bytes.
 pub const BLOCK_BYTES_MAX: usize = 1 << 20;
-/// Most aborted chunks with writes in flight. Each may keep the memory of two stripes until its blocks are written, so more of them mean that the
+/// Most aborted chunks with writes in flight. Each may keep the memory of some stripes until its blocks are written, so more of them mean that the
 /// disk hangs.
 pub(crate) const ABORTED_WRITERS_MAX: usize = 256;
 /// Longest owner of a chunk, in bytes.

@@ -2,7 +2,7 @@
 //!
 //! What must hold:
 //! - The body is read directly into the buffer that is encoded, hashed and written. While one stripe is being written,
-//!   the next one is read. If few clients write, two are written while a third one is read. No more are buffered.
+//!   the next one is read. If few clients write, several are written meanwhile, [`FAST_STRIPES_MAX`] at most. No more are buffered.
 //! - A part is reported as written only if at least K+1 chunks are flushed, so that no acknowledged object is without
 //!   redundancy. Chunks that were not written are marked as missing.
 //! - If failures during the write leave only K chunks, the part is copied to the remaining disks before it is reported.
@@ -21,6 +21,7 @@ use super::read::PartStream;
 use super::stripes::{EncodedStripe, Stripe, fill_stripe};
 use crate::api::{BodyError, BodySource, ObjectError};
 use crate::block_reader::BlockReader;
+use crate::budget::Reservation;
 use crate::core::Core;
 use crate::counters::count;
 use crate::digest::BodyDigest;
@@ -55,6 +56,15 @@ pub(crate) const PACK_BLOCK_BYTES: u32 = if cfg!(debug_assertions) { 8 << 10 } e
 /// A pack leaves out a slow disk only if the writes of that disk take longer than this. No client waits for a pack, and with fewer data chunks
 /// it would take more space for good. But packing must keep up with the clients.
 const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
+
+/// Stripes of a client's body that are written at the same time to fast disks. A core receives one in about 0.3 ms, so this bridges some
+/// milliseconds in which a disk, or the core that owns it, does something else.
+const FAST_STRIPES_MAX: usize = 8;
+/// The same for other disks, and for bodies that no client waits for.
+const USUAL_STRIPES_MAX: usize = 2;
+/// A disk is fast while its writes take at most this long. The stripes queue up at the slowest disk. With a long queue, a disk that is only a little
+/// slower than the others would count as slow ([`crate::latency`]).
+const FAST_WRITE_MAX: Duration = Duration::from_millis(10);
 
 /// How many chunks a new part must have.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -296,13 +306,13 @@ impl<'a> PartWriter<'a> {
         let mut next = first.map(|stripe| stripe.encode(&codec));
         let (mut size, mut stripes, mut finished) = (0, 0, false);
         let (mut writes, mut outcome) = (Vec::new(), Ok(()));
-        // Held while two stripes may be written at the same time.
-        let mut second = None;
+        // Needed for the next stripe if others are still being written.
+        let mut extra = None;
         while let Some(encoded) = next {
             size += encoded.stripe.body_bytes as u64;
             stripes = encoded.stripe.number + encoded.stripe.count;
             finished = encoded.stripe.is_last;
-            writes.push(Box::pin(self.write(encoded)));
+            writes.push(Box::pin(self.write(encoded, extra.take())));
             if finished {
                 break;
             }
@@ -319,12 +329,16 @@ impl<'a> PartWriter<'a> {
                 Either::Left(((), fill)) => fill.await,
                 Either::Right((filled, _)) => filled,
             };
-            drop(second.take());
-            // An MD5 takes longer than the disks, and needs one stripe after another.
-            if !writes.is_empty() && self.md5.get().is_none() {
-                second = self.core.budgets.second_stripes.try_take(1);
+            while !writes.is_empty() {
+                if writes.len() < self.stripes_max() {
+                    extra = core.budgets.extra_stripes.try_take(1);
+                }
+                if extra.is_some() {
+                    break;
+                }
+                let left = writes.len() - 1;
+                wait_for_writes(&mut writes, left, &mut outcome).await;
             }
-            wait_for_writes(&mut writes, usize::from(second.is_some()), &mut outcome).await;
             next = match filled {
                 Ok(filled) if outcome.is_ok() => filled,
                 Ok(_) => None,
@@ -334,6 +348,7 @@ impl<'a> PartWriter<'a> {
                 }
             };
         }
+        drop(extra);
         // Also after an error: then the chunks are removed next.
         wait_for_writes(&mut writes, 0, &mut outcome).await;
         // A full disk aborts the chunk, and so refuses the blocks of later stripes for another reason. Their writes may end first.
@@ -350,8 +365,29 @@ impl<'a> PartWriter<'a> {
         Ok(size)
     }
 
-    /// Writes the blocks of a stripe to all disks in parallel, while the body is hashed.
-    async fn write(&self, EncodedStripe { stripe, parity }: EncodedStripe) -> Result<(), ObjectError> {
+    /// How many stripes may be written at the same time now.
+    fn stripes_max(&self) -> usize {
+        match self.md5.get() {
+            // An MD5 takes longer than the disks, and needs one stripe after another.
+            Some(_) => 1,
+            None if self.is_fast_upload() => FAST_STRIPES_MAX,
+            None => USUAL_STRIPES_MAX,
+        }
+    }
+
+    /// Whether a client waits for the body, and all its disks are fast.
+    fn is_fast_upload(&self) -> bool {
+        let (now, latencies) = (self.core.env.now(), &self.core.latencies.writes);
+        let is_fast = |disk| !latencies.takes_longer_than(disk, FAST_WRITE_MAX, now);
+        self.wanted == Wanted::Enough && !self.is_pack && self.disks.iter().filter_map(Cell::get).all(is_fast)
+    }
+
+    /// Writes the blocks of a stripe to all disks in parallel, while the body is hashed. Holds `_extra` until then.
+    async fn write(
+        &self,
+        EncodedStripe { stripe, parity }: EncodedStripe,
+        _extra: Option<Reservation>,
+    ) -> Result<(), ObjectError> {
         let k = self.codec.k();
         let Stripe { number, count, body_bytes, block_bytes, slot_bytes, data, held: _held, is_last } =
             stripe;

@@ -15,7 +15,7 @@ const BODY_BYTES_MIN: usize = 64 << 20;
 const BODY_MEMORY_SHARE: usize = 16;
 /// What a copy holds of it for each byte of a stripe: two stripes that are written, with their parity, and two windows that are read. If all of the
 /// memory were held by copies that have begun to write, none could read. So copies of bodies may use half of it, and copies of parts the other half:
-/// whoever copies a body may need a copy of the new part. (Some take three stripes and windows while there is enough. What a copy keeps while it waits
+/// whoever copies a body may need a copy of the new part. (Some take more stripes and windows while there is enough. What a copy keeps while it waits
 /// for more is still at most half of this: three windows, or one stripe.)
 const COPY_FACTOR: usize = 6;
 /// Approximate size of a full stripe.
@@ -24,8 +24,8 @@ const STRIPE_BYTES: u64 = 1 << 20;
 const SMALL_PART_BYTES: u64 = 64 << 10;
 /// Number of small bodies, each in memory of its own.
 const SMALL_COPIES_MAX: usize = 64;
-/// Bodies of which two stripes are written at the same time, and bodies of which two windows are read ahead. Where there are more bodies, they keep the
-/// disks busy without that. Slow clients hold this memory, too.
+/// Stripes whose write began before the earlier ones of their body were written, and bodies of which two windows are read ahead. Where there are more
+/// bodies, they keep the disks busy without that. Slow clients hold this memory, too.
 const AHEAD_MAX: usize = 16;
 /// Memory of one core for blocks that are compressed, in bytes. Whoever has some may wait for other memory, but not the reverse.
 const COMPRESSION_BYTES_MAX: usize = 64 << 20;
@@ -50,7 +50,7 @@ pub(crate) struct Budgets {
     /// Small bodies that are copied while their object is locked, so that they wait for no others.
     pub(crate) small_copies: Budget,
     /// See [`AHEAD_MAX`].
-    pub(crate) second_stripes: Budget,
+    pub(crate) extra_stripes: Budget,
     /// See [`AHEAD_MAX`].
     pub(crate) second_windows: Budget,
     compression_bytes: Budget,
@@ -72,7 +72,7 @@ impl Budgets {
             body_copy_bytes: Budget::new(body_bytes / 2),
             part_copy_bytes: Budget::new(body_bytes / 2),
             small_copies: Budget::new(SMALL_COPIES_MAX),
-            second_stripes: Budget::new(AHEAD_MAX),
+            extra_stripes: Budget::new(AHEAD_MAX),
             second_windows: Budget::new(AHEAD_MAX),
             compression_bytes: Budget::new(COMPRESSION_BYTES_MAX),
             repair_bytes: Budget::new(REPAIR_BYTES_MAX),

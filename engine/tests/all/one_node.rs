@@ -16,8 +16,8 @@ use buckets_engine::map::DiskState;
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::get::CopySource;
 use buckets_engine::object::store::Store;
-use buckets_env::Env;
 use buckets_env::sim::{DiskFaults, Fault, SimNode, Simulation, sweep, sweep_with_found};
+use buckets_env::{Env, Instant};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use futures::FutureExt;
@@ -427,6 +427,50 @@ fn full_disks_are_the_reason_whichever_stripe_fails_first() {
             assert_eq!(refused.err(), Some(ObjectError::NoSpace));
         });
     });
+}
+
+/// A body that is there at once, and notes when it is read.
+struct TimedBody {
+    body: Body,
+    env: Env,
+    read_at: Vec<Instant>,
+}
+
+impl BodySource for TimedBody {
+    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
+        self.read_at.push(self.env.now());
+        self.body.fill(buf).await
+    }
+}
+
+/// The body has 32 stripes. If eight are written at the same time, it is read while a disk does 3 writes one after another. If two are, it takes 15.
+#[test]
+fn only_fast_disks_get_many_stripes_at_the_same_time() {
+    let content = Content { seed: 1, len: 16 << 20 };
+    for (delay_ms, expected) in [(4, 0..8), (20, 8..u128::MAX)] {
+        let (_simulation, node) = model::new_node(1, layout());
+        start(&node).run(0, async |store| {
+            let env = store.env();
+            let write = async || {
+                let request = PutRequest { length: Some(content.len), ..put_request(BUCKET, "key", content) };
+                let mut body =
+                    TimedBody { body: Body::new(content, 1 << 20), env: env.clone(), read_at: Vec::new() };
+                store.put(request, &mut body).await.unwrap();
+                body.read_at.last().unwrap().since(body.read_at[0])
+            };
+            store.create_bucket(BUCKET, "").await.unwrap();
+            // So that the disks have space for the next one.
+            write().await;
+            store.delete(BUCKET, "key", None, WriteCondition::Always).await.unwrap();
+            env.sleep(Duration::from_secs(60)).await;
+            for disk in 0..DISKS {
+                node.disk(path(disk)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
+            }
+            let writes = write().await.as_millis() / u128::from(delay_ms);
+            assert!(expected.contains(&writes), "as long as {writes} writes of {delay_ms} ms");
+            check_content(&store, "key", content).await;
+        });
+    }
 }
 
 /// Otherwise all of them would lack a chunk until that disk has space.

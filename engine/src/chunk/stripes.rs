@@ -6,6 +6,7 @@ use crate::core::Core;
 use crate::digest::BodyDigest;
 use buckets_env::{ALIGNMENT, AlignedBuf};
 use buckets_stripe::{Codec, StripeLayout};
+use std::ops::Range;
 use std::rc::Rc;
 
 /// Bytes read from the body before other tasks may run.
@@ -58,19 +59,19 @@ impl Stripe {
     }
 }
 
-/// Reads the next stripe of the body; `None` at the end.
+/// Reads the stripe `numbers.start` of the body; `None` at the end. If the length is known, the others of `numbers` may be read with it.
 pub(super) async fn fill_stripe<B: BodySource>(
     core: &Rc<Core>,
     layout: StripeLayout,
-    number: u32,
+    numbers: Range<u32>,
     offset: u64,
     length: Option<u64>,
     body: &mut B,
     digest: &mut BodyDigest,
 ) -> Result<Option<Stripe>, ObjectError> {
     match length {
-        Some(length) => fill_known(core, layout, number, length, body, digest).await,
-        None => match fill_unknown(core, layout, number, body, digest).await? {
+        Some(length) => fill_known(core, layout, numbers, length, body, digest).await,
+        None => match fill_unknown(core, layout, numbers.start, body, digest).await? {
             Some(stripe) if offset + stripe.body_bytes as u64 > UNKNOWN_BYTES_MAX => {
                 Err(ObjectError::TooLarge)
             }
@@ -83,19 +84,18 @@ pub(super) async fn fill_stripe<B: BodySource>(
 async fn fill_known<B: BodySource>(
     core: &Rc<Core>,
     layout: StripeLayout,
-    number: u32,
+    numbers: Range<u32>,
     length: u64,
     body: &mut B,
     digest: &mut BodyDigest,
 ) -> Result<Option<Stripe>, ObjectError> {
+    let number = numbers.start;
     let Some(shape) = layout.stripe(length, number) else {
         expect_end(body).await?;
         return Ok(None);
     };
-    // The blocks of a pack are small, so several stripes are written at once: as many as take the space of one block of another body. The last
-    // one is written alone, because it may be shorter.
-    let at_once = StripeLayout::for_data_chunks(layout.k()).block_bytes() / layout.block_bytes();
-    let count = at_once.min(layout.stripes(length) - 1 - number).max(1);
+    // The last one is written alone, because it may be shorter.
+    let count = (numbers.end.min(layout.stripes(length) - 1) - number).max(1);
     let padded_bytes = shape.block_disk_bytes() as usize;
     let slot_bytes = count as usize * padded_bytes;
     let held = core.reserve_body_memory(COPIES * usize::from(layout.k()) * slot_bytes, number > 0).await?;

@@ -41,6 +41,7 @@ use futures::future::{Either, join_all, select};
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
@@ -65,6 +66,12 @@ const USUAL_STRIPES_MAX: usize = 2;
 /// A disk is fast while its writes take at most this long. The stripes queue up at the slowest disk. With a long queue, a disk that is only a little
 /// slower than the others would count as slow ([`crate::latency`]).
 const FAST_WRITE_MAX: Duration = Duration::from_millis(10);
+
+/// With at most so many data chunks and so many parity chunks, a fast upload writes two stripes at once, which halves the number of messages and
+/// writes. The two take no more memory than one stripe of 4+4.
+const PAIRED_CHUNKS_MAX: usize = 2;
+/// It does so from this stripe on. In a shorter body, it matters more that the disks begin early.
+const PAIRED_FROM: u32 = 8;
 
 /// How many chunks a new part must have.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -293,7 +300,8 @@ impl<'a> PartWriter<'a> {
         digest: &mut BodyDigest,
     ) -> Result<u64, ObjectError> {
         let generation = self.core.map.generation();
-        let first = fill_stripe(self.core, self.layout, 0, 0, length, body, digest).await?;
+        let first =
+            fill_stripe(self.core, self.layout, self.written_at_once(0), 0, length, body, digest).await?;
         // A slow client may have sent it after the disks have changed, which no disk could hold up: none knows of this write yet.
         if self.core.map.generation() != generation
             && let Ok(newer) = place()
@@ -316,11 +324,11 @@ impl<'a> PartWriter<'a> {
             if finished {
                 break;
             }
-            let (core, layout) = (self.core, self.layout);
+            let (core, layout, numbers) = (self.core, self.layout, self.written_at_once(stripes));
             let fill = async {
                 // This stripe is written while the next one is received.
                 core.env.start_disk_io().await;
-                let filled = fill_stripe(core, layout, stripes, size, length, body, digest).await;
+                let filled = fill_stripe(core, layout, numbers, size, length, body, digest).await;
                 // At once, because the data is still in the CPU's cache, and the disks may take longer.
                 filled.map(|stripe| stripe.map(|stripe| stripe.encode(&codec)))
             };
@@ -365,7 +373,25 @@ impl<'a> PartWriter<'a> {
         Ok(size)
     }
 
-    /// How many stripes may be written at the same time now.
+    /// The stripes from `first` on whose blocks a disk gets in one write.
+    fn written_at_once(&self, first: u32) -> Range<u32> {
+        let has_small_stripes = self.codec.k().max(self.codec.m()) <= PAIRED_CHUNKS_MAX;
+        let count = if self.is_pack {
+            // Its blocks are small: as many as take the space of one block of another body.
+            StripeLayout::for_data_chunks(self.layout.k()).block_bytes() / self.layout.block_bytes()
+        } else if has_small_stripes
+            && first >= PAIRED_FROM
+            && self.md5.get().is_none()
+            && self.is_fast_upload()
+        {
+            2
+        } else {
+            1
+        };
+        first..first + count
+    }
+
+    /// How many stripes may be written at the same time now. Those that are written at once count as one.
     fn stripes_max(&self) -> usize {
         match self.md5.get() {
             // An MD5 takes longer than the disks, and needs one stripe after another.

@@ -473,6 +473,22 @@ fn only_fast_disks_get_many_stripes_at_the_same_time() {
     }
 }
 
+/// Eight stripes are written alone, and so are the last ones, of which one is short.
+#[test]
+fn small_stripes_of_a_large_upload_are_written_in_pairs() {
+    let content = Content { seed: 1, len: (19 << 19) + 1000 };
+    let (_simulation, node) = model::new_node(1, layout());
+    start(&node).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let request = PutRequest { length: Some(content.len), ..put_request(BUCKET, "key", content) };
+        store.put(request, &mut Body::new(content, 100_000)).await.unwrap();
+        let disks = store.status().await.unwrap().own.counters.disks;
+        let writes: Vec<u64> = disks.values().map(|counters| counters.block_writes).collect();
+        assert_eq!(writes, [8 + 5 + 2; DISKS as usize]);
+        check_content(&store, "key", content).await;
+    });
+}
+
 /// Otherwise all of them would lack a chunk until that disk has space.
 #[test]
 fn objects_keep_their_parity_while_a_disk_is_full() {

@@ -32,7 +32,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
     loop {
         // Tasks that can run now first add their records to the batch. A write is submitted only after them anyway.
         core.env.yield_now().await;
-        group_commit.wait_for_more(&core.env, || core.wal.due_records_if_open()).await;
+        group_commit.wait_for_more(&core.env, &core.wal).await;
         if core.fence.is_closed() {
             break;
         }
@@ -43,9 +43,9 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         {
             // Lazy records, too, are written before the log is closed or left for another segment.
             sealed = false;
-            let (records, began) = (batch.count.into(), core.env.now());
+            let (records, began) = (batch.count, core.env.now());
             let written = write_records(&core, batch).await;
-            group_commit = GroupCommit::after_flush(records, core.env.now().since(began));
+            group_commit.note_write(records, core.env.now().since(began));
             written
         } else if core.closing.get() {
             if !sealed && let Err(error) = write_seal(&core).await {

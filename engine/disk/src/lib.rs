@@ -7,9 +7,9 @@
 //! - All I/O goes through [`buckets_env::Env`], so that everything here also runs in the simulator.
 //!
 //! Modules, from the top: `open` (recovery, in order) and `disk` (the handle); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) and
-//! `flusher` (writes the log); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
+//! `flusher` (writes the log) with `group_commit` (when a write starts); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
 //! and its table); `identity` and `superblock` (files that say which disk this is); `wal` (the log: one write commits everything that
-//! waits); at the bottom `group_commit` (when a flush starts), `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
+//! waits); at the bottom `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
 
 mod chunk;
 mod chunk_entry;

@@ -11,7 +11,6 @@ use crate::chunk_entry::Extent;
 use crate::counters::{Counters, add};
 use crate::error::{ChunkWriteError, DiskError};
 use crate::fence::Fence;
-use crate::group_commit::GroupCommit;
 use crate::limits::{DiskOptions, IO_BYTES_MAX, SPACE_FILES_MAX, UNIT_BYTES};
 use buckets_env::{AlignedBuf, AlignedBytes, Env, File, OpenMode, WaitList, WriteMode};
 use futures::channel::oneshot;
@@ -40,13 +39,11 @@ struct SpaceFile {
 }
 
 /// The flushes of one file, numbered from 1.
-#[derive(Default)]
 struct Flushes {
     started: Cell<u64>,
     done: Cell<u64>,
-    /// Chunks that wait for a flush that has not started.
-    waiting: Cell<u64>,
-    group_commit: Cell<GroupCommit>,
+    /// The last flush that a chunk waits for.
+    wanted: Cell<u64>,
     running: Cell<bool>,
 }
 
@@ -166,7 +163,13 @@ impl Space {
     }
 
     fn push_file(&self, file: File) {
-        self.files.borrow_mut().push(SpaceFile { file, flushes: Rc::default() });
+        let flushes = Rc::new(Flushes {
+            started: Cell::new(0),
+            done: Cell::new(0),
+            wanted: Cell::new(0),
+            running: Cell::new(false),
+        });
+        self.files.borrow_mut().push(SpaceFile { file, flushes });
     }
 
     /// Allocates `units` units, at `goal` if it is free. Grows the space files where there are not enough.
@@ -363,7 +366,7 @@ impl Space {
     pub(crate) fn flush(self: &Rc<Self>, file: usize, flushed: impl Fn() + 'static) -> FlushTicket {
         let flushes = self.files.borrow()[file].flushes.clone();
         let number = flushes.started.get() + 1;
-        flushes.waiting.set(flushes.waiting.get() + 1);
+        flushes.wanted.set(number);
         add(&self.counters.data_flush_waits, 1);
         if !flushes.running.replace(true) {
             let space = self.clone();
@@ -373,12 +376,7 @@ impl Space {
     }
 
     async fn run_flushes(&self, file: usize, flushes: &Flushes, flushed: impl Fn()) {
-        while flushes.waiting.get() > 0 {
-            flushes.group_commit.get().wait_for_more(&self.env, || Some(flushes.waiting.get())).await;
-            if self.fence.is_closed() {
-                break;
-            }
-            let (chunks, began) = (flushes.waiting.take(), self.env.now());
+        while flushes.wanted.get() > flushes.started.get() && !self.fence.is_closed() {
             flushes.started.set(flushes.started.get() + 1);
             let outcome = match self.file(file) {
                 Ok(file) => file.sync_data().await,
@@ -391,7 +389,6 @@ impl Space {
                 break;
             }
             add(&self.counters.data_flushes, 1);
-            flushes.group_commit.set(GroupCommit::after_flush(chunks, self.env.now().since(began)));
             flushes.done.set(flushes.started.get());
             flushed();
         }

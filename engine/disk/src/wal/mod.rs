@@ -243,9 +243,9 @@ impl Wal {
     }
 
     /// The number of records in the next batch, if that is due and can take more.
-    pub(crate) fn due_records_if_open(&self) -> Option<u64> {
+    pub(crate) fn due_records_if_open(&self) -> Option<u32> {
         let queue = self.inner.queue.borrow();
-        (self.has_due_batch() && queue.closed.is_empty()).then_some(queue.open.count.into())
+        (self.has_due_batch() && queue.closed.is_empty()).then_some(queue.open.count)
     }
 
     /// The next batch to write, due or not.

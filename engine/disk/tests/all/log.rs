@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step is a failed test")]
 
-use crate::rig::{Content, chunk, entry, holds, open, padded, write};
+use crate::rig::{Content, chunk, entry, holds, open, write};
 use buckets_disk::{ChunkWriteError, Disk, DiskError, DiskOptions, HardState, ReplicaStore};
 use buckets_env::sim::{Fault, SimNode, sweep};
 use buckets_env::{Env, OpenMode, WriteMode};
@@ -108,29 +108,6 @@ fn writers_that_keep_the_core_busy_share_a_write() {
         futures::future::join_all(writers).await;
         let batches = disk.counters().wal_batches - before;
         assert!(batches <= 13, "{batches} batches for 10 records of each");
-    });
-}
-
-#[test]
-fn chunks_that_keep_the_core_busy_share_a_flush() {
-    let (_simulation, node) = crate::rig::formatted(1);
-    node.run(0, |env| async move {
-        let disk = open(&env).await;
-        let before = disk.counters().data_flushes;
-        for round in 0..10 {
-            for writer in 0..8 {
-                disk.chunks().append(chunk(round, writer), 0, padded(b"block"), 5).await.unwrap();
-            }
-            let writers = (0..8).map(async |writer| {
-                for _ in 0..4 * writer {
-                    env.yield_now().await;
-                }
-                disk.chunks().finish(chunk(round, writer), 1, Bytes::new()).await.unwrap();
-            });
-            futures::future::join_all(writers).await;
-        }
-        let flushes = disk.counters().data_flushes - before;
-        assert!(flushes <= 13, "{flushes} flushes for 10 chunks of each");
     });
 }
 

@@ -508,12 +508,20 @@ impl Core {
         }
     }
 
+    /// Every write waits for this task several times. With the short slices of background work, it would get one for each turn of all
+    /// connections, and writes would starve while clients read. So after a yield it may run half as long as the other tasks did.
     async fn drive_all(self: Rc<Core>) {
+        let mut slice_end = self.env.now();
         loop {
             let due_added = self.due_added.notified();
             while let Some(handle) = self.next_due() {
                 self.drive(&handle);
-                self.env.yield_if_needed().await;
+                let before = self.env.now();
+                if before >= slice_end {
+                    self.env.yield_if_needed().await;
+                    let after = self.env.now();
+                    slice_end = after.after((after.since(before) / 2).min(DRIVE_SLICE_MAX));
+                }
             }
             due_added.await;
         }
@@ -670,6 +678,9 @@ impl Core {
         }
     }
 }
+
+/// The longest time slice of [`Core::drive_all`].
+const DRIVE_SLICE_MAX: Duration = Duration::from_micros(500);
 
 /// Why a replica fails whose index accepts no changes.
 const INDEX_FAILED: &str = "its index accepts no changes any more";

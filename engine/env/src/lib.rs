@@ -166,16 +166,32 @@ impl Env {
         dispatch!(self, e => e.start_disk_io().await)
     }
 
+    /// Does `work` that must keep up with clients or with time. After a yield, a task waits for one request of each busy connection, so short slices
+    /// would starve it. Within `work`, [`Env::yield_if_needed`] yields later the longer these requests take: all such work together may take a third
+    /// of the core. Not for the work of a single request.
+    pub async fn with_long_slices<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        poll_fn(|cx| self.in_long_slice(|| work.as_mut().poll(cx))).await
+    }
+
+    fn in_long_slice<T>(&self, poll: impl FnOnce() -> T) -> T {
+        dispatch!(self, e => e.in_long_slice(poll))
+    }
+
     /// Does `work` in the background. It computes for one part in `share()` of the time, and pauses after each short stretch: between two stretches
     /// other tasks have the core, and other processes its CPU. It has to yield often ([`Env::yield_if_needed`]). `share` is called before each pause:
-    /// with 1 there is none.
+    /// with 1 there is none, and the next stretch is a long slice ([`Env::with_long_slices`]).
     pub async fn with_share<T>(&self, share: impl Fn() -> u32, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
+        let mut is_urgent = false;
         loop {
             let mut computed = Duration::ZERO;
             let stretch = poll_fn(|cx| {
                 let start = self.now();
-                let polled = work.as_mut().poll(cx);
+                let polled = match is_urgent {
+                    true => self.in_long_slice(|| work.as_mut().poll(cx)),
+                    false => work.as_mut().poll(cx),
+                };
                 computed += self.now().since(start);
                 match polled {
                     Poll::Ready(result) => Poll::Ready(Some(result)),
@@ -186,7 +202,9 @@ impl Env {
             if let Some(result) = stretch.await {
                 return result;
             }
-            self.sleep(computed.min(BACKGROUND_STRETCH_MAX) * (share() - 1)).await;
+            let parts = share();
+            is_urgent = parts == 1;
+            self.sleep(computed.min(BACKGROUND_STRETCH_MAX) * (parts - 1)).await;
         }
     }
 

@@ -141,8 +141,12 @@ impl GroupHost {
     /// Starts the tasks that drive the replicas. They end with the core.
     pub fn run(&self) {
         let env = &self.core.env;
-        env.spawn(Core::drive_all(self.core.clone()));
-        env.spawn(Core::tick_all(self.core.clone()));
+        // Every write waits for this task several times.
+        let core = self.core.clone();
+        env.spawn(async move { core.env.with_long_slices(core.clone().drive_all()).await });
+        // Leaders send their heartbeats after a number of ticks, so slow ticks cause elections.
+        let core = self.core.clone();
+        env.spawn(async move { core.env.with_long_slices(core.clone().tick_all()).await });
         env.spawn(Core::campaign_all(self.core.clone()));
         env.spawn(Core::confirm_reads(self.core.clone()));
     }
@@ -508,20 +512,12 @@ impl Core {
         }
     }
 
-    /// Every write waits for this task several times. With the short slices of background work, it would get one for each turn of all
-    /// connections, and writes would starve while clients read. So after a yield it may run half as long as the other tasks did.
     async fn drive_all(self: Rc<Core>) {
-        let mut slice_end = self.env.now();
         loop {
             let due_added = self.due_added.notified();
             while let Some(handle) = self.next_due() {
                 self.drive(&handle);
-                let before = self.env.now();
-                if before >= slice_end {
-                    self.env.yield_if_needed().await;
-                    let after = self.env.now();
-                    slice_end = after.after((after.since(before) / 2).min(DRIVE_SLICE_MAX));
-                }
+                self.env.yield_if_needed().await;
             }
             due_added.await;
         }
@@ -678,9 +674,6 @@ impl Core {
         }
     }
 }
-
-/// The longest time slice of [`Core::drive_all`].
-const DRIVE_SLICE_MAX: Duration = Duration::from_micros(500);
 
 /// Why a replica fails whose index accepts no changes.
 const INDEX_FAILED: &str = "its index accepts no changes any more";

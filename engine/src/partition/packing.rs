@@ -149,7 +149,8 @@ impl Rounds {
 pub(crate) async fn pack_new_bodies(core: Rc<Core>) {
     loop {
         let group = core.partitions.unpacked_bodies.next().await;
-        if let Err(refusal) = pack_new_in(&core, group).await {
+        // What is not packed as fast as clients write it has to be compacted.
+        if let Err(refusal) = core.env.with_long_slices(pack_new_in(&core, group)).await {
             tracing::debug!(%group, %refusal, "cannot pack new bodies yet");
         }
     }
@@ -473,7 +474,8 @@ impl<'a> Packer<'a> {
         let planned = core.map.disks_for(part.placement.partition).coding;
         let keeps_parity = part.placement.missing == 0 && part.placement.m >= planned.m();
         let is_used = match keeps_parity {
-            true => self.commit(&owner, &part, content).await,
+            // Clients wait for the latches that it holds.
+            true => core.env.with_long_slices(self.commit(&owner, &part, content)).await,
             false => Err(unavailable()),
         };
         match &is_used {

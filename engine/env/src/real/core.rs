@@ -12,6 +12,7 @@
 //! - glommio's CPU topology is not used: it knows neither affinity nor cgroups, and panics on some machines. The thread is pinned here, within
 //!   the affinity of the process, before the executor is created.
 
+use super::long_slices::LongSlices;
 use super::ring::Ring;
 use super::timers::Timers;
 use super::{CoreWaker, RealEnv, memory, watchdog, worker};
@@ -170,6 +171,7 @@ fn run_here<M, F>(
         tasks: Rc::default(),
         last_check: Cell::new(Instant::now()),
         slice_ended_in: Cell::new(None),
+        long_slices: LongSlices::default(),
         random: RefCell::new(Vec::new()),
     });
     executor.run(async move {
@@ -191,9 +193,11 @@ fn run_here<M, F>(
 /// See the description of the module. Ends after `ended` is set, when the operations of the disks have ended.
 async fn drive(core: Rc<Core>, ended: Rc<Cell<Option<Instant>>>) {
     let mut is_idle = false;
+    let mut turn_began = Instant::now();
     loop {
         core.waker.tick();
         let mut now = Instant::now();
+        core.long_slices.end_turn(now.duration_since(turn_began));
         if is_idle && core.waker.begin_sleep() {
             core.ring.wait(core.timers.next(now).min(SLEEP_MAX));
             core.waker.end_sleep();
@@ -202,6 +206,7 @@ async fn drive(core: Rc<Core>, ended: Rc<Cell<Option<Instant>>>) {
         } else {
             core.check_ring_if_due(now);
         }
+        turn_began = now;
         core.wake_receivers();
         core.timers.fire(now);
         if let Some(since) = ended.get() {
@@ -301,6 +306,7 @@ pub(super) fn lacks_descriptor(error: &io::Error) -> bool {
 pub(super) struct Core {
     pub(super) ring: Rc<Ring>,
     pub(super) timers: Timers,
+    pub(super) long_slices: LongSlices,
     waker: Arc<CoreWaker>,
     tasks: Rc<Tasks>,
     /// When the ring was checked last.
@@ -398,6 +404,10 @@ impl Core {
     ///
     /// The slice stays used up until the task returns to the executor. A task may poll many futures, and goes on with the others when one yields.
     pub(super) async fn yield_after_work(&self) {
+        // Messages do not end a long slice: on a busy node, they arrive all the time.
+        if self.long_slices.has_time_left() {
+            return;
+        }
         let this_poll = Some(self.tasks.polled.get());
         if self.slice_ended_in.get() != this_poll && self.last_check.get().elapsed() >= WORK_SLICE {
             self.slice_ended_in.set(this_poll);

@@ -81,6 +81,10 @@ impl RealEnv {
         self.core.yield_after_work().await;
     }
 
+    pub(crate) fn in_long_slice<T>(&self, poll: impl FnOnce() -> T) -> T {
+        self.core.long_slices.run(poll)
+    }
+
     pub(crate) async fn yield_now(&self) {
         self.core.yield_now().await;
     }

@@ -30,6 +30,7 @@ mod faults;
 mod file;
 mod file_lock;
 mod kernel;
+mod long_slices;
 mod memory;
 mod preflight;
 mod ring;

@@ -92,6 +92,11 @@ impl SimEnv {
         }
     }
 
+    /// Running tasks take no time here, so no slice is longer than another.
+    pub(crate) fn in_long_slice<T>(&self, poll: impl FnOnce() -> T) -> T {
+        poll()
+    }
+
     pub(crate) async fn yield_now(&self) {
         let mut rounds_left = YIELD_ROUNDS;
         std::future::poll_fn(|cx| {

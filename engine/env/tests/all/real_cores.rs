@@ -385,6 +385,63 @@ fn computing_tasks_yield_after_a_few_pieces_of_work() {
     assert!((1..=4).contains(&most), "{most}");
 }
 
+/// How a computing task runs.
+#[derive(Clone, Copy)]
+enum Work {
+    Plain,
+    WithLongSlices,
+    WithShare(u32),
+}
+
+/// How many pieces of 5 us some tasks do together in a typical turn, if the requests of a turn take 400 us.
+fn pieces_per_turn(tasks: usize, kind: Work) -> u32 {
+    on_core(move |env| async move {
+        let pieces = Rc::new(Cell::new(0_u32));
+        for _ in 0..tasks {
+            let (env, pieces) = (env.clone(), pieces.clone());
+            env.clone().spawn(async move {
+                let work = async {
+                    for _ in 0..u32::MAX {
+                        compute(Duration::from_micros(5));
+                        pieces.set(pieces.get() + 1);
+                        env.yield_if_needed().await;
+                    }
+                };
+                match kind {
+                    Work::Plain => work.await,
+                    Work::WithLongSlices => env.with_long_slices(work).await,
+                    Work::WithShare(share) => env.with_share(|| share, work).await,
+                }
+            });
+        }
+        let mut turns = Vec::new();
+        for _ in 0..101 {
+            compute(Duration::from_micros(400));
+            env.yield_now().await;
+            turns.push(pieces.take());
+        }
+        // The thread may be interrupted in some of them.
+        turns.sort_unstable();
+        turns[turns.len() / 2]
+    })
+}
+
+#[test]
+fn urgent_work_gets_a_third_of_a_busy_core_however_many_tasks_do_it() {
+    for (tasks, kind) in [(1, Work::WithLongSlices), (4, Work::WithLongSlices), (1, Work::WithShare(1))] {
+        let pieces = pieces_per_turn(tasks, kind);
+        assert!((20..=60).contains(&pieces), "{tasks} tasks: {pieces}");
+    }
+}
+
+#[test]
+fn other_work_keeps_its_short_slices_on_a_busy_core() {
+    for kind in [Work::Plain, Work::WithShare(2)] {
+        let pieces = pieces_per_turn(1, kind);
+        assert!(pieces <= 10, "{pieces}");
+    }
+}
+
 #[test]
 fn background_work_leaves_most_of_the_time_to_others() {
     const PIECE: Duration = Duration::from_micros(50);

@@ -59,7 +59,8 @@ impl Stripe {
     }
 }
 
-/// Reads the stripe `numbers.start` of the body; `None` at the end. If the length is known, the others of `numbers` may be read with it.
+/// Reads the stripe `numbers.start` of the body; `None` at the end. If the length is known, also reads the rest of `numbers`, but never
+/// the body's last stripe together with others.
 pub(super) async fn fill_stripe<B: BodySource>(
     core: &Rc<Core>,
     layout: StripeLayout,

@@ -2,7 +2,8 @@
 //!
 //! What must hold:
 //! - The body is read directly into the buffer that is encoded, hashed and written. While one stripe is being written,
-//!   the next one is read. If few clients write, several are written meanwhile, [`FAST_STRIPES_MAX`] at most. No more are buffered.
+//!   the next one is read. If few clients write, up to [`FAST_STRIPES_MAX`] writes are in flight, each with one stripe or with
+//!   several small ones. No more is buffered.
 //! - A part is reported as written only if at least K+1 chunks are flushed, so that no acknowledged object is without
 //!   redundancy. Chunks that were not written are marked as missing.
 //! - If failures during the write leave only K chunks, the part is copied to the remaining disks before it is reported.
@@ -58,8 +59,8 @@ pub(crate) const PACK_BLOCK_BYTES: u32 = if cfg!(debug_assertions) { 8 << 10 } e
 /// it would take more space for good. But packing must keep up with the clients.
 const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
 
-/// Stripes of a client's body that are written at the same time to fast disks. A core receives one in about 0.3 ms, so this bridges some
-/// milliseconds in which a disk, or the core that owns it, does something else.
+/// Most stripes of a client's body in flight to fast disks. A pair counts as one. A core receives a stripe in about 0.3 ms, so it can go on
+/// receiving while a disk, or the core that owns it, pauses for a few milliseconds.
 const FAST_STRIPES_MAX: usize = 8;
 /// The same for other disks, and for bodies that no client waits for.
 const USUAL_STRIPES_MAX: usize = 2;
@@ -67,10 +68,10 @@ const USUAL_STRIPES_MAX: usize = 2;
 /// slower than the others would count as slow ([`crate::latency`]).
 const FAST_WRITE_MAX: Duration = Duration::from_millis(10);
 
-/// With at most so many data chunks and so many parity chunks, a fast upload writes two stripes at once, which halves the number of messages and
-/// writes. The two take no more memory than one stripe of 4+4.
+/// With at most so many data chunks and so many parity chunks, a fast upload writes its stripes in pairs, which halves the number of messages and
+/// writes. A pair takes no more memory than one stripe of 4+4.
 const PAIRED_CHUNKS_MAX: usize = 2;
-/// It does so from this stripe on. In a shorter body, it matters more that the disks begin early.
+/// Pairs begin with this stripe. In a shorter body, it matters more that the disks begin early.
 const PAIRED_FROM: u32 = 8;
 
 /// How many chunks a new part must have.
@@ -314,7 +315,7 @@ impl<'a> PartWriter<'a> {
         let mut next = first.map(|stripe| stripe.encode(&codec));
         let (mut size, mut stripes, mut finished) = (0, 0, false);
         let (mut writes, mut outcome) = (Vec::new(), Ok(()));
-        // Needed for the next stripe if others are still being written.
+        // The next stripe needs a share of `extra_stripes` if earlier ones are still in flight.
         let mut extra = None;
         while let Some(encoded) = next {
             size += encoded.stripe.body_bytes as u64;
@@ -373,7 +374,7 @@ impl<'a> PartWriter<'a> {
         Ok(size)
     }
 
-    /// The stripes from `first` on whose blocks a disk gets in one write.
+    /// The stripes that may share one write to each disk, beginning with `first`.
     fn written_at_once(&self, first: u32) -> Range<u32> {
         let has_small_stripes = self.codec.k().max(self.codec.m()) <= PAIRED_CHUNKS_MAX;
         let count = if self.is_pack {
@@ -391,7 +392,7 @@ impl<'a> PartWriter<'a> {
         first..first + count
     }
 
-    /// How many stripes may be written at the same time now. Those that are written at once count as one.
+    /// How many stripes may be in flight now. Stripes that share a write count as one.
     fn stripes_max(&self) -> usize {
         match self.md5.get() {
             // An MD5 takes longer than the disks, and needs one stripe after another.
@@ -408,7 +409,7 @@ impl<'a> PartWriter<'a> {
         self.wanted == Wanted::Enough && !self.is_pack && self.disks.iter().filter_map(Cell::get).all(is_fast)
     }
 
-    /// Writes the blocks of a stripe to all disks in parallel, while the body is hashed. Holds `_extra` until then.
+    /// Writes the blocks of a stripe to all disks in parallel, while the body is hashed. Holds `_extra` until the write has ended.
     async fn write(
         &self,
         EncodedStripe { stripe, parity }: EncodedStripe,

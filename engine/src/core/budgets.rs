@@ -24,8 +24,8 @@ const STRIPE_BYTES: u64 = 1 << 20;
 const SMALL_PART_BYTES: u64 = 64 << 10;
 /// Number of small bodies, each in memory of its own.
 const SMALL_COPIES_MAX: usize = 64;
-/// Stripes whose write began before the earlier ones of their body were written, and bodies of which two windows are read ahead. Where there are more
-/// bodies, they keep the disks busy without that. Slow clients hold this memory, too.
+/// Limits two things on each core: the stripes whose write began while earlier ones of their body were in flight, and the bodies of which two windows
+/// are read ahead. Many bodies keep the disks busy without either. Slow clients hold such windows, too.
 const AHEAD_MAX: usize = 16;
 /// Memory of one core for blocks that are compressed, in bytes. Whoever has some may wait for other memory, but not the reverse.
 const COMPRESSION_BYTES_MAX: usize = 64 << 20;

@@ -443,7 +443,7 @@ impl BodySource for TimedBody {
     }
 }
 
-/// The body has 32 stripes. If eight are written at the same time, it is read while a disk does 3 writes one after another. If two are, it takes 15.
+/// The body has 32 stripes. With eight in flight, reading it takes at most as long as 3 writes in a row. With two in flight, it takes up to 15.
 #[test]
 fn only_fast_disks_get_many_stripes_at_the_same_time() {
     let content = Content { seed: 1, len: 16 << 20 };
@@ -473,7 +473,8 @@ fn only_fast_disks_get_many_stripes_at_the_same_time() {
     }
 }
 
-/// Eight stripes are written alone, and so are the last ones, of which one is short.
+/// The body has 20 stripes. The first eight are written alone, and the next ten in pairs. The last one is never in a pair, so neither is the one
+/// before it.
 #[test]
 fn small_stripes_of_a_large_upload_are_written_in_pairs() {
     let content = Content { seed: 1, len: (19 << 19) + 1000 };

@@ -321,7 +321,9 @@ impl<'a> PartWriter<'a> {
             size += encoded.stripe.body_bytes as u64;
             stripes = encoded.stripe.number + encoded.stripe.count;
             finished = encoded.stripe.is_last;
-            writes.push(Box::pin(self.write(encoded, extra.take())));
+            // One pause of a disk delays all stripes in its queue. If each counted, that would make the disk slow.
+            let is_averaged = finished || writes.len() < USUAL_STRIPES_MAX;
+            writes.push(Box::pin(self.write(encoded, is_averaged, extra.take())));
             if finished {
                 break;
             }
@@ -413,6 +415,7 @@ impl<'a> PartWriter<'a> {
     async fn write(
         &self,
         EncodedStripe { stripe, parity }: EncodedStripe,
+        is_averaged: bool,
         _extra: Option<Reservation>,
     ) -> Result<(), ObjectError> {
         let k = self.codec.k();
@@ -436,7 +439,7 @@ impl<'a> PartWriter<'a> {
                 (disk, append)
             });
             let core = self.core;
-            request.map(|(disk, append)| async move { (chunk, timed(core, disk, append).await) })
+            request.map(|(disk, append)| async move { (chunk, timed(core, disk, append, is_averaged).await) })
         });
         assert!(count == 1 || self.md5.get().is_none(), "the blocks are not in the order of the body");
         let body = (0..k).map(|chunk| {
@@ -459,7 +462,7 @@ impl<'a> PartWriter<'a> {
             let chunk = ChunkId { object: self.object, number: number as u8 };
             let (core, owner, disk) = (self.core, self.owner.clone(), disk.get());
             disk.map(|disk| async move {
-                (number, timed(core, disk, Request::ChunkFinish { disk, chunk, blocks, owner }).await)
+                (number, timed(core, disk, Request::ChunkFinish { disk, chunk, blocks, owner }, true).await)
             })
         });
         let answers = self.gather(finishes.flatten()).await;
@@ -696,14 +699,14 @@ fn leave_out_slow(
     on_trial
 }
 
-/// Sends a write to a disk and records its latency.
-async fn timed(core: &Rc<Core>, disk: DiskIndex, request: Request) -> Answer {
+/// Sends a write to a disk and records its latency. `is_averaged`: whether that counts for the disk's average.
+async fn timed(core: &Rc<Core>, disk: DiskIndex, request: Request, is_averaged: bool) -> Answer {
     let start = core.env.now();
     let under_way = core.latencies.writes.begin(disk, start);
     let answer = core.ask_disk(disk, request).await;
     let now = core.env.now();
     core.current.note(|timings| timings.disk_answered(disk, true, now.since(start)));
-    if answer.is_ok() {
+    if answer.is_ok() && is_averaged {
         under_way.ended(now);
     }
     answer

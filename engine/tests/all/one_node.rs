@@ -473,6 +473,26 @@ fn only_fast_disks_get_many_stripes_at_the_same_time() {
     }
 }
 
+/// The pause delays all eight stripes of the body.
+#[test]
+fn a_short_pause_during_an_upload_does_not_make_a_disk_slow() {
+    let content = Content { seed: 1, len: 4 << 20 };
+    let (_simulation, node) = model::new_node(1, layout());
+    start(&node).run(0, async |store| {
+        let write = async || {
+            let request = PutRequest { length: Some(content.len), ..put_request(BUCKET, "key", content) };
+            store.put(request, &mut Body::new(content, 1 << 20)).await.unwrap();
+        };
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for delay_ms in [0, 0, 28, 0] {
+            node.disk(path(0)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
+            write().await;
+            store.env().sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(store.status().await.unwrap().own.counters.slow_disks_left_out, 0);
+    });
+}
+
 /// The body has 20 stripes. The first eight are written alone, and the next ten in pairs. The last one is never in a pair, so neither is the one
 /// before it.
 #[test]

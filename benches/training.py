@@ -8,8 +8,9 @@ directories in DIRECTORY (default: here), and need about 10 GB. That takes three
 """
 
 import argparse
+import json
 import pathlib
-import socket
+import secrets
 import tempfile
 import time
 
@@ -20,21 +21,21 @@ SMALL = ("--size", "4KiB", "--iodepth", "32")
 # Enough rows for compactions, and more than the cache holds.
 TINY = ("--size", "64", "--scatter", "--iodepth", "64", "--bucket", "tiny")
 TINY_OBJECTS = 400_000
-CLUSTER_NODES = 3
+CLUSTER_PORT = 29_000
 
 
 class Load:
-    """Runs jobs against one endpoint."""
+    """Runs jobs against one endpoint, with the credentials of an environment."""
 
-    def __init__(self, node, endpoint):
-        self.node, self.endpoint = node, endpoint
+    def __init__(self, node, endpoint, environment=ENVIRONMENT):
+        self.node, self.endpoint, self.environment = node, endpoint, environment
 
-    def run(self, operation, *options, objects=2000, seconds=2, environment=ENVIRONMENT):
+    def run(self, operation, *options, objects=2000, seconds=2):
         print(f"  {operation} {' '.join(map(str, options))}", flush=True)
         size = ("--objects", str(objects))
         duration = ("--runtime", f"{int(1000 * seconds)}ms", "--warmup", "0s")
         command = ("bucketsbench", "--endpoint", self.endpoint, "--rw", operation, *size, *duration, *options)
-        self.node.run(*command, environment=environment)
+        self.node.run(*command, environment=self.environment)
 
     def run_all_sizes(self, *options):
         self.run("put", *SMALL, "--prefix", "new/", *options, objects=10**7, seconds=4)
@@ -47,27 +48,10 @@ class Load:
             self.run(operation, "--size", "4MiB", "--iodepth", "16", "--prefix", "large/", *options, objects=32, seconds=1)
 
 
-def free_ports(count):
-    """The first of so many consecutive ports."""
-    while True:
-        probes = [socket.socket() for _ in range(count)]
-        try:
-            probes[0].bind(("127.0.0.1", 0))
-            first = probes[0].getsockname()[1]
-            for port, probe in enumerate(probes[1:], first + 1):
-                probe.bind(("127.0.0.1", port))
-            return first
-        except (OSError, OverflowError):
-            continue
-        finally:
-            for probe in probes:
-                probe.close()
-
-
 def use_features(node, load):
     alice = policies.add_user(node)
     policies.add_bucket(node)
-    load.run("mixed", *SMALL, "--bucket", policies.BUCKET, environment=alice)
+    Load(node, node.endpoint, alice).run("mixed", *SMALL, "--bucket", policies.BUCKET)
     settings = {"versioning": ("on",), "etags": ("crc64nvme",), "compression": ("on", "--suffix", ",".join("0123456789"))}
     for setting, values in settings.items():
         node.control("bucket", "create", setting)
@@ -95,12 +79,13 @@ def train_node(node):
 
 
 def train_cluster(node):
-    cluster, port = ("--dir", node.home / "cluster"), free_ports(CLUSTER_NODES)
+    directory = ("--dir", node.home / "cluster")
     try:
-        node.run("bucketsctl", "local", "start", *cluster, "--nodes", str(CLUSTER_NODES), "--disks", "2", "--port", str(port))
-        Load(node, f"http://127.0.0.1:{port}").run_all_sizes()
+        cluster = json.loads(node.run("bucketsctl", "local", "start", *directory, "--disks", "2", "--port", str(CLUSTER_PORT), "--json"))
+        keys = {"BUCKETS_ROOT_ACCESS_KEY": cluster["accessKey"], "BUCKETS_ROOT_SECRET_KEY": cluster["secretKey"]}
+        Load(node, cluster["endpoints"][0], {**ENVIRONMENT, **keys}).run_all_sizes()
     finally:
-        node.run("bucketsctl", "local", "stop", *cluster)
+        node.run("bucketsctl", "local", "stop", *directory, may_fail=True)
 
 
 def main():
@@ -111,13 +96,16 @@ def main():
     with tempfile.TemporaryDirectory(dir=arguments.directory) as directory:
         home = pathlib.Path(directory).absolute()
         print("one node", flush=True)
-        node = Node(arguments.binaries.absolute(), home, "--cache", "64MiB", "--pack-after", "5s")
+        keys = home / "master.keys"
+        keys.touch(mode=0o600)
+        keys.write_text(secrets.token_hex(32))
+        node = Node(arguments.binaries.absolute(), home, "--cache", "64MiB", "--pack-after", "5s", "--master-keys", keys)
         try:
             train_node(node)
         finally:
             # A process writes its profile when it exits by itself.
             node.stop()
-        print(f"{CLUSTER_NODES} nodes", flush=True)
+        print("three nodes", flush=True)
         train_cluster(node)
 
 

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 /// The rest of a turn takes at least so many times as long as its long slices.
 const REST_PER_SLICES: u32 = 2;
-/// A turn may also be long because another process had the CPU.
-const SLICE_MAX: Duration = Duration::from_millis(1);
+/// Enough for about 500 busy connections. There is a limit because a turn may also be long when another process had the CPU.
+const SLICE_MAX: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
 pub(super) struct LongSlices {

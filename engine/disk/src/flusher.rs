@@ -43,7 +43,7 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         {
             // Lazy records, too, are written before the log is closed or left for another segment.
             sealed = false;
-            let (records, began) = (batch.count, core.env.now());
+            let (records, began) = (batch.urgent, core.env.now());
             let written = write_records(&core, batch).await;
             group_commit.note_write(records, core.env.now().since(began));
             written

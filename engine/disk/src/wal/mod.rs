@@ -48,13 +48,13 @@ pub(crate) struct OpenBatch {
     pub(crate) buffer: AlignedBuf,
     pub(crate) first_lsn: u64,
     pub(crate) count: u32,
-    /// That of its most urgent record.
-    urgency: Urgency,
+    /// How many of its records are urgent. Those that were hurried count as one.
+    pub(crate) urgent: u32,
 }
 
 impl OpenBatch {
     fn new(first_lsn: u64, capacity: usize) -> OpenBatch {
-        OpenBatch { buffer: empty_batch(capacity), first_lsn, count: 0, urgency: Urgency::Lazy }
+        OpenBatch { buffer: empty_batch(capacity), first_lsn, count: 0, urgent: 0 }
     }
 
     /// The next batch. It has space for twice as much as this one, because a batch that outgrows its buffer is copied.
@@ -137,8 +137,8 @@ impl Wal {
     /// Makes the record `lsn` and all before it urgent.
     pub(crate) fn hurry(&self, lsn: Lsn) {
         let mut queue = self.inner.queue.borrow_mut();
-        if lsn.0 >= queue.open.first_lsn && queue.open.urgency == Urgency::Lazy {
-            queue.open.urgency = Urgency::Urgent;
+        if lsn.0 >= queue.open.first_lsn && queue.open.urgent == 0 {
+            queue.open.urgent = 1;
             drop(queue);
             self.wake_flusher();
         }
@@ -203,7 +203,7 @@ impl Wal {
             );
             queue.open.count += 1;
             if urgency == Urgency::Urgent {
-                queue.open.urgency = urgency;
+                queue.open.urgent += 1;
             }
             queue.next_lsn += 1;
             add(&self.inner.counters.wal_payload_bytes, (after - before) as u64);
@@ -239,13 +239,13 @@ impl Wal {
     /// Whether there is a batch that is full or has an urgent record.
     pub(crate) fn has_due_batch(&self) -> bool {
         let queue = self.inner.queue.borrow();
-        (queue.open.count > 0 && queue.open.urgency == Urgency::Urgent) || !queue.closed.is_empty()
+        (queue.open.count > 0 && queue.open.urgent > 0) || !queue.closed.is_empty()
     }
 
-    /// The number of records in the next batch, if that is due and can take more.
+    /// The number of urgent records in the next batch, if that is due and can take more.
     pub(crate) fn due_records_if_open(&self) -> Option<u32> {
         let queue = self.inner.queue.borrow();
-        (self.has_due_batch() && queue.closed.is_empty()).then_some(queue.open.count)
+        (self.has_due_batch() && queue.closed.is_empty()).then_some(queue.open.urgent)
     }
 
     /// The next batch to write, due or not.

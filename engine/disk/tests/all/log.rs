@@ -137,6 +137,26 @@ fn a_core_that_is_never_idle_still_writes_its_log() {
 }
 
 #[test]
+fn a_single_writer_does_not_wait_for_others_because_of_its_lazy_records() {
+    let (_simulation, node) = crate::rig::formatted(1);
+    node.run(0, |env| async move {
+        let disk = open(&env).await;
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        for _ in 0..8 {
+            replica.note_hard_state(HardState { term: 1, vote: 0, commit: 0 }).unwrap();
+        }
+        append(&disk, &replica, 1, 2, 100).await;
+        let before = disk.counters().wal_batches;
+        replica.append(&[entry(2, 1, 100)], None, None).unwrap();
+        for _ in 0..16 {
+            env.yield_now().await;
+        }
+        append(&disk, &replica, 3, 4, 100).await;
+        assert_eq!(disk.counters().wal_batches - before, 2);
+    });
+}
+
+#[test]
 fn confirmations_join_the_next_write() {
     let (_simulation, node) = crate::rig::formatted(1);
     node.run(0, async |env| {

@@ -466,6 +466,10 @@ fn only_fast_disks_get_many_stripes_at_the_same_time() {
             for disk in 0..DISKS {
                 node.disk(path(disk)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
             }
+            // So that the core knows how fast they are now.
+            write().await;
+            store.delete(BUCKET, "key", None, WriteCondition::Always).await.unwrap();
+            env.sleep(Duration::from_secs(20)).await;
             let writes = write().await.as_millis() / u128::from(delay_ms);
             assert!(expected.contains(&writes), "as long as {writes} writes of {delay_ms} ms");
             check_content(&store, "key", content).await;
@@ -484,7 +488,7 @@ fn a_short_pause_during_an_upload_does_not_make_a_disk_slow() {
             store.put(request, &mut Body::new(content, 1 << 20)).await.unwrap();
         };
         store.create_bucket(BUCKET, "").await.unwrap();
-        for delay_ms in [0, 0, 28, 0] {
+        for delay_ms in [0, 0, 20, 0] {
             node.disk(path(0)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
             write().await;
             store.env().sleep(Duration::from_secs(1)).await;

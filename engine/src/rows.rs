@@ -172,6 +172,17 @@ pub fn parse_upload(row: &[u8]) -> Option<(Vec<u8>, UploadId)> {
     Some((key, UploadId::from_bytes(rest[split..].try_into().ok()?)))
 }
 
+/// Where a scan of uploads continues: at this part of the upload in this row. No row has this key.
+pub fn within_upload(row: &[u8], number: u16) -> Bytes {
+    Bytes::from([row, &number.to_be_bytes()[..]].concat())
+}
+
+/// The row and the part number of such a position. `None` for the row of an upload, whose key would have no end without the last two bytes.
+pub fn parse_within_upload(position: &[u8]) -> Option<(Bytes, u16)> {
+    let (row, number) = position.split_last_chunk::<2>()?;
+    parse_upload(row).map(|_| (Bytes::copy_from_slice(row), u16::from_be_bytes(*number)))
+}
+
 /// A part of an upload.
 pub fn part(bucket: BucketId, upload: UploadId, number: u16) -> Bytes {
     row(b'p', bucket, &[upload.as_bytes(), &number.to_be_bytes()])
@@ -629,6 +640,8 @@ mod tests {
                 let row = upload(bucket, key, id);
                 assert_eq!(parse_upload(&row), Some((key.to_vec(), id)));
                 assert!(row >= uploads_from(bucket, key));
+                assert_eq!(parse_within_upload(&row), None);
+                assert_eq!(parse_within_upload(&within_upload(&row, 1)), Some((row.clone(), 1)));
                 rows.push(row);
             }
         }

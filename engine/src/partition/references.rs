@@ -131,7 +131,8 @@ pub(super) async fn find(
     Ok(position(&kept).map(|at| Found::Kept(Box::new(kept), at)))
 }
 
-/// Maximum numbers of rows read and of parts returned for one page.
+/// Maximum numbers of rows read and of parts returned for one page. The parts of its last version are all in it, however many they are. Those of
+/// an upload are not: replies repeat the key for each of them, and must fit a message between nodes.
 const PAGE_ROWS_MAX: usize = 4096;
 const PAGE_PARTS_MAX: usize = 128;
 
@@ -235,7 +236,9 @@ async fn uploads_page(
     on_damage: OnDamage,
 ) -> Result<Page, Refusal> {
     let mut page = Page::default();
-    let mut scan = lead.view.scan(Bound::Included(from), Bound::Excluded(Bytes::from_static(VERSIONS)));
+    let (start, start_number) = rows::parse_within_upload(&from).unwrap_or((from, 0));
+    let mut scan =
+        lead.view.scan(Bound::Included(start.clone()), Bound::Excluded(Bytes::from_static(VERSIONS)));
     for rows in 0.. {
         let Some((row, _)) = next_row(core, group, &mut scan).await? else { break };
         if rows == PAGE_ROWS_MAX || page.parts.len() >= PAGE_PARTS_MAX {
@@ -245,12 +248,16 @@ async fn uploads_page(
         if let (Some(bucket), Some((key, upload))) = (rows::parse_bucket(&row), upload)
             && let Ok(key) = String::from_utf8(key)
         {
-            let (first, last) = (rows::part(bucket, upload, 0), rows::part(bucket, upload, u16::MAX));
+            let first = rows::part(bucket, upload, if row == start { start_number } else { 0 });
+            let last = rows::part(bucket, upload, u16::MAX);
             let mut of_upload = lead.view.scan(Bound::Included(first), Bound::Included(last));
-            while let Some((row, record)) = next_row(core, group, &mut of_upload).await? {
-                let Some(number) = rows::parse_part(&row) else { continue };
+            while let Some((part_row, record)) = next_row(core, group, &mut of_upload).await? {
+                let Some(number) = rows::parse_part(&part_row) else { continue };
+                if page.parts.len() >= PAGE_PARTS_MAX {
+                    return Ok(Page { next: Some(rows::within_upload(&row, number)), ..page });
+                }
                 let record = PartRecord::decode(&record);
-                let Some(record) = on_damage.check(core, group, &row, record, &mut page.damaged)? else {
+                let Some(record) = on_damage.check(core, group, &part_row, record, &mut page.damaged)? else {
                     continue;
                 };
                 if record.part.size > 0 && wanted(&record.part) {

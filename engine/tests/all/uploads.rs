@@ -8,7 +8,7 @@ use crate::model::{
 use crate::verify::{count_rows, stop};
 use buckets_engine::api::{
     CompletePart, CreateUploadRequest, ListUploadsRequest, ObjectError, ObjectLock, SettingsChange,
-    WriteCondition,
+    UploadPartRequest, WriteCondition,
 };
 use buckets_engine::lifecycle::{Lifecycle, LifecycleFilter, LifecycleRule};
 use buckets_engine::node::NodeOptions;
@@ -394,5 +394,41 @@ fn a_lifecycle_rule_overrides_the_maximum_age_of_uploads() {
             store.env().sleep(3 * DAY - AGE_MAX).await;
             assert_eq!(uploads(&store).await, [""; 0]);
         });
+    });
+}
+
+/// Replies repeat the key for each part of an upload. With 10,000 parts and a long key, they would not fit a message between nodes.
+#[test]
+fn a_scan_returns_the_parts_of_a_large_upload_in_several_pages() {
+    const PARTS: u16 = 140;
+    let layout = Layout { cores: 1, coding: Coding::new(1, 1).unwrap(), partitions: 1 };
+    let (_simulation, node) = model::new_node(1, layout);
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let content = Content { seed: 1, len: 100 };
+        let (large, _) = upload(&store, "large", content).await.unwrap();
+        for number in 1..=PARTS {
+            let request = UploadPartRequest {
+                bucket: BUCKET.into(),
+                key: "large".into(),
+                upload: large,
+                number,
+                length: Some(content.len),
+                content_md5: None,
+                checksum: None,
+                customer_key: model::customer_key(content),
+                compression: model::compression(content),
+                etags: model::etags(content),
+            };
+            store.upload_part(request, &mut model::Body::new(content, 9999)).await.unwrap();
+        }
+        // It comes next, and is scanned from its first part.
+        upload(&store, "small", content).await.unwrap();
+        let group = cluster.map.group_for(store.bucket(BUCKET).await.unwrap().id, "large");
+        let first = store.verify(group, None, None, Duration::ZERO).await.unwrap();
+        assert!(first.upload_parts < u64::from(PARTS));
+        let rest = store.verify(group, first.next, None, Duration::MAX).await.unwrap();
+        assert_eq!(first.upload_parts + rest.upload_parts, u64::from(PARTS) + 1);
     });
 }

@@ -35,6 +35,8 @@ const STORE_INTERVAL: Duration = Duration::from_secs(60);
 const PAUSE_FACTOR: u32 = 4;
 /// Shorter pauses are added up.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// A read that begins up to this much late does not delay the next one: an idle core ends long sleeps up to 50 ms late.
+const LATE_MAX: Duration = Duration::from_millis(60);
 /// Pause between two pages of a search for owners, so that other requests come first.
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
 /// The pause after a search takes this many times as long as the search: damage that trickles in must not keep the partitions busy.
@@ -221,8 +223,7 @@ impl Pass<'_> {
             core.map.topology().throttle.bytes_per_second.map_or(u64::MAX, |of_node| of_node / disks);
         let rate = core.options.scrub.bytes_per_second_max.min(throttle).max(1);
         let for_rate = Duration::from_secs_f64(bytes as f64 / rate as f64);
-        let for_others = core.env.now().since(began) * PAUSE_FACTOR;
-        self.next_read = self.next_read.max(began).after(for_rate.max(for_others));
+        self.next_read = plan_next_read(self.next_read, began, core.env.now().since(began), for_rate);
     }
 
     fn advance(&self, position: u64) {
@@ -347,6 +348,13 @@ impl Pass<'_> {
             self.core.env.spawn(repair_damage(core, self.index, disk, scrub));
         }
     }
+}
+
+/// When the read may begin that follows one which was planned for `planned`. `for_rate`: the time in which the rate permits its bytes.
+fn plan_next_read(planned: Instant, began: Instant, took: Duration, for_rate: Duration) -> Instant {
+    let within_rate = planned.max(began.before(LATE_MAX)).after(for_rate);
+    let after_others = planned.max(began).after(took * PAUSE_FACTOR);
+    within_rate.max(after_others)
 }
 
 /// What a scrub has found in the tables of an index.
@@ -547,6 +555,16 @@ async fn first_damage(disk: &Disk, chunk: ChunkId, reads_data: bool) -> Result<O
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_late_timer_does_not_lower_the_rate() {
+        let millis = Duration::from_millis;
+        let at = |time| Instant(0).after(millis(time));
+        let next = |began, took| plan_next_read(at(1000), at(began), millis(took), millis(120));
+        assert_eq!([next(1000, 1), next(1050, 1)], [at(1120); 2]);
+        // Neither is a long interruption made up for, nor does a busy disk get a shorter pause.
+        assert_eq!([next(5000, 1), next(1050, 30)], [at(5060), at(1170)]);
+    }
 
     #[test]
     fn a_failed_search_is_repeated_soon_but_not_all_the_time() {

@@ -3,7 +3,10 @@
 use crate::browsers::{form, signed_by};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, VERSIONED, with_bucket, with_options, with_server};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_admin_api::USAGE_HISTORY_PATH;
+use buckets_engine::api::CustomerKey;
 use buckets_env::sim::DiskFaults;
 use buckets_s3::server::{Options, Serves};
 use serde::Serialize;
@@ -1479,6 +1482,46 @@ fn archives_and_copies_read_nothing_by_conditions_on_listings_and_new_objects() 
             .send(put().header("x-amz-copy-source", "bucket/secret"))
             .await
             .expect_error(403, "AccessDenied");
+    });
+}
+
+const SSE_C: &str = "x-amz-server-side-encryption-customer";
+
+/// Adds the headers for a client's key, whose names begin with `prefix`.
+fn with_key(request: Request, prefix: &str) -> Request {
+    let key = [7; 32];
+    request
+        .header(&format!("{prefix}-algorithm"), "AES256")
+        .header(&format!("{prefix}-key"), &BASE64.encode(key))
+        .header(&format!("{prefix}-key-md5"), &BASE64.encode(CustomerKey::new(key).md5))
+}
+
+/// Runs `test` with a user who may do everything with SSE-C, and nothing without. `/bucket/plain` is not encrypted.
+fn with_user_of_sse_c(test: impl AsyncFn(Client)) {
+    let options = Options { accepts_sse_c_over_http: true, ..Options::default() };
+    with_options(0, options, async |fixture| {
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        root.put("/bucket/plain", "content").await.expect(200);
+        let has_key = json!({ "Null": { "s3:x-amz-server-side-encryption-customer-algorithm": "false" } });
+        put_policy(&fixture, "sse-c", about_bucket("Allow", &["s3:*"], has_key)).await;
+        test(user(&fixture, "alice", &["sse-c"]).await).await;
+    });
+}
+
+#[test]
+fn the_key_for_the_target_of_a_copy_fulfils_no_condition_for_its_source() {
+    with_user_of_sse_c(async |mut alice| {
+        let put = |target: &str| with_key(Request::new("PUT", target), SSE_C);
+        alice.send(put("/bucket/own").body("content")).await.expect(200);
+        let create = with_key(Request::new("POST", "/bucket/copy?uploads"), SSE_C);
+        let upload = alice.send(create).await.expect(200).element("UploadId").unwrap();
+        for target in ["/bucket/copy".to_owned(), format!("/bucket/copy?partNumber=1&uploadId={upload}")] {
+            let copy = |source: &str| put(&target).header("x-amz-copy-source", source);
+            alice.send(copy("bucket/plain")).await.expect_error(403, "AccessDenied");
+            let own = with_key(copy("bucket/own"), "x-amz-copy-source-server-side-encryption-customer");
+            alice.send(own).await.expect(200);
+        }
     });
 }
 

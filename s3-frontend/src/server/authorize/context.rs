@@ -288,6 +288,13 @@ impl<'a> RequestKeys<'a> {
                 Some(is_held) => Some(hold_name(is_held)),
                 None => self.header(key.name, "x-amz-object-lock-legal-hold"),
             },
+            // The source of a copy is read with another key than the one for its target.
+            KeyName::S3XAmzServerSideEncryptionCustomerAlgorithm
+                if self.reads_object
+                    && matches!(call.operation, Operation::CopyObject | Operation::UploadPartCopy) =>
+            {
+                call.header("x-amz-copy-source-server-side-encryption-customer-algorithm")
+            }
             // Elsewhere the header need not be signed, or true.
             KeyName::S3XAmzContentSha256 => call.header("x-amz-content-sha256").filter(|_| {
                 call.signature.is_some_and(|signature| {

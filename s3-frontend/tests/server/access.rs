@@ -1526,6 +1526,18 @@ fn the_key_for_the_target_of_a_copy_fulfils_no_condition_for_its_source() {
 }
 
 #[test]
+fn a_key_that_is_ignored_fulfils_no_condition_on_sse_c() {
+    with_user_of_sse_c(async |mut alice| {
+        let request = |method, target| with_key(Request::new(method, target), SSE_C);
+        alice.send(request("PUT", "/bucket/own").body("content")).await.expect(200);
+        alice.send(request("GET", "/bucket/own")).await.expect(200);
+        for (method, target) in [("GET", "/bucket?archive=tar"), ("DELETE", "/bucket/plain")] {
+            alice.send(request(method, target)).await.expect_error(403, "AccessDenied");
+        }
+    });
+}
+
+#[test]
 fn a_policy_can_demand_that_uploads_in_parts_grant_something() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;

@@ -107,6 +107,21 @@ fn has_effect(name: KeyName, call: &Call<'_>) -> bool {
         }
         // An append fails if the object is encrypted in another way.
         KeyName::S3XAmzServerSideEncryption | KeyName::S3XAmzServerSideEncryptionAwsKmsKeyId => writes_object,
+        // These fail if the client's key is not that of the object or the upload.
+        KeyName::S3XAmzServerSideEncryptionCustomerAlgorithm => {
+            writes_object
+                || matches!(
+                    operation,
+                    Operation::CompleteMultipartUpload
+                        | Operation::GetObject
+                        | Operation::GetObjectAttributes
+                        | Operation::HeadObject
+                        | Operation::ListParts
+                        | Operation::RenameObject
+                        | Operation::UploadPart
+                        | Operation::UploadPartCopy
+                )
+        }
         name if KeyName::OF_NEW_OBJECT.contains(&name) => writes_object && !is_append(),
         _ => true,
     }

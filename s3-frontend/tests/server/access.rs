@@ -312,7 +312,7 @@ fn only_a_condition_on_its_source_makes_a_rename_a_conditional_deletion() {
 fn whoever_may_only_create_objects_deletes_none_with_if_none_match() {
     with_bucket(|fixture, mut root| async move {
         let conditional = json!({
-            "Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket/*",
+            "Effect": "Deny", "NotAction": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*",
             "Condition": {"Null": {"s3:if-none-match": "true"}},
         });
         put_policy(&fixture, "conditional", conditional).await;
@@ -345,6 +345,24 @@ fn whoever_may_only_create_objects_changes_no_tags_or_settings_with_if_none_matc
             alice.send(request).await.expect_error(403, "AccessDenied");
         }
     });
+}
+
+#[test]
+fn whoever_may_only_write_conditionally_reads_nothing() {
+    for header in ["if-none-match", "if-match"] {
+        with_bucket(|fixture, mut root| async move {
+            root.put("/bucket/secret", "content").await.expect(200);
+            let key = format!("s3:{header}");
+            let is_conditional = json!({ "Null": { key: "false" } });
+            put_policy(&fixture, "writer", about_bucket("Allow", &["s3:*"], is_conditional)).await;
+            let mut alice = user(&fixture, "alice", &["writer"]).await;
+            let request = |method, target| Request::new(method, target).header(header, "*");
+            let copy = request("PUT", "/bucket/copy").header("x-amz-copy-source", "bucket/secret");
+            for read in [request("GET", "/bucket/secret"), copy] {
+                alice.send(read).await.expect_error(403, "AccessDenied");
+            }
+        });
+    }
 }
 
 #[test]

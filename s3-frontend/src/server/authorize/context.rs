@@ -90,8 +90,6 @@ fn has_effect(name: KeyName, call: &Call<'_>) -> bool {
                     operation,
                     Operation::CompleteMultipartUpload
                         | Operation::DeleteObject
-                        | Operation::GetObject
-                        | Operation::HeadObject
                         | Operation::RenameObject
                         | Operation::UploadPart
                         | Operation::UploadPartCopy
@@ -346,7 +344,8 @@ impl Context for RequestKeys<'_> {
         }
         // What a request lists or writes does not let it read more than GetObject could.
         let is_of_listing = matches!(key.name, KeyName::S3Delimiter | KeyName::S3MaxKeys | KeyName::S3Prefix);
-        if self.reads_object && (is_of_listing || KeyName::OF_NEW_OBJECT.contains(&key.name)) {
+        let is_of_write = matches!(key.name, KeyName::S3IfMatch | KeyName::S3IfNoneMatch);
+        if self.reads_object && (is_of_listing || is_of_write || KeyName::OF_NEW_OBJECT.contains(&key.name)) {
             return None;
         }
         match key.name {

@@ -776,6 +776,19 @@ def test_what_is_moved_into_a_selected_folder_is_not_moved_again(page, server, s
     assert [one["Key"] for one in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["data/img/1", "img/2"]
 
 
+def test_a_move_warns_of_the_versions_that_it_destroys(page, server, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="k", Body=b"old")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=bucket, Key="k", Body=b"new")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    sign_in(page, server.access_key, server.secret_key)
+    page.goto(f"{CONSOLE}#/buckets/{bucket}")
+    page.get_by_label("Select k", exact=True).check()
+    page.get_by_role("button", name="Copy or move").click()
+    expect(page.get_by_role("dialog")).to_contain_text("deleted permanently")
+    expect(page.get_by_role("dialog")).not_to_contain_text("Old versions stay")
+
+
 def test_restoring_a_version_destroys_no_other(page, server, s3, bucket):
     for status in ("Enabled", "Suspended"):
         s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})

@@ -36,7 +36,6 @@ export default function TransferEntries(props: TransferEntriesProps) {
   const isClosed = useClosed();
   const { from, to } = newNames(entries, prefix, folderPrefix(folder, prefix), name);
   const nowhere = toBucket === bucket ? leadsNowhere(entries, { from, to }) : undefined;
-  const hasVersions = versioning.data === "enabled" || versioning.data === "suspended";
   const participle = isMove ? "moved" : "copied";
 
   const confirm = async () => {
@@ -101,7 +100,11 @@ export default function TransferEntries(props: TransferEntriesProps) {
         />
       )}
       <Text size="sm" c="dimmed">
-        Existing objects are not replaced.{isMove && hasVersions && " Old versions stay where they are."}
+        Existing objects are not replaced.
+        {isMove && versioning.data === "enabled" && " Old versions stay where they are."}
+        {isMove &&
+          versioning.data === "suspended" &&
+          " Old versions that were written while versioning was off are deleted permanently."}
       </Text>
       {done !== undefined && (
         <Text size="sm" role="status">

@@ -4,7 +4,7 @@
 use crate::model::{self, BUCKET, Content, Layout, keep_versions, put, put_into};
 use buckets_engine::api::{
     ConfirmLead, Deletion, Event, EventDetails, EventHandler, EventKind, ListEntry, ListRequest,
-    Notifications, ObjectError, Requester, SettingsChange, Versioning, WriteCondition,
+    ListUploadsRequest, Notifications, ObjectError, Requester, SettingsChange, Versioning, WriteCondition,
 };
 use buckets_engine::format::DiskSizes;
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule, NoncurrentExpiration};
@@ -765,6 +765,28 @@ fn a_change_feed_has_nothing_of_before_it_was_switched_on() {
         let page = store.feed(BUCKET, None, 100).await.unwrap().unwrap();
         assert_eq!(page.changes.iter().map(|change| change.key.as_str()).collect::<Vec<_>>(), ["late"]);
         assert_eq!(store.feed(BUCKET, position.as_ref(), 100).await, Ok(None));
+    });
+}
+
+/// The new one may belong to another account.
+#[test]
+fn a_request_for_a_removed_bucket_sees_no_changes_or_uploads_of_a_new_one_of_its_name() {
+    let (_simulation, node) = model::new_node(0, layout());
+    model::start(&node, layout()).run(0, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        let of_first = store.only(store.bucket(BUCKET).await.unwrap().id);
+        store.delete_bucket(BUCKET).await.unwrap();
+        store.create_bucket(BUCKET, "").await.unwrap();
+        notify(&store, true).await;
+        let (upload, _) = model::upload(&store, "key", Content { seed: 1, len: 1 }).await.unwrap();
+        for (store, error) in [(&store, None), (&of_first, Some(ObjectError::NoSuchBucket))] {
+            let uploads = ListUploadsRequest { max_uploads: 10, ..ListUploadsRequest::default() };
+            assert_eq!(store.list_uploads(BUCKET, uploads).await.err(), error);
+            assert_eq!(store.list_parts(BUCKET, "key", upload, 0, 10).await.err(), error);
+            assert_eq!(store.upload_settings(BUCKET, "key", upload).await.err(), error);
+            assert_eq!(store.feed(BUCKET, None, 10).await.err(), error);
+            assert_eq!(store.feed_end(BUCKET).await.err(), error);
+        }
     });
 }
 

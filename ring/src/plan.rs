@@ -407,7 +407,8 @@ impl TopologyJson {
         let moving = &mut of_partition.place_mut(place)?.moving;
         let over = moving.filter(|moving| moving.since == since && moving.phase == phase)?;
         let is_dropped = phase == MovePhase::Dropping || over.from.is_none();
-        *moving = Some(Move { phase: MovePhase::Dropping, ..over }).filter(|_| !is_dropped);
+        *moving =
+            Some(Move { phase: MovePhase::Dropping, may_lack_chunks: false, ..over }).filter(|_| !is_dropped);
         of_partition.settled = of_partition.settled.max(since);
         if is_dropped {
             next.remove_drained();
@@ -568,7 +569,7 @@ impl TopologyJson {
             let sources = self.sources(partition);
             let places = self.partitions[partition].all_places_mut().zip(sources);
             for (place, from) in places.filter(|(place, _)| place.disk == lost) {
-                let moving = Move { from, since: generation, phase: MovePhase::Copying, goes_back: false };
+                let moving = Move { may_lack_chunks: true, ..Move::begin(from, generation) };
                 *place = Place { disk: number, moving: Some(moving) };
             }
         }

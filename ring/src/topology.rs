@@ -175,6 +175,15 @@ pub struct Move {
     pub phase: MovePhase,
     /// An earlier move was cancelled. The disk had the place before `from`, and lacks only what was written since.
     pub goes_back: bool,
+    /// Chunks may be on neither disk, because a third one had them and is lost. Only while copying.
+    pub may_lack_chunks: bool,
+}
+
+impl Move {
+    /// A move that begins in generation `since`. `from` has all chunks of the place.
+    pub fn begin(from: Option<u16>, since: u64) -> Move {
+        Move { from, since, phase: MovePhase::Copying, goes_back: false, may_lack_chunks: false }
+    }
 }
 
 /// The place of one chunk of each object in a partition.
@@ -679,6 +688,18 @@ impl Place {
     pub fn disks(&self) -> impl Iterator<Item = u16> + use<> {
         [Some(self.disk), self.moving.and_then(|moving| moving.from)].into_iter().flatten()
     }
+
+    /// Whether its disk does not have all chunks yet.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.moving.is_some_and(|moving| moving.phase == MovePhase::Copying)
+    }
+
+    /// The place after it was sent back to the disk `former` in generation `since`.
+    pub(crate) fn reversed(&self, former: u16, since: u64) -> Place {
+        let may_lack_chunks = self.moving.is_some_and(|moving| moving.may_lack_chunks);
+        let moving = Move { goes_back: true, may_lack_chunks, ..Move::begin(Some(self.disk), since) };
+        Place { disk: former, moving: Some(moving) }
+    }
 }
 
 fn contradiction(what: impl Into<String>) -> TopologyError {
@@ -730,7 +751,7 @@ mod tests {
         for line in [
             r#"{"capacity": 1099511627776, "endpoint": "/disk1-2", "number": 6, "state": "removed", "uuid": "#,
             "\n    {\"disks\": [4, 5, 8, 7], \"settled\": 1},\n",
-            r#"{"from": null, "partition": 4, "phase": "copying", "place": 2, "since": 2}"#,
+            r#"{"from": null, "mayLackChunks": true, "partition": 4, "phase": "copying", "place": 2, "since": 2}"#,
         ] {
             assert!(text.contains(line), "{line} is not in\n{text}");
         }

@@ -48,6 +48,9 @@ fn summary(info: &ServerInfo) -> String {
                 count(unknown.into(), "partition")
             )
         }
+        0 if not_ok == 0 && info.repairs.is_some_and(|repairs| repairs.places_in_doubt() > 0) => {
+            ", but disks still look for chunks that objects may lack".to_owned()
+        }
         0 => String::new(),
         1 => " once 1 part of an object is repaired".to_owned(),
         parts => format!(" once {parts} parts of objects are repaired"),

@@ -46,7 +46,7 @@ pub(crate) fn server_info(status: &NodeStatus, topology: &TopologyJson) -> Serve
     let mut scrubs = sets.iter().flat_map(|set| &set.disks).filter_map(|disk| disk.scrub.as_ref());
     if repairs.parts_lacking() > 0 || scrubs.any(|scrub| scrub.damaged_chunks > 0) {
         sets.iter_mut().for_each(|set| set.verdict = set.verdict.max(Verdict::Degraded));
-    } else if repairs.is_complete() {
+    } else if repairs.is_complete() && repairs.places_in_doubt() == 0 {
         // The number of objects with chunks on a disk that is not well is not known.
         let is_well = |set: &&mut SetInfo| set.disks.iter().all(|disk| disk.condition == DiskCondition::Ok);
         sets.iter_mut().filter(is_well).for_each(|set| set.degraded_objects = Some(0));
@@ -54,9 +54,7 @@ pub(crate) fn server_info(status: &NodeStatus, topology: &TopologyJson) -> Serve
     let nodes = status.nodes.iter().filter(|node| !node.name.is_empty());
     let nodes: Vec<NodeInfo> = nodes.map(|node| node_info(node, topology)).collect();
     let unreadable: Vec<String> = reports(status).flat_map(|report| report.unreadable.clone()).collect();
-    // A place that was moving to a lost disk seems only to move, but lacks what was written to that disk.
-    let has_lost_disk = sets.iter().flat_map(|set| &set.disks).any(|disk| disk.lost);
-    let may_lack_chunks = repairs.partitions_unknown > 0 || has_lost_disk && repairs.places_unlisted > 0;
+    let may_lack_chunks = repairs.partitions_unknown > 0 || repairs.places_in_doubt() > 0;
     let of_objects = match unreadable.is_empty() {
         true if may_lack_chunks => Verdict::Degraded,
         true => Verdict::Safe,
@@ -186,6 +184,7 @@ fn repairs_of(counters: &CoreCounters) -> RepairInfo {
         parts_to_move: counters.parts_to_move,
         more_parts: counters.repairs_uncounted + counters.places_unlisted > 0,
         places_unlisted: counters.places_unlisted,
+        places_only_moving: counters.places_only_moving,
         bytes_to_repair: counters.bytes_to_repair,
         bytes_per_second: counters.repair_bytes_per_second,
         chunks_repaired: counters.chunks_repaired,
@@ -694,15 +693,16 @@ mod tests {
             unread.summary.ends_with(", but 4 partitions did not report yet whether objects lack chunks")
         );
 
-        let verdict = |places_unlisted, is_lost| {
-            let counters = CoreCounters { places_unlisted, ..CoreCounters::default() };
+        let info = |places_unlisted, places_only_moving| {
+            let counters = CoreCounters { places_unlisted, places_only_moving, ..CoreCounters::default() };
             let status = status(NodeState::Up, Some(NodeReport { counters, ..NodeReport::default() }));
-            let mut topology = topology();
-            topology.sets[0].disks[3].is_lost = is_lost;
-            server_info(&status, &topology).verdict
+            crate::attention::explained(server_info(&status, &topology()))
         };
-        assert_eq!(verdict(1, true), Verdict::Degraded);
-        assert_eq!([verdict(0, true), verdict(1, false)], [Verdict::Safe; 2]);
+        // No disk is listed as lost: it was replaced or removed.
+        let in_doubt = info(2, 1);
+        assert_eq!((in_doubt.verdict, in_doubt.sets[0].degraded_objects), (Verdict::Degraded, None));
+        assert!(in_doubt.summary.ends_with(", but disks still look for chunks that objects may lack"));
+        assert_eq!([info(0, 0).verdict, info(2, 2).verdict], [Verdict::Safe; 2]);
     }
 
     /// Two disks take over places of a lost one, and the chunk table of the first is damaged.
@@ -712,8 +712,7 @@ mod tests {
         for (partition, disk) in [(0, 0), (1, 1)] {
             let mut places = topology.partitions[partition].places.iter_mut();
             let taken_over = places.find(|place| place.disk == disk).unwrap();
-            taken_over.moving =
-                Some(Move { from: None, since: 1, phase: MovePhase::Copying, goes_back: false });
+            taken_over.moving = Some(Move::begin(None, 1));
         }
         let mut status = status(NodeState::Up, None);
         let shown = |status: &NodeStatus| {

@@ -36,8 +36,7 @@ fn drain_state(info: &ServerInfo, node: &NodeInfo) -> DrainState {
         (NodeCondition::Up, Some(_)) => DrainState::NotDrained,
         (NodeCondition::Draining, Some(0)) => {
             // An object that lacks chunks might not be readable without those of this node.
-            // A place that only moves may lack some, too: those that were written to an earlier new disk, which was lost.
-            let is_known = |repairs: &RepairInfo| repairs.is_complete() && repairs.places_unlisted == 0;
+            let is_known = |repairs: &RepairInfo| repairs.is_complete() && repairs.places_in_doubt() == 0;
             let known = info.repairs.filter(is_known);
             match known.map(|repairs| repairs.parts_lacking()) {
                 Some(0) => DrainState::Drained,
@@ -348,6 +347,8 @@ mod tests {
         assert_eq!(drain(draining, Some(0), Some(unread)), DrainState::Repairing { parts: None });
         let unlisted = RepairInfo { places_unlisted: 1, ..moving };
         assert_eq!(drain(draining, Some(0), Some(unlisted)), DrainState::Repairing { parts: None });
+        let only_moving = RepairInfo { places_only_moving: 1, ..unlisted };
+        assert_eq!(drain(draining, Some(0), Some(only_moving)), DrainState::Drained);
         assert_eq!(drain(draining, Some(0), None), DrainState::Repairing { parts: None });
     }
 }

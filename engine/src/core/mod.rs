@@ -262,22 +262,26 @@ impl Core {
             counters.disks.insert(*index, disk.counters());
             // A read-only disk lists nothing any more, so its number would stay for ever.
             if self.is_open(*index, disk) {
-                counters.places_unlisted += self.places_unlisted(*index);
+                self.count_unlisted(*index, &mut counters);
             }
         }
         counters
     }
 
-    /// How many places of a disk may lack chunks whose repair is not queued yet. A move counts before the disk has noticed it: that can take
+    /// Counts the places of which a disk may lack chunks whose repair is not queued yet. A move counts before the disk has noticed it: that can take
     /// as long as a scan for moved chunks.
-    fn places_unlisted(&self, disk: DiskIndex) -> u64 {
+    fn count_unlisted(&self, disk: DiskIndex, counters: &mut CoreCounters) {
         let progress = &self.partitions.progress;
         let mut moves = self.map.incoming_moves(disk);
         if let Some(listed) = progress.listed_moves.borrow().get(&disk) {
             moves.retain(|incoming| !listed.contains(&incoming.name()));
         }
         let damaged = progress.unlisted.borrow().get(&disk).copied().unwrap_or(0);
-        damaged.max(moves.len() as u64)
+        counters.places_unlisted += damaged.max(moves.len() as u64);
+        if damaged == 0 {
+            moves.retain(|incoming| self.map.only_moves(incoming.partition, incoming.place));
+            counters.places_only_moving += moves.len() as u64;
+        }
     }
 
     /// Takes a disk out of service and stops its replicas.

@@ -223,6 +223,17 @@ impl NodeMap {
         moving.is_copying && generation < moving.since && is_lost
     }
 
+    /// Whether a place moves, and its two disks are known to have all chunks for which no repair is queued.
+    pub(crate) fn only_moves(&self, partition: u16, place: u8) -> bool {
+        let topology = self.topology.load();
+        let is_well =
+            |disk: DiskIndex| self.disk(disk).state() == DiskState::InService && !self.disk(disk).is_lost();
+        topology.partitions[usize::from(partition)].place(place).is_some_and(|place| {
+            let is_plain = |moving: Move| !moving.may_lack_chunks && moving.from.is_some();
+            place.moving.is_some_and(is_plain) && place.disks().all(is_well)
+        })
+    }
+
     /// The chunks of a part that its writer put on disks whose places have moved since. Bit `i` is chunk `i`.
     pub(crate) fn left_behind(&self, placement: &Placement) -> u32 {
         let is_left = |place: &u8| {

@@ -247,7 +247,8 @@ mod tests {
             (None, (1 << 30) - 1, MovePhase::Copying, false),
             (Some(0xfffe), 12, MovePhase::Dropping, false),
         ] {
-            shared.set(&Place { disk: 0xfffe, moving: Some(Move { from, since, phase, goes_back }) });
+            let moving = Move { phase, goes_back, ..Move::begin(from, since) };
+            shared.set(&Place { disk: 0xfffe, moving: Some(moving) });
             let is_copying = phase == MovePhase::Copying;
             let moving = Some(MoveNow { from, since: since as u32, is_copying, goes_back });
             assert_eq!(shared.get(), PlaceNow { disk: 0xfffe, moving });

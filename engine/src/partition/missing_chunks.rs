@@ -73,22 +73,34 @@ async fn find_lost(
     disk: DiskIndex,
     found: &BTreeMap<ObjectId, (ChunkOwner, Part, u8)>,
 ) -> BTreeSet<ObjectId> {
-    let mut of_sources: BTreeMap<DiskIndex, Vec<ChunkId>> = BTreeMap::new();
+    // By the former disk, and by whether the place only moves.
+    let mut of_sources: BTreeMap<(DiskIndex, bool), Vec<ChunkId>> = BTreeMap::new();
     for (object, (_, Part { placement, .. }, number)) in found {
-        let place = core.map.place(placement.partition, placement.disks[usize::from(*number)]);
+        let place = placement.disks[usize::from(*number)];
+        let only_moves = core.map.only_moves(placement.partition, place);
+        let place = core.map.place(placement.partition, place);
         // If there is no other disk, or it cannot be read, the chunk counts as lost in any case.
         let source =
             place.and_then(|place| place.moving?.from).filter(|source| core.map.is_readable(*source));
         if let Some(source) = source {
-            of_sources.entry(source).or_default().push(ChunkId { object: *object, number: *number });
+            of_sources
+                .entry((source, only_moves))
+                .or_default()
+                .push(ChunkId { object: *object, number: *number });
         }
     }
     let mut lost = BTreeSet::new();
-    for (source, chunks) in of_sources {
+    for ((source, only_moves), chunks) in of_sources {
         // The place may go back to a disk that has most of them.
-        let on_neither = async { lacked_by(core, disk, lacked_by(core, source, chunks).await?).await };
-        // This only decides what comes first: a disk that is slow has to be evacuated all the same.
-        let Some(Ok(on_neither)) = core.env.timeout(SOURCE_TIMEOUT, on_neither).await else { continue };
+        let on_neither =
+            async { lacked_by(core, disk, lacked_by(core, source, chunks.clone()).await?).await };
+        let answer = core.env.timeout(SOURCE_TIMEOUT, on_neither).await;
+        // A disk that is slow has to be evacuated all the same.
+        let on_neither = match answer {
+            Some(Ok(on_neither)) => on_neither,
+            _ if only_moves => continue,
+            _ => chunks,
+        };
         lost.extend(on_neither.into_iter().map(|chunk| chunk.object));
     }
     lost

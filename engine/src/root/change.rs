@@ -481,7 +481,7 @@ mod tests {
         let mut topology = TopologyJson::found(DeploymentId::from_random([1; 16]), vec![set], partitions);
         let (from, since, phase) = (Some(u16::MAX), 1_000_000, MovePhase::Copying);
         for place in topology.partitions.iter_mut().flat_map(|partition| &mut partition.places[..16]) {
-            place.moving = Some(Move { from, since, phase, goes_back: false });
+            place.moving = Some(Move { from, since, phase, goes_back: false, may_lack_chunks: true });
         }
         assert_eq!(put_topology(&mut WriteBatch::new(), &topology), Ok(()));
     }

@@ -114,9 +114,7 @@ impl Partition {
         let mut returned = Vec::new();
         for place in self.places.iter_mut().filter(|place| place.former_disk() != place.disk) {
             let [new, former] = [place.disk, place.former_disk()];
-            let moving =
-                Move { from: Some(new), since: generation, phase: MovePhase::Copying, goes_back: true };
-            *place = Place { disk: former, moving: Some(moving) };
+            *place = place.reversed(former, generation);
             returned.push([new, former]);
         }
         returned

@@ -39,12 +39,14 @@ impl TopologyJson {
             let left_of = |(generation, was_away): (u64, bool)| {
                 let holder = |place: &Place| match place.moving {
                     // Until then it was moving to another disk, which was lost with what was written meanwhile.
-                    Some(Move { phase: MovePhase::Copying, since, from: Some(from), goes_back: false })
-                        if (first..since).contains(&generation) && is_there(&from) =>
-                    {
-                        None
-                    }
-                    Some(Move { phase: MovePhase::Copying, since, from, goes_back })
+                    Some(Move {
+                        phase: MovePhase::Copying,
+                        since,
+                        from: Some(from),
+                        goes_back: false,
+                        ..
+                    }) if (first..since).contains(&generation) && is_there(&from) => None,
+                    Some(Move { phase: MovePhase::Copying, since, from, goes_back, .. })
                         if generation < since && (was_away || !goes_back) =>
                     {
                         from
@@ -116,7 +118,9 @@ impl TopologyJson {
             let has_room = |disk: &TopologyDisk| self.has_room_in_domain(partition, number, disk, limit);
             self.sets[set].is_uneven |= !self.disk(taker).is_some_and(has_room);
             takers.note(taker);
-            let moving = Move { from, since: generation, phase: MovePhase::Copying, goes_back: false };
+            // Only a lost disk that was complete has everything if it returns.
+            let may_lack_chunks = lost_place.place.is_copying() || from != Some(disk);
+            let moving = Move { may_lack_chunks, ..Move::begin(from, generation) };
             if let Some(place) = self.partitions[partition].place_mut(number) {
                 *place = Place { disk: taker, moving: Some(moving) };
             }
@@ -183,9 +187,7 @@ impl TopologyJson {
         self.sets[set].is_uneven = true;
         for (partition, number) in back {
             if let Some(place) = self.partitions[partition].place_mut(number) {
-                let from = Some(place.disk);
-                let moving = Move { from, since: generation, phase: MovePhase::Copying, goes_back: true };
-                *place = Place { disk, moving: Some(moving) };
+                *place = place.reversed(disk, generation);
             }
         }
     }

@@ -185,8 +185,7 @@ impl TopologyJson {
             let is_complete =
                 |place: &&mut Place| place.moving.is_none_or(|moving| moving.phase == MovePhase::Dropping);
             let place = place.filter(is_complete).filter(|place| place.disk == *from);
-            let from = Some(*from);
-            let moving = Move { from, since: generation, phase: MovePhase::Copying, goes_back: false };
+            let moving = Move::begin(Some(*from), generation);
             *place.ok_or(PlanError::Outdated)? = Place { disk: *to, moving: Some(moving) };
         }
         if !rebalancing.moves.is_empty() {

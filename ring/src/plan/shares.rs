@@ -9,8 +9,7 @@ use crate::endpoint::NodeAddress;
 use crate::placement::preferred_leader;
 use crate::spread::{SetDisks, fullness};
 use crate::topology::{
-    FailureDomain, MemberState, Move, MovePhase, NodeLabels, Partition, Place, TopologyDisk, TopologyJson,
-    TopologySet,
+    FailureDomain, MemberState, Move, NodeLabels, Partition, Place, TopologyDisk, TopologyJson, TopologySet,
 };
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -558,12 +557,9 @@ impl TopologyJson {
             let disk = new.remove(0);
             old.remove(0);
             leads[usize::from(disk)] += usize::from(place == leading);
-            let moving = Move {
-                from: Some(places[place].disk).filter(|from| !removed.contains(from)),
-                since: generation,
-                phase: MovePhase::Copying,
-                goes_back: false,
-            };
+            let from = Some(places[place].disk).filter(|from| !removed.contains(from));
+            let moving =
+                Move { may_lack_chunks: places[place].is_copying(), ..Move::begin(from, generation) };
             // Nothing has to move to a new place.
             places[place] = Place { disk, moving: Some(moving).filter(|_| place < placed) };
         }

@@ -158,7 +158,7 @@ fn a_new_set_takes_its_share_and_leaders_stay_spread() {
     for partition in moved {
         let was = disks(&before, partition);
         for (place, was) in next.partitions[partition].places.iter().zip(was) {
-            let moving = Move { from: Some(was), since: 2, phase: MovePhase::Copying, goes_back: false };
+            let moving = Move::begin(Some(was), 2);
             assert_eq!((place.disk / 4, place.moving), (2, Some(moving)));
         }
     }
@@ -483,12 +483,45 @@ fn others_take_the_places_of_a_lost_disk_until_it_is_back() {
     );
 }
 
+#[test]
+fn a_move_may_lack_chunks_once_its_new_disk_was_lost() {
+    let after = |topology: &TopologyJson, change: Change| topology.after(&change).unwrap();
+    let marked =
+        |topology: &TopologyJson| topology.moves().filter(|(.., moving)| moving.may_lack_chunks).count();
+    // One place moves, and another disk is free.
+    let mut moving = six_disks();
+    let used = disks(&moving, 0);
+    let (source, target) = (used[0], (0..6).find(|disk| !used.contains(disk)).unwrap());
+    moving.partitions[0].places[0] =
+        Place { disk: target, moving: Some(Move::begin(Some(source), moving.generation)) };
+    let of_place = |topology: &TopologyJson| topology.partitions[0].places[0].moving.unwrap();
+    let cancelled = after(&moving, Change::CancelMoves);
+    assert_eq!(marked(&cancelled), 0);
+
+    let replace = Change::ReplaceDisk { old: moving.disk(target).unwrap().uuid, new: new_disk(0, 9) };
+    let replaced = after(&moving, replace);
+    let lost = after(&moving, Change::LoseDisks { disks: vec![target] });
+    let removed = after(&lost, Change::RemoveDisks { disks: vec![target] });
+    let returned = after(&lost, Change::ReadmitDisk { disk: target });
+    let reversed = after(&replaced, Change::CancelMoves);
+    assert!(of_place(&reversed).goes_back);
+    for topology in [&replaced, &lost, &removed, &returned, &reversed] {
+        assert!(of_place(topology).from.is_some() && of_place(topology).may_lack_chunks);
+    }
+    assert_eq!(TopologyJson::parse(&replaced.to_bytes()), Ok(replaced.clone()));
+    let copied = replaced.after_phase(0, 0, replaced.generation, MovePhase::Copying).unwrap();
+    assert!(!of_place(&copied).may_lack_chunks);
+
+    // A complete disk and the one that stood in for it have everything.
+    let away = after(&six_disks(), Change::LoseDisks { disks: vec![1] });
+    assert_eq!(marked(&after(&away, Change::ReadmitDisk { disk: 1 })), 0);
+}
+
 /// Disk 0 has returned, and disk 4 stood in for it. Meanwhile another place has begun to move from disk 1 to disk 5.
 #[test]
 fn objects_of_all_times_need_their_disks_while_places_move() {
     let mut topology = changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
-    let moving =
-        |from, since, goes_back| Some(Move { from: Some(from), since, phase: MovePhase::Copying, goes_back });
+    let moving = |from, since, goes_back| Some(Move { goes_back, ..Move::begin(Some(from), since) });
     let places = [(0, moving(4, 9, true)), (5, moving(1, 8, false)), (2, None), (3, None)];
     topology.partitions.truncate(1);
     topology.partitions[0].places = places.map(|(disk, moving)| Place { disk, moving }).to_vec();

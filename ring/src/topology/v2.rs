@@ -123,6 +123,8 @@ struct Move {
     phase: MovePhase,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     goes_back: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    may_lack_chunks: bool,
 }
 
 impl File {
@@ -158,8 +160,8 @@ impl File {
             former: partition.former.as_ref().map(former),
         };
         let moves = topology.moves().map(|(partition, place, moving)| {
-            let super::Move { from, since, phase, goes_back } = moving;
-            Move { partition, place, from, since, phase, goes_back }
+            let super::Move { from, since, phase, goes_back, may_lack_chunks } = moving;
+            Move { partition, place, from, since, phase, goes_back, may_lack_chunks }
         });
         File {
             version: VERSION,
@@ -224,11 +226,11 @@ impl File {
         if let Some(at) = partitions.iter().position(|of| of.first_place > super::PLACES_MAX) {
             return Err(contradiction(format!("partition {at} numbers its places in a wrong way")));
         }
-        for Move { partition, place, from, since, phase, goes_back } in self.moves {
+        for Move { partition, place, from, since, phase, goes_back, may_lack_chunks } in self.moves {
             let of_partition = partitions.get_mut(usize::from(partition));
             match of_partition.and_then(|of_partition| of_partition.place_mut(place)) {
                 Some(Place { moving: moving @ None, .. }) => {
-                    *moving = Some(super::Move { from, since, phase, goes_back })
+                    *moving = Some(super::Move { from, since, phase, goes_back, may_lack_chunks })
                 }
                 _ => {
                     let what = format!("place {place} of partition {partition} moves twice, or is not in it");

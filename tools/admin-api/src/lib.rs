@@ -459,6 +459,8 @@ pub struct RepairInfo {
     pub more_parts: bool,
     /// Places on new disks for which not all parts are known yet. These are missing here, also in the bytes.
     pub places_unlisted: u64,
+    /// Those of them that lack no chunks: these only move between disks that are well.
+    pub places_only_moving: u64,
     /// Bytes of the chunks to be written, also for parts that are not counted.
     pub bytes_to_repair: u64,
     /// Bytes of chunks that are written per second, on average in the last half a minute.
@@ -485,6 +487,11 @@ impl RepairInfo {
     /// Whether nothing is missing in these sums.
     pub fn is_complete(&self) -> bool {
         self.nodes_unknown == 0 && self.partitions_unknown == 0
+    }
+
+    /// Places in which parts may lack chunks that are not counted yet.
+    pub fn places_in_doubt(&self) -> u64 {
+        self.places_unlisted.saturating_sub(self.places_only_moving)
     }
 
     /// Parts of objects known to lack chunks.

@@ -473,6 +473,31 @@ fn a_place_may_lack_chunks_from_the_moment_that_it_moves() {
     });
 }
 
+/// An object is written while a place moves. The new disk is lost with its chunk, and another one takes the place.
+#[test]
+fn a_place_does_not_count_as_only_moving_after_its_new_disk_is_lost() {
+    let plan = Plan { nodes: 1, cores: 1, disks_per_node: 5, coding: Coding::new(2, 1).unwrap() };
+    run_partition(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        let content = Content { seed: 3, len: 200_000 };
+        put(&store, "before", content, WriteCondition::Always).await.unwrap();
+        let paused = Throttle { paused: true, ..Throttle::default() };
+        store.change_topology(Change::SetThrottle(paused)).await.unwrap();
+        let holder = || store.topology().partitions[0].places[2].disk;
+        store.change_topology(Change::RemoveDisks { disks: vec![holder()] }).await.unwrap();
+        let known = counters(nodes).await;
+        assert_eq!(known.places_only_moving, known.places_unlisted);
+        assert!(known.places_only_moving + known.parts_to_move > 0, "{known:?}");
+
+        env.sleep(Duration::from_secs(5)).await;
+        put(&store, "meanwhile", content, WriteCondition::Always).await.unwrap();
+        store.change_topology(Change::LoseDisks { disks: vec![holder()] }).await.unwrap();
+        let known = counters(nodes).await;
+        assert_eq!(known.places_only_moving, 0);
+        assert!(known.places_unlisted > 0 || known.parts_to_repair > known.parts_to_move, "{known:?}");
+    });
+}
+
 /// The directories with the chunks of the only object on a node, by the numbers of the chunks.
 async fn paths_of_chunks(env: &Env, store: &Store) -> BTreeMap<u8, String> {
     // Until the disks know that the chunks belong to it.

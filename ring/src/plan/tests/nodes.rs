@@ -54,7 +54,7 @@ fn a_set_is_spread_again_if_a_place_returns_to_a_node_that_has_another() {
     moving.generation = 2;
     let places = &mut moving.partitions[0].places;
     *places = [4, 1, 2].map(|disk| Place { disk, moving: None }).to_vec();
-    places[0].moving = Some(Move { from: Some(0), since: 2, phase: MovePhase::Copying, goes_back: false });
+    places[0].moving = Some(Move::begin(Some(0), 2));
     let relieved = moving.after(&Change::RelieveDisks { disks: vec![4], room: Vec::new() }).unwrap();
     assert_eq!((most_at_a_node(&relieved), relieved.sets[0].is_uneven), (2, true));
 }

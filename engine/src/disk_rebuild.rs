@@ -95,7 +95,8 @@ pub(crate) async fn maintain(core: Rc<Core>, index: DiskIndex, disk: Disk, damag
 /// Rebuilds all chunks of a disk whose chunk table was damaged.
 async fn restore(core: &Rc<Core>, index: DiskIndex, disk: &Disk, mut rebuild: RebuildProgress) {
     tracing::warn!(disk = %disk.path().display(), "the disk lacks chunks: rebuilding them");
-    let groups = core.map.partitions_on(index);
+    // What it has lost of places that move away is written to their new disks.
+    let groups = core.map.partitions_with_chunks_on(index);
     let mut next = Some(partition::first_page());
     while let Some(group) = groups.iter().find(|group| !rebuild.listed.contains(group)) {
         if !core.is_open(index, disk) {
@@ -119,7 +120,7 @@ async fn restore(core: &Rc<Core>, index: DiskIndex, disk: &Disk, mut rebuild: Re
         }
     }
     note_unlisted(core, index, 0);
-    for group in groups {
+    for group in core.map.partitions_on(index) {
         while are_repairs_pending(core, group, index).await {
             core.env.sleep(CHECK_INTERVAL).await;
             if !core.is_open(index, disk) {

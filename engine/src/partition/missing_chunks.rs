@@ -30,7 +30,7 @@ const PAGE_REPAIRS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 1024 };
 const SOURCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Queues what the disk lacks for repair, for one page of records: of the places that it took over in generation `before`, or
-/// of all. The reply says where to continue.
+/// of all, also those that it keeps until another disk has them. The reply says where to continue.
 pub(super) async fn enqueue_repairs(
     core: &Rc<Core>,
     group: GroupId,
@@ -49,19 +49,22 @@ pub(super) async fn enqueue_repairs(
         let moving = core.map.place(part.placement.partition, place).and_then(|place| place.moving);
         part.placement.generation < before && moving.is_some_and(|moving| moving.since == before)
     };
+    let chunk_of = |part: &Part| match before {
+        Some(_) => chunk_on(core, part, disk),
+        None => chunk_kept_on(core, part, disk),
+    };
     let is_wanted = |part: &Part| {
-        let chunk = chunk_on(core, part, disk);
-        chunk.is_some_and(|chunk| before.is_none_or(|before| is_incoming(part, chunk, before)))
+        chunk_of(part).is_some_and(|chunk| before.is_none_or(|before| is_incoming(part, chunk, before)))
     };
     let Page { parts, next, .. } =
         references::page(core, &lead, group, from, is_wanted, OnDamage::Skip).await?;
     let mut found = BTreeMap::new();
     for (owner, part) in parts {
-        if let Some(chunk) = chunk_on(core, &part, disk) {
+        if let Some(chunk) = chunk_of(&part) {
             found.insert(part.object, (owner, part, chunk));
         }
     }
-    let lost = find_lost(core, disk, &found).await;
+    let lost = find_lost(core, &found).await;
     add_repair_rows(core, &lead, group, found, &lost).await?;
     Ok(Reply::NextPage(next))
 }
@@ -70,27 +73,26 @@ pub(super) async fn enqueue_repairs(
 /// written. They are repaired first.
 async fn find_lost(
     core: &Rc<Core>,
-    disk: DiskIndex,
     found: &BTreeMap<ObjectId, (ChunkOwner, Part, u8)>,
 ) -> BTreeSet<ObjectId> {
-    // By the former disk, and by whether the place only moves.
-    let mut of_sources: BTreeMap<(DiskIndex, bool), Vec<ChunkId>> = BTreeMap::new();
+    // By the former and the new disk, and by whether the place only moves.
+    let mut of_sources: BTreeMap<(DiskIndex, DiskIndex, bool), Vec<ChunkId>> = BTreeMap::new();
     for (object, (_, Part { placement, .. }, number)) in found {
         let place = placement.disks[usize::from(*number)];
         let only_moves = core.map.only_moves(placement.partition, place);
-        let place = core.map.place(placement.partition, place);
+        let Some(place) = core.map.place(placement.partition, place) else { continue };
         // If there is no other disk, or it cannot be read, the chunk counts as lost in any case.
         let source =
-            place.and_then(|place| place.moving?.from).filter(|source| core.map.is_readable(*source));
+            place.moving.and_then(|moving| moving.from).filter(|source| core.map.is_readable(*source));
         if let Some(source) = source {
             of_sources
-                .entry((source, only_moves))
+                .entry((source, place.disk, only_moves))
                 .or_default()
                 .push(ChunkId { object: *object, number: *number });
         }
     }
     let mut lost = BTreeSet::new();
-    for ((source, only_moves), chunks) in of_sources {
+    for ((source, disk, only_moves), chunks) in of_sources {
         // The place may go back to a disk that has most of them.
         let on_neither =
             async { lacked_by(core, disk, lacked_by(core, source, chunks.clone()).await?).await };
@@ -141,10 +143,7 @@ pub(super) async fn find_owners(
     core.confirm_leader(group, lead.term).await?;
     let mut owners: Vec<(ChunkOwner, Vec<ChunkId>)> = Vec::new();
     for (owner, part) in parts {
-        let Placement { partition, generation, disks, .. } = &part.placement;
-        let may_have = |place: &u8| core.map.may_have(disk, *partition, *place, *generation);
-        let Some(number) = disks.iter().position(may_have).filter(|_| part.size > 0) else { continue };
-        let number = number as u8;
+        let Some(number) = chunk_kept_on(core, &part, disk) else { continue };
         let chunk = ChunkId { object: part.object, number };
         match owners.last_mut() {
             Some((last, chunks)) if *last == owner => chunks.push(chunk),
@@ -197,6 +196,14 @@ pub(super) async fn are_repairs_pending(
 pub(super) fn chunk_on(core: &Core, part: &Part, disk: DiskIndex) -> Option<u8> {
     let is_there = |place: &u8| core.map.disk_at(part.placement.partition, *place) == Some(disk);
     let chunk = part.placement.disks.iter().position(is_there).filter(|_| part.size > 0)?;
+    u8::try_from(chunk).ok()
+}
+
+/// The same, or the chunk that the disk keeps until another disk has it.
+fn chunk_kept_on(core: &Core, part: &Part, disk: DiskIndex) -> Option<u8> {
+    let Placement { partition, generation, disks, .. } = &part.placement;
+    let may_have = |place: &u8| core.map.may_have(disk, *partition, *place, *generation);
+    let chunk = disks.iter().position(may_have).filter(|_| part.size > 0)?;
     u8::try_from(chunk).ok()
 }
 

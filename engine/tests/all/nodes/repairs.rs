@@ -681,6 +681,30 @@ fn chunks_of_a_damaged_chunk_table_are_rebuilt() {
     });
 }
 
+/// Moves are paused, so the chunk is only written if it is known to be lost.
+#[test]
+fn chunks_of_a_damaged_chunk_table_are_rebuilt_if_their_place_moves_away() {
+    let plan = Plan { nodes: 4, cores: 1, disks_per_node: 1, coding: Coding::new(2, 1).unwrap() };
+    run_partition(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put(&store, "key", Content { seed: 3, len: 200_000 }, WriteCondition::Always).await.unwrap();
+        // Until the logs no longer contain the records that are in the tables.
+        for number in 0..250 {
+            let later = Content { seed: number, len: 4000 };
+            put(&store, &format!("later{number}"), later, WriteCondition::Always).await.unwrap();
+        }
+        let paused = Throttle { paused: true, ..Throttle::default() };
+        store.change_topology(Change::SetThrottle(paused)).await.unwrap();
+        let source = store.topology().partitions[0].places[2].disk;
+        store.change_topology(Change::RemoveDisks { disks: vec![source] }).await.unwrap();
+        env.sleep(Duration::from_secs(10)).await;
+        assert_eq!(counters(nodes).await.chunks_repaired, 0);
+        damage_chunk_table(nodes, &env, usize::from(source)).await;
+        nodes.start(usize::from(source));
+        repaired(&env, nodes).await;
+    });
+}
+
 /// After a crash at any time, the disk still knows that chunks are missing.
 #[test]
 fn a_replaced_disk_is_completed_after_a_crash_of_its_node() {

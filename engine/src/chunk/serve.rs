@@ -38,12 +38,19 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
             })?;
             Ok(Reply::Blocks(blocks))
         }
-        Request::ChunkDropMoved { disk, partition, place, since, .. }
-            if !core.map.is_dropping(disk, partition, place, since) =>
-        {
-            Err(Refusal::NotLeader)
+        Request::ChunkDropMoved { disk, chunk, partition, place, since } => {
+            let is_dropping = || core.map.is_dropping(disk, partition, place, since);
+            if !is_dropping() {
+                return Err(Refusal::NotLeader);
+            }
+            let disk = core.own_disk(disk)?;
+            let chunks = disk.chunks();
+            chunks.abort(chunk);
+            // The place may return while the chunk table is read, and a repair may then rely on the chunk.
+            let deleted = chunks.delete_if(chunk, is_dropping).await;
+            deleted.map(|_| Reply::Done).map_err(|error| write_refusal(&error))
         }
-        Request::ChunkDrop { disk, chunk } | Request::ChunkDropMoved { disk, chunk, .. } => {
+        Request::ChunkDrop { disk, chunk } => {
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
             chunks.abort(chunk);

@@ -61,21 +61,34 @@ impl StoreAdmin {
 
     /// As [`StoreAdmin::status`]. If all is well except that new leaders do not know their repairs yet, it waits a moment for them.
     async fn settled_status(&self, age_max: Duration) -> Result<Arc<Answer<NodeStatus>>, ObjectError> {
-        let mut answer = self.status(age_max).await?;
-        for pause in NEW_LEADER_PAUSES_MS.map(Duration::from_millis) {
-            if !awaits_only_leaders(&answer.content, &self.store.topology()) {
-                break;
-            }
-            self.store.env().sleep(pause).await;
-            answer = self.status(age_max.min(pause)).await?;
-        }
-        Ok(answer)
+        let env = self.store.env();
+        let is_early =
+            |answer: &Arc<Answer<NodeStatus>>| awaits_only_leaders(&answer.content, &self.store.topology());
+        ask_until_settled(age_max, |age_max| self.status(age_max), is_early, |pause| env.sleep(pause)).await
     }
 
     async fn disks(&self) -> Result<Vec<DiskStatus>, ObjectError> {
         let status = self.store.status_of_all().await?;
         Ok(status.sets.into_iter().flat_map(|set| set.disks).collect())
     }
+}
+
+/// Asks again after each of [`NEW_LEADER_PAUSES_MS`] as long as the answer `is_early`. `ask` gets the age that its answer may have.
+async fn ask_until_settled<T, E, Asked: Future<Output = Result<T, E>>, Slept: Future>(
+    age_max: Duration,
+    ask: impl Fn(Duration) -> Asked,
+    is_early: impl Fn(&T) -> bool,
+    sleep: impl Fn(Duration) -> Slept,
+) -> Result<T, E> {
+    let mut answer = ask(age_max).await?;
+    for pause in NEW_LEADER_PAUSES_MS.map(Duration::from_millis) {
+        if !is_early(&answer) {
+            break;
+        }
+        sleep(pause).await;
+        answer = ask(age_max.min(pause)).await?;
+    }
+    Ok(answer)
 }
 
 /// What chunks take on the disks that have reported it.
@@ -276,5 +289,34 @@ fn node_activity(node: Option<String>, activity: &buckets_engine::activity::Acti
         bytes_received: activity.received_bytes,
         bytes_sent: activity.sent_bytes,
         latency_micros: counts.map(|(up_to, count)| LatencyCount { up_to, count }).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::future::ready;
+    use std::cell::Cell;
+
+    #[test]
+    fn info_waits_up_to_two_seconds_for_new_leaders() {
+        for (settled_ms, expected_ms) in [(0, 0), (100, 150), (60_000, 2000)] {
+            let (now, last) = (Cell::new(Duration::ZERO), Cell::new(Duration::ZERO));
+            // An answer is the time at which it was given. The last one is repeated while it is young enough.
+            let ask = |age_max: Duration| {
+                if now.get() - last.get() >= age_max {
+                    last.set(now.get());
+                }
+                ready(Ok::<Duration, ()>(last.get()))
+            };
+            let is_early = |at: &Duration| *at < Duration::from_millis(settled_ms);
+            let sleep = |pause: Duration| {
+                now.set(now.get() + pause);
+                ready(())
+            };
+            let answer = ask_until_settled(Duration::from_secs(5), ask, is_early, sleep).now_or_never();
+            let expected = Duration::from_millis(expected_ms);
+            assert_eq!((answer, now.get()), (Some(Ok(expected)), expected));
+        }
     }
 }

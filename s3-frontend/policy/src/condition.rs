@@ -155,7 +155,9 @@ impl Condition {
         let further = (1..).map_while(|nth| {
             // Each one is found by counting from the first.
             request.effort.spend(nth / VALUES_PER_STEP);
-            request.value(&self.key, nth).filter(|_| !request.effort.is_used_up())
+            let value = request.value(&self.key, nth)?;
+            request.effort.spend(self.values.uncounted_comparisons());
+            (!request.effort.is_used_up()).then_some(value)
         });
         let mut values = std::iter::once(first).chain(further);
         // Who is in one of the groups is meant, whatever other groups they are in.
@@ -227,6 +229,19 @@ fn parse_values<T>(
 }
 
 impl Values {
+    /// How many comparisons [`Values::match_with`] makes without spending effort. Patterns count their own steps.
+    fn uncounted_comparisons(&self) -> usize {
+        match self {
+            Values::Texts(_) | Values::Arns(_) | Values::Missing(_) => 0,
+            Values::TextsIgnoringCase(patterns) => patterns.len(),
+            Values::Numbers(_, numbers) => numbers.len(),
+            Values::Dates(_, dates) => dates.len(),
+            Values::Flags(flags) => flags.len(),
+            Values::Binary(texts) => texts.len(),
+            Values::Addresses(ranges) => ranges.len(),
+        }
+    }
+
     /// Whether one of them matches. `None` where that depends on a variable that the request does not have.
     fn match_with(&self, value: Value<'_>, request: &Request<'_>) -> Option<bool> {
         match self {

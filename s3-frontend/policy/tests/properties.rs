@@ -192,6 +192,21 @@ fn many_values_of_a_key_deny_the_request() {
     assert_eq!(decide_for(20_000), Decision::Denied { by: Reason::TooManyWildcards });
 }
 
+#[test]
+fn each_comparison_of_two_long_lists_counts() {
+    let key = ConditionKey::parse("aws:CalledVia").unwrap();
+    let values = vec![r#""1""#; 3000].join(",");
+    for operator in ["StringNotEquals", "StringNotEqualsIgnoreCase", "NumericNotEquals", "DateNotEquals"] {
+        let condition = format!(r#"{{"ForAllValues:{operator}": {{"aws:CalledVia": [{values}]}}}}"#);
+        let policy = bucket_policy("Allow", &condition).unwrap();
+        let decide_for = |count| {
+            decide_by_bucket(&policy, &vec![(key.clone(), "2".to_owned()); count], &Effort::default())
+        };
+        assert_eq!(decide_for(50), Decision::Allowed { by: FIRST_OF_BUCKET }, "{operator}");
+        assert_eq!(decide_for(1000), Decision::Denied { by: Reason::TooManyWildcards }, "{operator}");
+    }
+}
+
 /// Each decision would take a minute if the whole header were read for each text of the policy.
 #[test]
 fn long_headers_are_compared_up_to_the_first_difference() {

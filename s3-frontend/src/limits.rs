@@ -66,6 +66,10 @@ pub(crate) const FORM_BUFFER_BYTES: usize = 64 << 10;
 pub(crate) const QUERY_BODY_BYTES_MAX: usize = 64 << 10;
 /// Such bodies that a core reads at a time.
 pub(crate) const QUERY_BODIES_MAX: usize = 256;
+/// Values of all condition keys of a policy simulation. Each variable of each policy is searched among them.
+pub(crate) const SIMULATED_VALUES_MAX: usize = 100;
+/// The name of such a key, or of its tag. Each of its values has a copy.
+pub(crate) const SIMULATED_KEY_BYTES_MAX: usize = 512;
 /// A session token: requests have it in a header, or in a presigned URL.
 pub(crate) const SESSION_TOKEN_BYTES_MAX: usize = 8 << 10;
 

@@ -181,7 +181,7 @@ fn comparisons_that_take_too_long_deny_the_request() {
     assert_eq!(decide_for("Allow", "a", &shared), allowed);
 }
 
-/// A simulated request can have as many values as its body has place for.
+/// Each value is found by counting from the first.
 #[test]
 fn many_values_of_a_key_deny_the_request() {
     let policy = bucket_policy("Allow", r#"{"ForAllValues:StringEquals": {"aws:CalledVia": "a"}}"#).unwrap();

@@ -8,6 +8,7 @@ use crate::date::{self, DateText};
 use crate::http::head::Head;
 use crate::http::response::ResponseHead;
 use crate::http::target::{Slash, Target, encode};
+use crate::limits::{SIMULATED_KEY_BYTES_MAX, SIMULATED_VALUES_MAX};
 use crate::s3::auth::SignatureScheme;
 use crate::s3::error::{Code, S3Error, S3Result};
 use crate::s3::names::{Resource, bucket_of_host};
@@ -131,6 +132,20 @@ pub(crate) struct NewValues {
     pub(crate) is_rename_source: bool,
     /// Condition keys of a simulated request, in place of those of the request that asks. One with several values comes once for each.
     pub(crate) simulated: Vec<(ConditionKey, String)>,
+}
+
+impl NewValues {
+    /// Adds a value of a condition key to a simulation.
+    pub(crate) fn add_simulated(&mut self, key: &ConditionKey, value: &str) -> S3Result<()> {
+        if self.simulated.len() >= SIMULATED_VALUES_MAX || key.detail.len() > SIMULATED_KEY_BYTES_MAX {
+            return Err(Code::InvalidRequest.with_message(format!(
+                "A simulation can have at most {SIMULATED_VALUES_MAX} values of condition keys, and the name of a key at most \
+                 {SIMULATED_KEY_BYTES_MAX} bytes."
+            )));
+        }
+        self.simulated.push((key.clone(), value.to_owned()));
+        Ok(())
+    }
 }
 
 /// What a [`Call`] refers to, and what is empty when it begins.

@@ -495,6 +495,35 @@ fn a_simulated_request_has_the_conditions_that_are_asked_about() {
 }
 
 #[test]
+fn simulations_have_few_values_and_short_keys() {
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        let long_key = format!("jwt:{}", "a".repeat(509));
+        for (key, count, status) in
+            [("jwt:groups", 100, 200), ("jwt:groups", 101, 400), (long_key.as_str(), 1, 400)]
+        {
+            let values = vec!["a"; count];
+            let request = json!({ "simulate": {
+                "user": "", "action": "s3:ListAllMyBuckets", "resource": "", "conditions": { key: values },
+            } });
+            root.post(IDENTITIES, request.to_string()).await.expect(status);
+
+            let policy = policy_of(json!([{ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" }]));
+            let names: Vec<String> = (1..=count)
+                .map(|number| format!("ContextEntries.member.1.ContextKeyValues.member.{number}"))
+                .collect();
+            let mut question = vec![
+                ("ActionNames.member.1", "s3:GetObject"),
+                ("PolicyInputList.member.1", policy.as_str()),
+                ("ContextEntries.member.1.ContextKeyName", key),
+            ];
+            question.extend(names.iter().map(|name| (name.as_str(), "a")));
+            root.query("iam", "SimulateCustomPolicy", &question).await.expect(status);
+        }
+    });
+}
+
+#[test]
 fn accounts_own_their_buckets() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;

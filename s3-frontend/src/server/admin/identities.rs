@@ -570,16 +570,17 @@ async fn simulate(
             Rc::make_mut(access).policy = Some(policy);
         }
     }
-    let mut simulated = Vec::new();
+    let mut simulated = NewValues::default();
     for (name, values) in conditions {
         let unknown =
             || missing(format!("There is no condition key {name}. Write one such as aws:SourceIp."));
         let key = ConditionKey::parse(&name).ok_or_else(unknown)?;
-        simulated.extend(values.into_iter().map(|value| (key.clone(), value)));
+        for value in &values {
+            simulated.add_simulated(&key, value)?;
+        }
     }
     let call = call.as_sent_by(caller.map(Rc::new));
-    let values = NewValues { simulated, ..NewValues::default() };
-    let call = call.with_values(&values);
+    let call = call.with_values(&simulated);
     let decided = call.simulate(action, subject, access.as_deref()).await?;
     let reason = decided.explain(call.caller.as_deref()).into_owned();
     Ok(Simulation { is_allowed: decided.decision.is_allowed(), reason })

@@ -99,7 +99,7 @@ async fn simulate(iam: &Iam<'_>, mut caller: Caller, xml: &mut XmlWriter) -> Que
         }
     };
     let call = iam.call.as_sent_by(Some(Rc::new(caller)));
-    let values = NewValues { simulated: context_keys(parameters), ..NewValues::default() };
+    let values = context_keys(parameters)?;
     let call = call.with_values(&values);
     xml.open("EvaluationResults");
     for action in actions.iter().skip(answered).take(page.items_max) {
@@ -124,14 +124,16 @@ async fn simulate(iam: &Iam<'_>, mut caller: Caller, xml: &mut XmlWriter) -> Que
 }
 
 /// `ContextEntries`, without keys that no policy can ask for.
-fn context_keys(parameters: &Parameters) -> Vec<(ConditionKey, String)> {
-    let mut keys = Vec::new();
+fn context_keys(parameters: &Parameters) -> QueryResult<NewValues> {
+    let mut keys = NewValues::default();
     for (number, name) in (1..).zip(parameters.members("ContextEntries", ".ContextKeyName")) {
         let Some(key) = ConditionKey::parse(name) else { continue };
         let values = parameters.members(&format!("ContextEntries.member.{number}.ContextKeyValues"), "");
-        keys.extend(values.into_iter().map(|value| (key.clone(), value.to_owned())));
+        for value in values {
+            keys.add_simulated(&key, value)?;
+        }
     }
-    keys
+    Ok(keys)
 }
 
 fn decide(call: &Call<'_>, action: &str, arn: &str) -> QueryResult<Outcome> {

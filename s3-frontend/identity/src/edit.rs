@@ -6,6 +6,9 @@ use crate::record::{Record, Records, decode, encode, in_account, row};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
+/// Bytes of records that one change may decode. It does not yield, and a list of names can make it read the same records many times.
+const DECODED_BYTES_MAX: usize = 32 << 20;
+
 /// The change of one record. It may be applied only if the record still is what it was.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordChange {
@@ -21,6 +24,7 @@ pub struct Edit<'a> {
     records: &'a Records,
     /// What was read or written, with what it becomes.
     touched: BTreeMap<String, (Option<Bytes>, Option<Bytes>)>,
+    decoded_bytes: usize,
     pub(crate) now_unix_ms: u64,
     pub(crate) random: &'a dyn Fn() -> u64,
     pub(crate) seal: Seal<'a>,
@@ -39,7 +43,7 @@ impl<'a> Edit<'a> {
         seal: Seal<'a>,
         root: &'a str,
     ) -> Edit<'a> {
-        Edit { records, touched: BTreeMap::new(), now_unix_ms, random, seal, root }
+        Edit { records, touched: BTreeMap::new(), decoded_bytes: 0, now_unix_ms, random, seal, root }
     }
 
     /// What changes, and what the decisions depended on.
@@ -63,11 +67,16 @@ impl<'a> Edit<'a> {
     }
 
     pub(crate) fn find<R: Record>(&mut self, path: &str) -> Result<Option<R>, IdentityError> {
-        let Some(record) = &self.touch::<R>(path).1 else { return Ok(None) };
+        let Some(record) = self.touch::<R>(path).1.clone() else { return Ok(None) };
+        self.decoded_bytes += record.len();
+        if self.decoded_bytes > DECODED_BYTES_MAX {
+            let message = "The change is too large. Name fewer users, groups or policies at a time.";
+            return Err(Problem::LimitExceeded.because(message));
+        }
         let unreadable = || {
             Problem::Unreadable.because(format!("This version cannot read the record {path} ({}).", R::NOUN))
         };
-        decode(record).map(Some).ok_or_else(unreadable)
+        decode(&record).map(Some).ok_or_else(unreadable)
     }
 
     pub(crate) fn get<R: Record>(&mut self, path: &str) -> Result<R, IdentityError> {

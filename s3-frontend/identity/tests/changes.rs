@@ -76,6 +76,22 @@ fn seal(_: &str, secret_key: &str) -> Bytes {
 const ALICE: Holder<'static> = Holder::User("alice");
 
 #[test]
+fn a_change_that_reads_long_records_very_often_is_refused() {
+    let mut store = Store::default();
+    store.add_user("alice");
+    let text = r#"{"Statement": {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}}"#;
+    let description = "d".repeat(60_000);
+    store
+        .edit(|edit| edit.create_policy(DEFAULT_ACCOUNT, "long", "/", text, &description, Default::default()))
+        .unwrap();
+    let mut attach = |times: usize| {
+        store.edit(|edit| (0..times).try_for_each(|_| edit.attach_policy(DEFAULT_ACCOUNT, ALICE, "long")))
+    };
+    assert_eq!(attach(20), Ok(()));
+    assert_eq!(attach(1000), Err(Problem::LimitExceeded));
+}
+
+#[test]
 fn policies_of_users_and_groups_add_up_and_boundaries_limit_them() {
     let mut store = Store::default();
     let key = store.add_user("alice");

@@ -267,17 +267,22 @@ pub(super) async fn release_kept(core: &Rc<Core>, group: GroupId, owner: &ChunkO
     let lead = core.lead(group)?;
     let _latches = references::lock(core, group, owner).await;
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-    let Some(kept) = key.kept(owner.version).await? else {
-        if key.version_of_write(owner.version).await?.is_some() {
-            // The rename has not ended here yet.
-            return Err(ObjectError::OperationAborted.into());
-        }
-        core.confirm_leader(group, lead.term).await?;
-        return Ok(Reply::Done);
-    };
     let mut change = Change::default();
+    match key.kept(owner.version).await {
+        // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
+        Err(refusal) if is_damage(&refusal) => change.removes_damage = true,
+        Err(refusal) => return Err(refusal),
+        Ok(Some(kept)) => change.add_garbage(kept.object, kept.parts()),
+        Ok(None) => {
+            if key.version_of_write(owner.version).await?.is_some() {
+                // The rename has not ended here yet.
+                return Err(ObjectError::OperationAborted.into());
+            }
+            core.confirm_leader(group, lead.term).await?;
+            return Ok(Reply::Done);
+        }
+    }
     change.batch.delete(rows::kept(owner.bucket, owner.key.as_bytes(), owner.version));
-    change.add_garbage(kept.object, kept.parts());
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Done)
 }

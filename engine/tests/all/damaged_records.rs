@@ -274,6 +274,34 @@ fn a_damaged_record_of_a_pack_is_removed_if_those_of_its_objects_were_damaged_to
     assert_eq!(count_rows(&node, layout, b"oyQ"), 0);
 }
 
+/// No client can name the record that the former key keeps, and it would keep moves between disks from ending.
+#[test]
+fn a_damaged_record_of_kept_chunks_is_removed_with_the_renamed_object() {
+    let layout = Layout { cores: 1, coding: Coding::new(1, 1).unwrap(), partitions: 1 };
+    let (_simulation, node) = model::new_node(1, layout);
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        let large = Content { seed: 1, len: 100_000 };
+        store.create_bucket(BUCKET, "").await.unwrap();
+        put(&store, "from", large, WriteCondition::Always).await.unwrap();
+        rename(&store, "from", "to", large).await.unwrap();
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    // On both disks.
+    assert_eq!(count_rows(&node, layout, b"z"), 2);
+    damage_records(&node, layout, |row| row[0] == b'z');
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        assert!(read(&store, "to").await.is_err());
+        store.delete(BUCKET, "to", None, WriteCondition::Always).await.unwrap();
+        store.env().sleep(Duration::from_secs(30)).await;
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    assert_eq!(count_rows(&node, layout, b"zg"), 0);
+}
+
 /// Waits until no place moves, and all disks are complete.
 async fn wait_for_moves(cluster: &Cluster, store: &Store) {
     let began = store.env().now();

@@ -210,3 +210,17 @@ fn pages_have_each_upload_once_with_either_compatibility() {
         });
     }
 }
+
+/// Some versions of minio-go send such rules.
+#[test]
+fn only_as_minio_a_lifecycle_rule_needs_no_filter() {
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>\
+        </LifecycleConfiguration>";
+    with_compatibility(Compatibility::Aws, |_, mut root| async move {
+        root.put("/bucket?lifecycle", rules).await.expect_error(400, "MalformedXML");
+    });
+    with_compatibility(Compatibility::Minio, |_, mut root| async move {
+        root.put("/bucket?lifecycle", rules).await.expect(200);
+        assert_eq!(root.get("/bucket?lifecycle").await.expect(200).element("Filter").as_deref(), Some(""));
+    });
+}

@@ -11,6 +11,7 @@ use crate::s3::tags::Tags;
 use crate::s3::xml::reader::{self, MalformedXml};
 use crate::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
+use crate::server::options::Compatibility;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{BucketDocument, ObjectInfo, SettingsChange, TAGGING};
@@ -40,7 +41,7 @@ pub(crate) async fn get_bucket_lifecycle(call: &Call<'_>) -> S3Result<Response> 
 
 pub(crate) async fn put_bucket_lifecycle(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
-    let mut rules = read_lifecycle(&document)?;
+    let mut rules = read_lifecycle(&document, call.options.compatibility)?;
     let size = call.header(TRANSITION_SIZE).unwrap_or(TRANSITION_SIZES[0]);
     rules.transition_size_varies = match TRANSITION_SIZES.iter().position(|known| *known == size) {
         Some(position) => position == 1,
@@ -67,7 +68,7 @@ pub(crate) async fn delete_bucket_lifecycle(call: &Call<'_>) -> S3Result<Respons
 
 /// Parses a lifecycle configuration in S3's XML; the error says what is wrong with it.
 pub fn parse_lifecycle_xml(document: &[u8]) -> Result<Lifecycle, String> {
-    read_lifecycle(document).map_err(|error| error.message.into_owned())
+    read_lifecycle(document, Compatibility::Aws).map_err(|error| error.message.into_owned())
 }
 
 /// A lifecycle configuration in S3's XML.
@@ -142,7 +143,7 @@ struct RuleBuilder {
     was_nested: bool,
 }
 
-pub(super) fn read_lifecycle(document: &[u8]) -> S3Result<Lifecycle> {
+pub(super) fn read_lifecycle(document: &[u8], compatibility: Compatibility) -> S3Result<Lifecycle> {
     let mut builders = Vec::new();
     let mut builder = RuleBuilder::default();
     reader::read(document, |path, text| {
@@ -157,6 +158,13 @@ pub(super) fn read_lifecycle(document: &[u8]) -> S3Result<Lifecycle> {
     })?;
     if builders.is_empty() || builders.len() > RULES_MAX {
         return Err(Code::MalformedXML.into());
+    }
+    if compatibility == Compatibility::Minio {
+        // A rule without a filter is for all objects there.
+        builders
+            .iter_mut()
+            .filter(|builder| builder.rule.filter.syntax == FilterSyntax::Filter)
+            .for_each(|builder| builder.has_filter = Some(()));
     }
     let mut rules = builders.into_iter().map(RuleBuilder::build).collect::<S3Result<Vec<_>>>()?;
     let mut taken = BTreeSet::new();
@@ -405,7 +413,7 @@ mod tests {
 
     fn read(rules: &str) -> Result<Lifecycle, Code> {
         let document = format!("<LifecycleConfiguration xmlns='x'>{rules}</LifecycleConfiguration>");
-        read_lifecycle(document.as_bytes()).map_err(|error| error.code)
+        read_lifecycle(document.as_bytes(), Compatibility::Aws).map_err(|error| error.code)
     }
 
     fn rule(inner: &str) -> String {

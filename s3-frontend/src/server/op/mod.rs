@@ -199,7 +199,7 @@ pub(crate) fn fuzz_documents(document: &[u8]) {
     use crate::s3::tags;
     use futures::FutureExt;
     let _ = bucket_encryption::read_encryption(document);
-    let _ = bucket_lifecycle::read_lifecycle(document);
+    let _ = bucket_lifecycle::read_lifecycle(document, super::Compatibility::Minio);
     let _ = bucket_versioning::read_versioning(document);
     let _ = object_lock::read_configuration(document);
     let _ = object_lock::read_retention(document, 0);

@@ -338,6 +338,17 @@ def test_an_export_of_minio_denies_versions_too(destination, minio):
     assert statement["Action"] == ["s3:DeleteObject", "s3:DeleteObjectVersion"]
 
 
+def test_lifecycle_rules_of_minio_need_no_filter(destination, minio):
+    source = f"http://{minio}"
+    theirs = destination.client(endpoint=source)
+    theirs.create_bucket(Bucket="logs")
+    rule = {"ID": "old", "Status": "Enabled", "Expiration": {"Days": 7}}
+    theirs.put_bucket_lifecycle_configuration(Bucket="logs", LifecycleConfiguration={"Rules": [rule]})
+    migrate(source, destination, "--bucket", "logs", "--finish")
+    [copied] = destination.client().get_bucket_lifecycle_configuration(Bucket="logs")["Rules"]
+    assert copied["Expiration"] == {"Days": 7} and not any(copied["Filter"].values())
+
+
 def test_keys_that_lose_their_rights_at_minio_lose_them_here(destination, minio):
     source, admin = f"http://{minio}", minio_admin(minio)
     for name in ("disabled", "limited", "removed"):

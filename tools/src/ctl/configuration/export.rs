@@ -60,8 +60,23 @@ pub(super) fn is_of_minio(buckets: &Value) -> bool {
 /// Changes the settings of MinIO's buckets so that they have the same effect here.
 pub(super) fn translate_from_minio(buckets: &mut BTreeMap<String, Bucket>) {
     allow_all_websites(buckets);
-    let settings = buckets.values_mut().filter_map(|bucket| bucket.settings.as_mut());
-    settings.filter_map(|settings| settings.get_mut("policy")).for_each(forbid_versions);
+    for settings in buckets.values_mut().filter_map(|bucket| bucket.settings.as_mut()) {
+        settings.get_mut("policy").into_iter().for_each(forbid_versions);
+        settings.get_mut("lifecycle").into_iter().for_each(add_missing_filters);
+    }
+}
+
+/// At MinIO, a lifecycle rule for all objects needs no filter. S3 requires an empty one.
+fn add_missing_filters(lifecycle: &mut Value) {
+    let rules = match lifecycle.get_mut("Rule") {
+        Some(Value::Array(rules)) => rules.as_mut_slice(),
+        Some(rule) => std::slice::from_mut(rule),
+        None => return,
+    };
+    for rule in rules.iter_mut().filter_map(Value::as_object_mut).filter(|rule| !rule.contains_key("Prefix"))
+    {
+        rule.entry("Filter").or_insert_with(|| json!(""));
+    }
 }
 
 /// MinIO lets every website send requests, and has no rules for that in its buckets. Here a bucket without a rule refuses them.

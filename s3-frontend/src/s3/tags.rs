@@ -212,8 +212,10 @@ impl Tags {
     }
 }
 
+/// AWS allows the letters, numbers and spaces of all languages, and a few signs.
 fn is_allowed(text: &str) -> bool {
-    text.chars().all(|char| char.is_alphanumeric() || char == ' ' || "+-=._:/@".contains(char))
+    let is_space = |char: char| char.is_whitespace() && !char.is_control();
+    text.chars().all(|char| char.is_alphanumeric() || is_space(char) || "+-=._:/@".contains(char))
 }
 
 fn pairs(text: &str) -> Option<Vec<(String, String)>> {
@@ -236,6 +238,7 @@ mod tests {
             ("", None),
             ("a=b", Some("a=b")),
             ("a&b=", Some("a=&b=")),
+            ("a=b%E3%80%80c", Some("a=b%E3%80%80c")),
             ("name+one=caf%c3%A9&x=1%2F2", Some("name%20one=caf%C3%A9&x=1%2F2")),
         ] {
             assert_eq!(of_header(text), Ok(expected.map(str::to_owned)), "{text}");
@@ -253,6 +256,7 @@ mod tests {
             ("=b", Code::InvalidTag),
             ("aws:a=b", Code::InvalidTag),
             ("a=%21", Code::InvalidTag),
+            ("a=b%09c", Code::InvalidTag),
             (&long_key, Code::InvalidTag),
             (&long_value, Code::InvalidTag),
         ] {

@@ -57,4 +57,4 @@ pub use sign_in::{
     AuthorizationRequest, Credentials, IdentityProviders, ProviderSettings, SignInError, SignInMethods,
     SignInResult, SignedIn,
 };
-pub use tags::Tagged;
+pub use tags::{TAGS_MAX, Tagged};

@@ -5,7 +5,8 @@ use crate::error::{IdentityError, Problem};
 use crate::record::{Policy, Role, User};
 use std::collections::{BTreeMap, BTreeSet};
 
-const TAGS_MAX: usize = 50;
+/// Most tags of a user, role, policy or provider.
+pub const TAGS_MAX: usize = 50;
 const KEY_CHARS_MAX: usize = 128;
 const VALUE_CHARS_MAX: usize = 256;
 

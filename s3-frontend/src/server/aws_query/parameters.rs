@@ -3,6 +3,7 @@
 use super::error::{QueryError, QueryResult};
 use crate::http::target::Target;
 use crate::s3::error::{Code, S3Result};
+use buckets_identity::TAGS_MAX;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
@@ -113,12 +114,20 @@ impl Parameters {
         if keys.len() != values.len() {
             return Err(QueryError::invalid("Each tag has a Key and a Value."));
         }
+        check_tag_count(&keys)?;
         let tags: BTreeMap<_, _> =
             keys.iter().zip(values).map(|(key, value)| ((*key).to_owned(), value.to_owned())).collect();
         if tags.len() != keys.len() {
             return Err(QueryError::invalid("Duplicate tag keys found."));
         }
         Ok(tags)
+    }
+
+    /// `TagKeys`.
+    pub(super) fn tag_keys(&self) -> QueryResult<Vec<&str>> {
+        let keys = self.members("TagKeys", "");
+        check_tag_count(&keys)?;
+        Ok(keys)
     }
 
     /// Fails if the request has one of these, which would change the result: ignoring it would be wrong.
@@ -153,6 +162,16 @@ impl Parameters {
     }
 }
 
+/// Each key is a value of a condition key, so they are counted before the request is authorized.
+fn check_tag_count(keys: &[&str]) -> QueryResult<()> {
+    match keys.len() {
+        0..=TAGS_MAX => Ok(()),
+        found => {
+            Err(QueryError::invalid(format!("A request can name at most {TAGS_MAX} tags (found {found}).")))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,6 +203,16 @@ mod tests {
         let tags = parameters.tags().unwrap_or_else(|_| panic!("valid tags"));
         assert_eq!(tags.into_iter().collect::<Vec<_>>(), [("k".to_owned(), String::new())]);
         assert!(read("Tags.member.1.Key=k", "/").tags().is_err());
+    }
+
+    #[test]
+    fn a_request_names_at_most_fifty_tags() {
+        for (count, is_valid) in [(50, true), (51, false)] {
+            let tag =
+                |at| format!("TagKeys.member.{at}=k{at}&Tags.member.{at}.Key=k{at}&Tags.member.{at}.Value=");
+            let parameters = read(&(1..=count).map(tag).collect::<Vec<_>>().join("&"), "/");
+            assert_eq!([parameters.tags().is_ok(), parameters.tag_keys().is_ok()], [is_valid; 2]);
+        }
     }
 
     #[test]

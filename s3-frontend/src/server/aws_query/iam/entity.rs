@@ -125,7 +125,7 @@ pub(super) async fn add_tags(iam: &Iam<'_>, kind: Kind) -> QueryResult<()> {
 /// Removes `TagKeys`, and nothing else.
 pub(super) async fn remove_tags(iam: &Iam<'_>, kind: Kind) -> QueryResult<()> {
     let (tagged, none) = (iam.tagged(kind)?, BTreeMap::new());
-    let removed: Vec<String> = iam.parameters.members("TagKeys", "").into_iter().map(str::to_owned).collect();
+    let removed: Vec<String> = iam.parameters.tag_keys()?.into_iter().map(str::to_owned).collect();
     iam.change(|edit| edit.change_tags(iam.account, tagged, &none, &removed)).await
 }
 

@@ -74,7 +74,7 @@ pub(super) async fn add_tags(iam: &Iam<'_>) -> QueryResult<()> {
 }
 
 pub(super) async fn remove_tags(iam: &Iam<'_>) -> QueryResult<()> {
-    let keys = iam.parameters.members("TagKeys", "");
+    let keys = iam.parameters.tag_keys()?;
     change(iam, |provider| provider.tags.retain(|key, _| !keys.contains(&key.as_str()))).await
 }
 

@@ -113,7 +113,7 @@ fn add_request_keys(iam: &Iam<'_>, action: Action, keys: &mut EntityKeys) -> Que
         | Action::IamUntagRole
         | Action::IamUntagPolicy
         | Action::IamUntagOpenIDConnectProvider => {
-            parameters.members("TagKeys", "").into_iter().for_each(|key| keys.add("aws:TagKeys", key));
+            parameters.tag_keys()?.into_iter().for_each(|key| keys.add("aws:TagKeys", key));
         }
         _ => {}
     }

@@ -176,7 +176,7 @@ impl Callers {
         }
         let key = SigningKey::derive(&secret_key, scope);
         let signer = Signer { caller: caller.clone(), is_session, scope: scope.to_owned(), key: key.clone() };
-        self.known.borrow_mut().signers.insert(access_key.to_owned(), signer);
+        self.known.borrow_mut().keep_signer(access_key, signer);
         Ok((caller, key))
     }
 
@@ -327,6 +327,14 @@ impl Known {
         is_same.then(|| (signer.caller.clone(), signer.key.clone()))
     }
 
+    /// The signature has not been verified yet, and anybody can send any scope. So long ones are not kept.
+    fn keep_signer(&mut self, access_key: &str, signer: Signer) {
+        const SCOPE_BYTES_MAX: usize = 128;
+        if signer.scope.len() <= SCOPE_BYTES_MAX {
+            self.signers.insert(access_key.to_owned(), signer);
+        }
+    }
+
     /// Forgets who has which key if root has another one now: it may be, or have been, the key of a user.
     fn follow(&mut self, root: &Arc<RootKey>) {
         if !Arc::ptr_eq(&self.root_key_of_callers, root) {
@@ -380,13 +388,15 @@ mod tests {
     fn a_signing_key_is_for_one_scope_and_forgotten_with_the_root_key() {
         const SCOPE: &str = "20130524/us-east-1/s3/aws4_request";
         let mut known = Known::default();
-        let signer = Signer {
+        let signer = |scope: &str| Signer {
             caller: Rc::new(Caller::root(DEFAULT_ACCOUNT, "AK")),
             is_session: false,
-            scope: SCOPE.to_owned(),
-            key: SigningKey::derive("s", SCOPE),
+            scope: scope.to_owned(),
+            key: SigningKey::derive("s", scope),
         };
-        known.signers.insert("AK".to_owned(), signer);
+        known.keep_signer("AK", signer(SCOPE));
+        // This one is too long to replace it.
+        known.keep_signer("AK", signer(&SCOPE.replace("east", &"e".repeat(1000))));
         let root = known.root_key_of_callers.clone();
         assert!(known.signer(&root, "AK", false, SCOPE).is_some());
         assert!(known.signer(&root, "AK", true, SCOPE).is_none());

@@ -197,20 +197,16 @@ pub(super) fn entities(call: &Call<'_>) -> MinioResult {
         let shown = all.iter().filter(|(name, _)| shows_all || chosen.contains(name.as_str()));
         shown.map(|(name, policies)| json!({ kind: name, "policies": policies })).collect()
     };
-    let holders = |all: &BTreeMap<String, BTreeSet<String>>, policy: &str| -> Value {
-        all.iter().filter(|(_, policies)| policies.contains(policy)).map(|(name, _)| name.as_str()).collect()
-    };
-    let used: BTreeSet<&str> =
-        all_users.values().chain(all_groups.values()).flatten().map(String::as_str).collect();
-    let shown = used.into_iter().filter(|policy| shows_all || policies.contains(policy));
+    // The users and the groups of each policy.
+    let mut holders: BTreeMap<&str, [Vec<&str>; 2]> = BTreeMap::new();
+    for (kind, all) in [&all_users, &all_groups].into_iter().enumerate() {
+        for (name, attached) in all {
+            attached.iter().for_each(|policy| holders.entry(policy).or_default()[kind].push(name));
+        }
+    }
+    let shown = holders.into_iter().filter(|(policy, _)| shows_all || policies.contains(policy));
     let of_policies: Value = shown
-        .map(|policy| {
-            json!({
-                "policy": policy,
-                "users": holders(&all_users, policy),
-                "groups": holders(&all_groups, policy),
-            })
-        })
+        .map(|(policy, [users, groups])| json!({ "policy": policy, "users": users, "groups": groups }))
         .collect();
     let answer = json!({
         "timestamp": time_text(call.context.unix_ms),

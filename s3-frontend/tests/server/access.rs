@@ -271,6 +271,22 @@ fn a_policy_can_demand_conditional_writes() {
 }
 
 #[test]
+fn only_writes_count_as_the_creation_of_an_object() {
+    with_bucket(|fixture, mut root| async move {
+        let mut alice = user(&fixture, "alice", &["readwrite"]).await;
+        let policy = policy_of(json!([{
+            "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket/*",
+            "Condition": {"Bool": {"s3:ObjectCreationOperation": "true"}},
+        }]));
+        root.put("/bucket/key", "a").await.expect(200);
+        root.put("/bucket?policy", policy).await.expect(204);
+        alice.put("/bucket/key", "b").await.expect_error(403, "AccessDenied");
+        alice.get("/bucket/key").await.expect(200);
+        alice.send(Request::new("DELETE", "/bucket/key")).await.expect(204);
+    });
+}
+
+#[test]
 fn a_header_that_delete_objects_ignores_does_not_make_it_conditional() {
     with_bucket(|fixture, mut root| async move {
         root.put("/bucket/key", "content").await.expect(200);

@@ -34,6 +34,8 @@ pub(crate) struct RequestKeys<'a> {
     upload: &'a ContinuedUpload,
     /// Whether the decision is about reading an object. Archives, listings and copies need such decisions, too.
     reads_object: bool,
+    /// Whether it is about `s3:PutObject`.
+    puts_object: bool,
 }
 
 /// Of `User-Agent` and `Referer`. Longer ones are cut, because comparing them takes time.
@@ -143,6 +145,7 @@ impl<'a> RequestKeys<'a> {
             copy_source: OnceCell::new(),
             upload: &ContinuedUpload::None,
             reads_object: false,
+            puts_object: false,
         }
     }
 
@@ -154,7 +157,7 @@ impl<'a> RequestKeys<'a> {
                 | Action::GetObjectVersion
                 | Action::GetObjectVersionTagging
         );
-        RequestKeys { reads_object, ..self }
+        RequestKeys { reads_object, puts_object: action == Action::PutObject, ..self }
     }
 
     pub(crate) fn of_upload(self, upload: &'a ContinuedUpload) -> RequestKeys<'a> {
@@ -381,7 +384,7 @@ impl Context for RequestKeys<'_> {
                     self.call.operation,
                     Operation::CreateMultipartUpload | Operation::UploadPart | Operation::UploadPartCopy
                 );
-                Some(Value::Flag(!is_of_part))
+                self.puts_object.then_some(Value::Flag(!is_of_part))
             }
             // No session begins with a second factor.
             KeyName::AwsMultiFactorAuthPresent => {

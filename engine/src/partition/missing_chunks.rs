@@ -75,16 +75,16 @@ async fn find_lost(
     core: &Rc<Core>,
     found: &BTreeMap<ObjectId, (ChunkOwner, Part, u8)>,
 ) -> BTreeSet<ObjectId> {
-    // By the former and the new disk, and by whether the place only moves.
-    let mut of_sources: BTreeMap<(DiskIndex, DiskIndex, bool), Vec<ChunkId>> = BTreeMap::new();
+    // By the former disk if it can be read, by the new disk, and by whether the place only moves.
+    let mut of_sources: BTreeMap<(Option<DiskIndex>, DiskIndex, bool), Vec<ChunkId>> = BTreeMap::new();
     for (object, (_, Part { placement, .. }, number)) in found {
         let place = placement.disks[usize::from(*number)];
         let only_moves = core.map.only_moves(placement.partition, place);
         let Some(place) = core.map.place(placement.partition, place) else { continue };
-        // If there is no other disk, or it cannot be read, the chunk counts as lost in any case.
-        let source =
-            place.moving.and_then(|moving| moving.from).filter(|source| core.map.is_readable(*source));
-        if let Some(source) = source {
+        let Some(moving) = place.moving else { continue };
+        let source = moving.from.filter(|source| core.map.is_readable(*source));
+        // Without a former disk, the chunk counts as lost in any case, unless the place goes back.
+        if source.is_some() || moving.goes_back {
             of_sources
                 .entry((source, place.disk, only_moves))
                 .or_default()
@@ -93,9 +93,14 @@ async fn find_lost(
     }
     let mut lost = BTreeSet::new();
     for ((source, disk, only_moves), chunks) in of_sources {
-        // The place may go back to a disk that has most of them.
-        let on_neither =
-            async { lacked_by(core, disk, lacked_by(core, source, chunks.clone()).await?).await };
+        let on_neither = async {
+            let lacked = match source {
+                Some(source) => lacked_by(core, source, chunks.clone()).await?,
+                None => chunks.clone(),
+            };
+            // The place may go back to a disk that has most of them.
+            lacked_by(core, disk, lacked).await
+        };
         let answer = core.env.timeout(SOURCE_TIMEOUT, on_neither).await;
         // A disk that is slow has to be evacuated all the same.
         let on_neither = match answer {

@@ -473,6 +473,19 @@ fn a_place_may_lack_chunks_from_the_moment_that_it_moves() {
     });
 }
 
+/// The disk of the last place of the only partition.
+fn last_holder(store: &Store) -> u16 {
+    store.topology().partitions[0].places[2].disk
+}
+
+/// Restarts the only node without these disks.
+async fn restart_without(env: &Env, nodes: &Nodes, disks: &[u16]) -> Store {
+    nodes.crash(0);
+    disks.iter().for_each(|disk| nodes.nodes[0].disk(format!("/d{}", disk + 1)).remove());
+    nodes.start(0);
+    nodes.store(env, 0, 0).await
+}
+
 /// An object is written while a place moves. The new disk is lost with its chunk, and another one takes the place.
 #[test]
 fn a_place_does_not_count_as_only_moving_after_its_new_disk_is_lost() {
@@ -483,18 +496,53 @@ fn a_place_does_not_count_as_only_moving_after_its_new_disk_is_lost() {
         put(&store, "before", content, WriteCondition::Always).await.unwrap();
         let paused = Throttle { paused: true, ..Throttle::default() };
         store.change_topology(Change::SetThrottle(paused)).await.unwrap();
-        let holder = || store.topology().partitions[0].places[2].disk;
-        store.change_topology(Change::RemoveDisks { disks: vec![holder()] }).await.unwrap();
+        store.change_topology(Change::RemoveDisks { disks: vec![last_holder(&store)] }).await.unwrap();
         let known = counters(nodes).await;
         assert_eq!(known.places_only_moving, known.places_unlisted);
         assert!(known.places_only_moving + known.parts_to_move > 0, "{known:?}");
 
         env.sleep(Duration::from_secs(5)).await;
         put(&store, "meanwhile", content, WriteCondition::Always).await.unwrap();
-        store.change_topology(Change::LoseDisks { disks: vec![holder()] }).await.unwrap();
+        let disks = vec![last_holder(&store)];
+        let store = restart_without(&env, nodes, &disks).await;
+        store.change_topology(Change::LoseDisks { disks }).await.unwrap();
         let known = counters(nodes).await;
         assert_eq!(known.places_only_moving, 0);
         assert!(known.places_unlisted > 0 || known.parts_to_repair > known.parts_to_move, "{known:?}");
+    });
+}
+
+/// The same, but the move is cancelled, and the disk to which it went last does not say which chunks it has.
+#[test]
+fn a_place_that_goes_back_finds_the_chunks_of_its_lost_disk() {
+    let plan = Plan { nodes: 1, cores: 1, disks_per_node: 5, coding: Coding::new(2, 1).unwrap() };
+    run_partition(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        let content = Content { seed: 3, len: 200_000 };
+        // The move cannot end before this object has moved.
+        put(&store, "before", content, WriteCondition::Always).await.unwrap();
+        let slow = Throttle { paused: true, bytes_per_second: Some(1000), ..Throttle::default() };
+        store.change_topology(Change::SetThrottle(slow)).await.unwrap();
+        let first = last_holder(&store);
+        store.change_topology(Change::RemoveDisks { disks: vec![first] }).await.unwrap();
+        env.sleep(Duration::from_secs(5)).await;
+        for number in 0..5 {
+            put(&store, &format!("meanwhile{number}"), content, WriteCondition::Always).await.unwrap();
+        }
+
+        let used: Vec<u16> =
+            store.topology().partitions[0].places.iter().flat_map(|place| place.disks()).collect();
+        let (second, third) = (last_holder(&store), (0..5).find(|disk| !used.contains(disk)).unwrap());
+        let store = restart_without(&env, nodes, &[second, third]).await;
+        store.change_topology(Change::LoseDisks { disks: vec![second] }).await.unwrap();
+        assert_eq!(last_holder(&store), third);
+        store.change_topology(Change::CancelMoves).await.unwrap();
+        assert_eq!(last_holder(&store), first);
+        env.sleep(Duration::from_secs(30)).await;
+        // Each object has its chunk there, or counts as lacking one.
+        let (known, (chunks, _)) = (counters(nodes).await, store.list_chunks(first, None).await.unwrap());
+        assert!(chunks.len() < 6 && known.places_unlisted == 0, "{known:?}");
+        assert!(chunks.len() as u64 + known.parts_to_repair - known.parts_to_move >= 6, "{known:?}");
     });
 }
 

@@ -5,7 +5,7 @@
 #   ./run.sh --listen :9000          further flags go to bucketsd (see bucketsd --help)
 #   BUCKETS_DATA=/srv/buckets ./run.sh
 #
-# Needs Rust and, for build packages that are missing, root or sudo. Ctrl-C drains, flushes and stops.
+# Needs Rust, 8 GB of memory and, for build packages that are missing, root or sudo. Ctrl-C drains, flushes and stops.
 set -eu
 cd "$(dirname "$0")"
 . tools/build-packages.sh
@@ -16,8 +16,8 @@ find_cargo
 
 say "building the web console"
 build_console >&2 || die "the web console could not be built"
-say "building the release binaries (a few minutes the first time)"
-cargo build --release --locked --package buckets-tools --package bucketsbench
+say "building the release binaries (the first time, up to half an hour on two cores)"
+build_release
 
 # io_uring pins memory; the soft limit is small on many machines.
 ulimit -l unlimited 2>/dev/null || ulimit -l "$(ulimit -H -l)" 2>/dev/null || true

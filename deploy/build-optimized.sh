@@ -30,9 +30,10 @@ if [ ! -x "$profdata" ]; then
 fi
 
 # With --target, the flag does not apply to build scripts.
-build() {
-    RUSTFLAGS="${RUSTFLAGS:-} $1" cargo build --release --locked --target "$host" --target-dir "$work" --package buckets-tools --package bucketsbench
-}
+build() (
+    export RUSTFLAGS="${RUSTFLAGS:-} $1"
+    build_release --target "$host" --target-dir "$work"
+)
 
 say "building the web console"
 build_console >&2 || die "the web console could not be built"

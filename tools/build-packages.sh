@@ -60,3 +60,10 @@ build_console() {
     fi
     (cd tools/console && npm ci --no-audit --no-fund --loglevel=error && npm run --silent build -- --logLevel=warn)
 }
+
+# Builds the three programs; arguments go to Cargo. Linking one takes 4 to 6 GB of memory, so only as many are linked at a time as fit.
+build_release() {
+    set -- --release --locked --package buckets-tools --package bucketsbench "$@"
+    cargo build "$@" --lib &&
+        cargo build "$@" --jobs "$(awk '$1 == "MemAvailable:" { print ($2 < 11e6 ? 1 : $2 < 16e6 ? 2 : 3) }' /proc/meminfo)"
+}

@@ -167,7 +167,7 @@ def test_what_is_named_above_is_on_the_pages():
 def write_stand_ins(directory):
     """Programs in the place of npm and of Cargo, which delivers the programs that are tested."""
     directory.mkdir()
-    (directory / "cargo").write_text(f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR" && ln -s {BINARIES} "$CARGO_TARGET_DIR/release"\n')
+    (directory / "cargo").write_text(f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR" && ln -sfn {BINARIES} "$CARGO_TARGET_DIR/release"\n')
     (directory / "npm").write_text("#!/bin/sh\n")
     for program in directory.iterdir():
         program.chmod(0o755)

@@ -16,7 +16,7 @@ find_cargo
 
 say "building the web console"
 build_console >&2 || die "the web console could not be built"
-say "building the release binaries (the first time, up to half an hour on two cores)"
+say "building the release binaries (the first time, this can take half an hour on two cores)"
 build_release
 
 # io_uring pins memory; the soft limit is small on many machines.

@@ -128,7 +128,7 @@ counters! {
         partitions_counted,
         /// Places on disks of this node for which not all missing chunks are known yet, so that more has to be repaired than is counted.
         places_unlisted,
-        /// Those of them that lack no chunks: these only move between disks that are well.
+        /// Unlisted places that lack no chunks, because they only move between healthy disks.
         places_only_moving,
         /// Bytes of the missing or damaged chunks, as far as known.
         bytes_to_repair,

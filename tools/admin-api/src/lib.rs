@@ -459,7 +459,7 @@ pub struct RepairInfo {
     pub more_parts: bool,
     /// Places on new disks for which not all parts are known yet. These are missing here, also in the bytes.
     pub places_unlisted: u64,
-    /// Those of them that lack no chunks: these only move between disks that are well.
+    /// Unlisted places that lack no chunks, because they only move between healthy disks.
     pub places_only_moving: u64,
     /// Bytes of the chunks to be written, also for parts that are not counted.
     pub bytes_to_repair: u64,

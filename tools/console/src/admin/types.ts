@@ -143,7 +143,7 @@ export interface RepairInfo {
   moreParts: boolean;
   /** Not all parts are known yet that new disks lack in these places. */
   placesUnlisted: number;
-  /** Those of them that lack no chunks: these only move between disks that are well. */
+  /** Unlisted places that lack no chunks, because they only move between healthy disks. */
   placesOnlyMoving: number;
   bytesToRepair: number;
   /** In the last half a minute. */

@@ -63,7 +63,7 @@ build_console() {
 
 # Builds the three programs; arguments go to Cargo. Linking one takes 4 to 6 GB of memory, so only as many are linked at a time as fit.
 build_release() {
-    set -- --release --locked --package buckets-tools --package bucketsbench "$@"
+    set -- --release --locked --package buckets-programs --package buckets-tools --package bucketsbench "$@"
     cargo build "$@" --lib &&
         cargo build "$@" --jobs "$(awk '$1 == "MemAvailable:" { print ($2 < 11e6 ? 1 : $2 < 16e6 ? 2 : 3) }' /proc/meminfo)"
 }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Builds the Debian package from programs that are built already.
 #
-#   cargo build --release --locked -p buckets-tools -p bucketsbench    # or ./run.sh, which also builds the web console into bucketsd
+#   cargo build --release --locked -p buckets-programs -p bucketsbench    # or ./run.sh, which also builds the web console into bucketsd
 #   deploy/debian/build.sh [--out DIRECTORY] [--binaries target/release] [OPTION OF dpkg-deb...]
 #
 # Prints the path of the package. Needs dpkg-deb, gzip and awk. README.Debian says what the package does on a machine.

@@ -31,6 +31,7 @@ pub use lock::{
 use buckets_env::AlignedBytes;
 use buckets_ring::id::{ObjectId, UploadId};
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -279,11 +280,13 @@ pub struct ChecksumRequest {
     pub expected: Option<Vec<u8>>,
 }
 
-/// The decoded body of an upload.
-#[expect(async_fn_in_trait, reason = "futures stay on one core, so no Send bound is needed")]
+/// What [`BodySource::fill`] returns.
+pub type Filling<'a> = LocalBoxFuture<'a, Result<usize, BodyError>>;
+
+/// The decoded body of an upload. It is used as a trait object: bodies wrap each other, and generic code would be compiled for each combination.
 pub trait BodySource {
     /// Fills part of `buf` and returns the number of bytes; 0 only at the end of a complete and verified body.
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError>;
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a>;
 
     /// The checksum from the trailer; valid after `fill` returned 0.
     fn trailing_checksum(&self) -> Option<(ChecksumAlgorithm, Vec<u8>)> {
@@ -293,11 +296,13 @@ pub trait BodySource {
 
 /// A body in memory, as for [`std::io::Read`]: what was read is removed from its start.
 impl BodySource for &[u8] {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let (now, later) = self.split_at(self.len().min(buf.len()));
-        buf[..now.len()].copy_from_slice(now);
-        *self = later;
-        Ok(now.len())
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let (now, later) = self.split_at(self.len().min(buf.len()));
+            buf[..now.len()].copy_from_slice(now);
+            *self = later;
+            Ok(now.len())
+        })
     }
 }
 

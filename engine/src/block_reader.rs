@@ -1,6 +1,6 @@
 //! Copies the bytes of a stream of verified blocks.
 
-use crate::api::{BodyBlock, BodyError, BodySource, ObjectError};
+use crate::api::{BodyBlock, BodyError, BodySource, Filling, ObjectError};
 
 /// Verified bytes, block by block.
 pub(crate) trait BlockStream {
@@ -55,12 +55,14 @@ impl<S: BlockStream> BlockReader<S> {
 }
 
 impl<S: BlockStream> BodySource for BlockReader<S> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let taken = self.take(buf.len()).await.map_err(|error| match error {
-            ObjectError::Body(error) => error,
-            error => BodyError::Source(Box::new(error)),
-        })?;
-        buf[..taken.len()].copy_from_slice(taken);
-        Ok(taken.len())
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let taken = self.take(buf.len()).await.map_err(|error| match error {
+                ObjectError::Body(error) => error,
+                error => BodyError::Source(Box::new(error)),
+            })?;
+            buf[..taken.len()].copy_from_slice(taken);
+            Ok(taken.len())
+        })
     }
 }

@@ -77,7 +77,7 @@ fn damaged() -> ObjectError {
 }
 
 /// The next block of a body; shorter only at its end.
-pub(crate) async fn read_block<B: BodySource>(body: &mut B) -> Result<AlignedBytes, BodyError> {
+pub(crate) async fn read_block(body: &mut dyn BodySource) -> Result<AlignedBytes, BodyError> {
     let mut block = AlignedBuf::with_len(BLOCK_BYTES as usize);
     let mut filled = 0;
     while filled < block.len() {
@@ -91,10 +91,10 @@ pub(crate) async fn read_block<B: BodySource>(body: &mut B) -> Result<AlignedByt
 }
 
 /// Compresses a client's body as it is read, and computes its digests.
-pub(crate) struct CompressingStream<'a, B> {
+pub(crate) struct CompressingStream<'a> {
     zstd: &'a Zstd,
     md5_lanes: &'a Md5Lanes,
-    body: &'a mut B,
+    body: &'a mut dyn BodySource,
     digest: &'a mut BodyDigest,
     /// `None` if it is not needed.
     md5: Option<Md5>,
@@ -109,16 +109,16 @@ pub(crate) struct CompressingStream<'a, B> {
     index: Vec<u8>,
 }
 
-impl<'a, B: BodySource> CompressingStream<'a, B> {
+impl<'a> CompressingStream<'a> {
     /// `first` is the first block of the body, which was already read, as it is and compressed. The length of the body must be in `sizes`.
     pub(crate) async fn start(
         zstd: &'a Zstd,
         md5_lanes: &'a Md5Lanes,
         first: (AlignedBytes, AlignedBytes),
         sizes: RangeInclusive<u64>,
-        body: &'a mut B,
+        body: &'a mut dyn BodySource,
         digest: &'a mut BodyDigest,
-    ) -> Result<CompressingStream<'a, B>, ObjectError> {
+    ) -> Result<CompressingStream<'a>, ObjectError> {
         let mut stream = CompressingStream {
             zstd,
             md5_lanes,
@@ -182,7 +182,7 @@ impl<'a, B: BodySource> CompressingStream<'a, B> {
     }
 }
 
-impl<B: BodySource> BlockStream for CompressingStream<'_, B> {
+impl BlockStream for CompressingStream<'_> {
     async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
         while self.ready.is_empty() && !self.has_ended {
             let block = read_block(self.body).await?;
@@ -268,6 +268,7 @@ impl<S: BlockStream> BlockStream for DecompressingStream<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::Filling;
     use crate::api::{ChecksumAlgorithm, ETagDigest};
     use buckets_env::Env;
     use buckets_env::sim::{SimRng, Simulation};
@@ -278,11 +279,13 @@ mod tests {
     struct Body(Vec<u8>);
 
     impl BodySource for Body {
-        async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-            let count = self.0.len().min(buf.len()).min(50_007);
-            buf[..count].copy_from_slice(&self.0[..count]);
-            self.0.drain(..count);
-            Ok(count)
+        fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+            Box::pin(async move {
+                let count = self.0.len().min(buf.len()).min(50_007);
+                buf[..count].copy_from_slice(&self.0[..count]);
+                self.0.drain(..count);
+                Ok(count)
+            })
         }
     }
 

@@ -13,7 +13,9 @@
 //! - Digests are those of the plain body, except the ETag with SSE-KMS and SSE-C: it depends on the data key, so that
 //!   it reveals nothing about the body.
 
-use crate::api::{BodyError, BodySource, CustomerKey, ETag, Encryption, EncryptionScheme, ObjectError};
+use crate::api::{
+    BodyError, BodySource, CustomerKey, ETag, Encryption, EncryptionScheme, Filling, ObjectError,
+};
 use crate::digest::BodyDigest;
 use crate::manifest::{ChunkOwner, SealedKey};
 use crate::packages::{PACKAGE_BYTES, STORED_PACKAGE_BYTES, TAG_BYTES};
@@ -378,9 +380,9 @@ impl PartKey {
 }
 
 /// Encrypts a client's body as it is read, and computes its digests.
-pub(crate) struct EncryptingBody<'a, B> {
+pub(crate) struct EncryptingBody<'a> {
     key: PartKey,
-    body: &'a mut B,
+    body: &'a mut dyn BodySource,
     digest: &'a mut BodyDigest,
     /// The package being returned, and the position in it.
     package: Vec<u8>,
@@ -390,8 +392,12 @@ pub(crate) struct EncryptingBody<'a, B> {
     number: u64,
 }
 
-impl<'a, B: BodySource> EncryptingBody<'a, B> {
-    pub(crate) fn new(key: PartKey, body: &'a mut B, digest: &'a mut BodyDigest) -> EncryptingBody<'a, B> {
+impl<'a> EncryptingBody<'a> {
+    pub(crate) fn new(
+        key: PartKey,
+        body: &'a mut dyn BodySource,
+        digest: &'a mut BodyDigest,
+    ) -> EncryptingBody<'a> {
         EncryptingBody { key, body, digest, package: Vec::new(), at: 0, next: None, number: 0 }
     }
 
@@ -411,26 +417,28 @@ impl<'a, B: BodySource> EncryptingBody<'a, B> {
     }
 }
 
-impl<B: BodySource> BodySource for EncryptingBody<'_, B> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        if self.at == self.package.len() {
-            let mut package = match self.next.take() {
-                Some(next) => next,
-                None => self.read_package().await?,
-            };
-            let is_full = package.len() as u64 == PACKAGE_BYTES;
-            let next = if is_full { self.read_package().await? } else { Vec::new() };
-            if !package.is_empty() {
-                self.key.seal(self.number, next.is_empty(), &mut package);
-                self.number += 1;
+impl BodySource for EncryptingBody<'_> {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            if self.at == self.package.len() {
+                let mut package = match self.next.take() {
+                    Some(next) => next,
+                    None => self.read_package().await?,
+                };
+                let is_full = package.len() as u64 == PACKAGE_BYTES;
+                let next = if is_full { self.read_package().await? } else { Vec::new() };
+                if !package.is_empty() {
+                    self.key.seal(self.number, next.is_empty(), &mut package);
+                    self.number += 1;
+                }
+                (self.package, self.at, self.next) = (package, 0, Some(next));
             }
-            (self.package, self.at, self.next) = (package, 0, Some(next));
-        }
-        let rest = &self.package[self.at..];
-        let count = rest.len().min(buf.len());
-        buf[..count].copy_from_slice(&rest[..count]);
-        self.at += count;
-        Ok(count)
+            let rest = &self.package[self.at..];
+            let count = rest.len().min(buf.len());
+            buf[..count].copy_from_slice(&rest[..count]);
+            self.at += count;
+            Ok(count)
+        })
     }
 }
 
@@ -453,11 +461,13 @@ mod tests {
     struct Body(Vec<u8>);
 
     impl BodySource for Body {
-        async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-            let count = self.0.len().min(buf.len()).min(10_007);
-            buf[..count].copy_from_slice(&self.0[..count]);
-            self.0.drain(..count);
-            Ok(count)
+        fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+            Box::pin(async move {
+                let count = self.0.len().min(buf.len()).min(10_007);
+                buf[..count].copy_from_slice(&self.0[..count]);
+                self.0.drain(..count);
+                Ok(count)
+            })
         }
     }
 

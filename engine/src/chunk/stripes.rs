@@ -61,13 +61,13 @@ impl Stripe {
 
 /// Reads the stripe `numbers.start` of the body; `None` at the end. If the length is known, also reads the rest of `numbers`, but never
 /// the body's last stripe together with others.
-pub(super) async fn fill_stripe<B: BodySource>(
+pub(super) async fn fill_stripe(
     core: &Rc<Core>,
     layout: StripeLayout,
     numbers: Range<u32>,
     offset: u64,
     length: Option<u64>,
-    body: &mut B,
+    body: &mut dyn BodySource,
     digest: &mut BodyDigest,
 ) -> Result<Option<Stripe>, ObjectError> {
     match length {
@@ -82,12 +82,12 @@ pub(super) async fn fill_stripe<B: BodySource>(
 }
 
 /// With a known length, each block is read to its final place in the buffer.
-async fn fill_known<B: BodySource>(
+async fn fill_known(
     core: &Rc<Core>,
     layout: StripeLayout,
     numbers: Range<u32>,
     length: u64,
-    body: &mut B,
+    body: &mut dyn BodySource,
     digest: &mut BodyDigest,
 ) -> Result<Option<Stripe>, ObjectError> {
     let number = numbers.start;
@@ -122,11 +122,11 @@ async fn fill_known<B: BodySource>(
 }
 
 /// With an unknown length, a full stripe is read, and a short last one is copied to its final layout.
-async fn fill_unknown<B: BodySource>(
+async fn fill_unknown(
     core: &Rc<Core>,
     layout: StripeLayout,
     number: u32,
-    body: &mut B,
+    body: &mut dyn BodySource,
     digest: &mut BodyDigest,
 ) -> Result<Option<Stripe>, ObjectError> {
     let full_bytes = layout.stripe_bytes() as usize;
@@ -150,10 +150,10 @@ async fn fill_unknown<B: BodySource>(
 }
 
 /// Fills `buf` as far as the body goes, and updates the digest while the data is in the CPU cache.
-async fn fill_slice<B: BodySource>(
+async fn fill_slice(
     core: &Rc<Core>,
     buf: &mut [u8],
-    body: &mut B,
+    body: &mut dyn BodySource,
     digest: &mut BodyDigest,
 ) -> Result<usize, ObjectError> {
     let mut filled = 0;
@@ -171,7 +171,7 @@ async fn fill_slice<B: BodySource>(
 }
 
 /// Fails if the body continues.
-async fn expect_end<B: BodySource>(body: &mut B) -> Result<(), ObjectError> {
+async fn expect_end(body: &mut dyn BodySource) -> Result<(), ObjectError> {
     match body.fill(&mut [0]).await? {
         0 => Ok(()),
         _ => Err(BodyError::Invalid("the body is longer than announced".into()).into()),

@@ -85,12 +85,12 @@ enum Wanted {
 
 /// Writes a body as one part. If that fails, its chunks are removed. `length` is the decoded length of the body, if the
 /// client sent it.
-pub(crate) async fn write_part<B: BodySource>(
+pub(crate) async fn write_part(
     core: &Rc<Core>,
     object: ObjectId,
     owner: &ChunkOwner,
     length: Option<u64>,
-    body: &mut B,
+    body: &mut dyn BodySource,
     digest: &mut BodyDigest,
 ) -> Result<Part, ObjectError> {
     let place = || PartWriter::place(core, object, owner, length, &[], Wanted::Enough);
@@ -295,11 +295,11 @@ impl<'a> PartWriter<'a> {
     }
 
     /// Writes the whole body, and returns its length. `place` chooses the disks again.
-    async fn run<B: BodySource>(
+    async fn run(
         &mut self,
         place: impl Fn() -> Result<PartWriter<'a>, ObjectError>,
         length: Option<u64>,
-        body: &mut B,
+        body: &mut dyn BodySource,
         digest: &mut BodyDigest,
     ) -> Result<u64, ObjectError> {
         let generation = self.core.map.generation();

@@ -6,7 +6,7 @@ use super::put::{BodyWriter, Stored, check_length, commit, is_compressed};
 use super::store::Store;
 use crate::api::{
     BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CustomerKey, ETagDigest, Encryption,
-    EncryptionScheme, ObjectError, ObjectInfo, ObjectLock, PutOutcome, PutRequest, Versioning,
+    EncryptionScheme, Filling, ObjectError, ObjectInfo, ObjectLock, PutOutcome, PutRequest, Versioning,
     WriteCondition,
 };
 use crate::counters::count;
@@ -19,11 +19,11 @@ impl Store {
     /// Adds the body to the end of the current object, which must have `offset` bytes. Headers of the request only count if there is no
     /// object yet and `offset` is 0. Fails with `WrongOffset`, `TooManyParts`, with `WrongKey` if the object is encrypted in another way than
     /// the request says, with `InvalidBucketState` in a versioned bucket, and with `NoObjectLock` if the request sets a lock in another one.
-    pub async fn append<B: BodySource>(
+    pub async fn append(
         &self,
         request: PutRequest,
         offset: u64,
-        body: &mut B,
+        body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
         let may_create = matches!(request.condition, WriteCondition::Always | WriteCondition::IfAbsent);
         let found = match self.find(&request.bucket, &request.key, None, true).await {
@@ -68,12 +68,12 @@ impl Store {
     }
 
     /// Replaces an object by a longer one, unless it has changed meanwhile.
-    async fn write_longer<B: BodySource>(
+    async fn write_longer(
         &self,
         request: PutRequest,
         customer_key: Option<CustomerKey>,
         found: Found,
-        body: &mut B,
+        body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
         let object = found.manifest.object;
         // Others may add a part to it meanwhile.
@@ -113,14 +113,14 @@ impl Store {
         self.put(whole, &mut LongerBody { before, added: &mut added }).await.map_err(wrong_offset)
     }
 
-    async fn add_part<B: BodySource>(
+    async fn add_part(
         &self,
         request: PutRequest,
         customer_key: Option<CustomerKey>,
         bucket: BucketId,
         manifest: &Manifest,
         offset: u64,
-        body: &mut B,
+        body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
         let core = &self.core;
         check_length(request.length)?;
@@ -188,42 +188,46 @@ fn wrong_offset(error: ObjectError) -> ObjectError {
 }
 
 /// A stored body, and what is added to it.
-struct LongerBody<'a, B> {
+struct LongerBody<'a> {
     /// `None` once it was read.
     before: Option<CopySource>,
-    added: &'a mut B,
+    added: &'a mut dyn BodySource,
 }
 
-impl<B: BodySource> BodySource for LongerBody<'_, B> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        if let Some(before) = &mut self.before {
-            match before.fill(buf).await? {
-                0 if !buf.is_empty() => self.before = None,
-                count => return Ok(count),
+impl BodySource for LongerBody<'_> {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            if let Some(before) = &mut self.before {
+                match before.fill(buf).await? {
+                    0 if !buf.is_empty() => self.before = None,
+                    count => return Ok(count),
+                }
             }
-        }
-        self.added.fill(buf).await
+            self.added.fill(buf).await
+        })
     }
 }
 
 /// A body whose digests are compared with those of its sender when it ends.
-struct VerifiedBody<'a, B> {
-    body: &'a mut B,
+struct VerifiedBody<'a> {
+    body: &'a mut dyn BodySource,
     digest: Option<BodyDigest>,
     checksum: Option<ChecksumRequest>,
 }
 
-impl<B: BodySource> BodySource for VerifiedBody<'_, B> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let count = self.body.fill(buf).await?;
-        if count > 0 {
-            self.digest.iter_mut().for_each(|digest| digest.update(&buf[..count]));
-        } else if !buf.is_empty()
-            && let Some(digest) = self.digest.take()
-        {
-            let verified = digest.finish(self.checksum.as_ref(), self.body.trailing_checksum());
-            verified.map_err(|error| BodyError::Source(Box::new(error)))?;
-        }
-        Ok(count)
+impl BodySource for VerifiedBody<'_> {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let count = self.body.fill(buf).await?;
+            if count > 0 {
+                self.digest.iter_mut().for_each(|digest| digest.update(&buf[..count]));
+            } else if !buf.is_empty()
+                && let Some(digest) = self.digest.take()
+            {
+                let verified = digest.finish(self.checksum.as_ref(), self.body.trailing_checksum());
+                verified.map_err(|error| BodyError::Source(Box::new(error)))?;
+            }
+            Ok(count)
+        })
     }
 }

@@ -3,7 +3,7 @@
 use super::decrypt::DecryptedPart;
 use super::store::Store;
 use crate::api::{
-    BodyBlock, BodyError, BodySource, CustomerKey, ObjectError, ObjectInfo, VersionId, Versioning,
+    BodyBlock, BodySource, CustomerKey, Filling, ObjectError, ObjectInfo, VersionId, Versioning,
 };
 use crate::block_reader::{BlockReader, BlockStream};
 use crate::budget::Reservation;
@@ -445,7 +445,7 @@ impl CopySource {
 }
 
 impl BodySource for CopySource {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        self.body.fill(buf).await
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        self.body.fill(buf)
     }
 }

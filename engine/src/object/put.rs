@@ -2,7 +2,7 @@
 
 use super::store::Store;
 use crate::api::{
-    self, BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme,
+    BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme, Filling,
     ObjectError, ObjectHeaders, PartInfo, PutOutcome, PutRequest, UploadPartRequest, VersionId,
 };
 use crate::block_reader::BlockReader;
@@ -28,10 +28,10 @@ const MD5_TOGETHER_BYTES_MIN: usize = 1 << 10;
 
 impl Store {
     /// Writes the body as the current version of its key. It is durable when this returns.
-    pub async fn put<B: BodySource>(
+    pub async fn put(
         &self,
         request: PutRequest,
-        body: &mut B,
+        body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
         let core = &self.core;
         let bucket = self.known_bucket(&request.bucket).await?;
@@ -129,10 +129,10 @@ impl Store {
     }
 
     /// Stores a part of an upload, and returns how it is encrypted. It is durable when this returns.
-    pub async fn upload_part<B: BodySource>(
+    pub async fn upload_part(
         &self,
         request: UploadPartRequest,
-        body: &mut B,
+        body: &mut dyn BodySource,
     ) -> Result<(PartInfo, Option<EncryptionScheme>), ObjectError> {
         let core = &self.core;
         let bucket = self.known_bucket(&request.bucket).await?;
@@ -262,10 +262,10 @@ pub(super) fn is_compressed(rules: Option<&CompressionRules>, key: &str, headers
 
 impl BodyWriter<'_> {
     /// Reads and stores the whole body, and compares its digests with those that the client has sent.
-    pub(super) async fn write_verified<B: BodySource>(
+    pub(super) async fn write_verified(
         self,
         length: Option<u64>,
-        body: &mut B,
+        body: &mut dyn BodySource,
         mut digest: BodyDigest,
         checksum: Option<&ChecksumRequest>,
     ) -> Result<(Stored, Digested), ObjectError> {
@@ -280,10 +280,10 @@ impl BodyWriter<'_> {
     }
 
     /// Reads and stores the whole body.
-    pub(super) async fn write<B: BodySource>(
+    pub(super) async fn write(
         self,
         length: Option<u64>,
-        body: &mut B,
+        body: &mut dyn BodySource,
         digest: &mut BodyDigest,
     ) -> Result<Stored, ObjectError> {
         let core = self.core;
@@ -319,10 +319,10 @@ impl BodyWriter<'_> {
     }
 
     /// Stores a body, encrypted if there is a key.
-    async fn write_encrypted<B: BodySource>(
+    async fn write_encrypted(
         self,
         length: Option<u64>,
-        body: &mut B,
+        body: &mut dyn BodySource,
         digest: &mut BodyDigest,
     ) -> Result<Stored, ObjectError> {
         let Some(key) = self.key else { return self.write_bytes(length, body, digest).await };
@@ -335,10 +335,10 @@ impl BodyWriter<'_> {
     }
 
     /// Stores a body, inline if it is small.
-    async fn write_bytes<B: BodySource>(
+    async fn write_bytes(
         self,
         length: Option<u64>,
-        body: &mut B,
+        body: &mut dyn BodySource,
         digest: &mut BodyDigest,
     ) -> Result<Stored, ObjectError> {
         let BodyWriter { core, object, owner, .. } = self;
@@ -403,21 +403,23 @@ async fn hash_row(core: &Core, row: AlignedBuf, digest: &mut BodyDigest) -> Stor
 }
 
 /// A body whose first bytes were already read.
-struct Preceded<'a, B> {
+struct Preceded<'a> {
     head: &'a [u8],
-    body: &'a mut B,
+    body: &'a mut dyn BodySource,
 }
 
-impl<B: BodySource> BodySource for Preceded<'_, B> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, api::BodyError> {
-        if self.head.is_empty() {
-            return self.body.fill(buf).await;
-        }
-        let n = self.head.len().min(buf.len());
-        let (now, later) = self.head.split_at(n);
-        buf[..n].copy_from_slice(now);
-        self.head = later;
-        Ok(n)
+impl BodySource for Preceded<'_> {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            if self.head.is_empty() {
+                return self.body.fill(buf).await;
+            }
+            let n = self.head.len().min(buf.len());
+            let (now, later) = self.head.split_at(n);
+            buf[..n].copy_from_slice(now);
+            self.head = later;
+            Ok(n)
+        })
     }
 }
 

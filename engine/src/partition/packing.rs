@@ -27,7 +27,7 @@ use super::repair::are_holders_there;
 use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_rows};
 use super::version::{FoundVersion, Key};
 use super::{abandoned_parts, moves};
-use crate::api::{BodyError, BodySource, ObjectError};
+use crate::api::{BodySource, Filling, ObjectError};
 use crate::block_reader::BlockReader;
 use crate::budget::Reservation;
 use crate::chunk::{PACK_BLOCK_BYTES, PartStream, drop_part, write_part};
@@ -310,19 +310,21 @@ impl Pieces {
 }
 
 impl BodySource for Pieces {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let mut filled = 0;
-        while filled < buf.len()
-            && let Some(piece) = self.0.front_mut()
-        {
-            let end = buf.len().min(filled + piece.len());
-            piece.copy_to_slice(&mut buf[filled..end]);
-            filled = end;
-            if piece.is_empty() {
-                self.0.pop_front();
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let mut filled = 0;
+            while filled < buf.len()
+                && let Some(piece) = self.0.front_mut()
+            {
+                let end = buf.len().min(filled + piece.len());
+                piece.copy_to_slice(&mut buf[filled..end]);
+                filled = end;
+                if piece.is_empty() {
+                    self.0.pop_front();
+                }
             }
-        }
-        Ok(filled)
+            Ok(filled)
+        })
     }
 }
 

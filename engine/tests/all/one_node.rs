@@ -9,7 +9,7 @@ use crate::model::{
 };
 use crate::renames::rename;
 use buckets_engine::api::{
-    BodyError, BodySource, IdentityChange, ListEntry, ListRequest, ObjectError, PutRequest, WriteCondition,
+    BodySource, Filling, IdentityChange, ListEntry, ListRequest, ObjectError, PutRequest, WriteCondition,
 };
 use buckets_engine::encryption::MasterKeys;
 use buckets_engine::map::DiskState;
@@ -437,9 +437,11 @@ struct TimedBody {
 }
 
 impl BodySource for TimedBody {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        self.read_at.push(self.env.now());
-        self.body.fill(buf).await
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            self.read_at.push(self.env.now());
+            self.body.fill(buf).await
+        })
     }
 }
 
@@ -909,12 +911,14 @@ struct SlowBody {
 }
 
 impl BodySource for SlowBody {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let n = buf.len().min(self.left);
-        self.env.sleep(SLOW * n as u32 / (512 << 10)).await;
-        buf[..n].fill(self.left as u8);
-        self.left -= n;
-        Ok(n)
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let n = buf.len().min(self.left);
+            self.env.sleep(SLOW * n as u32 / (512 << 10)).await;
+            buf[..n].fill(self.left as u8);
+            self.left -= n;
+            Ok(n)
+        })
     }
 }
 
@@ -972,14 +976,16 @@ struct Interrupted {
 }
 
 impl BodySource for Interrupted {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        if self.left <= 1 << 10 {
-            self.resumed.clone().await.unwrap();
-        }
-        let n = buf.len().min(self.left);
-        buf[..n].fill(self.left as u8);
-        self.left -= n;
-        Ok(n)
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            if self.left <= 1 << 10 {
+                self.resumed.clone().await.unwrap();
+            }
+            let n = buf.len().min(self.left);
+            buf[..n].fill(self.left as u8);
+            self.left -= n;
+            Ok(n)
+        })
     }
 }
 

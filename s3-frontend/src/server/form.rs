@@ -5,7 +5,7 @@
 use super::request_body::RequestBody;
 use crate::limits::{FORM_BOUNDARY_BYTES_MAX, FORM_BUFFER_BYTES, FORM_FIELDS_BYTES_MAX};
 use crate::s3::error::{Code, S3Error, S3Result};
-use buckets_engine::api::{BodyError, BodySource};
+use buckets_engine::api::{BodyError, BodySource, Filling};
 use memchr::memmem;
 use std::ops::RangeInclusive;
 
@@ -164,11 +164,13 @@ impl<'f, 'b> Form<'f, 'b> {
 }
 
 impl BodySource for Form<'_, '_> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        self.read_file(buf).await.map_err(|error| {
-            let message = error.message.to_string();
-            self.failure = Some(error);
-            BodyError::Invalid(message)
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            self.read_file(buf).await.map_err(|error| {
+                let message = error.message.to_string();
+                self.failure = Some(error);
+                BodyError::Invalid(message)
+            })
         })
     }
 }

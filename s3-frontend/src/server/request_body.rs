@@ -21,7 +21,7 @@ use crate::s3::auth::{Payload, signing};
 use crate::s3::aws_chunked::AwsChunked;
 use crate::s3::checksum;
 use crate::s3::error::{Code, S3Error, S3Result};
-use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm};
+use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, Filling};
 use buckets_engine::timings::{Timings, Wait};
 use buckets_env::{Env, Instant};
 use ring::digest;
@@ -454,11 +454,13 @@ fn clamp(bytes: u64) -> usize {
 }
 
 impl BodySource for RequestBody<'_> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        self.read(buf).await.map_err(|error| match error.code {
-            Code::IncompleteBody => BodyError::Incomplete,
-            Code::RequestTimeout => BodyError::Timeout,
-            _ => BodyError::Invalid(error.message.into_owned()),
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            self.read(buf).await.map_err(|error| match error.code {
+                Code::IncompleteBody => BodyError::Incomplete,
+                Code::RequestTimeout => BodyError::Timeout,
+                _ => BodyError::Invalid(error.message.into_owned()),
+            })
         })
     }
 

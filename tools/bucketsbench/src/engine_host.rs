@@ -6,7 +6,7 @@
 use crate::measure::{Account, Live, Tally, Verdict};
 use crate::workload::{ABSENT, Action, Operation, Picker, Window, Workload};
 use buckets_engine::api::{
-    BodyError, BodySource, ListEntry, ListRequest, ObjectError, PutRequest, WriteCondition,
+    BodySource, Filling, ListEntry, ListRequest, ObjectError, PutRequest, WriteCondition,
 };
 use buckets_engine::format::DiskSizes;
 use buckets_engine::map::{INLINE_BYTES_DEFAULT, NodeMap};
@@ -312,9 +312,11 @@ struct ContentSource<'a> {
 }
 
 impl BodySource for ContentSource<'_> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let len = self.content.copy(self.body, self.at, buf);
-        self.at += len as u64;
-        Ok(len)
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let len = self.content.copy(self.body, self.at, buf);
+            self.at += len as u64;
+            Ok(len)
+        })
     }
 }

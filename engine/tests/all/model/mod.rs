@@ -9,8 +9,8 @@ pub(crate) mod versions;
 
 use buckets_disk::{ChunkId, Disk, DiskOptions, FormatMode};
 use buckets_engine::api::{
-    BodyError, BodySource, ChecksumAlgorithm, ChecksumKind, CompletePart, CompleteUploadRequest,
-    CompressionRules, CreateUploadRequest, CustomerKey, ETagDigest, Encryption, ListEntry, ListRequest,
+    BodySource, ChecksumAlgorithm, ChecksumKind, CompletePart, CompleteUploadRequest, CompressionRules,
+    CreateUploadRequest, CustomerKey, ETagDigest, Encryption, Filling, ListEntry, ListRequest,
     ListUploadsRequest, ObjectError, ObjectLock, PutRequest, SettingsChange, UploadPartRequest, Usage,
     VersionId, Versioning, WriteCondition,
 };
@@ -92,11 +92,13 @@ impl Body {
 }
 
 impl BodySource for Body {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let n = buf.len().min(self.chunk).min(self.bytes.len() - self.at);
-        buf[..n].copy_from_slice(&self.bytes[self.at..self.at + n]);
-        self.at += n;
-        Ok(n)
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let n = buf.len().min(self.chunk).min(self.bytes.len() - self.at);
+            buf[..n].copy_from_slice(&self.bytes[self.at..self.at + n]);
+            self.at += n;
+            Ok(n)
+        })
     }
 }
 

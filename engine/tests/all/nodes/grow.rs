@@ -4,7 +4,7 @@ use super::{counters, run_nodes, three_nodes, wait_until_complete, with_bucket};
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{BUCKET, Body, Content, check_content, put, put_request, read};
 use crate::verify::try_verify;
-use buckets_engine::api::{BodyError, BodySource, ListEntry, ListRequest, WriteCondition};
+use buckets_engine::api::{BodySource, Filling, ListEntry, ListRequest, WriteCondition};
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
 use buckets_env::sim::{DiskFaults, Simulation, sweep};
@@ -172,11 +172,13 @@ struct LateBody {
 }
 
 impl BodySource for LateBody {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        while !self.may_send.get() {
-            self.env.sleep(Duration::from_millis(100)).await;
-        }
-        self.body.fill(buf).await
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            while !self.may_send.get() {
+                self.env.sleep(Duration::from_millis(100)).await;
+            }
+            self.body.fill(buf).await
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use crate::packs;
 use crate::renames::{request, send};
 use crate::verify::{check_clean, verify};
 use buckets_engine::api::{
-    BodyError, BodySource, CompletePart, ListEntry, ListRequest, NewBucket, ObjectError, ObjectLock,
+    BodySource, CompletePart, Filling, ListEntry, ListRequest, NewBucket, ObjectError, ObjectLock,
     ObjectSummary, RenameRequest, VersionId, WriteCondition,
 };
 use buckets_engine::object::store::Store;
@@ -158,9 +158,11 @@ fn read_slowly(nodes: &Nodes, store: Store, key: &str, content: Content) -> ones
 struct SlowBody(Body, Env);
 
 impl BodySource for SlowBody {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        self.1.sleep(Duration::from_millis(400)).await;
-        self.0.fill(buf).await
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            self.1.sleep(Duration::from_millis(400)).await;
+            self.0.fill(buf).await
+        })
     }
 }
 

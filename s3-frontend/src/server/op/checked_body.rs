@@ -3,23 +3,23 @@
 use crate::s3::error::{S3Error, S3Result};
 use crate::server::call::Call;
 use crate::server::quota::{check_quota, has_quota};
-use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, ObjectError};
+use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, Filling, ObjectError};
 use buckets_env::Instant;
 use std::time::Duration;
 
 /// A permission that is taken away counts after this time.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
 
-pub(crate) struct CheckedBody<'a, B> {
+pub(crate) struct CheckedBody<'a> {
     call: &'a Call<'a>,
-    body: &'a mut B,
+    body: &'a mut dyn BodySource,
     began: Instant,
     received_bytes: u64,
     refusal: Option<S3Error>,
 }
 
-impl<'a, B: BodySource> CheckedBody<'a, B> {
-    pub(crate) fn new(call: &'a Call<'a>, body: &'a mut B) -> CheckedBody<'a, B> {
+impl<'a> CheckedBody<'a> {
+    pub(crate) fn new(call: &'a Call<'a>, body: &'a mut dyn BodySource) -> CheckedBody<'a> {
         CheckedBody { call, body, began: call.env.now(), received_bytes: 0, refusal: None }
     }
 
@@ -39,17 +39,19 @@ impl<'a, B: BodySource> CheckedBody<'a, B> {
     }
 }
 
-impl<B: BodySource> BodySource for CheckedBody<'_, B> {
-    async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, BodyError> {
-        let count = self.body.fill(buf).await?;
-        self.received_bytes += count as u64;
-        if count == 0
-            && let Err(refusal) = self.check().await
-        {
-            self.refusal = Some(refusal);
-            return Err(BodyError::Invalid("the sender may no longer send it".to_owned()));
-        }
-        Ok(count)
+impl BodySource for CheckedBody<'_> {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let count = self.body.fill(buf).await?;
+            self.received_bytes += count as u64;
+            if count == 0
+                && let Err(refusal) = self.check().await
+            {
+                self.refusal = Some(refusal);
+                return Err(BodyError::Invalid("the sender may no longer send it".to_owned()));
+            }
+            Ok(count)
+        })
     }
 
     fn trailing_checksum(&self) -> Option<(ChecksumAlgorithm, Vec<u8>)> {

@@ -7,14 +7,15 @@
 
 use super::abandoned_parts::delete_old_abandoned;
 use super::multipart::forget_completed;
-use super::scan::{Walk, parts_in, read_row};
+use super::references::OnDamage;
+use super::scan::{Walk, decoded, next_row, parts_in, read_row};
 use super::stale_uploads::clean_up_removed_buckets;
 use crate::chunk::drop_part;
 use crate::core::Core;
 use crate::core::garbage_queue::{Due, QUEUED_ROWS_MAX};
 use crate::core::groups::Lead;
 use crate::counters::count;
-use crate::manifest::GarbageRecord;
+use crate::manifest::{GarbageRecord, Part};
 use crate::message::{PartitionOp, Refusal};
 use crate::rows;
 use buckets_env::Instant;
@@ -23,6 +24,7 @@ use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -38,6 +40,9 @@ const PROPOSAL_ROWS_MAX: usize = 256;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long until failed rows are retried.
 const RETRY: Duration = Duration::from_secs(30);
+/// A [`page`] ends with the row that reaches this number of rows or of parts. With the 10,000 parts that this row may have, a reply that names all
+/// their chunks still fits a message between nodes. Small in debug builds, so that tests have several pages.
+const PAGE_ITEMS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 1024 };
 
 /// Lets the queue tell a stop of the node from a round that waits for a disk or another node. Runs as long as the core.
 pub(crate) async fn notice_stops(core: Rc<Core>) {
@@ -103,6 +108,30 @@ pub(crate) async fn rescan_garbage(core: &Rc<Core>, group: GroupId) -> Result<()
     let found = parts_in(core, group, rows::all_garbage(), QUEUED_ROWS_MAX).await?;
     core.partitions.garbage.add(group, term, found, core.env.now());
     Ok(())
+}
+
+/// The parts that wait for their removal, for one page of rows, and where to continue. That is `None` after the last row.
+pub(super) async fn page(
+    core: &Core,
+    lead: &Lead,
+    group: GroupId,
+    from: Bytes,
+    on_damage: OnDamage,
+) -> Result<(Vec<Part>, Option<Bytes>), Refusal> {
+    let mut scan = lead.view.scan(Bound::Included(from), Bound::Excluded(rows::all_garbage().end));
+    let (mut parts, mut rows_read) = (Vec::new(), 0);
+    while let Some((row, record)) = next_row(core, group, &mut scan).await? {
+        if rows_read == PAGE_ITEMS_MAX || parts.len() >= PAGE_ITEMS_MAX {
+            return Ok((parts, Some(row)));
+        }
+        rows_read += 1;
+        match GarbageRecord::decode(&record) {
+            Err(_) if on_damage == OnDamage::Skip => {}
+            garbage => parts.extend(decoded(garbage)?.parts),
+        }
+        core.env.yield_if_needed().await;
+    }
+    Ok((parts, None))
 }
 
 /// Removes the chunks that these rows name, which have waited in `term` until `now`. Returns whether that worked for all rows.

@@ -7,12 +7,12 @@
 //!   last, because they may copy a chunk from any disk.
 
 use super::missing_chunks::chunk_on;
-use super::moves;
 use super::references::{self, OnDamage, Page};
-use super::scan::{decoded, read_page};
+use super::scan::read_page;
+use super::{garbage, moves};
 use crate::api::ObjectError;
 use crate::core::Core;
-use crate::manifest::{GarbageRecord, Part};
+use crate::manifest::Part;
 use crate::map::DiskIndex;
 use crate::message::{Answer, ChunkId, Reply};
 use crate::rows;
@@ -21,7 +21,7 @@ use buckets_ring::topology::PLACES_MAX;
 use bytes::Bytes;
 use std::rc::Rc;
 
-/// Maximum number of garbage or repair rows in a page. Small in debug builds, so that tests have several pages.
+/// Maximum number of repair rows in a page. Small in debug builds, so that tests have several pages.
 const PAGE_ROWS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 1024 };
 
 /// The chunks of the parts with an id in this range that have to stay on the disk, for one page of records.
@@ -52,15 +52,10 @@ pub(super) async fn find_needed(
     };
     let is_wanted =
         |part: &Part| (objects.0..=objects.1).contains(&part.object) && !chunks_of(part).is_empty();
-    let (needed, next) = match from.first() {
+    let (needed, next): (Vec<ChunkId>, _) = match from.first() {
         Some(b'g') => {
-            let rows = from..rows::all_garbage().end;
-            let (found, next) = read_page(core, &lead, group, rows, PAGE_ROWS_MAX).await?;
-            let mut needed = Vec::new();
-            for (_, record) in &found {
-                let garbage = decoded(GarbageRecord::decode(record))?;
-                needed.extend(garbage.parts.iter().filter(|part| is_wanted(part)).flat_map(chunks_of));
-            }
+            let (parts, next) = garbage::page(core, &lead, group, from, OnDamage::Fail).await?;
+            let needed = parts.iter().filter(|part| is_wanted(part)).flat_map(chunks_of).collect();
             (needed, Some(next.unwrap_or(Bytes::from_static(REPAIRS))))
         }
         Some(b'r') => {

@@ -18,15 +18,15 @@
 
 use super::references::{self, Found, OnDamage, Page, Versions, Walked};
 use super::rename::find_kept;
-use super::replicas;
-use super::scan::{is_damage, next_row, read_page, read_repair};
+use super::scan::{is_damage, next_row, read_repair};
 use super::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
 use super::version::Key;
+use super::{garbage, replicas};
 use crate::api::{ObjectError, Usage};
 use crate::chunk::{CHUNKS_MAX, chunk_sizes};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::manifest::{Body, ChunkOwner, GarbageRecord, Manifest, PackedAt, Part, PartRecord, Placement};
+use crate::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
 use crate::map::DiskIndex;
 use crate::message::{Answer, ChunkId, Refusal, Reply};
 use crate::rows;
@@ -45,8 +45,6 @@ use std::time::Duration;
 /// Maximum numbers of versions in a page, and of their parts and inline bodies. Small in debug builds, so that tests have several pages.
 const PAGE_VERSIONS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 4096 };
 const PAGE_PARTS_MAX: usize = 512;
-/// Maximum number of garbage rows in a page.
-const PAGE_GARBAGE_MAX: usize = 256;
 /// Number of requests to other partitions in parallel.
 const ASKED_AT_ONCE: usize = 32;
 /// Timeout of such a request.
@@ -377,14 +375,9 @@ impl Verify<'_> {
 
     /// Chunks that will be removed are referred to, too.
     async fn garbage(&mut self, from: Bytes) -> Result<(), Refusal> {
-        let rows = from..rows::all_garbage().end;
-        let (found, next) = read_page(self.core, &self.lead, self.group, rows, PAGE_GARBAGE_MAX).await?;
-        for (_, record) in &found {
-            // A damaged one is removed soon, and nothing refers to its chunks then.
-            if let Ok(garbage) = GarbageRecord::decode(record) {
-                self.refer_to(garbage.parts.iter()).await?;
-            }
-        }
+        // A damaged record is removed soon, and nothing refers to its chunks then.
+        let (parts, next) = garbage::page(self.core, &self.lead, self.group, from, OnDamage::Skip).await?;
+        self.refer_to(parts.iter()).await?;
         self.page.next = Some(VerifyFrom::row(next.unwrap_or_else(replicas::first_page)));
         Ok(())
     }

@@ -5,7 +5,7 @@ use crate::renames::rename;
 use crate::scrub::scrubs;
 use buckets_disk::{ChunkId, Disk, DiskOptions};
 use buckets_engine::api::{ObjectError, Usage, WriteCondition};
-use buckets_engine::manifest::{Body, ChunkOwner, Manifest};
+use buckets_engine::manifest::{Body, ChunkOwner, GarbageRecord, Manifest};
 use buckets_engine::map::DiskIndex;
 use buckets_engine::message::ScrubChange;
 use buckets_engine::node::{NodeOptions, ScrubOptions};
@@ -565,6 +565,47 @@ fn a_node_that_only_answers_can_be_verified() {
     let (_simulation, node) = filled(3);
     let options = NodeOptions { maintains: false, ..model::options() };
     model::start_with(&node, layout(), &options).run(0, async |store| check_clean(&verify(&store).await));
+}
+
+/// A page has to fit a message between nodes.
+#[test]
+fn a_page_of_garbage_has_few_objects_if_they_have_many_parts() {
+    const PARTS: usize = 200;
+    let layout = Layout { partitions: 1, ..layout() };
+    let group = GroupId::partition(0);
+    let (_simulation, node) = filled_as(0, layout);
+    let cluster = model::start(&node, layout);
+    cluster.run(0, async |store| {
+        for number in 0..LARGE {
+            store.delete(BUCKET, &format!("key-{number}"), None, WriteCondition::Always).await.unwrap();
+        }
+        stop(&store, &cluster).await;
+    });
+    node.crash();
+    for disk in 0..layout.disks() {
+        edit_rows(&node, disk, group, |row, value| {
+            if row[0] != b'g' {
+                return Some(value);
+            }
+            let garbage = GarbageRecord::decode(&value).unwrap();
+            Some(GarbageRecord { parts: vec![garbage.parts[0].clone(); PARTS], ..garbage }.encode())
+        });
+    }
+    let options = NodeOptions { maintains: false, ..model::options() };
+    model::start_with(&node, layout, &options).run(0, async |store| {
+        let last = ObjectId::from_bytes([0xff; 16]);
+        let (mut from, mut referenced) = (None, 0);
+        loop {
+            let page = store.verify(group, from, Some(last), Duration::ZERO).await.unwrap();
+            assert!(page.referenced.len() < 1024 + PARTS, "{} parts", page.referenced.len());
+            referenced += page.referenced.len();
+            from = page.next;
+            if from.is_none() {
+                break;
+            }
+        }
+        assert_eq!(referenced, LARGE as usize * PARTS);
+    });
 }
 
 #[test]

@@ -162,11 +162,15 @@ pub(super) async fn end(
         core.confirm_leader(group, lead.term).await?;
         return Ok(Reply::Bool(done.is_some()));
     };
-    let open = open_bucket(core, &lead, group, bucket).await?;
     let key = Key { core, group, view: &lead.view, bucket, key: &rename.from };
     let Some(locked) = key.current().await?.filter(|current| current.is_being_renamed) else {
-        return Err(ObjectError::Internal("an object that is being renamed is not locked".into()).into());
+        // Its record was damaged, and has been deleted. The key may have another object by now, and the bucket may be gone.
+        let mut batch = WriteBatch::new();
+        batch.delete(row);
+        core.propose(group, lead.term, batch).await?;
+        return Ok(Reply::Bool(done.is_some()));
     };
+    let open = open_bucket(core, &lead, group, bucket).await?;
     let mut change = Change::requested_by(begun.requester);
     change.adds_all_events = true;
     change.batch.delete(row.clone());

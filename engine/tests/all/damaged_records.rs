@@ -11,16 +11,19 @@ use crate::verify::{change, check_clean, count_rows, damage_records, stop, verif
 use buckets_disk::FormatMode;
 use buckets_engine::api::WriteCondition;
 use buckets_engine::format::{DiskSizes, format_disk};
+use buckets_engine::manifest::RenameRecord;
 use buckets_engine::map::DiskState;
 use buckets_engine::node::NodeOptions;
 use buckets_engine::object::store::Store;
+use buckets_engine::rows;
 use buckets_env::sim::{SimNode, Simulation};
 use buckets_ring::coding::Coding;
-use buckets_ring::id::{BucketId, DiskUuid};
+use buckets_ring::id::{BucketId, DiskUuid, GroupId, ObjectId};
 use buckets_ring::plan::Change;
 use buckets_ring::rebuild_progress::RebuildProgress;
 use buckets_ring::topology::NewDisk;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::time::Duration;
 
 fn layout() -> Layout {
@@ -300,6 +303,71 @@ fn a_damaged_record_of_kept_chunks_is_removed_with_the_renamed_object() {
     });
     node.crash();
     assert_eq!(count_rows(&node, layout, b"zg"), 0);
+}
+
+/// Adds the row of a rename that has begun to a disk of a stopped node. The node has one partition and one object, with the key `from`.
+fn add_begun_rename(node: &SimNode, disk: u8) {
+    change(node, disk, async |disk| {
+        let replica = disk.existing_replica(GroupId::partition(0)).unwrap();
+        let index = replica.index();
+        let position = index.applied();
+        let mut scan = index.scan(Bound::Unbounded, Bound::Unbounded);
+        let mut all = BTreeMap::new();
+        while let Some((row, value)) = scan.next().await.unwrap() {
+            all.insert(row, value);
+        }
+        let bucket = rows::parse_bucket(all.keys().find(|row| row[0] == b'o').unwrap()).unwrap();
+        let rename = RenameRecord {
+            id: [1; 16],
+            from: "from".into(),
+            to: "to".into(),
+            object: ObjectId::from_bytes([2; 16]),
+            is_copied: false,
+            requester: None,
+        };
+        all.insert(rows::being_renamed(bucket, b"from"), rename.encode());
+        let mut changed = index.load();
+        for (row, value) in &all {
+            changed.push(row, value).await.unwrap();
+        }
+        changed.finish(position).await.unwrap();
+    });
+}
+
+#[test]
+fn a_rename_ends_after_the_damaged_record_of_its_object_was_deleted() {
+    let layout = Layout { cores: 1, coding: Coding::new(1, 1).unwrap(), partitions: 1 };
+    let [old, new] = [1, 2].map(|seed| Content { seed, len: 100_000 });
+    for is_bucket_removed in [false, true] {
+        let (_simulation, node) = model::new_node(1, layout);
+        let cluster = model::start(&node, layout);
+        cluster.run(0, async |store| {
+            store.create_bucket(BUCKET, "").await.unwrap();
+            put(&store, "from", old, WriteCondition::Always).await.unwrap();
+            stop(&store, &cluster).await;
+        });
+        node.crash();
+        (0..layout.disks()).for_each(|disk| add_begun_rename(&node, disk));
+        damage_records(&node, layout, |row| row[0] == b'o');
+        // On both disks.
+        assert_eq!(count_rows(&node, layout, b"Z"), 2);
+        let cluster = model::start(&node, layout);
+        cluster.run(0, async |store| {
+            store.delete(BUCKET, "from", None, WriteCondition::Always).await.unwrap();
+            if is_bucket_removed {
+                store.delete_bucket(BUCKET).await.unwrap();
+            } else {
+                put(&store, "from", new, WriteCondition::Always).await.unwrap();
+            }
+            store.env().sleep(Duration::from_secs(10)).await;
+            if !is_bucket_removed {
+                check_content(&store, "from", new).await;
+            }
+            stop(&store, &cluster).await;
+        });
+        node.crash();
+        assert_eq!(count_rows(&node, layout, b"Z"), 0);
+    }
 }
 
 /// Waits until no place moves, and all disks are complete.

@@ -789,6 +789,30 @@ def test_a_move_warns_of_the_versions_that_it_destroys(page, server, s3, bucket)
     expect(page.get_by_role("dialog")).not_to_contain_text("Old versions stay")
 
 
+@pytest.mark.parametrize("how", ["Copy", "Move"])
+def test_a_copy_or_move_replaces_no_old_version(page, server, s3, bucket, how):
+    s3.put_object(Bucket=bucket, Key="deleted", Body=b"old")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.delete_object(Bucket=bucket, Key="deleted")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    s3.put_object(Bucket=bucket, Key="k", Body=b"new")
+    sign_in(page, server.access_key, server.secret_key)
+    page.goto(f"{CONSOLE}#/buckets/{bucket}")
+    page.get_by_label("Select k", exact=True).check()
+    page.get_by_role("button", name="Copy or move").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_text(how, exact=True).first.click()
+    dialog.get_by_label("Name", exact=True).fill("deleted")
+    dialog.get_by_role("button", name=how, exact=True).click()
+    expect(dialog.get_by_role("alert")).to_contain_text("as an old version")
+    assert s3.get_object(Bucket=bucket, Key="deleted", VersionId="null")["Body"].read() == b"old"
+
+    dialog.get_by_label("Name", exact=True).fill("unused")
+    dialog.get_by_role("button", name=how, exact=True).click()
+    expect(dialog).to_be_hidden()
+    assert s3.get_object(Bucket=bucket, Key="unused")["Body"].read() == b"new"
+
+
 def test_restoring_a_version_destroys_no_other(page, server, s3, bucket):
     for status in ("Enabled", "Suspended"):
         s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})

@@ -10,7 +10,7 @@ import { hasNullVersion, headersForCopy, headObject, type ObjectHead } from "./o
 import { inParallel } from "./parallel";
 import { getDefaultRetention, protectedUntil } from "./protection";
 import { getTags } from "./tags";
-import { getVersioning } from "./versioning";
+import { isSuspended } from "./versioning";
 
 /** More is not copied by one request, as in AWS. */
 export const COPY_BYTES_MAX = 5 * 2 ** 30;
@@ -19,20 +19,10 @@ const PARTS_MAX = 10_000;
 
 /** Makes an older version the current one, by copying it. */
 export async function restoreVersion(version: ObjectName): Promise<void> {
-  if (version.versionId !== "null" && (await wouldReplaceNull(version))) {
+  if (version.versionId !== "null" && (await isSuspended(version.bucket)) && (await hasNullVersion(version))) {
     throw new Error("Restoring would permanently replace another version. Switch on versioning for this bucket first.");
   }
   await copy(version, await headObject(version));
-}
-
-/** While versioning is suspended, each write replaces the version `null`. */
-async function wouldReplaceNull(name: ObjectName): Promise<boolean> {
-  const versioning = await getVersioning(name.bucket).catch(error => {
-    // Not everybody may see it.
-    if (error instanceof ServiceError && error.status === 403) return undefined;
-    throw error;
-  });
-  return versioning === "suspended" && (await hasNullVersion(name));
 }
 
 /** Replaces the content type and the metadata, by copying the object over itself. `head` is what it has now. */

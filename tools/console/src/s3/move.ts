@@ -9,8 +9,9 @@ import { encodePath } from "../aws/sigv4";
 import { request } from "../session/session";
 import { copyTo, type StoredObject } from "./copy";
 import { type ObjectName, pathOf } from "./names";
-import { deleteObject, listBelow, type ObjectEntry } from "./objects";
+import { deleteObject, hasNullVersion, listBelow, type ObjectEntry } from "./objects";
 import { inParallel } from "./parallel";
+import { isSuspended } from "./versioning";
 
 export interface Transfer {
   /** Otherwise, objects are copied. */
@@ -51,11 +52,19 @@ function newKey({ key }: ObjectEntry, { from, to }: Transfer): string {
 
 async function transferObjects(objects: ObjectEntry[], transfer: Transfer): Promise<void> {
   const { isMove, bucket, to, onDone, isCancelled } = transfer;
+  const replacesNull = await isSuspended(to.bucket);
   await inParallel(objects.length, async number => {
     const object = objects[number - 1];
     if (!object || isCancelled()) return;
     const source = { bucket, key: object.key, size: object.size, etag: object.etag };
     const target = { bucket: to.bucket, key: newKey(object, transfer) };
+    // `If-None-Match` does not protect a version behind a delete marker.
+    if (replacesNull && (await hasNullVersion(target))) {
+      throw new Error(
+        `“${target.key}” exists already, perhaps as an old version, and is not replaced. ` +
+          "To keep old versions, switch on versioning for the target bucket.",
+      );
+    }
     try {
       await (isMove ? move(source, target) : copyTo(source, target));
     } catch (error) {

@@ -1,3 +1,4 @@
+import { ServiceError } from "../aws/request";
 import { parseXml, s3Document, textAt } from "../aws/xml";
 import { request } from "../session/session";
 import { pathOfBucket } from "./names";
@@ -9,6 +10,16 @@ export async function getVersioning(bucket: string): Promise<Versioning> {
   const root = parseXml(await (await request({ path: pathOfBucket(bucket), query: { versioning: "" } })).text());
   const status = textAt(root, "Status");
   return status === "Enabled" ? "enabled" : status === "Suspended" ? "suspended" : "off";
+}
+
+/** While versioning is suspended, each write replaces the version `null`, even if that is not the current one. */
+export async function isSuspended(bucket: string): Promise<boolean> {
+  const versioning = await getVersioning(bucket).catch(error => {
+    // Not everybody may see it.
+    if (error instanceof ServiceError && error.status === 403) return undefined;
+    throw error;
+  });
+  return versioning === "suspended";
 }
 
 export async function setVersioning(bucket: string, isEnabled: boolean): Promise<void> {

@@ -23,7 +23,7 @@ pub struct RecordChange {
 pub struct Edit<'a> {
     records: &'a Records,
     /// What was read or written, with what it becomes.
-    touched: BTreeMap<String, (Option<Bytes>, Option<Bytes>)>,
+    pub(crate) touched: BTreeMap<String, (Option<Bytes>, Option<Bytes>)>,
     decoded_bytes: usize,
     pub(crate) now_unix_ms: u64,
     pub(crate) random: &'a dyn Fn() -> u64,
@@ -46,10 +46,11 @@ impl<'a> Edit<'a> {
         Edit { records, touched: BTreeMap::new(), decoded_bytes: 0, now_unix_ms, random, seal, root }
     }
 
-    /// What changes, and what the decisions depended on.
-    pub fn into_changes(self) -> Vec<RecordChange> {
+    /// What changes, and what the decisions depended on. Fails if an account would exceed one of its limits.
+    pub fn into_changes(mut self) -> Result<Vec<RecordChange>, IdentityError> {
+        self.update_usage()?;
         let changes = self.touched.into_iter();
-        changes.map(|(name, (present, next))| RecordChange { name, present, next }).collect()
+        Ok(changes.map(|(name, (present, next))| RecordChange { name, present, next }).collect())
     }
 
     /// The records before the change.

@@ -15,6 +15,7 @@
 
 mod access_key;
 mod account;
+mod account_limit;
 mod caller;
 mod edit;
 mod error;
@@ -46,10 +47,10 @@ pub use policy::{
     arn_of_policy, check_new_policy, find_policy, managed_policy, policies, policy_text, policy_versions,
 };
 pub use record::{
-    AccessKey, Account, Group, OpenIdProvider, Permissions, Policy, PolicyVersion, PublicAccessBlock,
-    RateLimits, Record, Records, ResourcePolicy, Role, User, UserQuota, access_key_record, account_of_record,
-    account_record, find_account, get, get_of_account, list, list_of_account, list_of_account_from,
-    other_spelling,
+    AccessKey, Account, AccountLimit, Group, OpenIdProvider, Permissions, Policy, PolicyVersion,
+    PublicAccessBlock, RateLimits, Record, Records, ResourcePolicy, Role, User, UserQuota, access_key_record,
+    account_of_record, account_record, find_account, get, get_of_account, list, list_of_account,
+    list_of_account_from, other_spelling,
 };
 pub use renewal::keys_to_renew;
 pub use session::{Session, SessionKey, SessionOf, SessionPolicies};

@@ -34,6 +34,7 @@ macro_rules! records {
 
 records! {
     Account "account" "Account";
+    AccountUsage "account-usage" "Usage";
     User "user" "User";
     UserQuota "user-quota" "Quota";
     Group "group" "Group";
@@ -66,6 +67,25 @@ pub struct Account {
     /// The access keys of its root user.
     pub keys: BTreeSet<String>,
 }
+
+/// What an account can only have a limited amount of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum AccountLimit {
+    Users,
+    Groups,
+    Roles,
+    /// Its own managed policies.
+    Policies,
+    /// Those of its users, without the root user.
+    AccessKeys,
+    /// The size of all these records, and of the versions of its policies.
+    Bytes,
+}
+
+/// How much an account has. What is zero is left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AccountUsage(pub(crate) BTreeMap<AccountLimit, u64>);
 
 /// Limits of requests on each node. What is `None` is not limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -34,7 +34,7 @@ impl Store {
         };
         let mut edit = Edit::new(&self.records, 7, &random, &seal, ROOT);
         let decided = decide(&mut edit).map_err(|error| error.problem)?;
-        for change in edit.into_changes() {
+        for change in edit.into_changes().map_err(|error| error.problem)? {
             assert_eq!(self.records.get(&change.name), change.present.as_ref());
             match change.next {
                 Some(record) => self.records.insert_mut(change.name, record),
@@ -518,5 +518,93 @@ fn a_quota_stays_with_a_renamed_user_and_is_removed_with_it() {
     let user: User = get_of_account(&store.records, DEFAULT_ACCOUNT, "alicia").unwrap();
     assert_eq!(UserQuota::of(&store.records, DEFAULT_ACCOUNT, user.id_hash()), quota);
     store.edit(|edit| edit.delete_user(DEFAULT_ACCOUNT, "alicia")).unwrap();
+    assert!(store.records.is_empty());
+}
+
+const TENANT: &str = "111111111111";
+const READ_ALL: &str = r#"{"Statement": {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}}"#;
+
+fn store_with_tenant() -> Store {
+    let mut store = Store::default();
+    store.edit(|edit| edit.create_account("tenant", Some(TENANT))).unwrap();
+    store
+}
+
+#[test]
+fn a_tenant_has_a_limited_number_of_identities_and_the_operator_has_not() {
+    const TRUST: &str = r#"{"Statement": {"Effect": "Allow", "Principal": {"AWS": "111111111111"}, "Action": "sts:AssumeRole"}}"#;
+    type Change = fn(&mut Edit<'_>, &str, &str) -> Result<(), IdentityError>;
+    let kinds: [(u32, Change, Change); 4] = [
+        (
+            5000,
+            |edit, account, name| edit.create_user(account, name, "/", Default::default()).map(drop),
+            |edit, account, name| edit.delete_user(account, name),
+        ),
+        (
+            500,
+            |edit, account, name| edit.create_group(account, name, "/").map(drop),
+            |edit, account, name| edit.delete_group(account, name),
+        ),
+        (
+            5000,
+            |edit, account, name| {
+                let role = Role { path: "/".to_owned(), ..Role::default() };
+                edit.create_role(account, name, TRUST, role).map(drop)
+            },
+            |edit, account, name| edit.delete_role(account, name),
+        ),
+        (
+            5000,
+            |edit, account, name| edit.put_policy(account, name, READ_ALL),
+            |edit, account, name| edit.delete_policy(account, name),
+        ),
+    ];
+    for (max, create, delete) in kinds {
+        let mut store = store_with_tenant();
+        for account in [TENANT, DEFAULT_ACCOUNT] {
+            store
+                .edit(|edit| (0..max).try_for_each(|n| create(edit, account, &format!("name-{n}"))))
+                .unwrap();
+        }
+        assert_eq!(store.edit(|edit| create(edit, DEFAULT_ACCOUNT, "more")), Ok(()));
+        assert_eq!(store.edit(|edit| create(edit, TENANT, "more")), Err(Problem::LimitExceeded));
+        store.edit(|edit| delete(edit, TENANT, "name-0")).unwrap();
+        assert_eq!(store.edit(|edit| create(edit, TENANT, "more")), Ok(()));
+    }
+}
+
+#[test]
+fn the_limit_on_the_access_keys_of_a_tenant_does_not_lock_out_its_root_user() {
+    let mut store = store_with_tenant();
+    let add_key = |edit: &mut Edit<'_>, user: Option<&str>| {
+        edit.create_key(TENANT, user, NewAccessKey::default()).map(drop)
+    };
+    let filled = store.edit(|edit| {
+        (0..2500).map(|n| format!("user-{n}")).try_for_each(|name| {
+            edit.create_user(TENANT, &name, "/", Default::default())?;
+            (0..4).try_for_each(|_| add_key(edit, Some(name.as_str())))
+        })
+    });
+    filled.unwrap();
+    assert_eq!(store.edit(|edit| add_key(edit, Some("user-0"))), Err(Problem::LimitExceeded));
+    assert_eq!(store.edit(|edit| add_key(edit, None)), Ok(()));
+    assert_eq!(store.edit(|edit| edit.move_user(TENANT, "user-0", Some("renamed"), None)), Ok(()));
+    store.edit(|edit| edit.delete_user(TENANT, "user-1")).unwrap();
+    assert_eq!(store.edit(|edit| add_key(edit, Some("renamed"))), Ok(()));
+}
+
+#[test]
+fn the_identities_of_a_tenant_have_a_limited_size() {
+    let mut store = store_with_tenant();
+    // With this, a record counts as 64 KiB.
+    let description = "d".repeat((64 << 10) - 511);
+    let mut create = |number: u32| {
+        let name = format!("policy-{number}");
+        store.edit(|edit| edit.create_policy(TENANT, &name, "/", READ_ALL, &description, Default::default()))
+    };
+    assert_eq!((0..300).find(|number| create(*number).is_err()), Some(256));
+    let version = store.edit(|edit| edit.create_policy_version(TENANT, "policy-0", READ_ALL, false));
+    assert_eq!(version, Err(Problem::LimitExceeded));
+    store.edit(|edit| edit.delete_account(TENANT)).unwrap();
     assert!(store.records.is_empty());
 }

@@ -40,7 +40,7 @@ pub(crate) async fn change<T>(
         let records = call.access.callers.records();
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
         let decided = decide(&mut edit).map_err(ChangeError::Refused)?;
-        let changes = edit.into_changes();
+        let changes = edit.into_changes().map_err(ChangeError::Refused)?;
         check_space(call, &changes)?;
         let changes = changes.into_iter().map(|RecordChange { name, present, next }| {
             // The default account may have no record, before and after.

@@ -6,12 +6,14 @@ use crate::server::aws_query::Service;
 use crate::server::aws_query::error::{QueryError, QueryResult};
 use buckets_engine::api::IDENTITIES_MAX;
 use buckets_identity::{
-    Account, Group, KEYS_MAX, OpenIdProvider, Policy, Record, Role, User, get as get_record, list_of_account,
+    Account, AccountLimit, Group, KEYS_MAX, OpenIdProvider, Policy, Record, Role, User, get as get_record,
+    list_of_account,
 };
 use buckets_policy::Action;
 
 pub(super) async fn get(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
     let root: Account = get_record(&iam.records, iam.account).unwrap_or_default();
+    let quota = |limit: AccountLimit| limit.of(iam.account).unwrap_or(IDENTITIES_MAX as u64);
     xml.open("SummaryMap");
     for (key, value) in [
         ("Users", count::<User>(iam).await),
@@ -23,10 +25,10 @@ pub(super) async fn get(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
         ("MFADevices", 0),
         ("Providers", count::<OpenIdProvider>(iam).await),
         ("AccessKeysPerUserQuota", KEYS_MAX as u64),
-        ("UsersQuota", IDENTITIES_MAX as u64),
-        ("GroupsQuota", IDENTITIES_MAX as u64),
-        ("RolesQuota", IDENTITIES_MAX as u64),
-        ("PoliciesQuota", IDENTITIES_MAX as u64),
+        ("UsersQuota", quota(AccountLimit::Users)),
+        ("GroupsQuota", quota(AccountLimit::Groups)),
+        ("RolesQuota", quota(AccountLimit::Roles)),
+        ("PoliciesQuota", quota(AccountLimit::Policies)),
     ] {
         xml.open("entry");
         xml.text("key", key);

@@ -1,0 +1,105 @@
+//! Limits of the identities of one account. Every node has all records in memory, so one tenant must not use up the space of the others.
+//!
+//! What must hold:
+//! - An account's [`AccountUsage`] changes together with the records that it counts. So concurrent changes cannot exceed a limit.
+//! - A change is refused only for what it adds.
+//! - The access keys of root users are not counted: the operator can always give a full account a new one.
+
+use crate::edit::Edit;
+use crate::error::{IdentityError, Problem};
+use crate::names::DEFAULT_ACCOUNT;
+use crate::record::{
+    AccessKey, AccountLimit, AccountUsage, Group, Policy, PolicyVersion, Record, Role, User, decode,
+};
+use std::collections::BTreeMap;
+
+/// Sizes are rounded up to a multiple of this. So most small changes leave the usage as it is, and do not conflict with each other.
+const SIZE_UNIT_BYTES: usize = 512;
+
+impl AccountLimit {
+    /// How much this account may have. `None` for the default account, which only has the limits of the deployment.
+    pub fn of(self, account: &str) -> Option<u64> {
+        // The numbers follow the quotas of AWS IAM, which allows two access keys for each user.
+        let max = match self {
+            AccountLimit::Users | AccountLimit::Roles | AccountLimit::Policies => 5000,
+            AccountLimit::Groups => 500,
+            AccountLimit::AccessKeys => 10_000,
+            AccountLimit::Bytes => 16 << 20,
+        };
+        (account != DEFAULT_ACCOUNT).then_some(max)
+    }
+
+    fn exceeded(self, max: u64) -> IdentityError {
+        let what = match self {
+            AccountLimit::Users => format!("{max} users"),
+            AccountLimit::Groups => format!("{max} groups"),
+            AccountLimit::Roles => format!("{max} roles"),
+            AccountLimit::Policies => format!("{max} managed policies"),
+            AccountLimit::AccessKeys => format!("{max} access keys of users"),
+            AccountLimit::Bytes => {
+                format!("{} MiB of users, groups, roles, policies and access keys", max >> 20)
+            }
+        };
+        Problem::LimitExceeded.because(format!(
+            "An account can have at most {what}. Delete those that are not needed, or use another account."
+        ))
+    }
+}
+
+impl Edit<'_> {
+    /// Updates the usage of the accounts whose records change. Fails if one would exceed a limit.
+    pub(crate) fn update_usage(&mut self) -> Result<(), IdentityError> {
+        for ((account, limit), growth) in self.growth() {
+            let Some(max) = limit.of(&account).filter(|_| growth != 0) else { continue };
+            let AccountUsage(mut usage) = self.find::<AccountUsage>(&account)?.unwrap_or_default();
+            let used = usage.remove(&limit).unwrap_or(0).saturating_add_signed(growth);
+            if growth > 0 && used > max {
+                return Err(limit.exceeded(max));
+            }
+            if used > 0 {
+                usage.insert(limit, used);
+            }
+            match usage.is_empty() {
+                true => self.remove::<AccountUsage>(&account),
+                false => self.set(&account, &AccountUsage(usage)),
+            }
+        }
+        Ok(())
+    }
+
+    /// What the change adds to each account. It is negative for what is removed.
+    fn growth(&self) -> BTreeMap<(String, AccountLimit), i64> {
+        let mut growth = BTreeMap::new();
+        for (name, (present, next)) in self.touched.iter().filter(|(_, (present, next))| present != next) {
+            for (record, sign) in [(present, -1_i64), (next, 1)] {
+                let Some(record) = record else { continue };
+                let Some((account, limit)) = counted_as(name, record) else { continue };
+                if let Some(limit) = limit {
+                    *growth.entry((account.clone(), limit)).or_insert(0) += sign;
+                }
+                let bytes = i64::try_from(record.len().next_multiple_of(SIZE_UNIT_BYTES)).unwrap_or(i64::MAX);
+                *growth.entry((account, AccountLimit::Bytes)).or_insert(0) += sign * bytes;
+            }
+        }
+        growth
+    }
+}
+
+/// The account for which the size of a record counts, and the limit on the number of such records, if there is one.
+fn counted_as(name: &str, record: &[u8]) -> Option<(String, Option<AccountLimit>)> {
+    let (kind, path) = name.split_once('/')?;
+    let limit = match kind {
+        User::KIND => Some(AccountLimit::Users),
+        Group::KIND => Some(AccountLimit::Groups),
+        Role::KIND => Some(AccountLimit::Roles),
+        Policy::KIND => Some(AccountLimit::Policies),
+        PolicyVersion::KIND => None,
+        AccessKey::KIND => {
+            let key = decode::<AccessKey>(record).filter(|key| key.user.is_some())?;
+            return Some((key.account, Some(AccountLimit::AccessKeys)));
+        }
+        _ => return None,
+    };
+    let (account, _) = path.split_once('/')?;
+    Some((account.to_owned(), limit))
+}

@@ -125,6 +125,7 @@ impl Replica {
                 if let Ok(members) = Members::decode(&request.members)
                     && members.voters().contains(&self.disk)
                     && self.stage() != Stage::Blank
+                    && self.keeps_earlier_eras(&members, request)
                     && (is_behind
                         || self
                             .possible_members()
@@ -136,6 +137,13 @@ impl Replica {
                 Stage::Blank
             }
         })
+    }
+
+    /// Whether the `founders` of a request have all that was committed before the era of this replica. A log with an entry of that era
+    /// has it. Without such a log, any of the present members may be the only one with the last writes.
+    fn keeps_earlier_eras(&self, founders: &Members, request: &StageRequest) -> bool {
+        era(self.last().term.max(request.last.term)) >= era(self.node.raft.term)
+            || self.members().all_voters().all(|voter| founders.contains(voter))
     }
 }
 

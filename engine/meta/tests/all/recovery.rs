@@ -456,6 +456,69 @@ fn an_era_with_a_single_voter_does_not_replace_the_group() {
     });
 }
 
+/// Repeats the recovery on these nodes until one of them begins this era. Returns that node before the others have heard of it.
+fn begin_era(cluster: &Cluster, group: GroupId, nodes: &[usize], lost: &[usize], era: u64) -> usize {
+    let begins = |node: &usize| {
+        let (env, host) = cluster.host((*node, 0)).unwrap();
+        let lost = disks_of(cluster, lost);
+        let recovered = async move { host.recover(group, &lost, async move |_| Ok(era)).await };
+        matches!(cluster.within(&env, recovered), Some(Ok(Recovery::Begun { .. })))
+    };
+    let mut first = None;
+    cluster.until(LONG, "a new era", || {
+        first = nodes.iter().copied().find(begins);
+        first.is_some()
+    });
+    first.unwrap()
+}
+
+/// Runs until a node has entered this era, but has no entry of it yet.
+fn run_until_entered(cluster: &Cluster, group: GroupId, node: usize, era: u64) {
+    let (began, (_, host)) = (cluster.now(), cluster.host((node, 0)).unwrap());
+    while host.era(group, None) != Some(era) {
+        assert!(cluster.now().since(began) < LONG, "node {node} does not enter era {era}");
+        cluster.run_for(Duration::from_micros(100));
+    }
+}
+
+/// A voter begins an era and crashes. The lost voters come back and replace it. A second recovery gets an earlier era, and one of its two
+/// founders lacks the last write. Then the first voter comes back, and asks that one to follow.
+#[test]
+fn a_founder_that_lacks_a_write_does_not_follow_an_interrupted_recovery() {
+    let (cluster, group, wanted) = four_voters_and_a_learner();
+    [0, 2].iter().for_each(|node| cluster.crash(*node));
+    begin_era(&cluster, group, &[3], &[0, 2], 100);
+    cluster.crash(1);
+    run_until_entered(&cluster, group, 3, 100);
+    cluster.crash(3);
+
+    [0, 1, 2].iter().for_each(|node| assert!(cluster.start(*node)));
+    cluster.until(LONG, "other voters", || {
+        cluster
+            .hosts()
+            .iter()
+            .any(|(_, _, host)| host.change_voters(group, &wanted) == MembersState::AsWanted)
+    });
+    cluster.until(LONG, "a write of four", || cluster.put(group, 1, 2) == Some(true));
+    cluster.run_for(Duration::from_secs(1));
+    cluster.crash(1);
+    cluster.until(LONG, "a write of three", || cluster.put(group, 1, 3) == Some(true));
+
+    [0, 2, 4].iter().for_each(|node| cluster.crash(*node));
+    [0, 1].iter().for_each(|node| assert!(cluster.start(*node)));
+    begin_era(&cluster, group, &[0], &[2, 3, 4], 10);
+    run_until_entered(&cluster, group, 1, 10);
+    cluster.crash(0);
+    cluster.start(3);
+    cluster.run_for(Duration::from_secs(5));
+    assert!(cluster.leader(group).is_none());
+
+    cluster.crash(3);
+    cluster.start(0);
+    cluster.until(LONG, "a leader", || cluster.leader(group).is_some());
+    assert_eq!(read(&cluster, group), Some(3));
+}
+
 /// The first four nodes have the voters, and the first one leads. The fifth has a learner with the whole log, whose uuid is the highest.
 /// Returns the voters with the learner in place of the fourth, too.
 fn four_voters_and_a_learner() -> (Cluster, GroupId, [DiskUuid; 4]) {

@@ -111,8 +111,9 @@ impl Replica {
             return None;
         }
         Some(match era(request.term).cmp(&era(self.node.raft.term)) {
-            // The requested era has ended, so it was founded.
-            Ordering::Less => Stage::Voting,
+            Ordering::Less if era(self.last().term) >= era(request.term) => Stage::Voting,
+            // This replica may have skipped the requested era. The sender must not take its own log for the newest of all founders.
+            Ordering::Less => Stage::Blank,
             Ordering::Equal if self.stage() != Stage::Founding => self.stage(),
             Ordering::Equal if self.members().encode() == request.members => Stage::Founding,
             Ordering::Equal => Stage::Blank,

@@ -519,6 +519,34 @@ fn a_founder_that_lacks_a_write_does_not_follow_an_interrupted_recovery() {
     assert_eq!(read(&cluster, group), Some(3));
 }
 
+/// Two of three founders enter an era and crash. The third one enters a later era, with voters that have come back. The first two would be a
+/// majority of their era.
+#[test]
+fn an_era_that_a_founder_has_skipped_gets_no_leader() {
+    sweep(0..4, |seed| {
+        let (cluster, group) = one_group(seed, 6);
+        [0, 1, 2].iter().for_each(|node| cluster.crash(*node));
+        let first = begin_era(&cluster, group, &[3, 4, 5], &[0, 1, 2], 10);
+        let [second, third] = [1, 2].map(|next| 3 + (first + next) % 3);
+        cluster.crash(third);
+        run_until_entered(&cluster, group, second, 10);
+        [first, second].iter().for_each(|node| cluster.crash(*node));
+
+        let later = [0, 1, third];
+        later.iter().for_each(|node| assert!(cluster.start(*node)));
+        begin_era(&cluster, group, &later, &[2, first, second], 100);
+        run_until_entered(&cluster, group, third, 100);
+        later.iter().for_each(|node| cluster.crash(*node));
+
+        [first, second, third].iter().for_each(|node| assert!(cluster.start(*node)));
+        cluster.run_for(Duration::from_secs(5));
+        assert!(cluster.leader(group).is_none());
+        [0, 1].iter().for_each(|node| assert!(cluster.start(*node)));
+        cluster.until(LONG, "a leader", || cluster.leader(group).is_some());
+        assert_eq!(read(&cluster, group), Some(1));
+    });
+}
+
 /// The first four nodes have the voters, and the first one leads. The fifth has a learner with the whole log, whose uuid is the highest.
 /// Returns the voters with the learner in place of the fourth, too.
 fn four_voters_and_a_learner() -> (Cluster, GroupId, [DiskUuid; 4]) {

@@ -119,14 +119,14 @@ impl Replica {
             Ordering::Equal => Stage::Blank,
             Ordering::Greater => {
                 let (last, of_sender) = (self.last(), request.last);
+                let is_not_newer = (last.term, last.index) <= (of_sender.term, of_sender.index);
                 // Without an entry of its era, its log says nothing about how new its members are.
-                let is_behind =
-                    self.knows_its_era() && (last.term, last.index) <= (of_sender.term, of_sender.index);
+                let is_behind = self.knows_its_era() && is_not_newer;
                 // The disk of a blank founder was emptied. With the record of founding nobody would notice that any more.
                 if let Ok(members) = Members::decode(&request.members)
                     && members.voters().contains(&self.disk)
                     && self.stage() != Stage::Blank
-                    && self.keeps_earlier_eras(&members, request)
+                    && (is_not_newer || self.keeps_earlier_eras(&members, request))
                     && (is_behind
                         || self
                             .possible_members()

@@ -519,6 +519,26 @@ fn a_founder_that_lacks_a_write_does_not_follow_an_interrupted_recovery() {
     assert_eq!(read(&cluster, group), Some(3));
 }
 
+/// Two recoveries are interrupted. The founder that they have in common enters the earlier era, whose other founder then dies for good.
+#[test]
+fn a_founder_leaves_an_interrupted_recovery_for_one_with_a_log_as_new_as_its_own() {
+    let (cluster, group) = one_group(0, 4);
+    (0..4).for_each(|node| cluster.crash(node));
+    for (founder, lost, era) in [(1, [2, 3], 10), (2, [1, 3], 11)] {
+        [0, founder].iter().for_each(|node| assert!(cluster.start(*node)));
+        begin_era(&cluster, group, &[founder], &lost, era);
+        cluster.crash(0);
+        run_until_entered(&cluster, group, founder, era);
+        cluster.crash(founder);
+    }
+    [0, 1].iter().for_each(|node| assert!(cluster.start(*node)));
+    run_until_entered(&cluster, group, 0, 10);
+    cluster.crash(1);
+    cluster.start(2);
+    cluster.until(LONG, "a leader", || cluster.leader(group).is_some());
+    assert_eq!(read(&cluster, group), Some(1));
+}
+
 /// Two of three founders enter an era and crash. The third one enters a later era, with voters that have come back. The first two would be a
 /// majority of their era.
 #[test]

@@ -207,6 +207,7 @@ impl Group {
         let are_enough =
             |possible: Possible| possible.iter().all(|members| intersects_every_quorum(founders, *members));
         let keeps_earlier_eras = own.knows_its_era()
+            || own.last() <= self.replicas[leader].last()
             || self.replicas[leader].log.last().is_some_and(|entry| entry.era >= own.era)
             || own.founders & !founders == 0;
         let can = self.replicas[leader].is_founding

@@ -825,6 +825,20 @@ def test_restoring_a_version_destroys_no_other(page, server, s3, bucket):
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"Suspended"
 
 
+def test_saving_properties_destroys_no_old_version(page, server, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="k", Body=b"old")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=bucket, Key="k", Body=b"new")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    sign_in(page, server.access_key, server.secret_key)
+    page.goto(f"{CONSOLE}#/buckets/{bucket}?object=k")
+    page.get_by_role("tab", name="Properties").click()
+    page.get_by_label("Content type").fill("text/html")
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("would permanently replace another version")).to_be_visible()
+    assert s3.get_object(Bucket=bucket, Key="k", VersionId="null")["Body"].read() == b"old"
+
+
 def test_restoring_a_deleted_object_deletes_no_newer_one(page, server, s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
     s3.put_object(Bucket=bucket, Key="k", Body=b"old")

@@ -19,10 +19,16 @@ const PARTS_MAX = 10_000;
 
 /** Makes an older version the current one, by copying it. */
 export async function restoreVersion(version: ObjectName): Promise<void> {
-  if (version.versionId !== "null" && (await isSuspended(version.bucket)) && (await hasNullVersion(version))) {
-    throw new Error("Restoring would permanently replace another version. Switch on versioning for this bucket first.");
-  }
+  await refuseToReplaceOtherVersion(version, "Restoring");
   await copy(version, await headObject(version));
+}
+
+/** Throws if a copy of this version onto its key would replace another one. */
+async function refuseToReplaceOtherVersion(version: ObjectName, action: string): Promise<void> {
+  if ((version.versionId ?? "null") === "null") return;
+  if ((await isSuspended(version.bucket)) && (await hasNullVersion(version))) {
+    throw new Error(`${action} would permanently replace another version. Switch on versioning for this bucket first.`);
+  }
 }
 
 /** Replaces the content type and the metadata, by copying the object over itself. `head` is what it has now. */
@@ -32,6 +38,7 @@ export async function replaceMetadata(
   contentType: string,
   pairs: [name: string, value: string][],
 ): Promise<void> {
+  await refuseToReplaceOtherVersion({ bucket, key, versionId: head.versionId }, "Saving");
   await copy({ bucket, key }, head, { ...head, contentType, metadata: Object.fromEntries(pairs) });
 }
 

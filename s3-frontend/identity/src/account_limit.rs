@@ -51,6 +51,10 @@ impl Edit<'_> {
     pub(crate) fn update_usage(&mut self) -> Result<(), IdentityError> {
         for ((account, limit), growth) in self.growth() {
             let Some(max) = limit.of(&account).filter(|_| growth != 0) else { continue };
+            if growth > 0 {
+                // So that nothing is added to an account that is removed meanwhile.
+                self.account(&account)?;
+            }
             let AccountUsage(mut usage) = self.find::<AccountUsage>(&account)?.unwrap_or_default();
             let used = usage.remove(&limit).unwrap_or(0).saturating_add_signed(growth);
             if growth > 0 && used > max {

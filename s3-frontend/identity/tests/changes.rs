@@ -608,3 +608,15 @@ fn the_identities_of_a_tenant_have_a_limited_size() {
     store.edit(|edit| edit.delete_account(TENANT)).unwrap();
     assert!(store.records.is_empty());
 }
+
+#[test]
+fn a_removed_account_gets_no_groups_or_policies() {
+    let mut store = store_with_tenant();
+    store.edit(|edit| edit.delete_account(TENANT)).unwrap();
+    assert_eq!(
+        store.edit(|edit| edit.create_group(TENANT, "late", "/").map(drop)),
+        Err(Problem::NoSuchEntity)
+    );
+    assert_eq!(store.edit(|edit| edit.put_policy(TENANT, "late", READ_ALL)), Err(Problem::NoSuchEntity));
+    assert!(store.records.is_empty());
+}

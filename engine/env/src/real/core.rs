@@ -86,6 +86,7 @@ where
     M: FnOnce(Env) -> F + Send + 'static,
     F: Future<Output = ()> + 'static,
 {
+    let main: Main = Box::new(move |env| Box::pin(main(env)));
     let cpu = choose_cpu(&options)?;
     waker.claim(&options.name);
     watchdog::watch(Arc::downgrade(&waker))?;
@@ -94,7 +95,7 @@ where
     let (report, started) = mpsc::sync_channel::<io::Result<()>>(1);
     let name = options.name.clone();
     let thread = std::thread::Builder::new().name(options.name).spawn(move || {
-        let run = AssertUnwindSafe(|| run_here(cpu, &waker, main, &report));
+        let run = AssertUnwindSafe(|| run_core_here(cpu, &waker, main, &report));
         if let Err(panic) = std::panic::catch_unwind(run) {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let reason = text.or_else(|| panic.downcast_ref().copied()).unwrap_or("no text");
@@ -130,15 +131,17 @@ fn choose_cpu(options: &CoreOptions) -> io::Result<Option<usize>> {
     }
 }
 
-fn run_here<M, F>(
+/// The first task of a core. It is boxed, so that the core's loop is compiled once, in this crate, and not with the settings of each caller.
+type Main = Box<dyn FnOnce(Env) -> LocalBoxFuture<'static, ()> + Send>;
+
+// Profiles show it at the bottom of each stack.
+#[inline(never)]
+fn run_core_here(
     cpu: Option<usize>,
     waker: &Arc<CoreWaker>,
-    main: M,
+    main: Main,
     report: &mpsc::SyncSender<io::Result<()>>,
-) where
-    M: FnOnce(Env) -> F,
-    F: Future<Output = ()> + 'static,
-{
+) {
     if let Some(id) = cpu
         && !core_affinity::set_for_current(core_affinity::CoreId { id })
     {

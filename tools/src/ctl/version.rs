@@ -101,9 +101,8 @@ pub(super) fn run(command: VersionCommand, out: &mut Output<'_>) -> Result<Exit,
             newer.truncate(at);
             if newer.iter().all(|newer| newer.size.is_none()) {
                 // The object was only deleted. Without the delete markers it is current again, however large it is.
-                let path = escape_path(&format!("/{bucket}/{key}"));
                 for marker in &newer {
-                    client.send("DELETE", &path, &[("versionId", marker.version_id.as_str())], b"")?;
+                    remove_marker(&client, &bucket, &key, &marker.version_id)?;
                 }
             } else if has_other_null && is_suspended(&client, &bucket)? {
                 return Err(CtlError::Other(format!(
@@ -125,6 +124,21 @@ pub(super) fn run(command: VersionCommand, out: &mut Output<'_>) -> Result<Exit,
                 writeln!(out, "{bucket} keeps {}", describe(kept))
             })
         }
+    }
+}
+
+/// Removes a delete marker. Fails if an object has its id by now: while versioning is suspended, each write becomes the version `null`.
+fn remove_marker(client: &AdminClient, bucket: &str, key: &str, marker: &str) -> Result<(), CtlError> {
+    // No object has this size, and a delete marker matches every size.
+    let size = u64::MAX.to_string();
+    let condition = (marker == "null").then_some(("x-amz-if-match-size", size.as_str()));
+    let path = escape_path(&format!("/{bucket}/{key}"));
+    match client.send_with("DELETE", &path, &[("versionId", marker)], condition.as_slice(), b"") {
+        Ok(_) => Ok(()),
+        Err(AdminClientError::Refused { status: 412, .. }) => Err(CtlError::Other(format!(
+            "{bucket}/{key} was not restored, because it was written meanwhile; see `bucketsctl version list`"
+        ))),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -233,7 +247,20 @@ fn versions(client: &AdminClient, bucket: &str, key: &str) -> Result<Vec<Version
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::written;
+    use crate::credentials::Credentials;
+    use crate::fixture::{serve, written};
+
+    #[test]
+    fn an_object_that_has_replaced_the_delete_marker_null_is_not_removed() {
+        let refusal = "HTTP/1.1 412 Precondition Failed\r\ncontent-length: 0\r\n\r\n";
+        let (endpoint, requests) = serve(vec![refusal.to_owned()]);
+        let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
+        let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();
+        let error = remove_marker(&client, "b", "k", "null").unwrap_err().to_string();
+        assert!(error.contains("written meanwhile"), "{error}");
+        let request = requests.recv().unwrap();
+        assert!(request.contains("\r\nx-amz-if-match-size: 18446744073709551615\r\n"), "{request}");
+    }
 
     #[test]
     fn versions_are_listed_with_readable_times_and_sizes() {

@@ -240,6 +240,14 @@ def test_an_old_version_comes_back_with_one_command(server, s3, versioned):
     assert refused.returncode == 1 and "no old version to restore" in refused.stderr
 
 
+def test_a_deletion_is_undone_while_versioning_is_suspended(server, s3, versioned):
+    old = put(s3, versioned, "k", b"old")
+    version(s3, versioned, "Suspended")
+    s3.delete_object(Bucket=versioned, Key="k")
+    server.control("version", "restore", versioned, "k", check=True)
+    assert s3.head_object(Bucket=versioned, Key="k")["VersionId"] == old
+
+
 def test_restoring_a_version_destroys_no_other(server, s3, versioned):
     put(s3, versioned, "k", b"old")
     version(s3, versioned, "Suspended")

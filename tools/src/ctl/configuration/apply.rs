@@ -438,6 +438,7 @@ fn setting_differences(
         let what = format!("bucket {bucket}: {setting}");
         Change { what, action: set(bucket, setting, value) }
     };
+    let first = changes.len();
     changes.extend(
         SETTINGS.iter().rev().filter(|setting| **setting != BLOCK).filter_map(|setting| removed(setting)),
     );
@@ -470,10 +471,28 @@ fn setting_differences(
         changes
             .extend(wanted.get(BLOCK).map(|block| changed(BLOCK, block.clone())).or_else(|| removed(BLOCK)));
     }
+    suspend_after_lifecycle(&mut changes[first..]);
     if present.contains_key("object-lock") && !wanted.contains_key("object-lock") {
         note(&format!(
             "bucket {bucket}: object lock cannot be removed; without it in the file, no new object is locked by default"
         ));
+    }
+}
+
+/// Moves the suspension of a bucket's versioning behind the change of its lifecycle rules. Otherwise the old rules would permanently delete
+/// objects that they have only given a delete marker so far.
+fn suspend_after_lifecycle(changes: &mut [Change]) {
+    let suspension = changes.iter().position(|change| match &change.action {
+        Action::SetBucket { setting, value, .. } => setting == "versioning" && value["Status"] == "Suspended",
+        _ => false,
+    });
+    let lifecycle = changes.iter().position(|change| match &change.action {
+        Action::SetBucket { setting, .. } => setting == "lifecycle",
+        _ => false,
+    });
+    if let (Some(suspension), Some(lifecycle)) = (suspension, lifecycle) {
+        // It comes first in `SETTINGS`.
+        changes[suspension..=lifecycle].rotate_left(1);
     }
 }
 
@@ -765,6 +784,18 @@ mod tests {
         let changes = differences(None, &wanted, &read(json!({}), restricted));
         let what: Vec<_> = changes.iter().map(|change| change.what.as_str()).collect();
         assert_eq!(what, ["account default: public access", "bucket b: remove publicAccessBlock"]);
+    }
+
+    #[test]
+    fn versioning_is_suspended_after_the_lifecycle_rules_change_and_enabled_before() {
+        let settings =
+            |status: &str, rules: &str| json!({ "versioning": { "Status": status }, "lifecycle": rules });
+        let (enabled, suspended) = (settings("Enabled", "expire"), settings("Suspended", "keep"));
+        assert_eq!(changes(&enabled, json!({ "settings": suspended })), ["lifecycle", "versioning"]);
+        assert_eq!(changes(&suspended, json!({ "settings": enabled })), ["versioning", "lifecycle"]);
+        let only_rules = json!({ "settings": { "lifecycle": "keep" } });
+        assert_eq!(changes(&enabled, only_rules), ["lifecycle", "remove versioning"]);
+        assert_eq!(changes(&enabled, json!({ "settings": {} })), ["remove lifecycle", "remove versioning"]);
     }
 
     #[test]

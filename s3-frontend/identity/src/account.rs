@@ -4,7 +4,8 @@ use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
 use crate::names::{DEFAULT_ACCOUNT, check_name};
 use crate::record::{
-    AccessKey, Account, AccountName, Group, Policy, PolicyVersion, Role, User, UserQuota, list_of_account,
+    AccessKey, Account, AccountName, AccountUsage, Group, Policy, PolicyVersion, Role, User, UserQuota,
+    list_of_account,
 };
 
 impl Edit<'_> {
@@ -46,6 +47,8 @@ impl Edit<'_> {
         for key in &account.keys {
             self.remove::<AccessKey>(key);
         }
+        // Also if it has none, so that the removal conflicts with whatever is added meanwhile.
+        self.remove::<AccountUsage>(id);
         self.remove::<AccountName>(&account.name);
         self.remove::<Account>(id);
         Ok(())

@@ -620,3 +620,14 @@ fn a_removed_account_gets_no_groups_or_policies() {
     assert_eq!(store.edit(|edit| edit.put_policy(TENANT, "late", READ_ALL)), Err(Problem::NoSuchEntity));
     assert!(store.records.is_empty());
 }
+
+#[test]
+fn the_removal_of_an_empty_account_conflicts_with_its_first_user() {
+    let mut store = store_with_tenant();
+    let random = || 0_u64;
+    let mut edit = Edit::new(&store.records, 7, &random, &seal, ROOT);
+    edit.delete_account(TENANT).unwrap();
+    let removal = edit.into_changes().unwrap();
+    store.edit(|edit| edit.create_user(TENANT, "first", "/", Default::default())).unwrap();
+    assert!(removal.iter().any(|change| store.records.get(&change.name) != change.present.as_ref()));
+}

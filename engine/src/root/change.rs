@@ -223,12 +223,26 @@ fn change_topology(
         Ok(next) if (TopologyJson { generation: next.generation, ..present.clone() }) == next => {}
         Ok(next) => put_topology(batch, &next)?,
         // A repeated request that was already executed.
-        Err(PlanError::KnownDisk(_)) => {}
+        Err(PlanError::KnownDisk(_)) if has_added(present, change) => {}
         Err(PlanError::NothingToCancel) if present.moves().any(|(.., moving)| moving.goes_back) => {}
         Err(_) if present.has_begun(change) => {}
         Err(error) => return Err(ObjectError::Conflict(error.to_string())),
     }
     Ok(())
+}
+
+/// Whether all disks that a change adds are where it would put them.
+fn has_added(topology: &TopologyJson, change: &TopologyChange) -> bool {
+    match change {
+        TopologyChange::AddDisks { set, disks } => disks
+            .iter()
+            .all(|disk| topology.place_of(disk.uuid).is_some_and(|(found, _)| found == usize::from(*set))),
+        // They are the first disks of their set.
+        TopologyChange::AddSet { disks } => (0..topology.sets.len()).any(|set| {
+            disks.iter().enumerate().all(|(index, disk)| topology.place_of(disk.uuid) == Some((set, index)))
+        }),
+        _ => false,
+    }
 }
 
 fn end_phases(
@@ -430,14 +444,41 @@ mod tests {
         }
     }
 
-    fn founded() -> TopologyJson {
-        let disk = |number: u8| NewDisk {
+    fn disk(number: u8) -> NewDisk {
+        NewDisk {
             uuid: DiskUuid::from_random([number; 16]),
             endpoint: format!("/disk{number}").parse().unwrap(),
             capacity_bytes: 0,
-        };
+        }
+    }
+
+    fn founded() -> TopologyJson {
         let set = TopologySet::new(0, Coding::new(1, 1).unwrap(), vec![disk(1), disk(2)]);
         TopologyJson::found(DeploymentId::from_random([1; 16]), vec![set], Some(2))
+    }
+
+    #[test]
+    fn a_change_with_a_known_disk_succeeds_only_if_it_is_repeated() {
+        let add_set = |numbers: [u8; 2]| TopologyChange::AddSet { disks: numbers.map(disk).to_vec() };
+        let add_disks =
+            |set, numbers: [u8; 2]| TopologyChange::AddDisks { set, disks: numbers.map(disk).to_vec() };
+        let set = TopologySet::new(0, Coding::new(1, 1).unwrap(), vec![disk(1), disk(2)]);
+        let founded = TopologyJson::found(DeploymentId::from_random([1; 16]), vec![set], Some(16));
+        let grown = founded.after(&add_set([3, 4])).unwrap().after(&add_disks(0, [5, 6])).unwrap();
+        for (change, is_repeated) in [
+            (add_set([3, 4]), true),
+            (add_disks(0, [5, 6]), true),
+            (add_set([3, 7]), false),
+            (add_set([5, 6]), false),
+            (add_disks(0, [7, 6]), false),
+            (add_disks(0, [7, 7]), false),
+            (add_disks(1, [5, 6]), false),
+            (TopologyChange::ReplaceDisk { old: disk(1).uuid, new: disk(5) }, false),
+        ] {
+            assert!(matches!(grown.after(&change), Err(PlanError::KnownDisk(_))), "{change:?}");
+            let result = change_topology(&mut WriteBatch::new(), &grown, &change);
+            assert_eq!(result.is_ok(), is_repeated, "{change:?}");
+        }
     }
 
     #[test]

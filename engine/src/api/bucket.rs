@@ -308,6 +308,20 @@ pub enum SettingsChange {
         /// The rules that these were made from. If the bucket has others by now, nothing changes.
         replaces: Option<DocumentId>,
     },
+    /// The same for rules that also replicate. Refused unless versioning is enabled.
+    Replication {
+        /// The text of all rules, including those for notifications.
+        rules: Option<Bytes>,
+        /// As in [`SettingsChange::Notification`].
+        has_feed: bool,
+        /// As in [`SettingsChange::Notification`].
+        replaces: Option<DocumentId>,
+    },
+    /// Suspends versioning as [`SettingsChange::Versioning`] does, after the caller has found that the bucket is not replicated.
+    SuspendVersioning {
+        /// The rules that the caller has checked. If the bucket has others by now, nothing changes.
+        checked_rules: Option<DocumentId>,
+    },
 }
 
 /// Whether a bucket keeps versions that were replaced or deleted.

@@ -203,7 +203,7 @@ fn begin_settings(
     if let SettingsChange::Lifecycle(rules) = &change {
         put_document(batch, id, BucketDocument::Lifecycle, rules.clone());
     }
-    if let SettingsChange::Notification { rules, .. } = &change {
+    if let SettingsChange::Notification { rules, .. } | SettingsChange::Replication { rules, .. } = &change {
         put_document(batch, id, BucketDocument::Notification, rules.clone());
     }
     // If a change is in progress, this one builds on it.
@@ -402,6 +402,19 @@ fn changed_settings(
             feed: has_feed.then(|| present.feed.unwrap_or(number)),
             ..present.clone()
         }),
+        // Replication tells writes apart by their versions, so they must not all be `null`.
+        SettingsChange::Replication { .. } if present.versioning != Versioning::Enabled => {
+            refused("Versioning must be 'Enabled' on the bucket to apply a replication configuration")
+        }
+        SettingsChange::Replication { rules, has_feed, replaces } => {
+            changed_settings(present, SettingsChange::Notification { rules, has_feed, replaces }, number)
+        }
+        SettingsChange::SuspendVersioning { checked_rules } if checked_rules != present.notification => {
+            Err(ObjectError::OperationAborted)
+        }
+        SettingsChange::SuspendVersioning { .. } => {
+            changed_settings(present, SettingsChange::Versioning(Versioning::Suspended), number)
+        }
     }
 }
 
@@ -430,6 +443,23 @@ mod tests {
         assert_eq!(locked, state(Versioning::Enabled, lock()));
         assert_eq!(change(&locked, keep).as_ref(), Ok(&locked));
         assert!(change(&locked, stop).is_err());
+    }
+
+    #[test]
+    fn replication_and_suspended_versioning_exclude_each_other() {
+        let enabled = BucketSettings { versioning: Versioning::Enabled, ..BucketSettings::default() };
+        let rules = Some(Bytes::from_static(b"rules"));
+        let replicate = SettingsChange::Replication { rules, has_feed: false, replaces: None };
+        let suspend = SettingsChange::SuspendVersioning { checked_rules: None };
+        let replicated = changed_settings(&enabled, replicate.clone(), 1).unwrap();
+        assert_eq!(replicated.notification, Some(DocumentId::of(b"rules")));
+        assert_eq!(changed_settings(&replicated, suspend.clone(), 2), Err(ObjectError::OperationAborted));
+        let suspended = changed_settings(&enabled, suspend, 1).unwrap();
+        assert_eq!(suspended.versioning, Versioning::Suspended);
+        assert!(matches!(
+            changed_settings(&suspended, replicate, 2),
+            Err(ObjectError::InvalidBucketState(_))
+        ));
     }
 
     #[test]

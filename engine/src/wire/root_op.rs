@@ -80,6 +80,8 @@ wire! { enum SettingsChange "settings change" {
     3 => Encryption(encryption),
     4 => Lifecycle(rules),
     5 => Notification { rules, has_feed, replaces },
+    6 => Replication { rules, has_feed, replaces },
+    7 => SuspendVersioning { checked_rules },
 } }
 
 // As settings that have only this one.

@@ -987,6 +987,18 @@ fn replaced_documents_survive() {
 }
 
 #[test]
+fn conditional_changes_of_settings_survive() {
+    let (rules, id) = (Some(Bytes::from_static(b"rules")), Some(DocumentId(7)));
+    let changes = [
+        SettingsChange::Replication { rules, has_feed: true, replaces: id },
+        SettingsChange::SuspendVersioning { checked_rules: id },
+    ];
+    let requests = changes
+        .map(|change| Request::Root(RootOp::BeginSettings { name: "photos".into(), id: BUCKET, change }));
+    check(&requests, encode_request, decode_request);
+}
+
+#[test]
 fn every_reply_survives() {
     check(&answers(), encode_answer, decode_answer);
     let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);

@@ -6,6 +6,7 @@ use buckets_engine::api::{LockChange, Retention, RetentionMode};
 use buckets_ring::coding::Coding;
 use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication, ReplicationTarget};
 use futures::StreamExt;
+use futures::future::join;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Debug, Formatter};
@@ -696,5 +697,16 @@ fn an_upload_that_nobody_continues_is_removed() {
         client.delete("/bucket?replication").await.expect(204);
         answer(Err("the connection was closed".to_owned()));
         other.serve_upload(&fixture, &["DELETE uploadId=id"]).await;
+    });
+}
+
+#[test]
+fn versioning_is_not_suspended_while_replication_is_set_up() {
+    with_other(|fixture, mut client, _| async move {
+        let mut second = fixture.client().await;
+        let suspend = second.put("/bucket?versioning", VERSIONED.replace("Enabled", "Suspended"));
+        let (replicated, suspended) = join(client.put("/bucket?replication", RULES), suspend).await;
+        let statuses = (replicated.status, suspended.status);
+        assert!(matches!(statuses, (200, 409) | (400 | 409, 200)), "{statuses:?}");
     });
 }

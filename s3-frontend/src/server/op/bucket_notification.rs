@@ -52,5 +52,10 @@ pub(super) async fn change_rules(
     let (mut new, replaces) = present_rules(call).await?;
     change(&mut new);
     let rules = (!new.is_empty()).then(|| to_json(&new).into());
-    call.change_settings(SettingsChange::Notification { rules, has_feed: new.has_feed, replaces }).await
+    let has_feed = new.has_feed;
+    let change = match new.replication {
+        Some(_) => SettingsChange::Replication { rules, has_feed, replaces },
+        None => SettingsChange::Notification { rules, has_feed, replaces },
+    };
+    call.change_settings(change).await
 }

@@ -28,16 +28,25 @@ pub(crate) async fn get_bucket_versioning(call: &Call<'_>) -> S3Result<Response>
 pub(crate) async fn put_bucket_versioning(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
     let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
     let (versioning, disables_mfa) = read_versioning(&document)?;
-    if versioning == Versioning::Suspended && present_rules(call).await?.0.replication.is_some() {
-        let message = "A replication configuration is present on this bucket, so the versioning state cannot be changed. \
-                       To change the versioning state, first delete the replication configuration.";
-        return Err(Code::InvalidBucketState.with_message(message));
+    match versioning {
+        Versioning::Suspended => suspend(call).await?,
+        _ => call.change_settings(SettingsChange::Versioning(versioning)).await?,
     }
-    call.change_settings(SettingsChange::Versioning(versioning)).await?;
     if disables_mfa {
         call.note_disabled(BucketDocument::MfaDelete).await?;
     }
     Ok(call.empty(200))
+}
+
+/// Fails with `OperationAborted` if somebody changes the notification or replication rules at the same time.
+async fn suspend(call: &Call<'_>) -> S3Result<()> {
+    let (rules, checked_rules) = present_rules(call).await?;
+    if rules.replication.is_some() {
+        let message = "A replication configuration is present on this bucket, so the versioning state cannot be changed. \
+                       To change the versioning state, first delete the replication configuration.";
+        return Err(Code::InvalidBucketState.with_message(message));
+    }
+    call.change_settings(SettingsChange::SuspendVersioning { checked_rules }).await
 }
 
 /// The status, and whether the document disables MFA delete.

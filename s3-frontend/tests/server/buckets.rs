@@ -3,6 +3,7 @@
 use crate::access::tags_of_bucket;
 use crate::client::Request;
 use crate::fixture::{Machines, with_bucket, with_server};
+use buckets_engine::api::BucketDocument;
 use buckets_ring::coding::Coding;
 use buckets_s3::server::Options;
 use futures::future::join;
@@ -218,4 +219,20 @@ fn a_deployment_can_encrypt_all_new_objects() {
             assert_eq!(client.get("/bucket/key").await.expect(200).body, b"x");
         });
     }
+}
+
+#[test]
+fn enabling_acls_does_not_restore_a_hidden_bucket_acl() {
+    with_bucket(|fixture, mut client| async move {
+        client.delete("/bucket?ownershipControls").await.expect(204);
+        client.send(Request::new("PUT", "/bucket?acl").header("x-amz-acl", "public-read")).await.expect(200);
+        assert!(client.get("/bucket?acl").await.expect(200).text().contains("AllUsers"));
+        // What a request for BucketOwnerEnforced does if it has checked the list before that change.
+        let bucket = fixture.store.bucket("bucket").await.unwrap();
+        fixture.store.set_document(&bucket, BucketDocument::Ownership, None).await.unwrap();
+        assert!(!client.get("/bucket?acl").await.expect(200).text().contains("AllUsers"));
+
+        client.delete("/bucket?ownershipControls").await.expect(204);
+        assert!(!client.get("/bucket?acl").await.expect(200).text().contains("AllUsers"));
+    });
 }

@@ -44,7 +44,11 @@ pub(crate) async fn delete_ownership_controls(call: &Call<'_>) -> S3Result<Respo
 async fn set_ownership(call: &Call<'_>, ownership: Ownership) -> S3Result<()> {
     let bucket = call.allowed_bucket()?;
     let is_private = bucket.acl.as_ref().is_none_or(|acl| *acl == Acl::private(bucket.info.owner));
-    if ownership == Ownership::BucketOwnerEnforced && !is_private {
+    if !is_private && !bucket.has_acls() {
+        // This list was set at the same time as lists were disabled. Nobody can see or change it, so it must not take effect again.
+        let hidden = bucket.info.document(BucketDocument::Acl);
+        call.store.replace_document(&bucket.info, BucketDocument::Acl, hidden, None).await?;
+    } else if !is_private && ownership == Ownership::BucketOwnerEnforced {
         return Err(Code::InvalidBucketAclWithObjectOwnership.into());
     }
     let has_acls = ownership != Ownership::BucketOwnerEnforced;

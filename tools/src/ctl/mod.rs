@@ -247,6 +247,14 @@ fn read_text(path: &Path) -> io::Result<String> {
     if path == Path::new("-") { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(path) }
 }
 
+/// Refuses a name that would not address a bucket in the path of a request: with a slash, the request would be about an object.
+fn bucket_name(text: &str) -> Result<String, &'static str> {
+    match text.is_empty() || text.contains('/') {
+        true => Err("write only the name of a bucket, without a slash"),
+        false => Ok(text.to_owned()),
+    }
+}
+
 fn not_written(path: &Path, error: &io::Error) -> String {
     let path = path.display();
     match error.kind() {
@@ -415,6 +423,24 @@ mod tests {
         let error = identity::bucket::run(create, &mut Output { to: &mut io::sink(), is_json: false });
         let error = error.unwrap_err().to_string();
         assert!(error.starts_with("b was created, but without versioning ("), "{error}");
+    }
+
+    #[test]
+    fn the_name_of_a_bucket_has_no_slash() {
+        for line in [
+            "bucket create NAME",
+            "bucket remove NAME",
+            "bucket versioning NAME on",
+            "version list NAME cat.jpg",
+            "version restore NAME cat.jpg",
+            "version keep NAME --all",
+            "migrate http://minio:9000 --source-credentials minio.toml --bucket logs,NAME",
+        ] {
+            for (name, is_accepted) in [("photos", true), ("photos/", false), ("photos/cat.jpg", false)] {
+                let line = format!("bucketsctl {}", line.replace("NAME", name));
+                assert_eq!(Cli::try_parse_from(line.split(' ')).is_ok(), is_accepted, "{line}");
+            }
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ mod restore;
 
 use super::listing::{Listing, Page, Version};
 use super::table::Table;
-use super::{Confirmation, CtlError, Output, ServerArgs};
+use super::{Confirmation, CtlError, Output, ServerArgs, bucket_name};
 use crate::admin_client::{AdminClient, AdminClientError, element};
 use crate::sigv4::escape_path;
 use crate::size::ByteSize;
@@ -25,7 +25,7 @@ pub(super) enum VersionCommand {
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     bucket: String,
     /// The key of the object
     #[arg(value_name = "KEY")]
@@ -37,7 +37,7 @@ pub(super) struct ListArgs {
 #[derive(Debug, clap::Args)]
 pub(super) struct RestoreArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     bucket: String,
     /// The key of the object
     #[arg(value_name = "KEY")]
@@ -53,7 +53,7 @@ pub(super) struct RestoreArgs {
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true).args(["newest", "days", "all"]))]
 pub(super) struct KeepArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     bucket: String,
     /// Keep this many old versions of each object in addition to the current one
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]

@@ -3,7 +3,7 @@
 use super::export::{accounts, note, read, read_buckets, with_identities};
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
 use crate::admin_client::{AdminClient, AdminClientError};
-use crate::ctl::{CtlError, Output, ServerArgs, read_text, write_json};
+use crate::ctl::{CtlError, Output, ServerArgs, bucket_name, read_text, write_json};
 use crate::sigv4::escape_path;
 use crate::verdict::Exit;
 use buckets_admin_api::{
@@ -121,7 +121,7 @@ pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exi
         |error: &dyn Display| CtlError::Other(format!("{} cannot be applied: {error}", args.file.display()));
     let text = read_text(&args.file).map_err(|error| invalid(&error))?;
     let wanted: Configuration = serde_json::from_str(&text).map_err(|error| invalid(&error))?;
-    if let Some(error) = unknown_setting(&wanted) {
+    if let Some(error) = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted)) {
         return Err(invalid(&error));
     }
     let client = args.server.connect()?;
@@ -136,6 +136,13 @@ pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exi
         writeln!(out, "nothing to change")?;
     }
     result.map(|()| Exit::Ok)
+}
+
+/// Names a bucket whose requests would be about an object.
+fn invalid_bucket_name(wanted: &Configuration) -> Option<String> {
+    let invalid = |name: &String| bucket_name(name).err().map(|why| format!("bucket {name}: {why}"));
+    let own = wanted.buckets.keys().find_map(invalid);
+    own.or_else(|| wanted.accounts.values().find_map(invalid_bucket_name))
 }
 
 /// Names a setting that does not exist. It may be a misspelt one, which the bucket would lose because the file seems to lack it.
@@ -796,6 +803,13 @@ mod tests {
         let only_rules = json!({ "settings": { "lifecycle": "keep" } });
         assert_eq!(changes(&enabled, only_rules), ["lifecycle", "remove versioning"]);
         assert_eq!(changes(&enabled, json!({ "settings": {} })), ["remove lifecycle", "remove versioning"]);
+    }
+
+    #[test]
+    fn a_slash_in_the_name_of_a_bucket_is_an_error() {
+        let wanted = json!({ "accounts": { "tenant": { "buckets": { "logs": {}, "photos/cat.jpg": {} } } } });
+        let error = invalid_bucket_name(&serde_json::from_value(wanted).unwrap()).unwrap();
+        assert!(error.starts_with("bucket photos/cat.jpg: "), "{error}");
     }
 
     #[test]

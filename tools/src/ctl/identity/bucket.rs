@@ -7,7 +7,7 @@ use super::quota::{NewQuota, describe};
 use super::{ServerArgs, date};
 use crate::admin_client::{AdminClient, AdminClientError, element};
 use crate::ctl::table::Table;
-use crate::ctl::{Confirmation, CtlError, Output, Switch};
+use crate::ctl::{Confirmation, CtlError, Output, Switch, bucket_name};
 use crate::sigv4::escape_path;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
@@ -43,7 +43,7 @@ pub(in crate::ctl) enum BucketCommand {
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct CreateArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     name: String,
     /// Keep the versions of objects that are replaced or deleted
     #[arg(long)]
@@ -58,7 +58,7 @@ pub(in crate::ctl) struct CreateArgs {
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct RemoveArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     name: String,
     #[command(flatten)]
     server: ServerArgs,
@@ -67,7 +67,7 @@ pub(in crate::ctl) struct RemoveArgs {
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct QuotaArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     name: String,
     #[command(flatten)]
     new: NewQuota,
@@ -78,7 +78,7 @@ pub(in crate::ctl) struct QuotaArgs {
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct VersioningArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     name: String,
     /// Whether old versions are kept; `off` removes none
     #[arg(value_enum)]
@@ -90,7 +90,7 @@ pub(in crate::ctl) struct VersioningArgs {
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct CompressionArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     name: String,
     /// Whether new objects are compressed; existing ones do not change
     #[arg(value_enum)]
@@ -112,7 +112,7 @@ pub(in crate::ctl) struct CompressionArgs {
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct ETagsArgs {
     /// The bucket
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     name: String,
     /// The algorithm; existing objects keep their ETags
     #[arg(value_enum)]

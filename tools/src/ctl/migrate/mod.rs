@@ -12,7 +12,7 @@ mod copy;
 use super::configuration::{Outcome, SourceBucket, copy_users, source_buckets};
 use super::listing::{Listing, Marker, Page};
 use super::progress::{interruption, pace, show_progress};
-use super::{CtlError, Output, ServerArgs};
+use super::{CtlError, Output, ServerArgs, bucket_name};
 use crate::admin_client::{AdminClient, AdminClientError};
 use crate::age::duration;
 use crate::credentials::{self, CredentialsError};
@@ -54,7 +54,7 @@ pub(super) struct MigrateArgs {
     #[arg(long, value_name = "NAME", default_value = "us-east-1")]
     source_region: String,
     /// A bucket to copy; may be repeated [default: all]
-    #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = bucket_name)]
     bucket: Vec<String>,
     /// Also copy the users, groups, policies and access keys of MinIO. The keys keep their secrets
     #[arg(long)]

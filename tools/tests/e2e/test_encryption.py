@@ -335,6 +335,14 @@ def test_nothing_readable_is_on_the_disks_and_the_master_key_is_needed():
         server.control("bucket", "default-encryption", "on", check=True)
         assert server.control("bucket", "default-encryption", check=True).stdout == "all new objects are encrypted\n"
         assert s3.put_object(Bucket="bucket", Key="plain", Body=b"x")["ServerSideEncryption"] == "AES256"
+        # An export restores this setting, too.
+        exported = server.directory / "exported.json"
+        # Without the buckets: they report the default of the deployment as their own, and would keep it.
+        exported.write_text(json.dumps(json.loads(server.control("export", check=True).stdout) | {"buckets": {}}))
+        server.control("bucket", "default-encryption", "off", check=True)
+        assert server.control("apply", str(exported), check=True).stdout == "changed default encryption\n"
+        assert server.control("apply", str(exported), check=True).stdout == "nothing to change\n"
+        assert s3.put_object(Bucket="bucket", Key="plain", Body=b"x")["ServerSideEncryption"] == "AES256"
         server.control("bucket", "default-encryption", "off", check=True)
         assert "ServerSideEncryption" not in s3.put_object(Bucket="bucket", Key="plain", Body=b"x")
         assert server.terminate() == 0

@@ -68,6 +68,8 @@ pub(super) enum Action {
         bucket: String,
         etags: ETags,
     },
+    /// For the whole deployment.
+    EncryptByDefault(bool),
     Identity(IdentityRequest),
     /// Sets the block of public access that an account has while its buckets change.
     BlockMeanwhile(IdentityRequest),
@@ -196,6 +198,12 @@ impl Run<'_, '_> {
                 let end = changes.iter().position(is_later).unwrap_or(changes.len());
                 self.change(owner, changes.drain(..end).collect())?;
             }
+        }
+        if let Some(is_on) = wanted.default_encryption
+            && is_on != self.client.encrypts_by_default()?
+        {
+            let (what, action) = ("default encryption".to_owned(), Action::EncryptByDefault(is_on));
+            self.change(self.client, vec![Change { what, action }])?;
         }
         Ok(())
     }
@@ -619,6 +627,7 @@ pub(super) fn perform(
         Action::SetQuota { bucket, quota } => client.set_quota(&bucket, &quota)?,
         Action::SetCompression { bucket, compression } => client.set_compression(&bucket, &compression)?,
         Action::SetETags { bucket, etags } => client.set_etags(&bucket, etags)?,
+        Action::EncryptByDefault(is_on) => client.encrypt_by_default(is_on)?,
         Action::Identity(request) | Action::BlockMeanwhile(request) => client.change_identities(&request)?,
         Action::Define(request) => return client.identities(&request),
     }

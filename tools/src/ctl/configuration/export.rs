@@ -29,6 +29,7 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
     let client = args.server.connect()?;
     let mut configuration = read(&client, !args.buckets_only)?;
     if !args.buckets_only {
+        configuration.default_encryption = allowed(client.encrypts_by_default())?.filter(|is_on| *is_on);
         for (name, settings) in accounts(&client)? {
             if name == DEFAULT_ACCOUNT {
                 configuration.settings = Some(settings).filter(|settings| *settings != Default::default());

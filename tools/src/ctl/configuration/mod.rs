@@ -46,6 +46,9 @@ struct Configuration {
     /// By URL. They belong to the default account.
     #[serde(rename = "openIdProviders", skip_serializing_if = "BTreeMap::is_empty")]
     open_id_providers: BTreeMap<String, OpenIdProviderDefinition>,
+    /// Whether new objects of all accounts are encrypted. `None`: whoever wrote the file does not care, or they are not.
+    #[serde(rename = "defaultEncryption", skip_serializing_if = "Option::is_none")]
+    default_encryption: Option<bool>,
     /// The other accounts of the deployment, by name. They have no others in them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     accounts: BTreeMap<String, Configuration>,

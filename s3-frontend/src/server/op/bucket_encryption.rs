@@ -44,29 +44,28 @@ pub(crate) async fn put_bucket_encryption(call: &Call<'_>, body: &mut RequestBod
     let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
     let (encryption, blocked) = read_encryption(&document)?;
     // As on AWS, clients that do not know of blocked types leave them as they are.
-    let bucket = call.allowed_bucket()?;
-    let blocked = blocked.or(bucket.blocked_encryption);
+    if blocked.is_some() {
+        set_blocked(call, blocked).await?;
+    }
     // Whoever only blocks something must not get unencrypted objects from then on.
-    let encryption = encryption.or_else(|| bucket.info.settings.encryption.clone());
-    change(call, encryption, blocked, 200).await
+    if encryption.is_some() {
+        call.change_settings(SettingsChange::Encryption(encryption)).await?;
+    }
+    Ok(call.empty(200))
 }
 
 pub(crate) async fn delete_bucket_encryption(call: &Call<'_>) -> S3Result<Response> {
-    change(call, None, None, 204).await
+    set_blocked(call, None).await?;
+    call.change_settings(SettingsChange::Encryption(None)).await?;
+    Ok(call.empty(204))
 }
 
-async fn change(
-    call: &Call<'_>,
-    encryption: Option<DefaultEncryption>,
-    blocked: Option<BlockedEncryption>,
-    status: u16,
-) -> S3Result<Response> {
+async fn set_blocked(call: &Call<'_>, blocked: Option<BlockedEncryption>) -> S3Result<()> {
     if call.allowed_bucket()?.blocked_encryption != blocked {
         let text = blocked.map(|blocked| Bytes::from_static(blocked.name().as_bytes()));
         call.set_document(BucketDocument::BlockedEncryption, text).await?;
     }
-    call.change_settings(SettingsChange::Encryption(encryption)).await?;
-    Ok(call.empty(status))
+    Ok(())
 }
 
 /// The default encryption, and what is blocked: one of them at least.

@@ -30,7 +30,8 @@ const UNREADABLE_SHOWN = 5;
 
 /** The page's parameters: `prefix` is the folder, `find` a part of names, `object` and `version` what is shown beside the list. */
 export default function ObjectBrowser({ bucket, query }: { bucket: string; query: URLSearchParams }) {
-  const prefix = query.get("prefix") ?? "";
+  // A link may lack the last slash. The rest would be hidden in the names of the list, and added to those of uploads.
+  const prefix = (query.get("prefix") ?? "").replace(/[^/]$/, "$&/");
   const find = query.get("find") ?? "";
   const withVersions = query.has("versions");
   // An empty name is that of no object.

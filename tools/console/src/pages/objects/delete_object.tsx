@@ -37,6 +37,10 @@ export function DeleteObject({ name, isMarker, onChange, onDone, onClose }: Dele
       onConfirm={confirm}
       onClose={onClose}
     >
+      {/* A link can show an object beside the list of another folder. */}
+      <Text size="sm" fw={500} style={{ overflowWrap: "anywhere" }}>
+        {name.bucket}/{name.key}
+      </Text>
       <Text size="sm">
         {isMarker
           ? "This reverts the deletion: the newest remaining version is shown again."

@@ -692,6 +692,9 @@ def test_folders_are_downloaded_and_links_do_not_reach_the_admin_api(page, serve
     page.goto(f"{CONSOLE}#/buckets/{bucket}?prefix=scratch/&object=folder/a")
     page.get_by_role("dialog", name="a", exact=True).get_by_role("button", name="Delete", exact=True).click()
     expect(page.get_by_role("dialog", name="Delete a?")).to_contain_text(f"{bucket}/folder/a")
+    page.goto(f"{CONSOLE}#/buckets/{bucket}?object=other")
+    expect(page.get_by_role("dialog", name="other", exact=True)).to_be_visible()
+    expect(page.get_by_role("dialog", name="Delete other?")).to_be_hidden()
     page.goto(f"{CONSOLE}#/buckets/buckets?object=admin/v1/master-keys/former")
     expect(page.get_by_text("There is no such page")).to_be_visible()
 

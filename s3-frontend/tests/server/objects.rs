@@ -166,6 +166,25 @@ fn a_copy_has_the_tags_and_metadata_unless_the_request_replaces_them() {
     });
 }
 
+#[test]
+fn a_copy_onto_itself_undoes_no_write_that_overlaps_with_it() {
+    with_bucket(|fixture, mut client| async move {
+        client.put("/bucket/key", vec![1_u8; 100_000]).await.expect(200);
+        let copy = Request::new("PUT", "/bucket/key")
+            .header("x-amz-copy-source", "/bucket/key")
+            .header("x-amz-metadata-directive", "REPLACE");
+        let mut copier = fixture.client().await;
+        let head = copier.sign(&copy).head;
+        fixture.disks().iter().for_each(|disk| disk.delay_large_reads(2000));
+        copier.write(head).await;
+        fixture.env.sleep(Duration::from_millis(500)).await;
+        client.put("/bucket/key", "newer").await.expect(200);
+        copier.reply("PUT").await.expect_error(503, "SlowDown");
+        copier.send(copy).await.expect(200);
+        assert_eq!(client.get("/bucket/key").await.expect(200).text(), "newer");
+    });
+}
+
 fn rename(source: &str, key: &str) -> Request {
     Request::new("PUT", &format!("/bucket/{key}?renameObject")).header("x-amz-rename-source", source)
 }

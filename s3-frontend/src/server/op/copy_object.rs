@@ -18,8 +18,9 @@ use crate::server::quota::check_quota;
 use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{
-    ACL, Checksum, ChecksumRequest, Created, Encryption, EncryptionScheme, ObjectHeaders, ObjectInfo,
-    PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId, Versioning, WriteCondition,
+    ACL, Checksum, ChecksumRequest, Created, Encryption, EncryptionScheme, ObjectError, ObjectHeaders,
+    ObjectInfo, PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId, Versioning,
+    WriteCondition,
 };
 use buckets_engine::object::get;
 use buckets_policy::Action;
@@ -83,6 +84,8 @@ pub(crate) async fn copy_object_if(
     acl::add_to_new_object(call, &mut headers)?;
     add_targets(call, &mut headers).await;
     let tagging = Tags::of_object(&headers).to_stored();
+    // Otherwise a copy onto itself would undo what is written while it runs.
+    let needs_same_source = source.is(&call.resource) && condition == WriteCondition::Always;
     let request = PutRequest {
         bucket: call.bucket().to_owned(),
         key: call.key().to_owned(),
@@ -93,7 +96,7 @@ pub(crate) async fn copy_object_if(
         lock: object_lock::for_new_version(call.head, call.env.unix_millis())?,
         encryption,
         length: Some(info.size),
-        condition,
+        condition: if needs_same_source { WriteCondition::IfUnchanged(info.seen) } else { condition },
         content_md5: None,
         checksum: checksum_of_copy(call, info)?,
         compression: bucket.compression.clone(),
@@ -102,7 +105,11 @@ pub(crate) async fn copy_object_if(
     let source_version = info.version;
     let range = 0..info.size;
     let mut body = get::CopySource::new(object.read(range)).await;
-    let stored = call.allowed_store()?.put(request, &mut body).await?;
+    let stored = call.allowed_store()?.put(request, &mut body).await.map_err(|error| match error {
+        // The client has sent no condition, and can repeat the request.
+        ObjectError::PreconditionFailed if needs_same_source => ObjectError::SlowDown,
+        error => error,
+    })?;
 
     let mut xml = XmlWriter::with_root("CopyObjectResult");
     copy_result(&mut xml, &stored.etag, stored.modified_unix_ms, stored.checksum.as_ref());

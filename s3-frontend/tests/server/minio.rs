@@ -8,6 +8,7 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_admin_api::Verdict;
+use buckets_env::sim::DiskFaults;
 use buckets_s3::server::{Options, Process, Serves};
 use futures::future::join;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -164,6 +165,25 @@ fn users_are_added_changed_and_removed() {
         ] {
             expect_error(root.ask(method, request).await, 404, "XMinioAdminNoSuchUser");
         }
+    });
+}
+
+#[test]
+fn a_disabled_user_that_is_removed_and_added_at_once_stays_disabled() {
+    with_options(0, Options::default(), |fixture| async move {
+        let (mut root, mut other) = (Admin::root(&fixture).await, Admin::root(&fixture).await);
+        let user = json!({ "secretKey": "the-first-secret", "status": "disabled" });
+        root.ask_encrypted("PUT", "add-user?accessKey=alice", user).await.expect(200);
+        let slow = DiskFaults { delay_ms: 200, ..DiskFaults::default() };
+        fixture.disks().iter().for_each(|disk| disk.faults(slow));
+        // Its body takes 150 ms to decrypt. By then the removal has begun, but is not committed.
+        let user = json!({ "secretKey": "another-secret", "status": "disabled" });
+        let add = other.ask_encrypted("PUT", "add-user?accessKey=alice", user);
+        let (removed, added) = join(root.ask("DELETE", "remove-user?accessKey=alice"), add).await;
+        removed.expect(200);
+        added.expect(200);
+        let info = json_of(&root.ask("GET", "user-info?accessKey=alice").await.expect(200));
+        assert_eq!(info["status"], "disabled");
     });
 }
 

@@ -94,9 +94,11 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         call.refuse_if_denied(if is_disabled { Action::DisableUser } else { Action::EnableUser })?;
     }
     let added = change(call, |edit| {
+        // It may have been removed meanwhile.
+        let is_new = get_of_account::<User>(edit.records(), account, name).is_none();
         set_secret_key(call, edit, account, name, &new.secret_key)?;
         // Otherwise this could undo what somebody else does at the same time, without the permission for that.
-        if changes_status {
+        if changes_status || is_new {
             edit.set_user_disabled(account, name, is_disabled)?;
         }
         policies.iter().try_for_each(|policy| edit.attach_policy(account, Holder::User(name), policy))

@@ -1114,6 +1114,11 @@ def test_a_node_that_is_needed_is_only_drained_anyway(page, server):
     dialog = page.get_by_role("dialog", name="Drain ")
     expect(dialog).to_contain_text("Without it set 0 (2+2) could not be read")
     expect(dialog.get_by_role("button", name="Drain it anyway")).to_be_enabled()
+    page.go_back()
+    expect(dialog).to_be_hidden()
+    page.get_by_role("button", name=server.name, exact=True).click()
+    expect(page.get_by_role("button", name="Drain…")).to_be_visible()
+    expect(dialog).to_be_hidden()
 
 
 @pytest.mark.alone

@@ -28,6 +28,7 @@ const close = () => goTo(pageLink(["nodes"]));
 /** The page's parameters: `node` or `disk` is shown beside the list. */
 export default function Nodes({ route: { query } }: { route: Route }) {
   const info = useInfo();
+  const node = query.get("node");
   const [isAdding, setAdding] = useState(false);
   const [planned, setPlanned] = useState<PlannedChange>();
   return (
@@ -55,7 +56,8 @@ export default function Nodes({ route: { query } }: { route: Route }) {
       {info.error && <ErrorNotice error={info.error} what="see nodes and disks" retry={info.refetch} />}
       {info.isPending && <Skeleton h={320} />}
       {info.data && <Disks info={info.data} onOpenNode={openNode} onOpenDisk={openDisk} onPlan={setPlanned} />}
-      {info.data && <NodeDetails info={info.data} name={query.get("node")} onPlan={setPlanned} onClose={close} />}
+      {/* An open dialog belongs to one node. */}
+      {info.data && <NodeDetails key={node} info={info.data} name={node} onPlan={setPlanned} onClose={close} />}
       {info.data && <DiskDetails info={info.data} number={query.get("disk")} onPlan={setPlanned} onClose={close} />}
       {info.data && isAdding && <AddDisks info={info.data} onPlan={setPlanned} onClose={() => setAdding(false)} />}
       {planned && <TopologyDialog planned={planned} onClose={() => setPlanned(undefined)} />}

@@ -457,6 +457,19 @@ mod tests {
         assert!(Cli::try_parse_from(line.into_iter().chain(["--account", "other"])).is_err());
     }
 
+    /// The key `alice` belongs to the default account, even if another one has a user of this name.
+    #[test]
+    fn an_access_key_is_named_without_an_account() {
+        for command in ["remove", "disable", "enable"] {
+            let line = ["bucketsctl", "key", command, "alice"];
+            assert!(Cli::try_parse_from(line).is_ok(), "{command}");
+            assert!(
+                Cli::try_parse_from(line.into_iter().chain(["--account", "tenant"])).is_err(),
+                "{command}"
+            );
+        }
+    }
+
     #[test]
     fn prepared_disks_are_added_without_naming_others() {
         let token = "07070707-0707-0707-0707-070707070707,0@http://node4:9100/mnt/disk1";

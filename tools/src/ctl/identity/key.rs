@@ -68,11 +68,11 @@ pub(in crate::ctl) struct ListArgs {
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct NamedArgs {
-    /// The access key
+    /// The access key, as shown by `bucketsctl key list`; it is unique among all accounts
     #[arg(value_name = "ACCESS_KEY")]
     access_key: String,
     #[command(flatten)]
-    common: IdentityArgs,
+    server: ServerArgs,
 }
 
 pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -115,8 +115,8 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
             let keys: Vec<KeyInfo> = client.identities(&IdentityRequest::ListKeys { account, user })?;
             out.show(&keys, |out| table(&keys).write(out))
         }
-        KeyCommand::Remove(NamedArgs { access_key, common }) => {
-            let (_, client) = common.connect()?;
+        KeyCommand::Remove(NamedArgs { access_key, server }) => {
+            let client = server.connect()?;
             let request = IdentityRequest::RemoveKey { access_key: access_key.clone() };
             remove(out, &client, &request, &access_key)
         }
@@ -152,11 +152,11 @@ fn table(keys: &[KeyInfo]) -> Table {
 }
 
 fn enable(
-    NamedArgs { access_key, common }: NamedArgs,
+    NamedArgs { access_key, server }: NamedArgs,
     is_enabled: bool,
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
-    let (_, client) = common.connect()?;
+    let client = server.connect()?;
     let request = IdentityRequest::EnableKey { access_key: access_key.clone(), is_enabled };
     let done = format!("{} {access_key}", if is_enabled { "enabled" } else { "disabled" });
     change(out, &client, &request, &access_key, &done)

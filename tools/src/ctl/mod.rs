@@ -471,6 +471,14 @@ mod tests {
     }
 
     #[test]
+    fn an_expiry_of_zero_does_not_mean_never() {
+        for (age, is_accepted) in [("30d", true), ("never", true), ("0d", false), ("0", false)] {
+            let line = ["bucketsctl", "key", "add", "--expires", age];
+            assert_eq!(Cli::try_parse_from(line).is_ok(), is_accepted, "{age}");
+        }
+    }
+
+    #[test]
     fn prepared_disks_are_added_without_naming_others() {
         let token = "07070707-0707-0707-0707-070707070707,0@http://node4:9100/mnt/disk1";
         for command in ["set", "disk"] {

@@ -426,6 +426,18 @@ mod tests {
     }
 
     #[test]
+    fn a_bucket_without_versioning_is_not_said_to_keep_all_versions() {
+        let no_rules = "HTTP/1.1 404 Not Found\r\n\r\n<Code>NoSuchLifecycleConfiguration</Code>".to_owned();
+        for (status, exit) in [("", Exit::Error), ("<Status>Enabled</Status>", Exit::Ok)] {
+            let versioning = ok(&format!("<VersioningConfiguration>{status}</VersioningConfiguration>"));
+            let (cli, requests, _credentials) =
+                command(&["version", "keep", "b", "--all"], vec![versioning, no_rules.clone()]);
+            assert_eq!(cli.run(&mut io::sink()), exit);
+            assert!(requests.recv().unwrap().starts_with("GET /b?versioning= "));
+        }
+    }
+
+    #[test]
     fn the_name_of_a_bucket_has_no_slash() {
         for line in [
             "bucket create NAME",

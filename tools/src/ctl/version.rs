@@ -187,13 +187,11 @@ const KEEP_RULE: &str = "keep-versions";
 
 fn keep(client: &AdminClient, bucket: &str, kept: Option<NoncurrentExpiration>) -> Result<(), CtlError> {
     let path = escape_path(&format!("/{bucket}"));
-    if kept.is_some() {
-        let versioning = client.send("GET", &path, &[("versioning", "")], b"")?;
-        if !String::from_utf8_lossy(&versioning).contains("<Status>") {
-            return Err(CtlError::Other(format!(
-                "{bucket} does not keep old versions; enable versioning first: bucketsctl bucket versioning {bucket} on"
-            )));
-        }
+    let versioning = client.send("GET", &path, &[("versioning", "")], b"")?;
+    if !String::from_utf8_lossy(&versioning).contains("<Status>") {
+        return Err(CtlError::Other(format!(
+            "{bucket} does not keep old versions; enable versioning first: bucketsctl bucket versioning {bucket} on"
+        )));
     }
     let query = [("lifecycle", "")];
     let present = match client.send("GET", &path, &query, b"") {

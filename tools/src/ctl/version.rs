@@ -118,10 +118,18 @@ pub(super) fn run(command: VersionCommand, out: &mut Output<'_>) -> Result<Exit,
         }
         VersionCommand::Keep(KeepArgs { bucket, newest, days, all, server }) => {
             let kept = (!all).then(|| NoncurrentExpiration { days: days.unwrap_or(1), newer_kept: newest });
-            keep(&server.connect()?, &bucket, kept)?;
+            let lifecycle = keep(&server.connect()?, &bucket, kept)?;
+            let shorter_rules = shorter_rules(&lifecycle, kept);
+            let except = match shorter_rules.is_empty() {
+                true => String::new(),
+                false => format!(
+                    ", EXCEPT those that other lifecycle rules remove earlier: {}",
+                    shorter_rules.join(", ")
+                ),
+            };
             let days = kept.map(|kept| kept.days);
-            out.show(&KeptVersions { bucket: &bucket, newest, days }, |out| {
-                writeln!(out, "{bucket} keeps {}", describe(kept))
+            out.show(&KeptVersions { bucket: &bucket, newest, days, shorter_rules }, |out| {
+                writeln!(out, "{bucket} keeps {}{except}", describe(kept))
             })
         }
     }
@@ -164,10 +172,14 @@ fn table(versions: &[Version]) -> Table {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct KeptVersions<'a> {
     bucket: &'a str,
     newest: Option<u32>,
     days: Option<u32>,
+    /// The ids of the lifecycle rules that remove old versions earlier.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shorter_rules: Vec<&'a str>,
 }
 
 fn describe(kept: Option<NoncurrentExpiration>) -> String {
@@ -185,7 +197,12 @@ fn describe(kept: Option<NoncurrentExpiration>) -> String {
 /// Id of the lifecycle rule that `version keep` writes. Other rules of the bucket are not changed.
 const KEEP_RULE: &str = "keep-versions";
 
-fn keep(client: &AdminClient, bucket: &str, kept: Option<NoncurrentExpiration>) -> Result<(), CtlError> {
+/// Returns the rules that the bucket has afterwards.
+fn keep(
+    client: &AdminClient,
+    bucket: &str,
+    kept: Option<NoncurrentExpiration>,
+) -> Result<Lifecycle, CtlError> {
     let path = escape_path(&format!("/{bucket}"));
     let versioning = client.send("GET", &path, &[("versioning", "")], b"")?;
     if !String::from_utf8_lossy(&versioning).contains("<Status>") {
@@ -203,14 +220,24 @@ fn keep(client: &AdminClient, bucket: &str, kept: Option<NoncurrentExpiration>) 
     };
     let changed = with_keep_rule(present.clone(), kept);
     if changed == present {
-        return Ok(());
+        return Ok(changed);
     }
     if changed.rules.is_empty() {
         client.send("DELETE", &path, &query, b"")?;
     } else {
         client.send("PUT", &path, &query, &buckets_s3::write_lifecycle_xml(&changed))?;
     }
-    Ok(())
+    Ok(changed)
+}
+
+/// The ids of the rules that remove old versions which `kept` would keep.
+fn shorter_rules(lifecycle: &Lifecycle, kept: Option<NoncurrentExpiration>) -> Vec<&str> {
+    let is_shorter = |other: NoncurrentExpiration| {
+        kept.is_none_or(|kept| other.days < kept.days || other.newer_kept < kept.newer_kept)
+    };
+    let rules =
+        lifecycle.rules.iter().filter(|rule| rule.is_enabled && rule.noncurrent.is_some_and(is_shorter));
+    rules.map(|rule| rule.id.as_str()).collect()
 }
 
 fn with_keep_rule(mut lifecycle: Lifecycle, kept: Option<NoncurrentExpiration>) -> Lifecycle {
@@ -279,6 +306,27 @@ b        2026-03-01 09:30:12 UTC  3 MiB  old
             written(|out| table(&[version("c", true, None), version("b", false, Some(3 << 20))]).write(out)),
             expected
         );
+    }
+
+    #[test]
+    fn rules_that_remove_old_versions_earlier_are_named() {
+        let kept = |days, newer_kept| Some(NoncurrentExpiration { days, newer_kept });
+        let rule = |id: &str, is_enabled, noncurrent| LifecycleRule {
+            id: id.to_owned(),
+            is_enabled,
+            noncurrent,
+            ..LifecycleRule::default()
+        };
+        let rules = vec![
+            rule("week", true, kept(7, None)),
+            rule("off", false, kept(1, None)),
+            rule("uploads", true, None),
+        ];
+        let lifecycle = Lifecycle { rules, ..Lifecycle::default() };
+        for longer in [None, kept(8, None), kept(7, Some(1))] {
+            assert_eq!(shorter_rules(&with_keep_rule(lifecycle.clone(), longer), longer), ["week"]);
+        }
+        assert!(shorter_rules(&lifecycle, kept(7, None)).is_empty());
     }
 
     #[test]

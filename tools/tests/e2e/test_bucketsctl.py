@@ -410,3 +410,22 @@ def test_apply_makes_a_bucket_as_the_file_says(server, s3, bucket, tmp_path):
     assert done.returncode == ERROR and f"changed bucket {bucket}: versioning" in done.stdout
     assert f"bucket {bucket}: lifecycle cannot be applied, what is listed above was changed" in done.stderr
     assert "InvalidStorageClass" in done.stderr
+
+
+def test_apply_says_what_only_a_new_bucket_can_get(server, bucket, tmp_path):
+    file = tmp_path / "buckets.json"
+
+    def apply(wanted):
+        file.write_text(json.dumps({"buckets": {bucket: wanted}}))
+        return server.control("apply", file)
+
+    done = apply({"location": "eu-west-3"})
+    assert done.returncode == OK and "cannot be changed to eu-west-3" in done.stderr, done
+    done = apply({"location": "us-east-1"})
+    assert done.returncode == OK and "location" not in done.stderr, done
+    done = apply({"objectLock": True, "quota": {"objects": 5}})
+    assert done.returncode == ERROR and "exists without object lock" in done.stderr and not done.stdout, done
+    settings = {"versioning": {"Status": "Enabled"}, "object-lock": {"ObjectLockEnabled": "Enabled"}}
+    done = apply({"objectLock": True, "settings": settings})
+    assert done.returncode == OK and f"changed bucket {bucket}: object-lock" in done.stdout, done
+    assert apply({"objectLock": True}).stdout == "nothing to change\n"

@@ -174,6 +174,7 @@ impl Run<'_, '_> {
         self.change(self.client, missing.map(|(name, account)| new_account(name, account)).collect())?;
 
         let present = read(self.client, needs_administrator(wanted))?;
+        check_existing_buckets(wanted, &present)?;
         let settings = known.get(DEFAULT_ACCOUNT).cloned();
         let own = differences(None, wanted, &Configuration { settings, ..present });
         let mut of_accounts = vec![(self.client.clone(), own)];
@@ -189,6 +190,7 @@ impl Run<'_, '_> {
                 }
                 present = with_identities(self.client, Some(name), buckets)?;
             }
+            check_existing_buckets(wanted, &present)?;
             let changes = differences(Some(name), wanted, &Configuration { settings, ..present });
             of_accounts.push((owner, changes));
         }
@@ -235,6 +237,29 @@ impl Run<'_, '_> {
         }
         Ok(())
     }
+}
+
+/// `location` and `objectLock` only take effect when a bucket is created. Fails if a bucket would stay without the lock that the file asks for.
+fn check_existing_buckets(wanted: &Configuration, present: &Configuration) -> Result<(), CtlError> {
+    for (name, wanted) in &wanted.buckets {
+        let Some(present) = present.buckets.get(name) else { continue };
+        // S3 reports this region as an empty location.
+        let location = if present.location.is_empty() { "us-east-1" } else { present.location.as_str() };
+        if !wanted.location.is_empty() && wanted.location != location {
+            note(&format!(
+                "bucket {name}: its location is {location}, and cannot be changed to {}",
+                wanted.location
+            ));
+        }
+        let sets_lock = wanted.settings.as_ref().is_some_and(|settings| settings.contains_key("object-lock"));
+        if wanted.object_lock && !present.object_lock && !sets_lock {
+            return Err(CtlError::Other(format!(
+                "bucket {name} exists without object lock, and `objectLock` only applies to new buckets; to enable it permanently, add \
+                 `versioning` and `object-lock` to the bucket's `settings`"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Whether the file has anything but buckets with settings that every S3 server has.

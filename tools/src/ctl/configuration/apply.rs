@@ -123,7 +123,8 @@ pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exi
         |error: &dyn Display| CtlError::Other(format!("{} cannot be applied: {error}", args.file.display()));
     let text = read_text(&args.file).map_err(|error| invalid(&error))?;
     let wanted: Configuration = serde_json::from_str(&text).map_err(|error| invalid(&error))?;
-    if let Some(error) = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted)) {
+    let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));
+    if let Some(error) = error.or_else(|| misplaced_field(&wanted)) {
         return Err(invalid(&error));
     }
     let client = args.server.connect()?;
@@ -156,6 +157,20 @@ fn unknown_setting(wanted: &Configuration) -> Option<String> {
         format!("bucket {name}: there is no setting `{setting}`, only {}", SETTINGS.join(", "))
     });
     unknown.or_else(|| wanted.accounts.values().find_map(unknown_setting))
+}
+
+/// Names a field of an account that only has an effect at the top of the file.
+fn misplaced_field(wanted: &Configuration) -> Option<String> {
+    wanted.accounts.iter().find_map(|(name, account)| {
+        let field = match account.default_encryption {
+            Some(_) => "defaultEncryption",
+            None if !account.accounts.is_empty() => "accounts",
+            None => return None,
+        };
+        Some(format!(
+            "account {name}: `{field}` is for the whole deployment, and belongs at the top of the file"
+        ))
+    })
 }
 
 /// Makes the changes, one after the other.
@@ -844,6 +859,17 @@ mod tests {
         let wanted = json!({ "accounts": { "tenant": { "buckets": { "logs": {}, "photos/cat.jpg": {} } } } });
         let error = invalid_bucket_name(&serde_json::from_value(wanted).unwrap()).unwrap();
         assert!(error.starts_with("bucket photos/cat.jpg: "), "{error}");
+    }
+
+    #[test]
+    fn a_field_of_the_deployment_in_an_account_is_an_error() {
+        let error = |wanted: Value| misplaced_field(&serde_json::from_value(wanted).unwrap());
+        for fields in [json!({ "defaultEncryption": true }), json!({ "accounts": { "other": {} } })] {
+            assert!(
+                error(json!({ "accounts": { "tenant": fields } })).unwrap().starts_with("account tenant: ")
+            );
+            assert_eq!(error(fields), None);
+        }
     }
 
     #[test]

@@ -7,12 +7,14 @@
 //!   disk-faults.json  simulated disk faults, if somebody has created it
 //!   node1/
 //!     disk1/ ...      the disks of node 1
+//!     added1/ ...     disks and nodes that a torture test has added
 //!     log             output of its processes
 //!     pid             id of its process; removed when the node is stopped
 //! ```
 //!
 //! Invariants: a directory counts as a cluster only if both files exist and are valid, and all disks of the cluster file are in it. Only the
-//! files shown above are deleted, and none of them if the directory contains anything else.
+//! files shown above are deleted, and none of them if the directory or that of a node contains anything else. Disks are deleted with all
+//! that is on them.
 
 use super::{LocalError, at, coding};
 use crate::cluster::{self, ClusterFile, NewCluster};
@@ -204,13 +206,18 @@ impl LocalCluster {
         lock.map_err(at("locked", &path))
     }
 
-    /// Errors: the directory contains other files.
+    /// Errors: the directory, or that of a node, contains other files.
     pub fn check_deletable(&self) -> Result<(), LocalError> {
         let own = |name: &str| {
             [SETTINGS_FILE, CLUSTER_FILE, DISK_FAULTS_FILE].contains(&name)
                 || self.nodes.iter().any(|node| node.directory.ends_with(name))
         };
-        match names(&self.directory)?.into_iter().find(|name| !own(name)) {
+        let mut others: Vec<String> = names(&self.directory)?.into_iter().filter(|name| !own(name)).collect();
+        for node in self.nodes.iter().filter(|node| node.directory.exists()) {
+            let of_node = names(&node.directory)?.into_iter().filter(|name| !belongs_to_node(name));
+            others.extend(of_node.map(|name| format!("node{}/{name}", node.number)));
+        }
+        match others.first() {
             None => Ok(()),
             Some(name) => {
                 let why = format!("it also contains {name}, which would be deleted, too");
@@ -236,6 +243,14 @@ impl LocalCluster {
         }
         fs::remove_dir(&self.directory).map_err(at("deleted", &self.directory))
     }
+}
+
+/// Whether a node's directory may have this entry. The cluster file does not name the disks that were added later. A torture test that is
+/// killed while it empties a disk leaves `disk1.emptied`.
+fn belongs_to_node(name: &str) -> bool {
+    let disk = name.strip_suffix(".emptied").unwrap_or(name);
+    let number = disk.strip_prefix("disk").or_else(|| disk.strip_prefix("added"));
+    [LOG_FILE, PID_FILE].contains(&name) || number.is_some_and(|number| number.parse::<usize>().is_ok())
 }
 
 fn is_directly_in(directory: &Path, disk: &Endpoint) -> bool {
@@ -414,6 +429,22 @@ mod tests {
         let error = LocalCluster::open(&path).unwrap().delete().unwrap_err().to_string();
         assert!(error.contains("notes.txt") && path.join("node1/disk1").exists(), "{error}");
         fs::remove_file(path.join("notes.txt")).unwrap();
+        LocalCluster::open(&path).unwrap().delete().unwrap();
+        assert!(!path.exists());
+    }
+
+    #[test]
+    fn other_files_in_the_directory_of_a_node_are_not_deleted() {
+        let (_directory, path) = created(&Wanted::default());
+        for own in ["node1/disk1", "node2/disk5", "node2/added1", "node2/disk1.emptied"] {
+            fs::create_dir_all(path.join(own)).unwrap();
+        }
+        for file in [LOG_FILE, PID_FILE, "disks.txt"] {
+            fs::write(path.join("node2").join(file), "").unwrap();
+        }
+        let error = LocalCluster::open(&path).unwrap().delete().unwrap_err().to_string();
+        assert!(error.contains("node2/disks.txt") && path.join("node1/disk1").exists(), "{error}");
+        fs::remove_file(path.join("node2/disks.txt")).unwrap();
         LocalCluster::open(&path).unwrap().delete().unwrap();
         assert!(!path.exists());
     }

@@ -189,6 +189,22 @@ def test_settings_that_act_on_objects_come_last(nodes):
     assert len(there) == 2 and len(here) == 3 and [here[0], here[2]] == there
 
 
+def test_settings_that_act_on_objects_wait_until_problems_are_solved(nodes):
+    source, destination = nodes
+    theirs, ours = (node.client() for node in nodes)
+    for client, body in ((theirs, b"theirs"), (ours, b"ours")):
+        client.create_bucket(Bucket="unfinished")
+        client.put_object(Bucket="unfinished", Key="k", Body=body)
+    rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 7}}
+    theirs.put_bucket_lifecycle_configuration(Bucket="unfinished", LifecycleConfiguration={"Rules": [rule]})
+    finish = (source.endpoint, destination, "--bucket", "unfinished", "--finish")
+    migrate(*finish, problems=["unfinished/k", "--finish"])
+    with refused(404, "NoSuchLifecycleConfiguration"):
+        ours.get_bucket_lifecycle_configuration(Bucket="unfinished")
+    migrate(*finish, "--ignore-problems", problems=["unfinished/k"])
+    assert ours.get_bucket_lifecycle_configuration(Bucket="unfinished")["Rules"][0]["ID"] == "old"
+
+
 def test_an_interrupted_run_is_continued(nodes):
     """More versions than a page of a listing has."""
     source, destination = nodes

@@ -63,9 +63,12 @@ pub(super) struct MigrateArgs {
     #[arg(long)]
     delete: bool,
     /// For the last run, when no application writes to the source any more: afterwards, buckets also get their lifecycle rules, default retention,
-    /// notifications, replication rules and access logs
+    /// notifications, replication rules and access logs, unless problems were reported
     #[arg(long)]
     finish: bool,
+    /// Finish even if problems were reported, for example with objects that you do not need
+    #[arg(long, requires = "finish")]
+    ignore_problems: bool,
     /// Change nothing, only say what would be done
     #[arg(long)]
     dry_run: bool,
@@ -151,8 +154,15 @@ pub(super) fn run(args: MigrateArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     }
     migration.copy_objects(&buckets, args.parallel);
     if args.finish && !migration.is_stopped() {
-        for bucket in &buckets {
-            migration.apply_settings(bucket, true, out)?;
+        // Problems call for another run, and these settings would act on its copies.
+        if migration.summary().problems == 0 || args.ignore_problems {
+            for bucket in &buckets {
+                migration.apply_settings(bucket, true, out)?;
+            }
+        } else {
+            let why = "buckets did not get their lifecycle rules, default retention, notifications, replication rules and access logs; \
+                       solve the other problems, or add --ignore-problems";
+            migration.report("--finish", why);
         }
     }
     migration.summarize(args.finish, began.elapsed(), out)

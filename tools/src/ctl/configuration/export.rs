@@ -202,7 +202,14 @@ pub(super) fn read_bucket(client: &AdminClient, name: &str) -> Result<Bucket, Ct
 fn read_setting(client: &AdminClient, path: &str, setting: &str) -> Result<Option<Value>, CtlError> {
     let document = match client.send("GET", path, &[(setting, "")], b"") {
         Ok(document) => document,
-        Err(AdminClientError::Refused { status: NOT_SET | 400 | 405 | 501, .. }) => return Ok(None),
+        Err(AdminClientError::Refused { status: NOT_SET | 405 | 501, .. }) => return Ok(None),
+        // Other servers may answer like this for a setting that they do not know. These two codes are not about the setting.
+        Err(AdminClientError::Refused { status: 400, code, .. })
+            if code != "RequestTimeout" && code != "ExpiredToken" =>
+        {
+            note(&format!("{path}?{setting}: taken for not set, because the server answers 400 {code}"));
+            return Ok(None);
+        }
         Err(error) => return Err(error.into()),
     };
     let invalid = || CtlError::Answer(format!("{path}?{setting}"));
@@ -238,6 +245,22 @@ pub(super) fn note(text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::credentials::Credentials;
+    use crate::fixture::serve;
+
+    #[test]
+    fn a_request_that_fails_does_not_mean_that_nothing_is_set() {
+        for (code, expected) in
+            [("InvalidRequest", Some(None)), ("RequestTimeout", None), ("ExpiredToken", None)]
+        {
+            let body = format!("<Error><Code>{code}</Code><Message>No</Message></Error>");
+            let answer = format!("HTTP/1.1 400 No\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            let (endpoint, _requests) = serve(vec![answer]);
+            let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
+            let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();
+            assert_eq!(read_setting(&client, "/b", "policy").ok(), expected, "{code}");
+        }
+    }
 
     #[test]
     fn buckets_of_minio_get_a_rule_for_all_websites() {

@@ -250,6 +250,17 @@ def test_a_key_is_not_made_for_root_by_mistake(node):
     assert "all of your permissions" not in node.control("key", "add", "--user", "shop", check=True).stdout
 
 
+def test_export_names_what_it_may_not_read(node):
+    tenant = json.loads(node.control("account", "add", "tenant", "--json", check=True).stdout)
+    node.client(tenant["accessKey"], tenant["secretKey"]).create_bucket(Bucket="theirs")
+    assert node.control("export", check=True).stderr == ""
+    keys = {"BUCKETS_ROOT_ACCESS_KEY": tenant["accessKey"], "BUCKETS_ROOT_SECRET_KEY": tenant["secretKey"]}
+    done = ctl("export", "--endpoint", node.endpoint, environment=keys)
+    assert json.loads(done.stdout)["buckets"].keys() == {"theirs"}
+    for what in ("the limits of bucket theirs", "default encryption", "other accounts"):
+        assert what in done.stderr
+
+
 def test_limits_that_would_stop_repairs_are_refused(node):
     refused = node.control("job", "throttle", "100")
     assert refused.returncode == ERROR and "100MiB" in refused.stderr, refused

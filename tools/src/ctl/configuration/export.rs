@@ -29,8 +29,16 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
     let client = args.server.connect()?;
     let mut configuration = read(&client, !args.buckets_only)?;
     if !args.buckets_only {
-        configuration.default_encryption = allowed(client.encrypts_by_default())?.filter(|is_on| *is_on);
-        for (name, settings) in accounts(&client)? {
+        note_hidden_fields(&configuration.buckets);
+        match allowed(client.encrypts_by_default())? {
+            Some(is_on) => configuration.default_encryption = is_on.then_some(true),
+            None => note_denied("the default encryption of the deployment"),
+        }
+        let accounts = accounts(&client)?;
+        if accounts.is_empty() {
+            note_denied("the settings of the account, and all other accounts");
+        }
+        for (name, settings) in accounts {
             if name == DEFAULT_ACCOUNT {
                 configuration.settings = Some(settings).filter(|settings| *settings != Default::default());
                 continue;
@@ -43,6 +51,7 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
                 }
             };
             let account = with_identities(&client, Some(&name), buckets)?;
+            note_hidden_fields(&account.buckets);
             configuration.accounts.insert(name, Configuration { settings: Some(settings), ..account });
         }
     }
@@ -52,6 +61,21 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
     }
     write_json(out, &configuration)?;
     Ok(Exit::Ok)
+}
+
+/// Warns about what [`with_identities`] could not add to these buckets.
+fn note_hidden_fields(buckets: &BTreeMap<String, Bucket>) {
+    for (name, bucket) in buckets {
+        if bucket.quota.is_none() {
+            note_denied(&format!("the quota, compression, ETags and limits of bucket {name}"));
+        } else if bucket.limits.is_none() {
+            note_denied(&format!("the limits of bucket {name}"));
+        }
+    }
+}
+
+fn note_denied(what: &str) {
+    note(&format!("left out for lack of permission: {what}"));
 }
 
 pub(super) fn is_of_minio(buckets: &Value) -> bool {

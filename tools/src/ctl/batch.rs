@@ -59,9 +59,12 @@ pub(super) struct CopyArgs {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct TagArgs {
-    /// A tag; may be repeated. Without any, all tags are removed
-    #[arg(long = "tag", value_name = "NAME=VALUE")]
+    /// A tag; may be repeated. All other tags are removed
+    #[arg(long = "tag", value_name = "NAME=VALUE", required_unless_present = "remove_all")]
     tags: Vec<String>,
+    /// Remove all tags
+    #[arg(long, conflicts_with = "tags")]
+    remove_all: bool,
     #[command(flatten)]
     batch: BatchArgs,
 }
@@ -135,7 +138,10 @@ pub(super) fn run(command: BatchCommand, out: &mut Output<'_>) -> Result<Exit, C
         BatchCommand::Move(CopyArgs { to, batch }) => (BatchAction::Move { to: to.into() }, batch),
         BatchCommand::Restore(batch) => (BatchAction::Restore {}, batch),
         BatchCommand::Replicate(batch) => (BatchAction::Replicate {}, batch),
-        BatchCommand::Tag(TagArgs { tags, batch }) => (BatchAction::Tag { tags: parse_tags(&tags)? }, batch),
+        BatchCommand::Tag(TagArgs { tags, remove_all, batch }) => {
+            let tags = if remove_all { BTreeMap::new() } else { parse_tags(&tags)? };
+            (BatchAction::Tag { tags }, batch)
+        }
     };
     let BatchArgs { objects, keys, keys_in, report, dry_run, parallel, detach, server } = args;
     let client = server.connect()?;

@@ -67,6 +67,14 @@ def test_many_objects_are_copied_tagged_moved_and_deleted(server, s3, bucket, tm
     assert report_of(s3, bucket, job["id"]) == {**dict.fromkeys(names[:5], "done"), "missing": "failed"}
 
 
+def test_tags_are_only_removed_on_request(server, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="k", Body=b"x", Tagging="a=b")
+    for arguments in ([], ["--remove-all", "--tag", "c=d"]):
+        assert server.control("batch", "tag", bucket, *arguments).returncode == 2
+    assert batch(server, "tag", bucket, "--remove-all").startswith("1 tagged")
+    assert s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == []
+
+
 def test_ctrl_c_also_ends_the_work_of_the_deployment(server, s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     s3.put_object(Bucket=bucket, Key="key", Body=b"x")

@@ -55,6 +55,12 @@ def test_every_command_has_help(command):
         assert "--json" in text
 
 
+def test_help_says_that_limits_are_replaced_as_a_whole():
+    for holder in ("account", "bucket", "user"):
+        for command in ("quota", "limit"):
+            assert "removes those that you leave out" in ctl(holder, command, "--help").stdout
+
+
 @pytest.mark.parametrize(
     "arguments",
     [[], ["nothing"], ["format"], ["format", "--disks", "/x"], ["topology", "show"], ["user", "remove"], ["info", "--what"]],

@@ -22,8 +22,12 @@ pub(in crate::ctl) enum AccountCommand {
     /// Let bucket policies decide about public access again
     AllowPublic(NamedArgs),
     /// Show or set how many requests all users of an account combined may send to each node
+    ///
+    /// Setting one limit removes those that you leave out.
     Limit(LimitArgs),
     /// Show or set how much all buckets of an account may hold in total
+    ///
+    /// Setting one limit removes those that you leave out.
     Quota(QuotaArgs),
 }
 

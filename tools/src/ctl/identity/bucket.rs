@@ -26,6 +26,8 @@ pub(in crate::ctl) enum BucketCommand {
     /// Show the growth of a bucket, or of all of them; with --json also for every hour of the last week
     History(history::HistoryArgs),
     /// Show or set how much a bucket may hold
+    ///
+    /// Setting one limit removes those that you leave out.
     Quota(QuotaArgs),
     /// Show or set whether a bucket keeps old versions of objects that are replaced or deleted
     Versioning(VersioningArgs),
@@ -37,6 +39,8 @@ pub(in crate::ctl) enum BucketCommand {
     /// Show or set whether new objects are also encrypted in buckets that have no default encryption
     DefaultEncryption(DefaultEncryptionArgs),
     /// Show or set how many requests to a bucket each node accepts
+    ///
+    /// Setting one limit removes those that you leave out.
     Limit(LimitArgs),
 }
 

@@ -25,8 +25,12 @@ pub(in crate::ctl) enum UserCommand {
     /// Accept the requests of a disabled user again
     Enable(NamedArgs),
     /// Show or set how many requests a user may send to each node
+    ///
+    /// Setting one limit removes those that you leave out.
     Limit(LimitArgs),
     /// Show or set how much the buckets that a user has created may hold in total
+    ///
+    /// Setting one limit removes those that you leave out.
     Quota(QuotaArgs),
 }
 

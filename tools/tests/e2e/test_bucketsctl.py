@@ -267,6 +267,11 @@ def test_export_names_what_it_may_not_read(node):
         assert what in done.stderr
 
 
+def test_the_keys_of_an_unknown_user_are_an_error(server):
+    refused = server.control("key", "list", "--user", "no-such-user")
+    assert refused.returncode == ERROR and "There is no user no-such-user" in refused.stderr, refused
+
+
 def test_limits_that_would_stop_repairs_are_refused(node):
     refused = node.control("job", "throttle", "100")
     assert refused.returncode == ERROR and "100MiB" in refused.stderr, refused

@@ -19,7 +19,7 @@ use buckets_engine::api::AccountId;
 use buckets_identity::{
     AccessKey, Account, Caller, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey,
     NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, UserQuota, access_key_record,
-    canonical_id, check_access_key, get, keys_of, list, list_of_account, policies, user_arn,
+    canonical_id, check_access_key, get, get_of_account, keys_of, list, list_of_account, policies, user_arn,
 };
 use buckets_policy::{Action, ConditionKey, Document, PolicyKind, ResourceType};
 use std::collections::{BTreeMap, BTreeSet};
@@ -157,6 +157,11 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
             change(call, |edit| edit.set_user_disabled(account, &name, !is_enabled)).await?;
         }
         IdentityRequest::ListKeys { user, .. } => {
+            if let Some(name) = &user
+                && get_of_account::<User>(&records, account, name).is_none()
+            {
+                return Err(missing(format!("There is no user {name}.")));
+            }
             return Ok(Some(to_json(&keys(call, &records, account, user.as_deref()).await)));
         }
         IdentityRequest::AddKey {

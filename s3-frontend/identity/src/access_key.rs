@@ -96,6 +96,16 @@ impl Edit<'_> {
         Ok((access_key, secret_key))
     }
 
+    /// Fails unless an access key still has the owner of `authorized`, the record for which a request was allowed. Somebody else may have
+    /// created a key with the same name since then.
+    pub fn check_key_owner(&mut self, access_key: &str, authorized: &AccessKey) -> Result<(), IdentityError> {
+        let key: AccessKey = self.get(access_key)?;
+        if key.account != authorized.account || key.user != authorized.user {
+            return Err(Problem::NoSuchEntity.because(format!("The access key {access_key} was removed.")));
+        }
+        Ok(())
+    }
+
     pub fn change_key(&mut self, access_key: &str, change: KeyChange) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
         check_policy(change.policy.as_deref().filter(|policy| !policy.is_empty()))?;

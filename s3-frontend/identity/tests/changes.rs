@@ -3,9 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use buckets_identity::{
-    Caller, CallerError, DEFAULT_ACCOUNT, Edit, Holder, IdentityError, KeyChange, NewAccessKey, NewSession,
-    Problem, RateLimits, Record, Records, ResourcePolicy, Role, SessionPolicies, User, UserQuota,
-    get_of_account, managed_policy, other_spelling,
+    AccessKey, Caller, CallerError, DEFAULT_ACCOUNT, Edit, Holder, IdentityError, KeyChange, NewAccessKey,
+    NewSession, Problem, RateLimits, Record, Records, ResourcePolicy, Role, SessionPolicies, User, UserQuota,
+    get, get_of_account, managed_policy, other_spelling,
 };
 use buckets_policy::{Action, Document, Effort, PolicyKind, Principal, Request, Resource, decide};
 use bytes::Bytes;
@@ -223,6 +223,23 @@ fn keys_are_limited_disabled_and_removed_one_by_one() {
     store.edit(|edit| edit.delete_key(&limited)).unwrap();
     assert_eq!(store.may(&limited, Action::GetObject, "a/k"), Err(CallerError::Unknown));
     assert_eq!(store.may(&full, Action::GetObject, "k"), Ok(true));
+}
+
+#[test]
+fn a_key_of_another_owner_does_not_pass_for_a_former_one_with_its_name() {
+    let mut store = Store::default();
+    let name = store.add_user("alice");
+    store.add_user("bob");
+    let authorized: AccessKey = get(&store.records, &name).unwrap();
+    assert_eq!(store.edit(|edit| edit.check_key_owner(&name, &authorized)), Ok(()));
+    let elsewhere = AccessKey { account: "111111111111".to_owned(), ..authorized.clone() };
+    assert_eq!(store.edit(|edit| edit.check_key_owner(&name, &elsewhere)), Err(Problem::NoSuchEntity));
+    for user in [Some("bob"), None] {
+        store.edit(|edit| edit.delete_key(&name)).unwrap();
+        let new = NewAccessKey { access_key: Some(name.clone()), ..NewAccessKey::default() };
+        store.edit(|edit| edit.create_key(DEFAULT_ACCOUNT, user, new)).unwrap();
+        assert_eq!(store.edit(|edit| edit.check_key_owner(&name, &authorized)), Err(Problem::NoSuchEntity));
+    }
 }
 
 #[test]

@@ -190,13 +190,21 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
             return Ok(Some(to_json(&created.await?)));
         }
         IdentityRequest::RemoveKey { access_key } => {
-            check_key(call, action, &records, &access_key)?;
-            change(call, |edit| edit.delete_key(&access_key)).await?;
+            let key = check_key(call, action, &records, &access_key)?;
+            change(call, |edit| {
+                edit.check_key_owner(&access_key, &key)?;
+                edit.delete_key(&access_key)
+            })
+            .await?;
         }
         IdentityRequest::EnableKey { access_key, is_enabled } => {
-            check_key(call, action, &records, &access_key)?;
+            let key = check_key(call, action, &records, &access_key)?;
             let disable = || KeyChange { is_disabled: Some(!is_enabled), ..KeyChange::default() };
-            change(call, |edit| edit.change_key(&access_key, disable())).await?;
+            change(call, |edit| {
+                edit.check_key_owner(&access_key, &key)?;
+                edit.change_key(&access_key, disable())
+            })
+            .await?;
         }
         IdentityRequest::ListGroups { .. } => return Ok(Some(to_json(&groups(&records, account)))),
         IdentityRequest::AddToGroup { group, users, .. } => {
@@ -395,7 +403,7 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
 }
 
 /// Keys are named without their account. Those of a root user are for root users only, as at MinIO: whoever has one may do everything.
-fn check_key(call: &Call<'_>, action: Action, records: &Records, access_key: &str) -> AdminResult<()> {
+fn check_key(call: &Call<'_>, action: Action, records: &Records, access_key: &str) -> AdminResult<AccessKey> {
     let key = get::<AccessKey>(records, access_key);
     let key = key.ok_or_else(|| missing(format!("There is no access key {access_key}.")))?;
     call.check_admin_in(&key.account, action)?;
@@ -404,7 +412,7 @@ fn check_key(call: &Call<'_>, action: Action, records: &Records, access_key: &st
         let message = "Only a root user can change the access keys of a root user.";
         return Err(Code::AccessDenied.with_message(message).into());
     }
-    Ok(())
+    Ok(key)
 }
 
 /// Temporary credentials of the root user of an account. They end with the key of whoever asks.

@@ -210,14 +210,22 @@ pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> Minio
         name: new.new_name.filter(|name| !name.is_empty()),
         description: new.new_description.filter(|description| !description.is_empty()),
     };
-    change(call, |edit| edit.change_key(access_key, changed.clone())).await?;
+    change(call, |edit| {
+        edit.check_key_owner(access_key, &key)?;
+        edit.change_key(access_key, changed.clone())
+    })
+    .await?;
     Ok(Answer::NoContent)
 }
 
 pub(super) async fn remove(call: &Call<'_>) -> MinioResult {
     let (access_key, key) = requested_key(call)?;
     owner_of(&key).check_change(call, Action::RemoveServiceAccount)?;
-    change(call, |edit| edit.delete_key(access_key)).await?;
+    change(call, |edit| {
+        edit.check_key_owner(access_key, &key)?;
+        edit.delete_key(access_key)
+    })
+    .await?;
     Ok(Answer::NoContent)
 }
 

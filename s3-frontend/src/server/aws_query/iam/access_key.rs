@@ -45,7 +45,7 @@ pub(super) fn list(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
 }
 
 pub(super) async fn update(iam: &Iam<'_>) -> QueryResult<()> {
-    let access_key = own_key(iam)?;
+    let (access_key, key) = own_key(iam)?;
     let is_disabled = match iam.required("Status")? {
         "Active" => false,
         "Inactive" => true,
@@ -54,6 +54,7 @@ pub(super) async fn update(iam: &Iam<'_>) -> QueryResult<()> {
         }
     };
     iam.change(|edit| {
+        edit.check_key_owner(access_key, &key)?;
         let change = KeyChange { is_disabled: Some(is_disabled), ..KeyChange::default() };
         edit.change_key(access_key, change)
     })
@@ -61,8 +62,12 @@ pub(super) async fn update(iam: &Iam<'_>) -> QueryResult<()> {
 }
 
 pub(super) async fn delete(iam: &Iam<'_>) -> QueryResult<()> {
-    let access_key = own_key(iam)?;
-    iam.change(|edit| edit.delete_key(access_key)).await
+    let (access_key, key) = own_key(iam)?;
+    iam.change(|edit| {
+        edit.check_key_owner(access_key, &key)?;
+        edit.delete_key(access_key)
+    })
+    .await
 }
 
 pub(super) async fn last_used(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
@@ -90,13 +95,12 @@ pub(super) async fn last_used(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult
 }
 
 /// `AccessKeyId`, which must be a key of the user that the request is allowed for.
-fn own_key<'a>(iam: &Iam<'a>) -> QueryResult<&'a str> {
+fn own_key<'a>(iam: &Iam<'a>) -> QueryResult<(&'a str, AccessKey)> {
     let access_key = iam.required("AccessKeyId")?;
     let user = iam.user_or_caller()?;
-    let is_own = get::<AccessKey>(&iam.records, access_key).is_some_and(|key| {
-        key.account == iam.account && key.user.as_ref().map(|(name, _)| name.as_str()) == user
-    });
-    if is_own { Ok(access_key) } else { Err(missing(access_key)) }
+    let key = get::<AccessKey>(&iam.records, access_key)
+        .filter(|key| key.account == iam.account && key.user.as_ref().map(|(name, _)| name.as_str()) == user);
+    Ok((access_key, key.ok_or_else(|| missing(access_key))?))
 }
 
 fn missing(access_key: &str) -> QueryError {

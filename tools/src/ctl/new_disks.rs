@@ -146,7 +146,14 @@ pub(super) fn add(
     let client = access.connect(config.as_deref(), cluster)?;
     let nodes: BTreeSet<String> = disks.iter().filter_map(|disk| node_of(&disk.endpoint)).collect();
     let is_local = disks.iter().any(|disk| node_of(&disk.endpoint).is_none());
-    let known: BTreeSet<String> = client.info()?.nodes.into_iter().map(|node| node.name).collect();
+    let info = client.info()?;
+    // The server would move data to the disks, and refuse them at its next start.
+    if let Some(expected) = directories.as_ref().map(|directories| directories.plan.topology.deployment)
+        && info.deployment_id != expected
+    {
+        return Err(CtlError::OtherServer { found: info.deployment_id, expected });
+    }
+    let known: BTreeSet<String> = info.nodes.into_iter().map(|node| node.name).collect();
     let request = change_of(&client, disks)?;
     client.change_topology(&request, true)?;
     if let Some(directories) = directories.filter(|_| !change.dry_run) {

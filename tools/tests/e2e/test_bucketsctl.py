@@ -451,3 +451,12 @@ def test_apply_says_what_only_a_new_bucket_can_get(server, bucket, tmp_path):
     done = apply({"objectLock": True, "settings": settings})
     assert done.returncode == OK and f"changed bucket {bucket}: object-lock" in done.stdout, done
     assert apply({"objectLock": True}).stdout == "nothing to change\n"
+
+
+def test_disks_are_not_added_to_the_server_of_another_deployment(node, place):
+    other = place / "disk{1...2}"
+    ctl("format", "--disks", other, "--ec", "1+1", "--small-disks")
+    refused = node.control("disk", "add", place / "disk3", "--disks", other)
+    assert refused.returncode == ERROR and "use the server of these disks" in refused.stderr, refused
+    assert not any((place / "disk3").iterdir())
+    assert len(node.info()["sets"][0]["disks"]) == len(node.disks)

@@ -328,6 +328,11 @@ fn only_an_empty_place_of_the_deployment_is_filled() {
     let ran = replace("disk2", &["--force"]);
     assert!(ran.code == 1 && ran.err.contains("photo.jpg"), "{}{}", ran.out, ran.err);
     fs::remove_file(disk.join("photo.jpg")).unwrap();
+    fs::write(place("node.toml"), format!("disks = [\"{disks}\"]")).unwrap();
+    let uuid = "03030303-0303-0303-0303-030303030303";
+    let ran =
+        bucketsctl(&["disk", "replace", &place("disk2"), "--config", &place("node.toml"), "--lost", uuid]);
+    assert!(ran.code == 1 && ran.err.contains("--lost is only for"), "{}{}", ran.out, ran.err);
     let ran = replace("disk2", &["--json"]);
     assert_eq!((ran.code, ran.json()[0]["destroyed"].is_null()), (0, true), "{}", ran.err);
     let now = formats(&directory, 2);

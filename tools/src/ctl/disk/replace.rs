@@ -12,9 +12,9 @@ use crate::size::ByteSize;
 use crate::topology_change::{check_readable, moves_to_replacements};
 use crate::verdict::Exit;
 use buckets_admin_api::{DiskCondition, DiskInfo, ServerInfo, TopologyMoves};
-use buckets_ring::TopologyJson;
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::NewDisk;
+use buckets_ring::{Endpoint, TopologyJson};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -75,6 +75,12 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     }
     let config = args.disks.config_path();
     let (disks, cluster) = args.disks.resolve()?;
+    if args.lost.is_some() && cluster.is_none() {
+        return Err(CtlError::Other(
+            "--lost is only for a node of a cluster file; local disks know which one was lost: omit it"
+                .to_owned(),
+        ));
+    }
     let client = args.access.connect(config.as_deref(), cluster.as_ref().map(|(file, _)| file));
     let plans = directories.iter().map(|directory| match &cluster {
         None => replace::plan_local(&disks, directory, args.force),
@@ -91,6 +97,9 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     let present = present_state(&client, &plans);
     let mut moves = None;
     if let Ok((topology, info)) = &present {
+        if let Some(lost) = args.lost {
+            check_lost(topology, &plans[0].disks[0].endpoint, DiskUuid(lost))?;
+        }
         if !args.accept_loss {
             check_given_up(topology, info, &plans)?;
         }
@@ -173,6 +182,16 @@ fn present_state(
     ask().map_err(|error| error.to_string())
 }
 
+/// Fails unless the deployment has the lost disk at this endpoint: a node never uses the replacement of another one there.
+fn check_lost(topology: &TopologyJson, endpoint: &Endpoint, lost: DiskUuid) -> Result<(), CtlError> {
+    if topology.disks().any(|(.., disk)| disk.uuid == lost && disk.endpoint == *endpoint) {
+        return Ok(());
+    }
+    Err(CtlError::Other(format!(
+        "nothing was replaced: --lost names {lost}, which is not the disk at {endpoint}; `bucketsctl disk list --json` shows its UUID"
+    )))
+}
+
 /// Fails if some objects may not be readable without the disks that are to be replaced.
 fn check_given_up(topology: &TopologyJson, info: &ServerInfo, plans: &[FormatPlan]) -> Result<(), CtlError> {
     let planned = plans.iter().flat_map(|plan| &plan.disks);
@@ -217,7 +236,20 @@ fn present_topology(client: &AdminClient, expected: DeploymentId) -> Result<Topo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::info;
+    use crate::fixture::{info, topology};
+
+    #[test]
+    fn the_lost_disk_must_be_the_one_at_the_endpoint() {
+        let uuid = |number: u8| DiskUuid::from_bytes([number; 16]);
+        let endpoint = |number: u8| format!("http://n{number}:9100/mnt/disk1").parse::<Endpoint>().unwrap();
+        let disk = |number| NewDisk { uuid: uuid(number), endpoint: endpoint(number), capacity_bytes: 0 };
+        let topology = topology("1+1", vec![disk(1), disk(2)], 2);
+        check_lost(&topology, &endpoint(1), uuid(1)).unwrap();
+        // The same directory of another node, and an unknown disk.
+        for other in [2, 3] {
+            assert!(check_lost(&topology, &endpoint(1), uuid(other)).is_err(), "{other}");
+        }
+    }
 
     #[test]
     fn disks_that_may_lack_any_chunk_count_as_missing() {

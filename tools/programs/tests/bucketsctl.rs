@@ -383,3 +383,15 @@ fn a_disk_of_the_deployment_is_not_destroyed_even_when_its_files_are_lost() {
     fs::remove_file(directory.path().join("disk1/.buckets.sys/topology.json")).unwrap();
     refused_even_with_force(&directory, &cluster, &["disk1", "topology.json cannot be used"]);
 }
+
+#[test]
+fn a_certificate_and_its_key_are_written_together_or_not_at_all() {
+    for name in ["certificate.pem", "key.pem"] {
+        let directory = directory();
+        fs::write(directory.path().join(name), "in use").unwrap();
+        let before = everything(directory.path());
+        let ran = bucketsctl(&["tls", "self-signed", "--out", directory.path().to_str().unwrap()]);
+        assert!(ran.code == 1 && ran.err.contains(&format!("{name} already exists")), "{}", ran.err);
+        assert_eq!(everything(directory.path()), before);
+    }
+}

@@ -53,9 +53,12 @@ pub(super) fn run(command: TlsCommand, out: &mut Output<'_>) -> Result<Exit, Ctl
     let (certificate_path, key_path) = (args.out.join("certificate.pem"), args.out.join("key.pem"));
     std::fs::create_dir_all(&args.out)
         .map_err(|error| CtlError::NotWritten { path: args.out.clone(), error })?;
-    for (path, text) in [(&key_path, key.serialize_pem()), (&certificate_path, certificate.pem())] {
-        cluster::write_new(path, &text)
-            .map_err(|error| CtlError::NotWritten { path: path.clone(), error })?;
+    cluster::write_new(&key_path, &key.serialize_pem())
+        .map_err(|error| CtlError::NotWritten { path: key_path.clone(), error })?;
+    if let Err(error) = cluster::write_new(&certificate_path, &certificate.pem()) {
+        // It would pass for the key of a certificate that is there already. The first error is the one to report.
+        let _ = std::fs::remove_file(&key_path);
+        return Err(CtlError::NotWritten { path: certificate_path, error });
     }
     let result =
         SelfSigned { certificate: &certificate_path, key: &key_path, names: &args.names, days: args.days };

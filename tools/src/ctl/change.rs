@@ -90,12 +90,18 @@ impl ChangeArgs {
         if !next.is_empty() && !self.dry_run {
             let is_removal =
                 matches!(change, TopologyChange::RemoveDisks { .. } | TopologyChange::RemoveSet { .. });
-            let has_ended = || self.wait || client.info().is_ok_and(|info| info.moves == 0);
+            let has_ended =
+                || self.wait || client.info().is_ok_and(|info| has_moved(&info, moves.generation));
             let condition = if is_removal && !has_ended() { "when all moves are finished, " } else { "" };
             writeln!(out, "next: {condition}{next}")?;
         }
         Ok(Exit::Ok)
     }
+}
+
+/// Whether the moves of the change that created `generation` are finished. Behind a load balancer, a node may answer that does not know the change yet.
+fn has_moved(info: &ServerInfo, generation: u64) -> bool {
+    info.generation >= generation && info.moves == 0
 }
 
 pub(super) fn write_moves(out: &mut dyn Write, moves: &TopologyMoves) -> io::Result<()> {
@@ -228,6 +234,15 @@ mod tests {
     use crate::fixture::{info, written};
     use buckets_admin_api::DiskCondition::Ok;
     use buckets_admin_api::{DiskMoves, NodeFailures};
+
+    #[test]
+    fn a_node_that_does_not_know_a_change_cannot_say_that_its_moves_are_finished() {
+        let mut info = info([Ok, Ok, Ok, Ok]);
+        assert!(has_moved(&info, info.generation));
+        assert!(!has_moved(&info, info.generation + 1));
+        info.moves = 1;
+        assert!(!has_moved(&info, info.generation));
+    }
 
     #[test]
     fn new_disks_that_add_no_space_are_not_passed_off_as_space() {

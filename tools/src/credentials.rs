@@ -262,8 +262,11 @@ fn store(path: &Path, credentials: &Credentials) -> Result<(), CredentialsError>
 }
 
 /// Writes a file that only its owner can read. It is written and flushed under another name, then renamed: a crash leaves the complete file or
-/// none.
+/// none. A symbolic link is not replaced: the secret that it points to may be on a file system that is not mounted.
 pub(crate) fn write_secret(path: &Path, text: &str) -> io::Result<()> {
+    if path.is_symlink() {
+        return Err(io::Error::other("it is a link to a missing file; mount or restore that file"));
+    }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let temporary = path.with_extension(format!("new-{}", std::process::id()));
@@ -331,6 +334,16 @@ mod tests {
             assert!(matches!(result, Err(CredentialsError::Half { .. })));
         }
         assert!(!file.exists());
+    }
+
+    #[test]
+    fn a_link_to_a_missing_file_is_not_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join(CREDENTIALS_FILE);
+        std::os::unix::fs::symlink("unmounted/root.toml", &file).unwrap();
+        let error = find_or_generate(nothing, &CredentialsSection::default(), &file).unwrap_err();
+        assert!(error.to_string().contains("link to a missing file"), "{error}");
+        assert!(file.is_symlink());
     }
 
     #[test]

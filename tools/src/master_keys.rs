@@ -245,6 +245,15 @@ mod tests {
     }
 
     #[test]
+    fn no_new_key_replaces_a_link_to_a_missing_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(MASTER_KEYS_FILE);
+        std::os::unix::fs::symlink("unmounted/keys", &path).unwrap();
+        assert!(load_own(&directory.path().join("credentials.toml"), true).unwrap().is_none());
+        assert!(path.is_symlink());
+    }
+
+    #[test]
     fn keys_are_read_from_the_output_of_a_command() {
         let run = |command: &str| run(command, COMMAND_MAX);
         run(&format!("echo '# newest'; echo {}", "ab".repeat(32))).unwrap();

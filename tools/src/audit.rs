@@ -26,7 +26,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditSection {
-    pub log: AuditedRequests,
+    /// Required with `file` or `webhook`.
+    pub log: Option<AuditedRequests>,
     /// The file, to which lines are appended.
     pub file: Option<PathBuf>,
     /// The URL that gets the lines instead of a file.
@@ -34,11 +35,10 @@ pub struct AuditSection {
 }
 
 /// Which requests are logged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AuditedRequests {
     /// None.
-    #[default]
     Off,
     /// All that are not reads.
     Changes,
@@ -52,6 +52,10 @@ pub enum AuditError {
     File { path: PathBuf, error: io::Error },
     #[error("audit.file and audit.webhook cannot be used together: remove one of them")]
     TwoTargets,
+    #[error(
+        "audit.log: it is missing, so nothing would be logged; write log = \"changes\", \"all\" or \"off\""
+    )]
+    NoScope,
     #[error(transparent)]
     Webhook(#[from] IntegrationsError),
     #[error("cannot start the thread of the audit log: {0}")]
@@ -89,9 +93,10 @@ impl AuditSection {
     /// Opens the file and starts the thread; `None` if nothing is logged. `node` is the name of this node.
     pub(crate) fn start(&self, node: &str) -> Result<Option<AuditWriter>, AuditError> {
         let scope = match self.log {
-            AuditedRequests::Off => return Ok(None),
-            AuditedRequests::Changes => AuditScope::Changes,
-            AuditedRequests::All => AuditScope::All,
+            None if self.file.is_some() || self.webhook.is_some() => return Err(AuditError::NoScope),
+            None | Some(AuditedRequests::Off) => return Ok(None),
+            Some(AuditedRequests::Changes) => AuditScope::Changes,
+            Some(AuditedRequests::All) => AuditScope::All,
         };
         let target = match (&self.webhook, &self.file) {
             (Some(_), Some(_)) => return Err(AuditError::TwoTargets),
@@ -259,10 +264,19 @@ mod tests {
     }
 
     #[test]
+    fn a_target_needs_the_requests_to_log() {
+        let start = |text: &str| toml::from_str::<AuditSection>(text).unwrap().start("");
+        for target in ["file = 'audit.log'", "webhook = 'https://logs.example.com'"] {
+            assert!(matches!(start(target), Err(AuditError::NoScope)), "{target}");
+            assert!(matches!(start(&format!("log = 'off'\n{target}")), Ok(None)), "{target}");
+        }
+    }
+
+    #[test]
     fn without_a_log_there_is_no_thread_and_a_wrong_path_is_an_error() {
         assert!(AuditSection::default().start("").unwrap().is_none());
         let section = AuditSection {
-            log: AuditedRequests::All,
+            log: Some(AuditedRequests::All),
             file: Some("/missing/audit.log".into()),
             ..AuditSection::default()
         };

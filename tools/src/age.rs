@@ -11,7 +11,7 @@ pub struct AgeLimit(pub Option<Duration>);
 
 /// The text is not an age.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not an age; write a number with d, h, min or s, for example 7d, or never")]
+#[error("`{0}` is not an age; write a number above 0 with d, h, min or s, for example 7d, or never")]
 pub struct AgeLimitError(String);
 
 const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)];
@@ -24,17 +24,18 @@ impl FromStr for AgeLimit {
 
     fn from_str(text: &str) -> Result<AgeLimit, AgeLimitError> {
         let trimmed = text.trim();
-        if trimmed == "never" || trimmed == "0" {
+        if trimmed == "never" {
             return Ok(AgeLimit(None));
         }
         let parse = || {
             let split = trimmed.find(|c: char| !c.is_ascii_digit())?;
             let (number, unit) = trimmed.split_at(split);
             let (_, seconds) = UNITS.into_iter().find(|(name, _)| *name == unit.trim_start())?;
-            number.parse::<u64>().ok()?.checked_mul(seconds).filter(|age| *age <= SECONDS_MAX)
+            // Zero could mean "at once" or "never".
+            number.parse::<u64>().ok()?.checked_mul(seconds).filter(|age| (1..=SECONDS_MAX).contains(age))
         };
         let seconds = parse().ok_or_else(|| AgeLimitError(text.to_owned()))?;
-        Ok(AgeLimit((seconds > 0).then(|| Duration::from_secs(seconds))))
+        Ok(AgeLimit(Some(Duration::from_secs(seconds))))
     }
 }
 
@@ -90,8 +91,9 @@ mod tests {
         for (text, seconds) in [("7d", 604_800), ("36h", 129_600), ("5 min", 300), ("90s", 90)] {
             assert_eq!(text.parse(), Ok(AgeLimit(Some(Duration::from_secs(seconds)))), "{text}");
         }
-        for text in ["never", "0", "0d"] {
-            assert_eq!(text.parse(), Ok(AgeLimit(None)), "{text}");
+        assert_eq!("never".parse(), Ok(AgeLimit(None)));
+        for zero in ["0", "0s", "0d"] {
+            assert!(zero.parse::<AgeLimit>().is_err(), "{zero}");
         }
         for text in ["", "7", "d", "-1d", "1.5d", "7m", "7 days", "99999999999999d", "999999999999999999d"] {
             assert!(text.parse::<AgeLimit>().is_err(), "{text}");

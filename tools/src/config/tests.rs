@@ -325,6 +325,7 @@ fn errors_name_the_setting() {
         ("disks = [\"/d{1..4}\"]", "range"),
         ("disks = [\"/d\"]\n[limits]\ninline_bytes_max = \"1025KiB\"", "inline_bytes_max"),
         ("disks = [\"/d\"]\n[limits]\nscrub_rate_max = 0", "scrub_every"),
+        ("disks = [\"/d\"]\n[limits]\nheal_after = \"0s\"", "(heal_after in [limits]): `0s` is not an age"),
         ("disks = [\"/d\"]\n[limits]\nbusy_caller_percent_min = 0", "from 1 to 100"),
         ("disks = [\"/d\"]\n[log]\nformat = \"xml\"", "format"),
         ("disks = [\"/d\"]\n[log]\nlevel = \"warning\"", "log.level: `warning` is neither a level"),

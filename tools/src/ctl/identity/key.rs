@@ -45,7 +45,7 @@ pub(in crate::ctl) struct AddArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "secret_stdin")]
     policy_file: Option<PathBuf>,
     /// When the key expires, such as 30d or 12h [default: never]
-    #[arg(long, value_name = "AGE", value_parser = expiry)]
+    #[arg(long, value_name = "AGE")]
     expires: Option<AgeLimit>,
     /// What the key is for
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
@@ -73,16 +73,6 @@ pub(in crate::ctl) struct NamedArgs {
     access_key: String,
     #[command(flatten)]
     server: ServerArgs,
-}
-
-/// In settings, an age of zero means "never". Here it may be the result of a calculation, and must not create a key that is valid forever.
-fn expiry(text: &str) -> Result<AgeLimit, String> {
-    match text.parse::<AgeLimit>().map_err(|error| error.to_string())? {
-        AgeLimit(None) if text.trim() != "never" => {
-            Err("the key would expire immediately; write a longer time, or never".to_owned())
-        }
-        age => Ok(age),
-    }
 }
 
 pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {

@@ -74,6 +74,11 @@ pub enum ConfigError {
     /// No data would ever be verified.
     #[error("limits.scrub_rate_max: must not be 0; to switch off scrubs, write scrub_every = \"never\"")]
     ScrubRate,
+    /// It does not mean "no limit" or "off".
+    #[error("{0}: must not be 0; leave it out for the default")]
+    Zero(&'static str),
+    #[error("limits.access_log_every: must not be \"never\"; switch logging off for each bucket instead")]
+    AccessLogNever,
     #[error("limits.busy_caller_percent_min: {0} is not a number from 1 to 100")]
     BusyCallerPercent(u32),
     #[error(

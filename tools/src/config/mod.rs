@@ -195,6 +195,18 @@ impl NodeArgs {
         if let Some(percent @ (0 | 101..)) = file.limits.busy_caller_percent_min {
             return Err(ConfigError::BusyCallerPercent(percent));
         }
+        for (setting, count) in [
+            ("limits.connections_per_core_max", file.limits.connections_per_core_max),
+            ("limits.requests_per_core_max", file.limits.requests_per_core_max),
+            ("telemetry.one_in", file.telemetry.as_ref().and_then(|telemetry| telemetry.one_in)),
+        ] {
+            if count == Some(0) {
+                return Err(ConfigError::Zero(setting));
+            }
+        }
+        if file.limits.access_log_every == Some(AgeLimit(None)) {
+            return Err(ConfigError::AccessLogNever);
+        }
         let inline = file.limits.inline_bytes_max.unwrap_or(ByteSize(INLINE_BYTES_DEFAULT as u64));
         let inline_bytes_max = usize::try_from(inline.0).unwrap_or(usize::MAX);
         if inline_bytes_max > INLINE_BYTES_MAX {

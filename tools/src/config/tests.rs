@@ -325,6 +325,13 @@ fn errors_name_the_setting() {
         ("disks = [\"/d{1..4}\"]", "range"),
         ("disks = [\"/d\"]\n[limits]\ninline_bytes_max = \"1025KiB\"", "inline_bytes_max"),
         ("disks = [\"/d\"]\n[limits]\nscrub_rate_max = 0", "scrub_every"),
+        (
+            "disks = [\"/d\"]\n[limits]\nconnections_per_core_max = 0",
+            "connections_per_core_max: must not be 0",
+        ),
+        ("disks = [\"/d\"]\n[limits]\nrequests_per_core_max = 0", "requests_per_core_max: must not be 0"),
+        ("disks = [\"/d\"]\n[limits]\naccess_log_every = \"never\"", "access_log_every: must not be"),
+        ("disks = [\"/d\"]\n[telemetry]\ntraces = \"http://collector\"\none_in = 0", "one_in: must not be 0"),
         ("disks = [\"/d\"]\n[limits]\nheal_after = \"0s\"", "(heal_after in [limits]): `0s` is not an age"),
         ("disks = [\"/d\"]\n[limits]\nbusy_caller_percent_min = 0", "from 1 to 100"),
         ("disks = [\"/d\"]\n[log]\nformat = \"xml\"", "format"),

@@ -65,8 +65,13 @@ impl LdapSection {
 
     /// The password of `bind_dn`, from its file as it is now.
     fn bind_password(&self) -> Result<String, String> {
-        let path = self.bind_password_file.as_deref();
-        path.map_or(Ok(String::new()), |path| read_secret("ldap.bind_password_file", path))
+        let Some(path) = &self.bind_password_file else { return Ok(String::new()) };
+        let password = read_secret("ldap.bind_password_file", path)?;
+        // The lookup would be anonymous, and could miss groups whose policies deny something.
+        if password.is_empty() {
+            return Err(format!("ldap.bind_password_file: {} is empty", path.display()));
+        }
+        Ok(password)
     }
 }
 
@@ -97,6 +102,10 @@ impl Directory {
             tracing::warn!(
                 "ldap.url has no TLS: anybody who can read the network traffic sees the passwords of users"
             );
+        }
+        if settings.bind_dn.is_some() != settings.bind_password_file.is_some() {
+            let message = "ldap: `bind_dn` and `bind_password_file` are required together";
+            return Err(IntegrationsError(message.to_owned()));
         }
         settings.bind_password().map_err(IntegrationsError)?;
         Ok(Directory { settings: settings.clone(), sign_ins: SignIns::default() })
@@ -171,6 +180,26 @@ fn name_of(dn: &str, values: impl Iterator<Item = String>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lookup_is_not_anonymous_by_mistake() {
+        let start = |dn: Option<&str>, file: Option<&str>| {
+            let section = serde_json::json!({
+                "url": "ldaps://ldap", "users": "", "groups": "", "bind_dn": dn, "bind_password_file": file
+            });
+            let section: LdapSection = serde_json::from_value(section).unwrap();
+            Directory::new(&section).map(drop).map_err(|error| error.to_string())
+        };
+        assert_eq!(start(None, None), Ok(()));
+        for (dn, file, expected) in [
+            (Some("cn=buckets"), None, "required together"),
+            (None, Some("/dev/null"), "required together"),
+            (Some("cn=buckets"), Some("/dev/null"), "is empty"),
+        ] {
+            let error = start(dn, file).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
 
     #[test]
     fn the_name_of_an_entry_does_not_depend_on_the_order_of_its_values() {

@@ -10,7 +10,7 @@ mod nats;
 use crate::IntegrationsError;
 use crate::http::{self, causes};
 use crate::start_thread;
-use crate::url::{check_user, last_part, parameter, user};
+use crate::url::{check_parameters, check_user, last_part, parameter, user};
 use amqp::Exchange;
 use broker::Broker;
 use buckets_s3::server::{Delivered, EventTargets};
@@ -167,6 +167,8 @@ mod tests {
             ),
             ("kafka://broker1:9092", Err("expected a topic after the host")),
             ("kafka://broker1/photos?sasl=none", Err("expected plain, scram-sha-256 or scram-sha-512")),
+            ("kafka://user:secret@broker1/photos?tls=true", Err("no other parameters than hosts and sasl")),
+            ("nats://nats/photos?token=secret", Err("no other parameters than hosts;")),
             ("nats://nats.example.com/photos.events", Ok("Nats")),
             ("nats://nats.example.com/", Err("expected a subject after the host")),
             ("amqps://user:secret@rabbit/vhost?routing_key=photos", Ok("Amqp")),

@@ -34,6 +34,17 @@ pub(crate) fn parameter(url: &Url, name: &str) -> Option<String> {
     url.query_pairs().find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
 }
 
+/// Fails if the URL has other parameters than these. One such as `tls=true` would have no effect.
+pub(crate) fn check_parameters(url: &Url, known: &[&str]) -> Result<(), String> {
+    if url.query_pairs().any(|(name, _)| !known.contains(&&*name)) {
+        return Err(format!(
+            "expected no other parameters than {}; the scheme chooses TLS",
+            known.join(" and ")
+        ));
+    }
+    Ok(())
+}
+
 fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

@@ -3,7 +3,7 @@
 //! Events of one object go to one partition, so that they stay in order.
 
 use super::broker::Destination;
-use super::{hosts, last_part, parameter, user};
+use super::{check_parameters, hosts, last_part, parameter, user};
 use reqwest::Url;
 use rskafka::chrono::{DateTime, Utc};
 use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
@@ -35,6 +35,7 @@ impl std::fmt::Debug for Topic {
 
 impl Topic {
     pub(super) fn new(url: &Url) -> Result<Topic, String> {
+        check_parameters(url, &["hosts", "sasl"])?;
         let credentials = user(url).map(|(name, password)| Credentials::new(name, password));
         let sasl = match parameter(url, "sasl").as_deref() {
             None | Some("plain") => credentials.map(SaslConfig::Plain),

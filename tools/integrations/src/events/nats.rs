@@ -2,7 +2,7 @@
 //! nothing.
 
 use super::broker::Destination;
-use super::{TIMEOUT, hosts, last_part, user};
+use super::{TIMEOUT, check_parameters, hosts, last_part, user};
 use async_nats::ConnectOptions;
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::{self, Context};
@@ -26,6 +26,7 @@ impl std::fmt::Debug for Subject {
 
 impl Subject {
     pub(super) fn new(url: &Url) -> Result<Subject, String> {
+        check_parameters(url, &["hosts"])?;
         Ok(Subject {
             name: last_part(url, "a subject")?,
             servers: hosts(url, PORT)?,

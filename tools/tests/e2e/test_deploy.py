@@ -135,6 +135,13 @@ def test_the_chart_fits_the_schemas_of_kubernetes(values, tmp_path):
         subprocess.run(["sh", "-n"], input=files[name], text=True, check=True)
 
 
+def test_a_drain_of_zero_seconds_has_a_time_limit():
+    command = [program("helm"), "template", "buckets", DEPLOY / "helm/buckets", "--set", "drainSeconds=0"]
+    resources = yaml.safe_load_all(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
+    (pod,) = [resource["spec"]["template"]["spec"] for resource in resources if resource["kind"] == "StatefulSet"]
+    assert pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"][:2] == ["timeout", "1"]
+
+
 # Ansible
 
 

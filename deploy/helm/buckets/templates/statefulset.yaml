@@ -107,7 +107,8 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [timeout, {{ .Values.drainSeconds | quote }}, sh, /config/drain.sh]
+                # For `timeout`, 0 means no limit.
+                command: [timeout, {{ max 1 .Values.drainSeconds | quote }}, sh, /config/drain.sh]
           {{- end }}
           resources: *resources
       volumes:

@@ -3,7 +3,7 @@ replicas: 3
 disks: 4
 
 # The Secret with the cluster file as `cluster.toml`. It is not made by this chart: whoever loses it loses the deployment.
-# Its other keys become files beside it, for example master.keys.
+# Its other keys become files beside it. They are only used if `config` names them, for example with master_keys = "master.keys".
 clusterSecret: buckets-cluster
 
 image:

@@ -211,3 +211,17 @@ fn parts_may_have_etags_of_crc64nvme() {
         assert_eq!(client.get("/bucket/key?partNumber=2").await.expect(206).body, [2, 2, 2]);
     });
 }
+
+/// MinIO's SDK for Go does not repeat the condition when it completes the upload.
+#[test]
+fn an_upload_is_not_created_if_its_condition_fails() {
+    with_bucket(|_, mut client| async move {
+        let start = |name: &str, value: &str| Request::new("POST", "/bucket/key?uploads").header(name, value);
+        client.send(start("if-match", "\"other\"")).await.expect_error(404, "NoSuchKey");
+        client.send(start("if-none-match", "*")).await.expect(200);
+        let stored = client.put("/bucket/key", "content").await.expect(200);
+        client.send(start("if-none-match", "*")).await.expect_error(412, "PreconditionFailed");
+        client.send(start("if-match", "\"other\"")).await.expect_error(412, "PreconditionFailed");
+        client.send(start("if-match", stored.header("etag").unwrap())).await.expect(200);
+    });
+}

@@ -12,8 +12,9 @@ use crate::server::op::bucket_lifecycle::abort_headers;
 use crate::server::op::bucket_replication::add_targets;
 use crate::server::op::encryption;
 use crate::server::op::object_lock;
+use crate::server::op::write_condition;
 use crate::server::response::Response;
-use buckets_engine::api::CreateUploadRequest;
+use buckets_engine::api::{CreateUploadRequest, ObjectError, WriteCondition};
 use buckets_ring::id::UploadId;
 
 pub(crate) async fn create_multipart_upload(call: &Call<'_>) -> S3Result<Response> {
@@ -35,6 +36,7 @@ pub(crate) async fn create_multipart_upload(call: &Call<'_>) -> S3Result<Respons
         checksum,
         initiator: Initiator::new(&caller.identity).to_stored(),
     };
+    check_condition(call).await?;
     let (upload, scheme) = call.allowed_store()?.create_upload(request).await?;
 
     let mut xml = XmlWriter::with_root("InitiateMultipartUploadResult");
@@ -49,6 +51,21 @@ pub(crate) async fn create_multipart_upload(call: &Call<'_>) -> S3Result<Respons
         head.header("x-amz-checksum-type", checksum::kind_name(kind));
     }
     Ok(call.document_with(head, xml))
+}
+
+/// Checks `If-Match` and `If-None-Match` against the current object, as MinIO does: its SDK for Go sends them only with this request.
+/// The upload does not keep the condition.
+async fn check_condition(call: &Call<'_>) -> S3Result<()> {
+    let condition = write_condition::for_put(call.head)?;
+    if condition == WriteCondition::Always {
+        return Ok(());
+    }
+    let current = match call.allowed_store()?.head(call.bucket(), call.key(), None).await {
+        Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => None,
+        found => Some(found?),
+    };
+    let current = current.as_ref().map(|info| (info.etag.as_str(), info.size, info.modified_unix_ms));
+    Ok(condition.check(current)?)
 }
 
 pub(crate) async fn abort_multipart_upload(call: &Call<'_>) -> S3Result<Response> {

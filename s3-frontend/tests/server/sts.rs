@@ -546,6 +546,9 @@ fn a_role_is_assumed_by_those_whom_it_trusts_also_from_another_account() {
             (arn_of_role.as_str(), "43"),
             ("arn:aws:iam::000000000000:role/reader", "42"),
             ("arn:aws:iam::000000000000:role/shared/other", "42"),
+            ("arn:aws-cn:iam::000000000000:role/shared/reader", "42"),
+            ("arn:aws:iam:us-east-1:000000000000:role/shared/reader", "42"),
+            ("arn:aws:sts::000000000000:assumed-role/reader/visit", "42"),
         ] {
             tenant.query("sts", "AssumeRole", &assume(arn, id)).await.expect_error(403, "AccessDenied");
         }

@@ -114,9 +114,10 @@ pub(super) fn assumed_role_user(xml: &mut XmlWriter, who: &Caller) {
     xml.close("AssumedRoleUser");
 }
 
-/// The account of a role's ARN, if this deployment has such an account.
+/// The account of a role's ARN, if this deployment has such an account. The rest of the ARN may be wrong: a client that misspells a role
+/// must not get a session with all its own permissions instead.
 pub(super) fn account_of_role<'a>(records: &Records, arn: &'a str) -> Option<&'a str> {
-    let (account, _) = arn.strip_prefix("arn:aws:iam::")?.split_once(":role/")?;
+    let account = arn.split(':').nth(4)?;
     (account == DEFAULT_ACCOUNT || get::<Account>(records, account).is_some()).then_some(account)
 }
 

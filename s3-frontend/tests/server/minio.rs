@@ -339,6 +339,17 @@ fn people_manage_their_own_service_accounts() {
 }
 
 #[test]
+fn an_access_key_that_is_added_as_disabled_does_not_work() {
+    with_server(|fixture| async move {
+        let mut root = Admin::root(&fixture).await;
+        let new = json!({ "accessKey": "later", "secretKey": "secret-of-later", "status": "off" });
+        root.ask_encrypted("PUT", "add-service-account", new).await.expect(200);
+        let mut later = user(&fixture, "later").await;
+        expect_error(later.ask("GET", "accountinfo").await, 403, "InvalidAccessKeyId");
+    });
+}
+
+#[test]
 fn who_is_denied_to_create_access_keys_gets_none_by_another_request() {
     with_server(|fixture| async move {
         let statements = json!([

@@ -69,6 +69,8 @@ struct NewKey {
     /// What older clients call the description.
     comment: Option<String>,
     expiration: Option<String>,
+    /// MinIO's SDK for Python sends it.
+    status: Option<Status>,
 }
 
 #[derive(Deserialize)]
@@ -168,6 +170,7 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
     call.check_may_create_key(owner == Owner::Root)?;
     let (account, records) = (call.account(), call.access.callers.records());
     check_owner(call, &records, &owner)?;
+    let is_disabled = new.status == Some(Status::Disabled);
     let new = NewAccessKey {
         access_key: given(new.access_key),
         secret_key: given(new.secret_key),
@@ -177,7 +180,13 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
         name: new.name.unwrap_or_default(),
         description: given(new.description).or(new.comment).unwrap_or_default(),
     };
-    let created = change(call, |edit| edit.create_key(account.as_str(), owner.user(), new.clone()));
+    let created = change(call, |edit| {
+        let (access_key, secret_key) = edit.create_key(account.as_str(), owner.user(), new.clone())?;
+        if is_disabled {
+            edit.change_key(&access_key, KeyChange { is_disabled: Some(true), ..KeyChange::default() })?;
+        }
+        Ok((access_key, secret_key))
+    });
     let (access_key, secret_key) = created.await?;
     let mut credentials = json!({ "accessKey": access_key, "secretKey": secret_key });
     if let Some(end) = new.expires_unix_ms {

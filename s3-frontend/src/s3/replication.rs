@@ -108,8 +108,8 @@ impl ReplicationRules {
                     text.strip_prefix(ARN_BEGIN).unwrap_or(text).clone_into(&mut rule.target);
                 }
                 // Everything is copied, whatever encrypts it.
-                "SourceSelectionCriteria/SseKmsEncryptedObjects/Status"
-                | "Destination"
+                "SourceSelectionCriteria/SseKmsEncryptedObjects/Status" if is_enabled()? => {}
+                "Destination"
                 | "DeleteMarkerReplication"
                 | "SourceSelectionCriteria"
                 | "SourceSelectionCriteria/SseKmsEncryptedObjects"
@@ -333,7 +333,10 @@ mod tests {
     #[test]
     fn what_does_not_happen_here_is_refused() {
         let begin = "<Status>Enabled</Status><Filter/>";
+        let without_kms = "<SourceSelectionCriteria><SseKmsEncryptedObjects><Status>Disabled</Status>\
+                           </SseKmsEncryptedObjects></SourceSelectionCriteria>";
         for (rules, code) in [
+            (rule(&format!("{begin}{without_kms}"), "backup"), Code::NotImplemented),
             (String::new(), Code::MalformedXML),
             (rule("<Filter/>", "backup"), Code::MalformedXML),
             (rule(begin, "unknown"), Code::InvalidRequest),

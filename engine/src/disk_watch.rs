@@ -178,7 +178,8 @@ async fn look_for_disk(core: &Rc<Core>, index: DiskIndex, again: Opening) -> boo
     // The disk may be being formatted right now.
     let is_there = wrong_disk(found.as_ref(), mapped.uuid).is_none()
         && (came_later || Disk::is_formatted(&core.env, &mapped.path).await);
-    if !is_there {
+    let is_foreign = found.as_ref().is_ok_and(|format| format.deployment != core.map.deployment);
+    if !is_there || is_foreign {
         return false;
     }
     open_disk(core, index, again).await;
@@ -219,6 +220,12 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
         ..core.options.disk_sizes.options(IndexOptions::new(core.caches.index.clone()))
     };
     let disk = match Disk::open(&core.env, &mapped.path, options).await {
+        // Somebody has added a disk that was prepared for another deployment. The node would refuse it at its next start.
+        Ok(foreign) if foreign.deployment() != core.map.deployment => {
+            let reason = format!("it was formatted for another deployment, {}", foreign.deployment());
+            let _ = foreign.close().await;
+            return mapped.set_state(DiskState::Absent, &reason);
+        }
         Ok(disk) if disk.uuid() == mapped.uuid => disk,
         Ok(other) => {
             let found = other.uuid();

@@ -13,7 +13,7 @@ use crate::wal::Wal;
 use buckets_env::Env;
 use buckets_index::{Index, IndexCounters, IndexError};
 use buckets_ring::format::FormatJson;
-use buckets_ring::id::{DiskUuid, GroupId};
+use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
 use buckets_ring::rebuild_progress::RebuildProgress;
 use buckets_ring::scrub::ScrubJson;
 use buckets_ring::topology::TopologyJson;
@@ -73,6 +73,11 @@ impl Disk {
     /// The disk's UUID.
     pub fn uuid(&self) -> DiskUuid {
         self.core.uuid
+    }
+
+    /// The deployment for which it was formatted.
+    pub fn deployment(&self) -> DeploymentId {
+        self.core.identity.format.deployment
     }
 
     /// Its directory.

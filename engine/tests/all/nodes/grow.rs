@@ -1,14 +1,18 @@
 //! Disks, nodes and sets are added and removed, while all requests are served.
 
 use super::{counters, run_nodes, three_nodes, wait_until_complete, with_bucket};
-use crate::model::nodes::{Nodes, Plan};
+use crate::model::nodes::{Nodes, Plan, format_of_new};
 use crate::model::{BUCKET, Body, Content, check_content, put, put_request, read};
 use crate::verify::try_verify;
+use buckets_disk::FormatMode;
 use buckets_engine::api::{BodySource, Filling, ListEntry, ListRequest, WriteCondition};
+use buckets_engine::map::DiskState;
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
 use buckets_env::sim::{DiskFaults, Simulation, sweep};
 use buckets_ring::coding::Coding;
+use buckets_ring::format::FormatJson;
+use buckets_ring::id::DeploymentId;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::{MemberState, NewDisk, Partition, Throttle, TopologyJson};
 use futures::future::{join, join_all};
@@ -117,6 +121,23 @@ async fn with_load(nodes: &Nodes, env: &Env) -> (Store, Vec<Rc<Cell<bool>>>) {
 fn partitions_of(topology: &TopologyJson, set: usize) -> usize {
     let disks: Vec<u16> = topology.sets[set].disks.iter().map(|disk| disk.number).collect();
     topology.partitions.iter().filter(|partition| disks.contains(&partition.places[0].disk)).count()
+}
+
+#[test]
+fn a_disk_that_was_prepared_for_another_deployment_is_not_used() {
+    run(0, async |nodes, env| {
+        let store = nodes.store(&env, 0, 0).await;
+        let disks = nodes.format_added(0, &["/d3"]).await;
+        let (uuid, deployment) = (disks[0].uuid, DeploymentId::from_random([9; 16]));
+        let format = FormatJson { deployment, ..format_of_new(&nodes.topology, uuid, None) };
+        nodes.format_new(0, "/d3", format, FormatMode::Overwrite).await;
+        let topology = store.change_topology(Change::AddDisks { set: 0, disks }).await.unwrap();
+        env.sleep(Duration::from_secs(10)).await;
+        let number = topology.disks().find(|(.., disk)| disk.uuid == uuid).unwrap().2.number;
+        let map = nodes.life(0).unwrap().map;
+        assert_eq!(map.disk(number).state(), DiskState::Absent);
+        assert!(map.disk(number).reason().contains("another deployment"), "{}", map.disk(number).reason());
+    });
 }
 
 #[test]

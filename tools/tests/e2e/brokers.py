@@ -79,6 +79,8 @@ class RabbitMq:
             "HOME": str(directory),
             "RABBITMQ_NODENAME": f"buckets{self.port}@localhost",
             "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
+            # Otherwise idle threads spin, and take the CPU from the one that starts the broker.
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none",
             "RABBITMQ_NODE_PORT": str(self.port),
             "RABBITMQ_DIST_PORT": str(distribution_port),
             "RABBITMQ_MNESIA_BASE": str(directory),

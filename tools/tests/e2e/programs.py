@@ -53,7 +53,8 @@ def running(command, port, **options):
 
     process = subprocess.Popen([*map(str, command)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **options)
     try:
-        wait_until(has_begun, tell=lambda: f"{command} does not listen")
+        # RabbitMQ and Kafka need ten seconds of CPU time or more, and share two cores with the servers of three other tests.
+        wait_until(has_begun, seconds=180, tell=lambda: f"{command} does not listen")
         assert process.poll() is None, f"{command} has ended"
         yield
     finally:

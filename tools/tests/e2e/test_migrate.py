@@ -203,6 +203,10 @@ def test_settings_that_act_on_objects_wait_until_problems_are_solved(nodes):
         ours.get_bucket_lifecycle_configuration(Bucket="unfinished")
     migrate(*finish, "--ignore-problems", problems=["unfinished/k"])
     assert ours.get_bucket_lifecycle_configuration(Bucket="unfinished")["Rules"][0]["ID"] == "old"
+    # The rules would act on the copies of another run.
+    line, environment = command(*finish, "--ignore-problems")
+    said = run("bucketsctl", *(word for word in line if word != "--json"), environment=environment, timeout=120).stdout
+    assert "finished despite" in said and "again" not in said, said
 
 
 def test_an_interrupted_run_is_continued(nodes):

@@ -165,7 +165,7 @@ pub(super) fn run(args: MigrateArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             migration.report("--finish", why);
         }
     }
-    migration.summarize(args.finish, began.elapsed(), out)
+    migration.summarize(args.finish, args.ignore_problems, began.elapsed(), out)
 }
 
 impl<'a> Migration<'a> {
@@ -362,12 +362,22 @@ impl<'a> Migration<'a> {
     }
 
     /// Says what was done, and what comes next.
-    fn summarize(&self, is_finish: bool, elapsed: Duration, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    fn summarize(
+        &self,
+        is_finish: bool,
+        ignores_problems: bool,
+        elapsed: Duration,
+        out: &mut Output<'_>,
+    ) -> Result<Exit, CtlError> {
         let summary = self.summary();
         let Summary { keys, versions, deleted, problems, is_interrupted, is_dry_run, .. } = summary;
         let (bytes, time) = (ByteSize(summary.bytes), duration(elapsed.as_secs()));
         let next = match problems {
             _ if is_interrupted => "interrupted; run the same command again to copy the rest".to_owned(),
+            // The settings that were held back would act on the copies of another run.
+            1.. if ignores_problems && !is_dry_run => format!(
+                "finished despite {problems} problems, see the messages; if you do not need what they name, let the applications use this deployment"
+            ),
             1.. => format!(
                 "{problems} problems, see the messages; solve them, then run the same command again"
             ),

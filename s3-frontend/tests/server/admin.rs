@@ -192,6 +192,27 @@ fn sets_and_disks_are_changed_by_root_alone_and_refusals_say_why() {
 }
 
 #[test]
+fn a_change_with_an_unknown_parameter_is_refused() {
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        let refused = root.post(&format!("{IDENTITIES}?dryRun=true"), add_alice(&[])).await.expect(400);
+        assert!(json_of(&refused)["message"].as_str().unwrap().contains("dryRun"));
+        root.post(IDENTITIES, add_alice(&[])).await.expect(200);
+        root.delete("/buckets/admin/v1/buckets/default-encryption?bucket=one").await.expect(400);
+
+        let topology = "/buckets/admin/v1/topology";
+        let remove = json!({ "removeDisks": { "disks": [3] } }).to_string();
+        for query in ["dryrun=true", "dryRun=True", "dryRun=1", "dryRun="] {
+            root.post(&format!("{topology}?{query}"), remove.clone()).await.expect(400);
+        }
+        assert_eq!(json_of(&root.get(topology).await.expect(200))["generation"], 0);
+        root.post(&format!("{topology}?dryRun=false"), remove).await.expect(200);
+        // Requests that only read may have unknown parameters.
+        assert_eq!(json_of(&root.get(&format!("{topology}?new=1")).await.expect(200))["generation"], 1);
+    });
+}
+
+#[test]
 fn invalid_admin_requests_get_errors_in_json() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;

@@ -38,6 +38,7 @@
 //! ```
 //!
 //! Requests are signed like those of S3 (AWS Signature Version 4, service `s3`). The policies of the sender must allow them: `admin:*`.
+//! A POST or DELETE with a parameter that is not listed for it is refused.
 
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
@@ -110,7 +111,7 @@ pub const NODE_PARAMETER: &str = "node";
 pub const TOPOLOGY_PATH: &str = "/buckets/admin/v1/topology";
 /// GET: the present `topology.json`.
 pub const TOPOLOGY_FILE_PATH: &str = "/buckets/admin/v1/topology/file";
-/// Query parameter of POST on [`TOPOLOGY_PATH`]: `true` changes nothing.
+/// Query parameter of POST on [`TOPOLOGY_PATH`]: `true` changes nothing. Values other than `true` and `false` are refused.
 pub const DRY_RUN_PARAMETER: &str = "dryRun";
 /// POST: a [`ScrubChange`]; returns [`ScrubChanged`].
 pub const SCRUB_PATH: &str = "/buckets/admin/v1/scrub";

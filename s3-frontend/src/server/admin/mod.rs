@@ -23,11 +23,12 @@ use crate::limits::SMALL_XML_BYTES_MAX;
 use crate::s3::error::{Code, S3Error, S3Result};
 use crate::s3::names::RESERVED_BUCKET;
 use buckets_admin_api::{
-    ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH, COMPRESSION_PATH,
-    DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH, ETAGS_PATH, FORMER_MASTER_KEYS_PATH,
-    IDENTITIES_PATH, INFO_PATH, NETWORK_SPEED_PATH, PERMISSIONS_PATH, PRESIGN_PATH, PROFILE_PATH,
-    RENEW_SECRETS_PATH, REQUESTS_PATH, SCRUB_PATH, SLOW_REQUESTS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
-    USAGE_HISTORY_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH,
+    ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER,
+    COMPRESSION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, ETAGS_PATH,
+    FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, INFO_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER,
+    PERMISSIONS_PATH, PRESIGN_PATH, PROFILE_PATH, RENEW_SECRETS_PATH, REQUESTS_PATH, SCRUB_PATH,
+    SECONDS_PARAMETER, SLOW_REQUESTS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH,
+    VERIFY_PATH, VerifyRequest, WARNINGS_PATH,
 };
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
@@ -113,6 +114,9 @@ fn missing(message: String) -> Refused {
 /// The JSON of the answer; `None` for status 204.
 async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
     let path = format!("/{RESERVED_BUCKET}/{}", call.key());
+    if matches!(call.head.method(), Method::Post | Method::Delete) {
+        refuse_unknown_parameters(call, &path)?;
+    }
     let check = |action: Action| check_deployment(call, action);
     let json = match (call.head.method(), path.as_str()) {
         (Method::Post, IDENTITIES_PATH) => return identities::answer(call, body).await,
@@ -246,6 +250,29 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         }
     };
     Ok(Some(json))
+}
+
+/// Refuses parameters that a POST or DELETE would ignore: their sender may expect a dry run, or a smaller change.
+fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
+    let known: &[&str] = match path {
+        BUCKETS_PATH | COMPRESSION_PATH | ETAGS_PATH => &["bucket"],
+        DISK_SPEED_PATH => &[BYTES_PARAMETER],
+        DRAIN_PATH => &[NODE_PARAMETER],
+        PROFILE_PATH => &[NODE_PARAMETER, SECONDS_PARAMETER],
+        TOPOLOGY_PATH => &[DRY_RUN_PARAMETER],
+        _ => &[],
+    };
+    for (name, value) in call.target.query_pairs() {
+        // Presigned URLs have their signature in parameters.
+        if !known.contains(&name) && !name.starts_with("X-Amz-") {
+            return Err(Code::InvalidRequest.with_message(format!("{path} has no parameter `{name}`.")));
+        }
+        if name == DRY_RUN_PARAMETER && !matches!(value, "true" | "false") {
+            let message = format!("{name} must be `true` or `false` (found `{value}`).");
+            return Err(Code::InvalidRequest.with_message(message));
+        }
+    }
+    Ok(())
 }
 
 /// Checks the permission for something that is about the whole deployment: that is for people of the default account.

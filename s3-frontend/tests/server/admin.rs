@@ -213,6 +213,19 @@ fn a_change_with_an_unknown_parameter_is_refused() {
 }
 
 #[test]
+fn a_change_that_takes_no_body_refuses_one() {
+    with_server(|fixture| async move {
+        let setting = "/buckets/admin/v1/buckets/default-encryption";
+        for target in [setting, "/buckets/admin/v1/nodes/drain?node=n1%3A9100"] {
+            let refused = fixture.client().await.post(target, "false").await.expect(400);
+            assert!(json_of(&refused)["message"].as_str().unwrap().contains("takes no body"));
+        }
+        assert!(!fixture.report.draining.get());
+        assert_eq!(json_of(&fixture.client().await.get(setting).await.expect(200)), json!(false));
+    });
+}
+
+#[test]
 fn invalid_admin_requests_get_errors_in_json() {
     with_server(|fixture| async move {
         let mut root = fixture.client().await;

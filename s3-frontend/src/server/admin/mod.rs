@@ -17,7 +17,7 @@ use super::call::Call;
 use super::identity_change::ChangeError;
 use super::request_body::RequestBody;
 use super::response::Response;
-use crate::http::head::Method;
+use crate::http::head::{Framing, Method};
 use crate::json::to_json;
 use crate::limits::SMALL_XML_BYTES_MAX;
 use crate::s3::error::{Code, S3Error, S3Result};
@@ -116,6 +116,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
     let path = format!("/{RESERVED_BUCKET}/{}", call.key());
     if matches!(call.head.method(), Method::Post | Method::Delete) {
         refuse_unknown_parameters(call, &path)?;
+        refuse_unused_body(call, &path)?;
     }
     let check = |action: Action| check_deployment(call, action);
     let json = match (call.head.method(), path.as_str()) {
@@ -271,6 +272,16 @@ fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
             let message = format!("{name} must be `true` or `false` (found `{value}`).");
             return Err(Code::InvalidRequest.with_message(message));
         }
+    }
+    Ok(())
+}
+
+/// Refuses a body that a change would ignore, such as `false` for the default encryption.
+fn refuse_unused_body(call: &Call<'_>, path: &str) -> S3Result<()> {
+    let takes_none =
+        matches!(path, DEFAULT_ENCRYPTION_PATH | DRAIN_PATH | FORMER_MASTER_KEYS_PATH | RENEW_SECRETS_PATH);
+    if takes_none && matches!(call.head.framing(), Framing::Length(1..)) {
+        return Err(Code::InvalidRequest.with_message(format!("{path} takes no body.")));
     }
     Ok(())
 }

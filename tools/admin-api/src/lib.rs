@@ -79,7 +79,7 @@ pub use verify::{
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::{FailureDomain, NodeLabels, Throttle};
 use buckets_ring::{Coding, MemberState, TimesOfDay};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -812,6 +812,7 @@ pub enum TopologyChange {
         /// [`NodeInfo::name`]; also of a node that will be added later.
         node: String,
         /// Replaces its former labels.
+        #[serde(deserialize_with = "requested_labels")]
         labels: NodeLabels,
     },
     /// Gives the machine of a deployment with local disks a node name, so that other nodes can join.
@@ -834,6 +835,18 @@ pub enum TopologyChange {
         #[serde(default)]
         accept_loss: bool,
     },
+}
+
+/// Refuses unknown fields, because a misspelt label would remove the present one. In answers, [`NodeLabels`] may have them.
+fn requested_labels<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeLabels, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Labels {
+        zone: Option<String>,
+        rack: Option<String>,
+    }
+    let Labels { zone, rack } = Labels::deserialize(deserializer)?;
+    Ok(NodeLabels { zone, rack })
 }
 
 /// New limits for moves and repairs. What is left out stays as it is: another operator may have just changed it.
@@ -996,6 +1009,18 @@ mod tests {
             assert_eq!(serde_json::to_string(&change).unwrap(), text);
         }
         assert!(serde_json::from_str::<TopologyChange>(r#"{"removeSet":{"sets":0}}"#).is_err());
+    }
+
+    #[test]
+    fn unknown_labels_are_refused_in_requests_only() {
+        let request = |labels: &str| format!(r#"{{"labelNode":{{"node":"n1:9100","labels":{labels}}}}}"#);
+        for text in ["{}", r#"{"rack":"r1"}"#, r#"{"zone":"a","rack":"r1"}"#].map(request) {
+            let change: TopologyChange = serde_json::from_str(&text).unwrap();
+            assert_eq!(serde_json::to_string(&change).unwrap(), text);
+        }
+        let misspelt = r#"{"Rack":"r1"}"#;
+        assert!(serde_json::from_str::<TopologyChange>(&request(misspelt)).is_err());
+        assert_eq!(serde_json::from_str::<NodeLabels>(misspelt).unwrap(), NodeLabels::default());
     }
 
     #[test]

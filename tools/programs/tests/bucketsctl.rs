@@ -335,6 +335,7 @@ fn only_an_empty_place_of_the_deployment_is_filled() {
     assert!(ran.code == 1 && ran.err.contains("--lost is only for"), "{}{}", ran.out, ran.err);
     let ran = replace("disk2", &["--json"]);
     assert_eq!((ran.code, ran.json()[0]["destroyed"].is_null()), (0, true), "{}", ran.err);
+    assert!(ran.err.contains("no node was asked"), "{}", ran.err);
     let now = formats(&directory, 2);
     let identity = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap()["xl"].clone();
     let (lost, new) = (identity(&formatted[1]), identity(&now[1]));

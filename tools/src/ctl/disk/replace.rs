@@ -119,24 +119,24 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             format::execute(plan)?;
         }
     }
+    let warning = present.as_ref().err().filter(|_| !args.accept_loss).map(|why| {
+        format!("no node was asked whether objects still need what the lost disk had ({why}); name a running one with --endpoint")
+    });
+    if out.is_json
+        && let Some(warning) = &warning
+    {
+        eprintln!("{warning}");
+    }
     out.show(&replaced, |out| {
         for disk in &replaced {
             write_text(out, disk)?;
         }
-        match &present {
-            Ok((_, info)) if args.dry_run => {
-                if let Some(moves) = &moves {
-                    write_moves(out, moves)?;
-                    write_course(out, moves, info)?;
-                }
-            }
-            Err(why) if !args.accept_loss => {
-                writeln!(
-                    out,
-                    "no node was asked whether objects still need what the lost disk had ({why}); name a running one with --endpoint"
-                )?;
-            }
-            _ => {}
+        if args.dry_run && let (Ok((_, info)), Some(moves)) = (&present, &moves) {
+            write_moves(out, moves)?;
+            write_course(out, moves, info)?;
+        }
+        if let Some(warning) = &warning {
+            writeln!(out, "{warning}")?;
         }
         match args.dry_run {
             true => {

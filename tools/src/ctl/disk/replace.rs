@@ -153,7 +153,8 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
 fn write_text(out: &mut dyn Write, disk: &Replaced) -> io::Result<()> {
     let Replaced { path, uuid, replaces, destroyed, .. } = disk;
     let lost = replaces.as_deref().unwrap_or_default();
-    let destroyed = destroyed.as_ref().map_or(String::new(), |what| format!(" (destroyed: {what})"));
+    let verb = if uuid.is_some() { "destroyed" } else { "would destroy" };
+    let destroyed = destroyed.as_ref().map_or(String::new(), |what| format!(" ({verb}: {what})"));
     match uuid {
         Some(uuid) => writeln!(out, "{path} is the new disk {uuid}, which replaces disk {lost}{destroyed}")?,
         None => writeln!(out, "{path} can replace disk {lost}, whose chunks are then rebuilt{destroyed}")?,
@@ -258,6 +259,26 @@ mod tests {
         assert_eq!(silent_disks(&info), BTreeSet::from([2]));
         info.sets[0].disks[3].table_damaged = true;
         assert_eq!(silent_disks(&info), BTreeSet::from([2, 3]));
+    }
+
+    #[test]
+    fn a_dry_run_does_not_say_that_data_was_destroyed() {
+        for (uuid, expected) in
+            [(None, "(would destroy: data)"), (Some("new".to_owned()), "(destroyed: data)")]
+        {
+            let (path, destroyed) = ("/mnt/disk3".to_owned(), Some("data".to_owned()));
+            let disk = Replaced {
+                path,
+                uuid,
+                replaces: None,
+                destroyed,
+                capacity_bytes: None,
+                bytes_to_rebuild: None,
+            };
+            let mut text = Vec::new();
+            write_text(&mut text, &disk).unwrap();
+            assert!(String::from_utf8(text).unwrap().contains(expected), "{expected}");
+        }
     }
 
     #[test]

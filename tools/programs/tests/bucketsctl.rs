@@ -386,6 +386,13 @@ fn a_disk_of_the_deployment_is_not_destroyed_even_when_its_files_are_lost() {
 }
 
 #[test]
+fn an_offline_verification_refuses_an_endpoint() {
+    let disks = pattern(&directory(), 2);
+    let ran = bucketsctl(&["verify", "--offline", "--disks", &disks, "--endpoint", "http://node2:9000"]);
+    assert!(ran.code == 1 && ran.err.contains("asks no server"), "{}{}", ran.out, ran.err);
+}
+
+#[test]
 fn a_certificate_and_its_key_are_written_together_or_not_at_all() {
     for name in ["certificate.pem", "key.pem"] {
         let directory = directory();

@@ -122,6 +122,11 @@ pub(super) struct AccessArgs {
 }
 
 impl AccessArgs {
+    /// Whether --endpoint names a server, other than the one that the environment names for all commands.
+    pub(super) fn names_endpoint(&self) -> bool {
+        self.endpoint.is_some() && self.endpoint != variable("BUCKETS_ENDPOINT")
+    }
+
     /// The client, with what this process's environment says.
     pub(super) fn connect(
         self,

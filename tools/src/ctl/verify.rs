@@ -60,6 +60,13 @@ pub(super) fn run(
     VerifyArgs { server, offline, disks, all_chunks }: VerifyArgs,
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
+    // A conflict declared to clap would also refuse BUCKETS_ENDPOINT.
+    if offline && server.access.names_endpoint() {
+        return Err(CtlError::Other(
+            "--offline verifies the disks of this machine and asks no server: omit it or --endpoint"
+                .to_owned(),
+        ));
+    }
     let chunks_max = if all_chunks { usize::MAX } else { COMPARED_CHUNKS_MAX };
     let (plan, report) = if offline {
         let own = OwnDisksArgs { disks, config: server.config, cluster: None, node: None };

@@ -147,6 +147,12 @@ fn removal(info: &ServerInfo, node: &str, accept_loss: bool) -> Result<TopologyC
         !disks.is_empty() && of_set.map(|disk| disk.number).eq(disks.iter().copied())
     };
     if let Some(set) = info.sets.iter().find(is_same) {
+        if accept_loss {
+            return Err(CtlError::Other(format!(
+                "{node} has all disks of set {}, so the set is removed, and --accept-loss does not apply to that: omit it",
+                set.set
+            )));
+        }
         return Ok(TopologyChange::RemoveSet { set: set.set });
     }
     let is_whole = |set: &&SetInfo| {
@@ -278,6 +284,8 @@ mod tests {
         assert_eq!(removal(&info).unwrap(), disks);
         info.sets[0].disks.retain(|disk| disk.node.as_deref() == Some("n2:9100"));
         assert_eq!(removal(&info).unwrap(), TopologyChange::RemoveSet { set: 0 });
+        let error = super::removal(&info, "n2:9100", true).unwrap_err().to_string();
+        assert!(error.contains("--accept-loss does not apply"), "{error}");
         let second = SetInfo { set: 1, ..info.sets[0].clone() };
         info.sets.push(second);
         let error = removal(&info).unwrap_err().to_string();

@@ -225,6 +225,8 @@ impl RuleBuilder {
                 filter.syntax = FilterSyntax::Prefix;
                 once(&mut filter.prefix, text.to_owned())
             }
+            // A prefix without its element. If it were ignored, the rule would be for all objects.
+            "/Filter" if !text.trim().is_empty() => Err(MalformedXml),
             "/Filter" => once(&mut self.has_filter, ()),
             "/Filter/And" => {
                 filter.syntax = FilterSyntax::And;
@@ -448,6 +450,14 @@ mod tests {
                 assert!(written.contains(&rule), "{rule} became {written}");
             }
         }
+    }
+
+    #[test]
+    fn a_filter_with_text_is_not_taken_for_an_empty_one() {
+        let with = |inner: &str| read(&rule(&format!("<Filter>{inner}</Filter>{EXPIRES}")));
+        assert_eq!(with("logs/"), Err(Code::MalformedXML));
+        assert_eq!(with("<Prefix/>logs/"), Err(Code::MalformedXML));
+        assert!(with("\n  ").is_ok());
     }
 
     #[test]

@@ -150,23 +150,23 @@ pub(super) async fn read_deletion(document: &[u8], pause: impl AsyncFn()) -> S3R
     let visit = |path: &str, text: &str| {
         match path {
             "Delete/Quiet" => deletion.quiet = text.trim() == "true",
-            // Markup in a key that was not escaped, or a second key. What remains of the text is the key of another object.
-            _ if path.starts_with("Delete/Object/Key/") => return Err(MalformedXml),
-            "Delete/Object/Key" if !object.key.is_empty() => return Err(MalformedXml),
-            "Delete/Object/Key" => text.clone_into(&mut object.key),
+            "Delete/Object/Key" if object.key.is_empty() => text.clone_into(&mut object.key),
             // Some clients send an empty one for the current version.
-            "Delete/Object/VersionId" if !text.is_empty() => object.version = Some(text.to_owned()),
-            "Delete/Object/ETag" => {
+            "Delete/Object/VersionId" if text.is_empty() => {}
+            "Delete/Object/VersionId" if object.version.is_none() => object.version = Some(text.to_owned()),
+            "Delete/Object/ETag" if object.condition == WriteCondition::Always => {
                 object.condition = WriteCondition::IfMatch(unquoted(text).to_owned());
             }
-            "Delete/Object/Size" => match write_condition::size("Size", text) {
+            "Delete/Object/Size" if size.is_none() => match write_condition::size("Size", text) {
                 Ok(bytes) => size = Some(bytes),
                 Err(error) => wrong = Some(error),
             },
-            "Delete/Object/LastModifiedTime" => match write_condition::time("LastModifiedTime", text) {
-                Ok(time) => modified_unix_s = Some(time),
-                Err(error) => wrong = Some(error),
-            },
+            "Delete/Object/LastModifiedTime" if modified_unix_s.is_none() => {
+                match write_condition::time("LastModifiedTime", text) {
+                    Ok(time) => modified_unix_s = Some(time),
+                    Err(error) => wrong = Some(error),
+                }
+            }
             "Delete/Object" if object.key.is_empty() => return Err(MalformedXml),
             "Delete/Object" => {
                 let mut object = std::mem::take(&mut object);
@@ -174,8 +174,9 @@ pub(super) async fn read_deletion(document: &[u8], pause: impl AsyncFn()) -> S3R
                     write_condition::with_details(object.condition, size.take(), modified_unix_s.take());
                 deletion.objects.push(object);
             }
-            _ if !path.starts_with("Delete") => return Err(MalformedXml),
-            _ => {}
+            "Delete" => {}
+            // An unknown or repeated element may be part of a key, a version or a condition. Without it, something else is deleted.
+            _ => return Err(MalformedXml),
         }
         if deletion.objects.len() > DELETE_KEYS_MAX { Err(MalformedXml) } else { Ok(()) }
     };
@@ -228,6 +229,22 @@ mod tests {
         }
         assert!(DeleteEntry { key: "k".repeat(1025), ..DeleteEntry::default() }.deletion().is_err());
         assert!(DeleteEntry { version: Some("v1".to_owned()), ..DeleteEntry::default() }.deletion().is_err());
+    }
+
+    #[test]
+    fn no_version_or_condition_is_dropped() {
+        for elements in [
+            "<VersionID>1</VersionID>",
+            "<Etag>e</Etag>",
+            "<VersionId><Id>1</Id></VersionId>",
+            "<VersionId>1</VersionId><VersionId>null</VersionId>",
+            "<ETag>e</ETag><ETag>*</ETag>",
+            "<Size>1</Size><Size>2</Size>",
+            "</Object><VersionId>1</VersionId><Object><Key>other</Key>",
+        ] {
+            let text = format!("<Delete><Object><Key>k</Key>{elements}</Object></Delete>");
+            assert_eq!(read(&text).err(), Some(Code::MalformedXML), "{elements}");
+        }
     }
 
     #[test]

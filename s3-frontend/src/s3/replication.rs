@@ -94,6 +94,14 @@ impl ReplicationRules {
                 "ID" => text.clone_into(&mut rule.id),
                 "Priority" => rule.priority = Some(text.parse().map_err(|_| MalformedXml)?),
                 "Status" => status = Some(is_enabled()?),
+                // Ignoring text or a repeated element would copy other objects than the rule names, or to fewer targets.
+                "Filter" | "Filter/And" if !text.is_empty() => return Err(MalformedXml),
+                "Prefix" | "Filter/Prefix" | "Filter/And/Prefix" if !rule.prefix.is_empty() => {
+                    return Err(MalformedXml);
+                }
+                "Filter/Tag/Key" | "Filter/And/Tag/Key" if tag.0.is_some() => return Err(MalformedXml),
+                "Filter/Tag/Value" | "Filter/And/Tag/Value" if tag.1.is_some() => return Err(MalformedXml),
+                "Destination/Bucket" if !rule.target.is_empty() => return Err(MalformedXml),
                 "Filter" => has_filter = true,
                 "Filter/And" => rule.has_and = true,
                 "Prefix" | "Filter/Prefix" | "Filter/And/Prefix" => untrimmed.clone_into(&mut rule.prefix),
@@ -327,6 +335,22 @@ mod tests {
         ] {
             let refused = read(&rule(&format!("{begin}{filter}"), "backup"));
             assert_eq!(refused.map_err(|error| error.code), Err(code), "{filter}");
+        }
+    }
+
+    #[test]
+    fn no_condition_or_destination_is_dropped() {
+        for inner in [
+            "<Filter>logs/</Filter>",
+            "<Filter><And>logs/</And></Filter>",
+            "<Filter><Prefix>a/</Prefix><Prefix>b/</Prefix></Filter>",
+            "<Prefix>logs/</Prefix><Filter><Prefix/></Filter>",
+            "<Filter><Tag><Key>a</Key><Key>b</Key><Value>1</Value></Tag></Filter>",
+            "<Filter><Tag><Key>a</Key><Value>1</Value><Value>2</Value></Tag></Filter>",
+            "<Filter/><Destination><Bucket>arn:aws:s3:::other</Bucket></Destination>",
+        ] {
+            let refused = read(&rule(&format!("<Status>Enabled</Status>{inner}"), "backup"));
+            assert_eq!(refused.map_err(|error| error.code), Err(Code::MalformedXML), "{inner}");
         }
     }
 

@@ -136,9 +136,13 @@ pub(super) fn read_configuration(document: &[u8]) -> S3Result<BucketLock> {
         let Some(path) = path.strip_prefix("ObjectLockConfiguration") else { return Err(MalformedXml) };
         match path {
             "/ObjectLockEnabled" => is_enabled = text.trim() == "Enabled",
-            "/Rule/DefaultRetention/Mode" => mode = Some(mode_named(text.trim()).ok_or(MalformedXml)?),
-            "/Rule/DefaultRetention/Days" => (days, given) = (count(text)?, ("Days", text.trim().to_owned())),
-            "/Rule/DefaultRetention/Years" => {
+            "/Rule/DefaultRetention/Mode" if mode.is_none() => {
+                mode = Some(mode_named(text.trim()).ok_or(MalformedXml)?)
+            }
+            "/Rule/DefaultRetention/Days" if days.is_none() => {
+                (days, given) = (count(text)?, ("Days", text.trim().to_owned()))
+            }
+            "/Rule/DefaultRetention/Years" if years.is_none() => {
                 (years, given) = (count(text)?, ("Years", text.trim().to_owned()));
             }
             "/Rule/DefaultRetention" => {}
@@ -171,8 +175,8 @@ pub(super) fn read_retention(document: &[u8], now_unix_ms: u64) -> S3Result<Opti
     let (mut mode, mut until, mut has_event_hold) = (None, None, false);
     reader::read(document, |path, text| {
         match path {
-            "Retention/Mode" => mode = Some(mode_named(text.trim()).ok_or(MalformedXml)?),
-            "Retention/RetainUntilDate" => until = Some(text.trim().to_owned()),
+            "Retention/Mode" if mode.is_none() => mode = Some(mode_named(text.trim()).ok_or(MalformedXml)?),
+            "Retention/RetainUntilDate" if until.is_none() => until = Some(text.trim().to_owned()),
             "Retention" => {}
             path if path.starts_with("Retention/EventHold") => has_event_hold = true,
             _ => return Err(MalformedXml),
@@ -193,6 +197,7 @@ pub(super) fn read_legal_hold(document: &[u8]) -> S3Result<bool> {
     let mut status = None;
     reader::read(document, |path, text| {
         match (path, text.trim()) {
+            ("LegalHold/Status", _) if status.is_some() => return Err(MalformedXml),
             ("LegalHold/Status", "ON") => status = Some(true),
             ("LegalHold/Status", "OFF") => status = Some(false),
             ("LegalHold", _) => {}
@@ -264,6 +269,9 @@ mod tests {
             (rule("<Days>one</Days>"), Err(Code::MalformedXML)),
             (rule("<Days>1</Days><Years>1</Years>"), Err(Code::MalformedXML)),
             (rule(""), Err(Code::MalformedXML)),
+            (rule("<Days>30</Days><Days>1</Days>"), Err(Code::MalformedXML)),
+            (rule("<Years>7</Years><Years>1</Years>"), Err(Code::MalformedXML)),
+            (rule("<Mode>GOVERNANCE</Mode><Days>1</Days>"), Err(Code::MalformedXML)),
             (
                 rule("<DefaultEventHold><Days>1</Days></DefaultEventHold><Days>1</Days>"),
                 Err(Code::NotImplemented),
@@ -294,9 +302,14 @@ mod tests {
         assert_eq!(retention(date), Err(Code::MalformedXML));
         assert_eq!(retention("<EventHold>ON</EventHold>"), Err(Code::NotImplemented));
         assert_eq!(retention(&format!("<Mode>governance</Mode>{date}")), Err(Code::MalformedXML));
+        for repeated in ["<Mode>COMPLIANCE</Mode>", date] {
+            let inner = format!("{repeated}<Mode>GOVERNANCE</Mode>{date}");
+            assert_eq!(retention(&inner), Err(Code::MalformedXML), "{inner}");
+        }
         let hold = |text: &str| {
             read_legal_hold(format!("<LegalHold><Status>{text}</Status></LegalHold>").as_bytes()).ok()
         };
         assert_eq!([hold("ON"), hold("OFF"), hold("abc")], [Some(true), Some(false), None]);
+        assert_eq!(hold("ON</Status><Status>OFF"), None);
     }
 }

@@ -160,7 +160,9 @@ install_openid_provider() {
 }
 
 install_clients() {
-    install_packages python3-venv rclone curl chromium iproute2 libfaketime openssl
+    install_packages python3-venv rclone curl iproute2 libfaketime openssl
+    # The first one needs less CPU time, but not every distribution has it.
+    (install_packages chromium-headless-shell) || install_packages chromium
     unpack nats nats-server
     unpack rabbitmq rabbitmq-server erlang-asn1 erlang-base erlang-crypto erlang-eldap erlang-inets erlang-mnesia erlang-os-mon \
         erlang-parsetools erlang-public-key erlang-runtime-tools erlang-ssl erlang-syntax-tools erlang-tools erlang-xmerl

@@ -60,3 +60,9 @@ def running(command, port, **options):
     finally:
         process.terminate()
         process.wait(30)
+
+
+def launch_browser(playwright):
+    """Chromium, if possible without its user interface, which takes seconds of CPU time to load for each test."""
+    path = shutil.which("chromium-headless-shell") or shutil.which("chromium")
+    return playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])

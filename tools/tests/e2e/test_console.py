@@ -9,7 +9,6 @@ import json
 import os
 import pathlib
 import re
-import shutil
 import tarfile
 import time
 import urllib.error
@@ -23,6 +22,7 @@ from bodies import MIB
 from bucketsd import REPOSITORY
 from conftest import empty_bucket
 from large_deployment import LargeDeployment
+from programs import launch_browser
 
 CONSOLE = "/buckets/console/"
 DIST = os.environ.get("BUCKETS_CONSOLE_DIST")
@@ -59,7 +59,7 @@ def browser():
     check_build()
     expect.set_options(timeout=WAIT_MS_MAX)
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        browser = launch_browser(playwright)
         yield browser
         browser.close()
 

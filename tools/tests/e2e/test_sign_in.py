@@ -4,7 +4,6 @@ import io
 import json
 import os
 import re
-import shutil
 import subprocess
 import urllib.parse
 
@@ -21,7 +20,7 @@ from playwright.sync_api import expect, sync_playwright
 from urllib3 import HTTPResponse
 
 from bucketsd import TARGET, Bucketsd, free_port
-from programs import running
+from programs import launch_browser, running
 from wire import Wire
 
 # httpx gives up after 5 s unless it is told otherwise.
@@ -277,7 +276,7 @@ def test_the_console_signs_in_with_all_providers(site):
     partners.set_claims("otto", groups=["writers"])
     expect.set_options(timeout=30_000)
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        browser = launch_browser(playwright)
         page = browser.new_page()
         console = f"{node.endpoint}/buckets/console/"
         # Whoever was asked gets no code of another provider.

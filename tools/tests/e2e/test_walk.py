@@ -5,13 +5,13 @@ BUCKETS_SCREENSHOTS names a folder for pictures of each step, in both themes; th
 
 import os
 import pathlib
-import shutil
 import urllib.request
 
 from playwright.sync_api import expect, sync_playwright
 
 import damage
 from bucketsd import Bucketsd, run, wait_until
+from programs import launch_browser
 from test_console import CONSOLE, DIST, confirm, go, serve_dist, sign_in, upload_slowly
 
 SCREENSHOTS = os.environ.get("BUCKETS_SCREENSHOTS")
@@ -46,7 +46,7 @@ def test_from_the_first_bucket_to_a_replaced_disk(tmp_path):
     expect.set_options(timeout=30_000)
     with Bucketsd(name="walk").format() as server, sync_playwright() as playwright:
         server.start()
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        browser = launch_browser(playwright)
         context = browser.new_context(base_url=server.endpoint, locale="en-US", viewport={"width": 1280, "height": 800})
         if DIST:
             context.route(f"{server.endpoint}{CONSOLE}**", serve_dist)

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Layout, row};
 use crate::consensus::{end_faults, inject_fault, restart_crashed_nodes};
-use buckets_env::sim::sweep;
+use buckets_env::sim::{sweep, sweep_with_found};
 use buckets_meta::{MembersState, RowsState};
 use buckets_ring::id::{DiskUuid, GroupId};
 use std::cell::Cell;
@@ -45,6 +45,14 @@ fn change_voters(cluster: &Cluster, wanted: &Wanted) -> bool {
     };
     // `all` would stop at the first group that is not done.
     wanted.iter().map(is_done).filter(|is_done| !is_done).count() == 0
+}
+
+/// Replaces the replica of a removed disk by an empty one. The leader allows that once a majority knows of the removal.
+fn replace_removed_replica(cluster: &Cluster, group: GroupId, place: usize) {
+    let disk = cluster.places[place].disk;
+    let is_removed = || cluster.leader(group).is_some_and(|(_, leader)| !leader.is_member(group, disk));
+    cluster.until(Duration::from_secs(1), "a majority knows of the removal", is_removed);
+    assert!(cluster.replace_replica(group, disk));
 }
 
 /// Replaces a random replica that is no member by an empty one.
@@ -169,7 +177,7 @@ fn a_disk_that_is_added_again_gets_no_credit_for_old_acknowledgements() {
         }
         let without = wanted(&cluster, group, &[leader, stays]);
         cluster.until(LONG, "two voters", || change_voters(&cluster, &without));
-        assert!(cluster.replace_replica(group, cluster.places[readded].disk));
+        replace_removed_replica(&cluster, group, readded);
         let with = wanted(&cluster, group, &[leader, stays, readded]);
         let mut is_delayed = true;
         cluster.until(LONG, "three voters", || {
@@ -190,7 +198,7 @@ fn a_disk_that_is_added_again_gets_no_credit_for_old_acknowledgements() {
 /// A group changes its voters while its leader is paused. The old leader would have a majority with a disk that was removed and emptied.
 #[test]
 fn a_disk_that_was_replaced_does_not_vote_for_an_old_leader() {
-    sweep(0..20, |seed| {
+    sweep_with_found(0..20, &[3_517_960_559], |seed| {
         let (cluster, group, old, [stays, readded, new]) = three_of_four(seed);
         let (_, old_host) = cluster.host((old, 0)).unwrap();
         let old_term = old_host.leader_term(group).unwrap();
@@ -198,7 +206,7 @@ fn a_disk_that_was_replaced_does_not_vote_for_an_old_leader() {
         let began = cluster.now();
         let others = wanted(&cluster, group, &[stays, new]);
         cluster.until(Duration::from_secs(15), "other voters", || change_voters(&cluster, &others));
-        assert!(cluster.replace_replica(group, cluster.places[readded].disk));
+        replace_removed_replica(&cluster, group, readded);
         for node in [stays, new] {
             cluster.net.blocked.borrow_mut().extend([(old, node), (node, old)]);
         }

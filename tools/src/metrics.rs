@@ -10,7 +10,6 @@ use buckets_engine::object::status::{DiskStatus, NodeStatus};
 use buckets_engine::report::{DiskLatency, WaitingEvents};
 use buckets_env::DiskSpace;
 use buckets_peer::Tls;
-use buckets_ring::TopologyJson;
 use buckets_s3::server::metric_header;
 use buckets_tls::ServedCertificates;
 use std::collections::BTreeMap;
@@ -46,7 +45,7 @@ impl Text {
     }
 }
 
-pub(crate) fn metrics(status: &NodeStatus, topology: &TopologyJson) -> String {
+pub(crate) fn metrics(status: &NodeStatus) -> String {
     let mut text = Text::default();
     let own = &status.own;
     for (name, value) in own.counters.values() {
@@ -72,7 +71,7 @@ pub(crate) fn metrics(status: &NodeStatus, topology: &TopologyJson) -> String {
         own.clock_error_ms as f64 / 1000.0,
     );
     write_nodes(&mut text, status);
-    let info = server_info(status, topology);
+    let info = server_info(status);
     text.gauge("buckets_places_moving", "Places of partitions that are moving between disks.", info.moves);
     text.gauge("buckets_verdict", "How safe the data is: 0 safe, 1 degraded, 2 at risk.", info.verdict as u8);
     let tolerated = info

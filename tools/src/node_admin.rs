@@ -62,8 +62,7 @@ impl StoreAdmin {
     /// As [`StoreAdmin::status`]. If all is well except that new leaders do not know their repairs yet, it waits a moment for them.
     async fn settled_status(&self, age_max: Duration) -> Result<Arc<Answer<NodeStatus>>, ObjectError> {
         let env = self.store.env();
-        let is_early =
-            |answer: &Arc<Answer<NodeStatus>>| awaits_only_leaders(&answer.content, &self.store.topology());
+        let is_early = |answer: &Arc<Answer<NodeStatus>>| awaits_only_leaders(&answer.content);
         ask_until_settled(age_max, |age_max| self.status(age_max), is_early, |pause| env.sleep(pause)).await
     }
 
@@ -144,10 +143,10 @@ impl NodeAdmin for StoreAdmin {
     fn info(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<ServerInfo, ObjectError>> {
         async move {
             let answer = self.settled_status(age_max).await?;
-            let (status, topology) = (&answer.content, self.store.topology());
-            let wait_until = topology.moves_wait_until(self.store.env().unix_millis());
+            let status = &answer.content;
+            let wait_until = status.topology.moves_wait_until(self.store.env().unix_millis());
             let moves_wait_until = wait_until.map(|minute| minute.to_string());
-            let info = server_info(status, &topology);
+            let info = server_info(status);
             // Nodes that do not answer may know of repairs.
             let is_complete = status.nodes.iter().all(|node| node.report.is_some());
             let verdict = if is_complete { info.verdict } else { info.verdict.max(Verdict::Degraded) };
@@ -266,7 +265,7 @@ impl NodeAdmin for StoreAdmin {
         async {
             match self.store.status().await {
                 Ok(status) => {
-                    metrics(&status, &self.store.topology())
+                    metrics(&status)
                         + &certificate_expiry(self.options.tls.as_ref(), self.options.https.as_ref())
                 }
                 Err(_) => String::new(),

@@ -39,7 +39,8 @@ const NORMAL_LAG_ENTRIES: u64 = 1000;
 const NORMAL_WAIT_MS: u64 = 60_000;
 
 /// The state of the deployment, without what [`crate::attention::explained`] adds.
-pub(crate) fn server_info(status: &NodeStatus, topology: &TopologyJson) -> ServerInfo {
+pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
+    let topology = &*status.topology;
     let repairs = repairs(status, topology);
     let mut sets = set_infos(status, topology);
     // What was damaged is counted since the start, and mostly repaired. What is not repaired is queued, or a scrub still looks for its object.
@@ -63,7 +64,7 @@ pub(crate) fn server_info(status: &NodeStatus, topology: &TopologyJson) -> Serve
     ServerInfo {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         deployment_id: status.deployment,
-        generation: status.generation,
+        generation: topology.generation,
         level: Some(topology.level),
         can_finish_upgrade: status.nodes.iter().all(|node| node.newest_level > Some(topology.level)),
         uptime_seconds: status.uptime.as_secs(),
@@ -90,8 +91,8 @@ pub(crate) fn server_info(status: &NodeStatus, topology: &TopologyJson) -> Serve
 }
 
 /// Whether all disks are in service and nothing is known to lack chunks, but some partitions have not reported their repairs.
-pub(crate) fn awaits_only_leaders(status: &NodeStatus, topology: &TopologyJson) -> bool {
-    let repairs = repairs(status, topology);
+pub(crate) fn awaits_only_leaders(status: &NodeStatus) -> bool {
+    let repairs = repairs(status, &status.topology);
     let mut disks = status.sets.iter().flat_map(|set| &set.disks);
     repairs.partitions_unknown > 0
         && repairs.nodes_unknown == 0
@@ -374,7 +375,6 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
         let former_codes = Placements::of_former_codes(topology, number);
         let former = former_codes.iter().map(|former| of_code(former.erasure, &former.placements));
         let health = former.fold(of_code(coding, &placements), SetHealth::with_former);
-        // A disk that was removed meanwhile is left out.
         let disks = set.disks.iter().filter_map(|disk| {
             let known = known.get(&disk.uuid)?;
             let mut info = disk_info(status, disk, known);
@@ -505,6 +505,7 @@ mod tests {
     use buckets_ring::id::{DeploymentId, GroupId};
     use buckets_ring::plan::Change;
     use std::slice;
+    use std::sync::Arc;
 
     const GIB: u64 = 1 << 30;
 
@@ -571,7 +572,7 @@ mod tests {
         let counters = CoreCounters { partitions_counted, ..CoreCounters::default() };
         NodeStatus {
             deployment: DeploymentId::from_bytes([1; 16]),
-            generation: 1,
+            topology: Arc::new(topology()),
             uptime: Duration::from_secs(5),
             nodes: vec![
                 node(1, NodeState::Up, None, Some(NodeReport { counters, ..NodeReport::default() })),
@@ -595,10 +596,10 @@ mod tests {
         let mut status = status(NodeState::Up, None);
         // Uploads are not refused yet: the disk may use what is free for all.
         status.sets[0].disks[0].share = Some(DiskSpace { free_bytes: 5, total_bytes: GIB / 4 });
-        let disk = server_info(&status, &topology()).sets.remove(0).disks.remove(0);
+        let disk = server_info(&status).sets.remove(0).disks.remove(0);
         assert_eq!((disk.free_bytes, disk.total_bytes), (Some(5), Some(GIB / 4)));
         assert_eq!(disk.fullness, FullnessInfo::HasSpace);
-        let text = metrics(&status, &topology());
+        let text = metrics(&status);
         assert!(text.contains("path=\"n1:9100/d0\"} 268435456\n"), "{text}");
     }
 
@@ -616,10 +617,10 @@ mod tests {
 
     #[test]
     fn disks_of_a_node_that_does_not_answer_are_missing() {
-        let well = server_info(&status(NodeState::Up, Some(NodeReport::default())), &topology());
+        let well = server_info(&status(NodeState::Up, Some(NodeReport::default())));
         assert_eq!((well.verdict, well.sets[0].failures_tolerated), (Verdict::Safe, Some(2)));
         assert_eq!(well.sets[0].degraded_objects, Some(0));
-        let lost = server_info(&status(NodeState::Unreachable, None), &topology());
+        let lost = server_info(&status(NodeState::Unreachable, None));
         assert_eq!((lost.verdict, lost.sets[0].failures_tolerated), (Verdict::AtRisk, Some(0)));
         assert_eq!((lost.sets[0].degraded_objects, lost.sets[0].space.unknown_disks), (None, 2));
         let disk = &lost.sets[0].disks[1];
@@ -639,24 +640,25 @@ mod tests {
 
     #[test]
     fn a_set_accepts_writes_again_when_its_lost_disks_do_not_vote() {
-        let (mut status, mut topology) = (status(NodeState::Unreachable, None), topology());
-        assert!(!server_info(&status, &topology).sets[0].writable);
+        let mut status = status(NodeState::Unreachable, None);
+        assert!(!server_info(&status).sets[0].writable);
+        let topology = Arc::make_mut(&mut status.topology);
         topology.sets[0].disks.iter_mut().for_each(|disk| disk.is_lost = disk.number % 2 == 1);
-        assert!(server_info(&status, &topology).sets[0].writable);
+        assert!(server_info(&status).sets[0].writable);
         status.sets[0].disks[0].state = DiskState::Absent;
-        assert!(!server_info(&status, &topology).sets[0].writable);
+        assert!(!server_info(&status).sets[0].writable);
     }
 
     #[test]
     fn chunks_that_a_new_disk_does_not_have_yet_are_no_damage() {
         let mut status = status(NodeState::Up, None);
         status.sets[0].disks[0].counters = vec![("chunks_missing", 3), ("blocks_damaged", 1)];
-        assert_eq!(server_info(&status, &topology()).sets[0].disks[0].damage_found, Some(1));
+        assert_eq!(server_info(&status).sets[0].disks[0].damage_found, Some(1));
     }
 
     #[test]
     fn data_is_not_safe_while_any_node_has_repairs() {
-        let waiting = server_info(&status(NodeState::Up, Some(repairing(3))), &topology());
+        let waiting = server_info(&status(NodeState::Up, Some(repairing(3))));
         let repairs = waiting.repairs.unwrap();
         assert_eq!(
             (repairs.parts_to_repair, repairs.bytes_to_repair, repairs.nodes_unknown),
@@ -665,19 +667,18 @@ mod tests {
         assert_eq!((waiting.verdict, waiting.sets[0].degraded_objects), (Verdict::Degraded, None));
         let mut moving = repairing(3);
         moving.counters.parts_to_move = 3;
-        let moving = server_info(&status(NodeState::Up, Some(moving)), &topology());
+        let moving = server_info(&status(NodeState::Up, Some(moving)));
         assert_eq!((moving.verdict, moving.sets[0].degraded_objects), (Verdict::Safe, Some(0)));
-        let done = server_info(&status(NodeState::Up, Some(repairing(0))), &topology());
+        let done = server_info(&status(NodeState::Up, Some(repairing(0))));
         assert_eq!((done.verdict, done.repairs.unwrap().chunks_repaired), (Verdict::Safe, 4));
         let mut unread = status(NodeState::Up, Some(repairing(0)));
         unread.nodes[0].report = Some(NodeReport::default());
-        let unread = server_info(&unread, &topology());
+        let unread = server_info(&unread);
         assert!(!unread.repairs.unwrap().is_complete() && unread.sets[0].degraded_objects.is_none());
         let unreadable = vec!["photos/a.jpg: 1 of 2 needed chunks can be read".to_owned()];
-        let lost =
-            server_info(&status(NodeState::Up, Some(NodeReport { unreadable, ..repairing(1) })), &topology());
+        let lost = server_info(&status(NodeState::Up, Some(NodeReport { unreadable, ..repairing(1) })));
         assert_eq!(lost.verdict, Verdict::AtRisk);
-        let unknown = server_info(&status(NodeState::Up, None), &topology());
+        let unknown = server_info(&status(NodeState::Up, None));
         assert_eq!((unknown.repairs.unwrap().nodes_unknown, unknown.sets[0].degraded_objects), (1, None));
     }
 
@@ -685,9 +686,9 @@ mod tests {
     fn data_is_not_safe_while_it_is_unknown_what_has_to_be_repaired() {
         let mut unread = status(NodeState::Up, Some(NodeReport::default()));
         unread.nodes[0].report = Some(NodeReport::default());
-        assert!(awaits_only_leaders(&unread, &topology()));
-        assert!(!awaits_only_leaders(&status(NodeState::Up, Some(NodeReport::default())), &topology()));
-        let unread = crate::attention::explained(server_info(&unread, &topology()));
+        assert!(awaits_only_leaders(&unread));
+        assert!(!awaits_only_leaders(&status(NodeState::Up, Some(NodeReport::default()))));
+        let unread = crate::attention::explained(server_info(&unread));
         assert_eq!(unread.verdict, Verdict::Degraded);
         assert!(
             unread.summary.ends_with(", but 4 partitions did not report yet whether objects lack chunks")
@@ -696,7 +697,7 @@ mod tests {
         let info = |places_unlisted, places_only_moving| {
             let counters = CoreCounters { places_unlisted, places_only_moving, ..CoreCounters::default() };
             let status = status(NodeState::Up, Some(NodeReport { counters, ..NodeReport::default() }));
-            crate::attention::explained(server_info(&status, &topology()))
+            crate::attention::explained(server_info(&status))
         };
         // No disk is listed as lost: it was replaced or removed.
         let in_doubt = info(2, 1);
@@ -708,15 +709,15 @@ mod tests {
     /// Two disks take over places of a lost one, and the chunk table of the first is damaged.
     #[test]
     fn a_disk_that_may_lack_any_chunk_counts_as_lost() {
-        let mut topology = topology();
+        let mut status = status(NodeState::Up, None);
+        let topology = Arc::make_mut(&mut status.topology);
         for (partition, disk) in [(0, 0), (1, 1)] {
             let mut places = topology.partitions[partition].places.iter_mut();
             let taken_over = places.find(|place| place.disk == disk).unwrap();
             taken_over.moving = Some(Move::begin(None, 1));
         }
-        let mut status = status(NodeState::Up, None);
         let shown = |status: &NodeStatus| {
-            let SetInfo { failures_tolerated, disks, .. } = server_info(status, &topology).sets.remove(0);
+            let SetInfo { failures_tolerated, disks, .. } = server_info(status).sets.remove(0);
             (failures_tolerated, disks.iter().map(|disk| disk.condition).collect::<Vec<_>>())
         };
         let conditions =
@@ -724,7 +725,7 @@ mod tests {
         assert_eq!(shown(&status), (Some(1), conditions.to_vec()));
         status.sets[0].disks[0].state = DiskState::Rebuilding;
         assert_eq!(shown(&status), (Some(0), conditions.to_vec()));
-        let info = server_info(&status, &topology);
+        let info = server_info(&status);
         let damaged = info.disks().filter(|disk| disk.table_damaged).map(|disk| disk.number);
         assert_eq!(damaged.collect::<Vec<_>>(), [0]);
     }
@@ -733,7 +734,7 @@ mod tests {
     #[test]
     fn what_fits_is_limited_by_the_smallest_disks() {
         const TIB: u64 = 1 << 40;
-        let set = server_info(&status(NodeState::Up, None), &topology()).sets.remove(0);
+        let set = server_info(&status(NodeState::Up, None)).sets.remove(0);
         let known = set.disks[0].clone();
         let disk = |number: u8| new_disk(number, &format!("http://n{number}:9100/d"));
         let topology = fixture::topology("2+1", (0..4).map(disk).collect(), 4);
@@ -781,19 +782,19 @@ mod tests {
         let new = new_disk(9, "http://n1:9100/d9");
         let replaced =
             topology().after(&Change::ReplaceDisk { old: DiskUuid::from_bytes([0; 16]), new }).unwrap();
-        let mut status = status(NodeState::Up, None);
+        let mut status = NodeStatus { topology: Arc::new(replaced.clone()), ..status(NodeState::Up, None) };
         status.sets[0].disks[0].uuid = DiskUuid::from_bytes([9; 16]);
-        assert_eq!(server_info(&status, &replaced).moves_lack_space_on, Vec::<String>::new());
+        assert_eq!(server_info(&status).moves_lack_space_on, Vec::<String>::new());
         status.sets[0].disks.iter_mut().for_each(|disk| {
             disk.space = Some(DiskSpace { free_bytes: 0, total_bytes: GIB });
         });
-        assert_eq!(server_info(&status, &replaced).moves_lack_space_on, ["n1:9100/d0"]);
+        assert_eq!(server_info(&status).moves_lack_space_on, ["n1:9100/d0"]);
         let lacking = |topology: &TopologyJson, free_bytes| {
-            let mut status = status.clone();
+            let mut status = NodeStatus { topology: Arc::new(topology.clone()), ..status.clone() };
             status.sets[0].disks.iter_mut().for_each(|disk| {
                 disk.space = Some(DiskSpace { free_bytes, total_bytes: 100 * GIB });
             });
-            server_info(&status, topology).moves_lack_space_on.len()
+            server_info(&status).moves_lack_space_on.len()
         };
         assert_eq!([9, 11].map(|free| lacking(&replaced, free * GIB)), [0, 0]);
     }
@@ -802,20 +803,20 @@ mod tests {
     fn a_drained_node_is_shown_as_long_as_it_answers() {
         let drained = || Some(NodeReport { leads: Some(0), is_draining: true, ..NodeReport::default() });
         let shown = |state, report| {
-            let node = server_info(&status(state, report), &topology()).nodes.remove(1);
+            let node = server_info(&status(state, report)).nodes.remove(1);
             (node.condition, node.leads)
         };
         assert_eq!(shown(NodeState::Up, drained()), (NodeCondition::Draining, Some(0)));
         assert_eq!(shown(NodeState::Unreachable, None), (NodeCondition::Unreachable, None));
         let slow = || Some(NodeReport { is_node_slow: true, ..NodeReport::default() });
-        let is_slow = |state, report| server_info(&status(state, report), &topology()).nodes.remove(1).slow;
+        let is_slow = |state, report| server_info(&status(state, report)).nodes.remove(1).slow;
         assert!(is_slow(NodeState::Up, slow()) && !is_slow(NodeState::Up, drained()));
         assert!(!is_slow(NodeState::Unreachable, slow()));
         // Older versions do not report it.
         assert_eq!(shown(NodeState::Up, Some(NodeReport::default())), (NodeCondition::Up, None));
         let mut own = status(NodeState::Up, None);
         own.own = NodeReport { leads: Some(3), ..NodeReport::default() };
-        let text = metrics(&own, &topology());
+        let text = metrics(&own);
         assert!(text.contains("\nbuckets_groups_led 3\n") && text.contains("\nbuckets_draining 0\n"));
     }
 
@@ -826,7 +827,7 @@ mod tests {
             NodeReport { events: [("orders".to_owned(), waiting)].into(), ..NodeReport::default() }
         };
         let mut status = status(NodeState::Up, Some(report(3, 59_000, "it is away")));
-        assert!(server_info(&status, &topology()).late_targets.is_empty());
+        assert!(server_info(&status).late_targets.is_empty());
         status.nodes[0].report = Some(report(4, 61_000, ""));
         let late = LateTarget {
             name: "orders".to_owned(),
@@ -834,9 +835,9 @@ mod tests {
             oldest_seconds: 61,
             why: Some("it is away".to_owned()),
         };
-        assert_eq!(server_info(&status, &topology()).late_targets, [late]);
+        assert_eq!(server_info(&status).late_targets, [late]);
         status.own = report(2, 1500, "");
-        let text = metrics(&status, &topology());
+        let text = metrics(&status);
         assert!(text.contains("\nbuckets_events_waiting{target=\"orders\"} 2\n"), "{text}");
         assert!(text.contains("\nbuckets_events_oldest_seconds{target=\"orders\"} 1.5\n"), "{text}");
     }
@@ -848,30 +849,30 @@ mod tests {
             Some(NodeReport { counters, ..NodeReport::default() })
         };
         let mut status = status(NodeState::Up, report(0));
-        assert_eq!(server_info(&status, &topology()).expirations, None);
+        assert_eq!(server_info(&status).expirations, None);
         status.nodes[0].report = report(8);
         let expected = ExpirationInfo { objects_due: 8, per_second: 10 };
-        assert_eq!(server_info(&status, &topology()).expirations, Some(expected));
+        assert_eq!(server_info(&status).expirations, Some(expected));
     }
 
     #[test]
     fn an_upgrade_can_be_finished_once_all_nodes_understand_a_newer_level() {
-        let (topology, mut status) = (topology(), status(NodeState::Up, None));
-        let (level, newer) = (Some(topology.level), Some(topology.level + 1));
+        let mut status = status(NodeState::Up, None);
+        let (level, newer) = (Some(status.topology.level), Some(status.topology.level + 1));
         let mut can_finish = |first, second| {
             (status.nodes[0].newest_level, status.nodes[1].newest_level) = (first, second);
-            server_info(&status, &topology).can_finish_upgrade
+            server_info(&status).can_finish_upgrade
         };
         assert!(can_finish(newer, newer) && !can_finish(newer, level) && !can_finish(newer, None));
         // A single node without a cluster file has no name.
         status.nodes.truncate(1);
         status.nodes[0].name.clear();
-        assert!(server_info(&status, &topology).can_finish_upgrade);
+        assert!(server_info(&status).can_finish_upgrade);
     }
 
     #[test]
     fn a_normal_lag_is_not_reported() {
-        let info = server_info(&status(NodeState::Up, Some(NodeReport::default())), &topology());
+        let info = server_info(&status(NodeState::Up, Some(NodeReport::default())));
         let of_disks: Vec<u64> = info.sets[0].disks.iter().map(|disk| disk.entries_behind).collect();
         assert_eq!(of_disks, [0, 0, 1600, 2400]);
         assert_eq!(info.repairs.unwrap().entries_behind, 4000);
@@ -879,7 +880,7 @@ mod tests {
 
     #[test]
     fn metrics_describe_other_nodes_and_have_the_right_type() {
-        let text = metrics(&status(NodeState::Up, None), &topology());
+        let text = metrics(&status(NodeState::Up, None));
         for line in [
             "# TYPE buckets_uptime_seconds gauge\nbuckets_uptime_seconds 5\n",
             "# TYPE buckets_memory_bytes gauge\nbuckets_memory_bytes ",
@@ -902,7 +903,7 @@ mod tests {
         assert_eq!(text.matches("\nbuckets_disk_slow{").count(), 1);
         let helped = text.lines().filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '));
         assert_eq!(helped.filter(|(_, help)| help.len() > 10).count(), text.matches("# TYPE ").count());
-        let lost = metrics(&status(NodeState::Unreachable, None), &topology());
+        let lost = metrics(&status(NodeState::Unreachable, None));
         assert!(lost.contains("buckets_node_up{node=\"n2:9100\"} 0\n"));
         assert!(!lost.contains("buckets_node_round_trip_seconds{"));
     }

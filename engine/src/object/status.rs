@@ -12,10 +12,11 @@ use crate::report::{DiskLatency, HealDelay, LinkStats, NodeReport, ScrubProgress
 use buckets_env::{DiskHealth, DiskSpace};
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
 use buckets_ring::plan::Change;
-use buckets_ring::topology::MemberState;
+use buckets_ring::topology::{MemberState, TopologyJson};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The state of the deployment.
@@ -23,8 +24,8 @@ use std::time::Duration;
 pub struct NodeStatus {
     /// The deployment.
     pub deployment: DeploymentId,
-    /// Topology generation.
-    pub generation: u64,
+    /// The topology that has these sets and disks. The node may have a newer one by now.
+    pub topology: Arc<TopologyJson>,
     /// Time since this node started.
     pub uptime: Duration,
     /// All nodes; one without a name if the deployment has only local disks.
@@ -234,7 +235,7 @@ impl Store {
         });
         Ok(NodeStatus {
             deployment: map.deployment,
-            generation: topology.generation,
+            topology,
             uptime: core.env.now().since(core.started),
             nodes: nodes.collect(),
             sets,

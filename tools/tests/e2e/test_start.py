@@ -449,6 +449,24 @@ def test_a_failed_disk_can_be_unmounted_and_replaced_while_the_node_runs(mounted
         assert_same(wire.get("bucket", "k").body, data)
 
 
+def test_a_shared_answer_names_all_disks_while_one_is_replaced(node):
+    def shown_paths(*query):
+        with Wire(node) as wire:
+            info = json.loads(wire.request("GET", "/buckets/admin/v1/info", query).body)
+        return sorted(disk["path"] for disk in info["sets"][0]["disks"])
+
+    paths = [str(disk) for disk in node.disks]
+    node.start()
+    node.terminate()
+    shutil.rmtree(paths[2])
+    os.mkdir(paths[2])
+    node.start()
+    assert shown_paths() == paths
+    run("bucketsctl", "disk", "replace", paths[2], "--disks", ",".join(paths), check=True)
+    wait_until(lambda: "a new disk replaces the lost one" in node.log(), 30, node.log_tail)
+    assert shown_paths(("maxAgeMs", "60000")) == paths
+
+
 # Stop
 
 

@@ -377,7 +377,7 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
         let health = former.fold(of_code(coding, &placements), SetHealth::with_former);
         let disks = set.disks.iter().filter_map(|disk| {
             let known = known.get(&disk.uuid)?;
-            let mut info = disk_info(status, disk, known);
+            let mut info = disk_info(disk, known);
             if info.condition == DiskCondition::Ok && take_over.contains(&known.number) {
                 info.condition = DiskCondition::Rebuilding;
                 info.reason = Some("the chunks of a lost disk are being rebuilt on it".to_owned());
@@ -414,17 +414,15 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
     sets
 }
 
-fn disk_info(status: &NodeStatus, disk: &DiskStatus, known: &TopologyDisk) -> DiskInfo {
+fn disk_info(disk: &DiskStatus, known: &TopologyDisk) -> DiskInfo {
     let is_well = disk.state == DiskState::InService;
-    // The disk may be listed before its node is.
-    let node = status.nodes.get(usize::from(disk.node)).map(|node| node.name.clone()).unwrap_or_default();
     DiskInfo {
         number: known.number,
         draining: known.state == MemberState::Draining,
         lost: known.is_lost,
         uuid: disk.uuid,
         endpoint: disk.endpoint.clone(),
-        node: Some(node).filter(|node| !node.is_empty()),
+        node: Some(disk.node.clone()).filter(|node| !node.is_empty()),
         path: disk.path.display().to_string(),
         condition: condition(disk.state),
         table_damaged: disk.state == DiskState::Rebuilding,
@@ -544,7 +542,7 @@ mod tests {
             DiskStatus {
                 uuid: DiskUuid::from_bytes([slot; 16]),
                 endpoint: format!("n{}:9100{path}", node + 1),
-                node,
+                node: format!("n{}:9100", node + 1),
                 path: path.into(),
                 state: if is_present { DiskState::InService } else { DiskState::Absent },
                 reason: if is_present { String::new() } else { "its node does not answer".to_owned() },

@@ -79,8 +79,8 @@ pub struct DiskStatus {
     pub uuid: DiskUuid,
     /// Its path, after the name of its node if that has one.
     pub endpoint: String,
-    /// The number of its node in [`NodeStatus::nodes`].
-    pub node: NodeIndex,
+    /// The name of its node; empty if that has none.
+    pub node: String,
     /// Its directory on that node.
     pub path: PathBuf,
     /// Its state.
@@ -258,7 +258,7 @@ impl Store {
         DiskStatus {
             uuid: disk.uuid,
             endpoint: map.disk_name(index),
-            node: map.nodes().position(|(node, _)| node == disk.node).unwrap_or(0) as NodeIndex,
+            node: map.node(disk.node).name.clone(),
             path: disk.path.clone(),
             state: disk.state(),
             reason: disk.reason(),

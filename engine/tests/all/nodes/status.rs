@@ -23,7 +23,8 @@ async fn status(env: &Env, nodes: &Nodes, node: usize) -> NodeStatus {
 }
 
 fn disks_of(status: &NodeStatus, node: u16) -> Vec<&DiskStatus> {
-    status.sets.iter().flat_map(|set| &set.disks).filter(|disk| disk.node == node).collect()
+    let name = &status.nodes[usize::from(node)].name;
+    status.sets.iter().flat_map(|set| &set.disks).filter(|disk| disk.node == *name).collect()
 }
 
 fn is_well(status: &NodeStatus, node: u16) -> bool {

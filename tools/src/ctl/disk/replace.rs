@@ -198,16 +198,19 @@ fn check_given_up(topology: &TopologyJson, info: &ServerInfo, plans: &[FormatPla
     let planned = plans.iter().flat_map(|plan| &plan.disks);
     let lost: BTreeSet<DiskUuid> = planned.filter_map(|disk| disk.format.replaces).collect();
     let lost = topology.disks().filter(|(.., disk)| lost.contains(&disk.uuid)).map(|(.., disk)| disk.number);
-    check_readable(topology, &lost.collect::<Vec<_>>(), &silent_disks(info))
+    check_readable(topology, &lost.collect::<Vec<_>>(), &silent_disks(topology, info))
         .map_err(|why| CtlError::Other(format!("nothing was replaced: {why}")))
 }
 
 /// The disks that cannot be read, or may lack any of their chunks. Others that are being rebuilt lack only what the topology says.
-fn silent_disks(info: &ServerInfo) -> BTreeSet<u16> {
-    let is_silent = |disk: &&DiskInfo| {
+/// Those that `info` does not list count too: the topology is from another request, and they may have been replaced in between.
+fn silent_disks(topology: &TopologyJson, info: &ServerInfo) -> BTreeSet<u16> {
+    let is_silent = |disk: &DiskInfo| {
         disk.table_damaged || matches!(disk.condition, DiskCondition::Missing | DiskCondition::Fenced)
     };
-    info.disks().filter(is_silent).map(|disk| disk.number).collect()
+    let readable: BTreeSet<u16> =
+        info.disks().filter(|disk| !is_silent(disk)).map(|disk| disk.number).collect();
+    topology.disks().map(|(.., disk)| disk.number).filter(|number| !readable.contains(number)).collect()
 }
 
 /// What is rebuilt on the new disks. `None` if the lost ones have left the deployment.
@@ -237,7 +240,12 @@ fn present_topology(client: &AdminClient, expected: DeploymentId) -> Result<Topo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{info, topology};
+    use crate::fixture::{info, new_disk, topology};
+
+    /// The disks of [`info`].
+    fn four_disks() -> TopologyJson {
+        topology("2+2", (0..4).map(|number| new_disk(number, &format!("/mnt/disk{number}"))).collect(), 4)
+    }
 
     #[test]
     fn the_lost_disk_must_be_the_one_at_the_endpoint() {
@@ -256,9 +264,16 @@ mod tests {
     fn disks_that_may_lack_any_chunk_count_as_missing() {
         use DiskCondition::{Damaged, Fenced, Ok, Rebuilding};
         let mut info = info([Ok, Damaged, Fenced, Rebuilding]);
-        assert_eq!(silent_disks(&info), BTreeSet::from([2]));
+        assert_eq!(silent_disks(&four_disks(), &info), BTreeSet::from([2]));
         info.sets[0].disks[3].table_damaged = true;
-        assert_eq!(silent_disks(&info), BTreeSet::from([2, 3]));
+        assert_eq!(silent_disks(&four_disks(), &info), BTreeSet::from([2, 3]));
+    }
+
+    #[test]
+    fn a_disk_that_was_replaced_between_two_requests_counts_as_missing() {
+        let mut info = info([DiskCondition::Ok; 4]);
+        info.sets[0].disks[1].number = 4;
+        assert_eq!(silent_disks(&four_disks(), &info), BTreeSet::from([1]));
     }
 
     #[test]

@@ -254,7 +254,8 @@ impl NodeAdmin for StoreAdmin {
             moves.outcome = topology_change::outcome(&change, &before, &after);
             match is_dry_run {
                 true => self.store.check_change(&change)?,
-                false => drop(self.store.change_topology(change).await?),
+                // The root group may have made other changes first, or found nothing to change.
+                false => moves.generation = self.store.change_topology(change).await?.generation,
             }
             Ok(moves)
         }

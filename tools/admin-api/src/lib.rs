@@ -892,7 +892,7 @@ pub struct AddedDisk {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopologyMoves {
-    /// Version of the topology that causes the moves.
+    /// A version of the topology that has the moves. To wait for their end, ignore what a node with an older one says.
     pub generation: u64,
     /// Partitions with at least one place that moves.
     pub partitions: u64,

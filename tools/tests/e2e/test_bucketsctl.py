@@ -277,6 +277,18 @@ def test_limits_that_would_stop_repairs_are_refused(node):
     assert refused.returncode == ERROR and "100MiB" in refused.stderr, refused
 
 
+def test_the_answer_to_a_change_names_a_generation_to_wait_for(node):
+    def limit_moves():
+        with Wire(node) as wire:
+            answer = wire.request("POST", "/buckets/admin/v1/topology", body=b'{"setThrottle":{"bytesPerSecond":20000000}}')
+        assert answer.status == 200, answer
+        return json.loads(answer.body)["generation"]
+
+    before = node.info()["generation"]
+    # The second one changes nothing, and so makes no new generation.
+    assert before < limit_moves() <= limit_moves() <= node.info()["generation"]
+
+
 def test_the_log_of_all_nodes_is_shown(node):
     node.control("log", check=True)
     node.terminate()

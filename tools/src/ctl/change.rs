@@ -99,7 +99,7 @@ impl ChangeArgs {
     }
 }
 
-/// Whether the moves of the change that created `generation` are finished. Behind a load balancer, a node may answer that does not know the change yet.
+/// Whether the moves of a change that is part of `generation` are finished. Behind a load balancer, a node may answer that does not know the change yet.
 fn has_moved(info: &ServerInfo, generation: u64) -> bool {
     info.generation >= generation && info.moves == 0
 }
@@ -193,7 +193,7 @@ fn estimate(moves: &TopologyMoves, info: &ServerInfo) -> Option<String> {
     })
 }
 
-/// Waits until all moves are finished in `generation`, which the change created, or a later one. Continues if the server does not answer
+/// Waits until all moves are finished in `generation`, which has the change, or a later one. Continues if the server does not answer
 /// for a while.
 fn wait(client: &AdminClient, generation: u64) -> Result<(), CtlError> {
     let mut progress = RepairProgress::default();

@@ -29,6 +29,8 @@ const FOUND_AFTER_MAX: Duration = Duration::from_secs(10);
 const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a disk may take to say how much space it has. A report is made without that of one that hangs.
 const SPACE_TIMEOUT: Duration = Duration::from_millis(300);
+/// How long a disk is reported as slow after its last late flush. A group without writes never learns that it is fast again.
+const SLOW_FLUSH_REPORTED_FOR: Duration = Duration::from_secs(30);
 
 impl Core {
     /// The report of this core.
@@ -65,7 +67,7 @@ impl Core {
         report.secret = self.keys.secrets.fingerprint();
         for voter in statuses.into_iter().flat_map(|status| status.voters) {
             let Some(disk) = map.disk_of(voter.disk) else { continue };
-            if voter.is_slow {
+            if voter.slow_at.is_some_and(|at| now.since(at) < SLOW_FLUSH_REPORTED_FOR) {
                 report.slow.insert(disk);
             }
             if let Some(lag) = voter.lag.filter(|lag| *lag > 0) {

@@ -32,9 +32,10 @@ struct Sent {
 #[derive(Default)]
 pub(crate) struct FlushLag {
     pending: VecDeque<Sent>,
-    /// Flushes in a row that contradict `is_slow`.
+    /// Flushes in a row that contradict [`FlushLag::is_slow`].
     contradictions: u32,
-    is_slow: bool,
+    /// If the disk is slow: when a flush was last late.
+    slow_at: Option<Instant>,
     /// How long the latest flushes took on average, and when the last one ended.
     average: Option<(Duration, Instant)>,
 }
@@ -67,7 +68,7 @@ impl FlushLag {
         while self.pending.front().is_some_and(|sent| sent.last <= watched) {
             if let Some(sent) = self.pending.pop_front() {
                 let is_late = is_late(&sent, now);
-                self.count(is_late, 1);
+                self.count(is_late, 1, now);
                 let took = now.since(sent.at);
                 let average = self.average.map_or(took, |(average, _)| (average * 7 + took) / 8);
                 self.average = Some((average, now));
@@ -77,24 +78,25 @@ impl FlushLag {
             sent.others.is_some() && now.since(sent.at) >= STUCK_AFTER && is_late(sent, now)
         });
         if is_stuck {
-            self.count(true, LATE_MAX);
+            self.count(true, LATE_MAX, now);
         }
     }
 
-    fn count(&mut self, is_late: bool, flushes: u32) {
-        if is_late == self.is_slow {
-            self.contradictions = 0;
-            return;
-        }
+    fn count(&mut self, is_late: bool, flushes: u32, now: Instant) {
         self.contradictions += flushes;
-        if self.contradictions >= LATE_MAX {
-            self.is_slow = is_late;
+        if is_late == self.is_slow() || self.contradictions >= LATE_MAX {
+            self.slow_at = is_late.then_some(now);
             self.contradictions = 0;
         }
     }
 
     pub(crate) fn is_slow(&self) -> bool {
-        self.is_slow
+        self.slow_at.is_some()
+    }
+
+    /// See [`crate::VoterStatus::slow_at`].
+    pub(crate) fn slow_at(&self) -> Option<Instant> {
+        self.slow_at
     }
 
     /// See [`crate::VoterStatus::flush`].
@@ -138,7 +140,7 @@ mod tests {
         entries(&mut lag, 47..48, 100, 2);
         assert!(lag.is_slow());
         entries(&mut lag, 48..55, 3, 2);
-        assert!(lag.is_slow());
+        assert_eq!(lag.slow_at(), Some(Instant(47_100 * MS)), "the last late flush");
         entries(&mut lag, 55..56, 3, 2);
         assert!(!lag.is_slow(), "eight flushes in time");
     }
@@ -162,6 +164,8 @@ mod tests {
         assert!(!lag.is_slow());
         lag.update(0, Some(1), Instant(1001 * MS));
         assert!(lag.is_slow());
+        lag.update(0, Some(1), Instant(60_000 * MS));
+        assert_eq!(lag.slow_at(), Some(Instant(60_000 * MS)));
         lag.reset();
         assert!(!lag.is_slow() && !lag.is_pending());
     }

@@ -754,7 +754,7 @@ impl Replica {
                 matched: progress.map(|progress| progress.matched),
                 lag: progress.map(|progress| last_index.saturating_sub(progress.matched)),
                 active: progress.map(|progress| progress.recent_active || *disk == self.disk),
-                is_slow: flush_lag.is_some_and(FlushLag::is_slow),
+                slow_at: flush_lag.and_then(FlushLag::slow_at),
                 flush: flush_lag.and_then(FlushLag::average),
             }
         };

@@ -49,8 +49,9 @@ pub struct VoterStatus {
     pub lag: Option<u64>,
     /// It has answered recently.
     pub active: Option<bool>,
-    /// Its disk flushes the log later than the others. Leaders notice that of their own disks and those of preferred leaders.
-    pub is_slow: bool,
+    /// If its disk flushes the log later than the others: when that was last seen. Leaders notice it of their own disks and those of
+    /// preferred leaders. Only further writes show that a disk is fast again.
+    pub slow_at: Option<Instant>,
     /// How long its latest flushes of the log took on average, and when the last one ended. Leaders know that of the same disks.
     pub flush: Option<(Duration, Instant)>,
 }

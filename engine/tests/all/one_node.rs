@@ -347,6 +347,29 @@ fn a_disk_that_flushes_its_log_slowly_is_reported() {
     assert_eq!(slow, [false, true, false, false].map(|is_slow| (is_slow, is_slow)));
 }
 
+/// Without further writes, no leader learns that the disk is fast again.
+#[test]
+fn a_disk_that_flushed_slowly_long_ago_is_not_reported() {
+    sweep(0..4, |seed| {
+        let (_simulation, node, _) = filled(seed);
+        start(&node).run(0, async |store| {
+            let number = (seed % 4) as u8;
+            let is_reported =
+                async || store.status().await.unwrap().sets[0].disks[usize::from(number)].is_slow;
+            node.disk(path(number)).faults(DiskFaults { slow_factor: 1000, ..DiskFaults::default() });
+            for key in 0..200 {
+                let content = Content { seed: key, len: 100 };
+                put(&store, &format!("key-{key}"), content, WriteCondition::Always).await.unwrap();
+                store.env().sleep(Duration::from_millis(20)).await;
+            }
+            assert!(is_reported().await);
+            node.disk(path(number)).heal();
+            store.env().sleep(Duration::from_secs(35)).await;
+            assert!(!is_reported().await);
+        });
+    });
+}
+
 /// A write takes 0.3 s, so those of all clients together would take longer than any of them waits.
 #[test]
 fn some_clients_of_a_key_succeed_however_many_there_are() {

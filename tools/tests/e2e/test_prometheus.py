@@ -194,7 +194,9 @@ def test_each_trouble_fires_its_alerts_and_a_restart_fires_none(tmp_path):
             third.start()
             # Two scrapes.
             time.sleep(2)
-            deadline = time.monotonic() + 30
+            # If this machine paused during a write, a disk is rightly avoided for 30 s. Prometheus has just started, so its average takes
+            # as long again to fall to a half.
+            deadline = time.monotonic() + 2 * 30 + 10
             while pending := prometheus.alerts("pending", "firing") - FULL:
                 assert time.monotonic() < deadline, pending
                 time.sleep(0.2)

@@ -8,6 +8,7 @@
 //!   write began, and begins only if whoever sends it still led the partition after it had found that content.
 //! - What clients have written there since a change stays: this side may come back after they had to move to the other one.
 //! - So does a copy of a newer version, which a batch job has made while older changes waited, and an object whose deletion was undone here.
+//! - A deletion only hides the object there. One that would destroy it is skipped.
 //! - An object that cannot be copied does not hold up the others.
 //! - A copy in parts goes on where it was interrupted, also if the partition has another leader: the queue has the id of its upload.
 //! - What was copied is not copied again if the answer was lost, unless the other server is not Buckets: each copy names its source.
@@ -516,6 +517,7 @@ impl Replicator<'_> {
 
     async fn delete(&self, present: Option<HttpResponse>) -> Result<(), Failure> {
         let Some(present) = present else { return Ok(()) };
+        self.remote.confirm_versioning().await?;
         let headers = vec![("if-match".to_owned(), present.etag()?), replica()];
         self.remote.request("DELETE", vec![], headers, Body::Empty).await?;
         Ok(())

@@ -257,6 +257,21 @@ impl<'a> RemoteObject<'a> {
         }
     }
 
+    /// Fails unless versioning is enabled for the bucket, so that a deletion destroys nothing.
+    pub(super) async fn confirm_versioning(&self) -> Result<(), Failure> {
+        let bucket = RemoteObject { key: "", ..*self };
+        let response = match bucket.request("GET", vec![("versioning", "")], vec![], Body::Empty).await {
+            Err(Failure::Passing(why)) => return Err(format!("GetBucketVersioning: {why}").into()),
+            response => response?,
+        };
+        match response.element("VersioningConfiguration/Status").as_deref() {
+            Some("Enabled") => Ok(()),
+            _ => Err(Failure::Lasting(
+                "the deletion could destroy a copy; enable versioning for the bucket there".to_owned(),
+            )),
+        }
+    }
+
     /// The object that the key has at the target.
     pub(super) async fn present(&self) -> Result<Option<HttpResponse>, Failure> {
         let response = self.exchange("HEAD", vec![], vec![replica()], Body::Empty).await?;

@@ -25,6 +25,8 @@ struct Other {
     sources: Mutex<BTreeMap<String, String>>,
     /// When a client has written all of them, if it was none of the copies.
     written_by_client: Mutex<Option<&'static str>>,
+    /// Status and body of its answer to GetBucketVersioning, unless versioning is enabled.
+    versioning: Mutex<Option<(u16, &'static str)>>,
 }
 
 impl Debug for Other {
@@ -35,6 +37,10 @@ impl Debug for Other {
 
 impl HttpClient for Other {
     fn send(&self, request: HttpRequest, answer: Answer) {
+        if request.url == "https://other/photos/?versioning=" {
+            let (status, body) = self.versioning.lock().unwrap().unwrap_or((200, VERSIONED));
+            return answer(Ok(HttpResponse { status, headers: Vec::new(), body: body.into() }));
+        }
         self.requests.lock().unwrap().push_back((request, answer));
     }
 }
@@ -562,6 +568,40 @@ fn a_deletion_that_was_undone_is_not_copied() {
         answer(Err("the connection was closed".to_owned()));
         other.serve_next(&fixture, &[200]).await;
         other.expect_no_request(&fixture).await;
+    });
+}
+
+#[test]
+fn a_deletion_that_could_destroy_a_copy_is_skipped() {
+    let suspended = "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
+    for versioning in [suspended, "<VersioningConfiguration/>"] {
+        with_other(|fixture, mut client, other| async move {
+            *other.versioning.lock().unwrap() = Some((200, versioning));
+            client.put("/bucket?replication", RULES).await.expect(200);
+            client.put("/bucket/key", "x").await.expect(200);
+            client.delete("/bucket/key").await.expect(204);
+            other.serve_next(&fixture, &[404, 200, 200]).await;
+            other.expect_no_request(&fixture).await;
+            // What the documentation advises.
+            *other.versioning.lock().unwrap() = None;
+            client.delete("/bucket/key").await.expect(204);
+            other.serve_next(&fixture, &[200, 204]).await;
+        });
+    }
+}
+
+#[test]
+fn a_deletion_waits_until_the_versioning_of_the_target_is_known() {
+    with_other(|fixture, mut client, other| async move {
+        *other.versioning.lock().unwrap() = Some((403, "<Error><Code>AccessDenied</Code></Error>"));
+        client.put("/bucket?replication", RULES).await.expect(200);
+        client.put("/bucket/key", "x").await.expect(200);
+        client.delete("/bucket/key").await.expect(204);
+        other.serve_next(&fixture, &[404, 200, 200]).await;
+        let again = other.next(&fixture).await;
+        *other.versioning.lock().unwrap() = None;
+        assert_eq!(other.serve(again).await, 200);
+        other.serve_next(&fixture, &[204]).await;
     });
 }
 

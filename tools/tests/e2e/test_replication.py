@@ -30,8 +30,8 @@ def rules(*, prefix="", delete_markers=True, target="other"):
 
 
 # As docs/replication.md says.
-ACTIONS = """ListBucket GetObject PutObject PutObjectTagging PutObjectVersionTagging DeleteObject AbortMultipartUpload
-             ListMultipartUploadParts ReplicateObject ReplicateDelete ReplicateTags PutObjectRetention
+ACTIONS = """ListBucket GetBucketVersioning GetObject PutObject PutObjectTagging PutObjectVersionTagging DeleteObject
+             AbortMultipartUpload ListMultipartUploadParts ReplicateObject ReplicateDelete ReplicateTags PutObjectRetention
              PutObjectLegalHold""".split()
 
 
@@ -192,6 +192,31 @@ def test_deletions_wait_for_a_missing_bucket(tmp_path):
         assert first.metric("buckets_events_waiting") == 1
         target.create_bucket(Bucket=BUCKET)
         wait_until_copied(first)
+
+
+def test_a_deletion_that_would_destroy_the_copy_is_skipped(tmp_path):
+    with two_deployments(tmp_path) as (first, second):
+        source, target = first.client(), second.client()
+        target.delete_bucket(Bucket=BUCKET)
+        target.create_bucket(Bucket=BUCKET)
+        source.put_bucket_replication(Bucket=BUCKET, ReplicationConfiguration=rules())
+        keys = ["enabled", "never", "suspended"]
+        for key in keys:
+            source.put_object(Bucket=BUCKET, Key=key, Body=b"x")
+        wait_until_copied(first)
+
+        def delete_in_vain(key):
+            before = first.metric("s3_replication_failures_total")
+            source.delete_object(Bucket=BUCKET, Key=key)
+            wait_until(lambda: first.metric("s3_replication_failures_total") > before, tell=first.log_tail)
+
+        delete_in_vain("never")
+        target.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Suspended"})
+        delete_in_vain("suspended")
+        target.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
+        source.delete_object(Bucket=BUCKET, Key="enabled")
+        wait_until(lambda: versions(target)["enabled"][1] is None, tell=first.log_tail)
+        assert [version["Key"] for version in target.list_object_versions(Bucket=BUCKET)["Versions"]] == keys
 
 
 def test_two_buckets_can_be_copied_to_each_other(tmp_path):

@@ -112,7 +112,8 @@ groups:
           description: "It is missing, fenced after a failed write, or its metadata is damaged. `bucketsctl info` shows the reason and what to do."
       - alert: BucketsDiskStaysSlow
         # A slow disk is tried again now and then. A node whose network is slow must not accuse the disks of all others.
-        expr: avg by (path) (avg_over_time(buckets_disk_slow[10m])) > 0.5
+        # Only nodes that still use the disk count.
+        expr: avg by (path) (avg_over_time(buckets_disk_slow[10m]) and buckets_disk_slow) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:

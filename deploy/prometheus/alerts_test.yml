@@ -316,6 +316,13 @@ tests:
               summary: "disk a:9100/mnt/disk1 has been much slower than the others for ten minutes"
               description: "Reads and writes avoid it, so new objects may have fewer data chunks. `bucketsctl disk list` shows how long its operations take. If it does not recover, replace it."
 
+  # A node has found a disk slow, and after a restart does not use it any more.
+  - interval: 1m
+    input_series:
+      - { series: 'buckets_disk_slow{job="buckets",instance="a:9000",path="b:9100/mnt/disk1"}', values: '1x2 stale' }
+    alert_rule_test:
+      - { eval_time: 11m, alertname: BucketsDiskStaysSlow, exp_alerts: [] }
+
   # Half of the requests to the first node fail. The second is drained, and a user of the third is over the limit.
   - interval: 1m
     input_series:

@@ -350,21 +350,31 @@ fn a_disk_that_flushes_its_log_slowly_is_reported() {
 /// Without further writes, no leader learns that the disk is fast again.
 #[test]
 fn a_disk_that_flushed_slowly_long_ago_is_not_reported() {
-    sweep(0..4, |seed| {
+    sweep_with_found(0..4, &[455, 2_876_012_784], |seed| {
         let (_simulation, node, _) = filled(seed);
         start(&node).run(0, async |store| {
             let number = (seed % 4) as u8;
             let is_reported =
                 async || store.status().await.unwrap().sets[0].disks[usize::from(number)].is_slow;
             node.disk(path(number)).faults(DiskFaults { slow_factor: 1000, ..DiskFaults::default() });
-            for key in 0..200 {
+            for key in 0.. {
+                // By then other disks lead, and they watch this one.
+                if key >= 200 && is_reported().await {
+                    break;
+                }
+                assert!(key < 2000, "the disk is not reported");
                 let content = Content { seed: key, len: 100 };
                 put(&store, &format!("key-{key}"), content, WriteCondition::Always).await.unwrap();
                 store.env().sleep(Duration::from_millis(20)).await;
             }
-            assert!(is_reported().await);
             node.disk(path(number)).heal();
-            store.env().sleep(Duration::from_secs(35)).await;
+            // A flush that has begun may take many more seconds.
+            let healed = store.env().now();
+            while store.status().await.unwrap().sets[0].disks[usize::from(number)].entries_behind > 0 {
+                assert!(store.env().now().since(healed) < Duration::from_secs(60), "it does not catch up");
+                store.env().sleep(Duration::from_secs(1)).await;
+            }
+            store.env().sleep(Duration::from_secs(31)).await;
             assert!(!is_reported().await);
         });
     });

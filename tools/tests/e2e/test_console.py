@@ -172,15 +172,26 @@ def test_an_open_page_costs_a_node_little(page, server):
     assert with_page - without < 0.01
 
 
-def test_what_uses_the_cpu_of_a_node(page, server):
+def test_what_uses_the_cpu_of_a_node(page, server, s3, bucket):
     sign_in(page, server.access_key, server.secret_key)
     go(page, "Nodes and disks")
     page.get_by_role("button", name=server.name, exact=True).click()
     page.get_by_role("button", name="Profile the CPU").click()
-    expect(page.get_by_role("table", name="Busiest functions")).to_be_visible()
+    # An idle node may give no sample in the five seconds.
+    end = time.monotonic() + 5
+    while time.monotonic() < end:
+        s3.put_object(Bucket=bucket, Key="busy", Body=bytes(MIB))
+        page.wait_for_timeout(20)
+    busiest = page.get_by_role("table", name="Busiest functions")
+    expect(busiest).to_be_visible()
     with page.expect_download() as saved:
         page.get_by_role("button", name="Save the flame graph").click()
     assert "<svg" in pathlib.Path(saved.value.path()).read_text()
+
+    page.route("**/profile?*", lambda route: route.fulfill(json={"threads": [], "functions": [], "flameGraph": ""}))
+    page.get_by_role("button", name="Profile the CPU").click()
+    expect(page.get_by_text("The node was idle")).to_be_visible()
+    expect(busiest).to_have_count(0)
 
 
 def test_the_log_tells_who_could_not_sign_in(page, server):

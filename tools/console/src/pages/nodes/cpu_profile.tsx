@@ -27,6 +27,13 @@ export function CpuProfile({ node }: { node?: string }) {
 }
 
 function Busiest({ profile }: { profile: Profile }) {
+  if (profile.functions.length === 0) {
+    return (
+      <Text size="sm" my="sm" role="status">
+        The node was idle. Profile it again while clients use it.
+      </Text>
+    );
+  }
   const cpus = profile.threads.reduce((sum, thread) => sum + thread.cpu, 0);
   return (
     <>

@@ -139,16 +139,16 @@ install_kafka() {
     fi
 }
 
-# Helm, Docker Compose and mdBook check the deployment files and the documentation, MinIO and SeaweedFS have objects to migrate, and Vault keeps
+# Helm, Docker Compose, actionlint and mdBook check the deployment files and the documentation, MinIO and SeaweedFS have objects to migrate, and Vault keeps
 # keys. Debian has none of them, or old ones.
 install_from_conda_forge() {
-    if [ -x "$target/conda-forge/bin/weed" ] && [ -x "$target/conda-forge/bin/mc" ]; then return 0; fi
+    if [ -x "$target/conda-forge/bin/weed" ] && [ -x "$target/conda-forge/bin/actionlint" ]; then return 0; fi
     if command -v micromamba >/dev/null 2>&1 &&
         micromamba create --quiet --yes --root-prefix "$target/micromamba" --prefix "$target/conda-forge" --override-channels \
-            --channel conda-forge kubernetes-helm docker-compose mdbook minio-server minio-client seaweedfs vault; then
+            --channel conda-forge kubernetes-helm docker-compose actionlint mdbook minio-server minio-client seaweedfs vault; then
         rm -rf "$target/micromamba"
     else
-        say "micromamba cannot install Helm, Docker Compose, mdBook, MinIO, SeaweedFS and Vault: their tests are left out"
+        say "micromamba cannot install Helm, Docker Compose, actionlint, mdBook, MinIO, SeaweedFS and Vault: their tests are left out"
     fi
 }
 
@@ -180,6 +180,14 @@ install_clients() {
         "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check -r tools/tests/e2e/requirements.txt &&
         cp tools/tests/e2e/requirements.txt "$venv/installed.txt"
 }
+
+# What builds the packages of both architectures, and runs the image. Before the tests: only one installation runs at a time.
+install_release_tools() (
+    . deploy/architectures.sh
+    install_packages buildah podman runc netavark aardvark-dns iptables
+    install_cross_tools amd64
+    install_cross_tools arm64
+)
 
 lint_scripts() { "$venv/bin/python" tools/tests/lint.py; }
 
@@ -314,6 +322,7 @@ long)
     check "the web console" build_and_check_console
     build_programs || fail_build
     check "the installation of the S3 clients" install_clients
+    check "the installation of the tools for releases" install_release_tools
     run_e2e_tests "long and not alone"
     run_timed_e2e_tests "long and alone"
     ;;

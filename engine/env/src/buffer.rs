@@ -13,15 +13,22 @@ use std::cell::RefCell;
 use std::ops::{Deref, DerefMut, Range};
 use std::ptr::NonNull;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Alignment of every address, offset and length of direct I/O, in bytes.
 pub const ALIGNMENT: usize = 4096;
 
 /// Limit on the free buffers that a thread keeps, in bytes.
-const POOL_BYTES_MAX: usize = 16 << 20;
+static POOL_BYTES_MAX: AtomicUsize = AtomicUsize::new(16 << 20);
 /// Larger buffers are not kept.
 const POOLED_BUFFER_BYTES_MAX: usize = 1 << 20;
 const CLASSES: usize = (POOLED_BUFFER_BYTES_MAX / ALIGNMENT).trailing_zeros() as usize + 1;
+
+/// Lowers the limit on the free buffers of each thread, and on those of each large size that the threads share, in bytes.
+pub fn limit_free_buffers(bytes: usize) {
+    POOL_BYTES_MAX.fetch_min(bytes, Ordering::Relaxed);
+    HUGE_PAGES.limit_free(bytes);
+}
 
 #[derive(Default)]
 struct Pool {
@@ -213,7 +220,7 @@ impl Drop for AlignedBuf {
         let kept = class_of(self.capacity).is_some_and(|class| {
             POOL.try_with(|pool| {
                 let mut pool = pool.borrow_mut();
-                if pool.bytes + self.capacity > POOL_BYTES_MAX {
+                if pool.bytes + self.capacity > POOL_BYTES_MAX.load(Ordering::Relaxed) {
                     return false;
                 }
                 pool.bytes += self.capacity;

@@ -3,7 +3,7 @@
 //! What must hold: messages of one sender arrive in order. A full queue refuses messages ([`Overloaded`]) instead of blocking. The receiver
 //! gets a message within about 50 us, whether its core is busy or asleep. Other tasks of its core run, however many messages arrive.
 
-use crossbeam::queue::ArrayQueue;
+use crossbeam::queue::SegQueue;
 use futures::task::AtomicWaker;
 use std::cell::Cell;
 use std::sync::{Arc, Weak};
@@ -30,16 +30,18 @@ pub trait WakeCore: Send + Sync {
 }
 
 struct Queue<T> {
-    messages: ArrayQueue<T>,
+    /// It grows on demand: an array would take several MB for each idle core.
+    messages: SegQueue<T>,
+    capacity: usize,
     receiver: Arc<AtomicWaker>,
     core: Arc<dyn WakeCore>,
 }
 
-/// A queue to the core that `core` wakes, for at most `capacity` messages.
+/// A queue to the core that `core` wakes, for at most `capacity` messages. Senders at the same moment may exceed that by one each.
 pub fn core_queue<T: Send>(capacity: usize, core: Arc<dyn WakeCore>) -> (CoreSender<T>, CoreReceiver<T>) {
     let receiver = Arc::new(AtomicWaker::new());
     core.register(Arc::downgrade(&receiver));
-    let queue = Arc::new(Queue { messages: ArrayQueue::new(capacity), receiver, core });
+    let queue = Arc::new(Queue { messages: SegQueue::new(), capacity, receiver, core });
     (CoreSender { queue: queue.clone() }, CoreReceiver { queue, in_a_row: Cell::new(0) })
 }
 
@@ -57,7 +59,10 @@ impl<T> Clone for CoreSender<T> {
 impl<T: Send> CoreSender<T> {
     /// Queues `message` and wakes the receiving core. On `Overloaded` the message is dropped.
     pub fn send(&self, message: T) -> Result<(), Overloaded> {
-        self.queue.messages.push(message).map_err(|_| Overloaded)?;
+        if self.queue.messages.len() >= self.queue.capacity {
+            return Err(Overloaded);
+        }
+        self.queue.messages.push(message);
         self.queue.core.wake();
         Ok(())
     }

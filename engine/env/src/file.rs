@@ -52,11 +52,13 @@ impl File {
 
     /// Allocates `[offset, offset + len)` on the disk, and extends the file to that size if it is shorter (fallocate). New bytes are zero. Errors:
     /// `StorageFull`.
+    ///
+    /// On a file system without fallocate, the file is only extended. Nothing else may extend it at the same time.
     pub async fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
         dispatch!(self, f => f.allocate(offset, len).await)
     }
 
-    /// Frees the space of `[offset, offset + len)`, which reads as zeroes afterwards.
+    /// Frees the space of `[offset, offset + len)`, which reads as zeroes afterwards. Errors: `Unsupported` on some file systems.
     pub async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
         dispatch!(self, f => f.punch_hole(offset, len).await)
     }

@@ -42,6 +42,8 @@ unsafe impl Send for Unused {}
 struct Free {
     /// Pieces of each size.
     pieces: [Vec<Unused>; SIZES],
+    /// [`FREE_BYTES_MAX`], or less on a small machine.
+    bytes_max: usize,
     /// How many bytes of a page the kernel has got back, by the address of the page; none of those in `pages`.
     given_back: BTreeMap<usize, usize>,
     /// Those of which it got a part since [`HugePages::free_parts`] has seen them.
@@ -55,6 +57,7 @@ impl HugePages {
         HugePages {
             free: Mutex::new(Free {
                 pieces: [const { Vec::new() }; SIZES],
+                bytes_max: FREE_BYTES_MAX,
                 given_back: BTreeMap::new(),
                 unseen: BTreeSet::new(),
                 pages: Vec::new(),
@@ -64,6 +67,11 @@ impl HugePages {
 
     fn lock(&self) -> MutexGuard<'_, Free> {
         self.free.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lowers the limit on the free pieces of each size.
+    pub(crate) fn limit_free(&self, bytes: usize) {
+        self.lock().bytes_max = bytes.min(FREE_BYTES_MAX);
     }
 
     /// Returns a piece of `bytes`, one of the sizes in [`PIECE_BYTES`], aligned to its size.
@@ -93,7 +101,7 @@ impl HugePages {
     pub(crate) unsafe fn give_back(&self, piece: NonNull<u8>, bytes: usize) {
         let size = size_index(bytes);
         let mut free = self.lock();
-        if free.pieces[size].len() * bytes < FREE_BYTES_MAX {
+        if free.pieces[size].len() * bytes < free.bytes_max {
             free.pieces[size].push(Unused(piece));
             return;
         }

@@ -70,10 +70,21 @@ impl Instant {
     }
 }
 
+/// How a process does its I/O, for operators.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IoReport {
+    /// `io_uring`, `epoll` or `simulated`.
+    pub backend: String,
+    /// Why that was chosen.
+    pub reason: String,
+    /// What the process does without, such as O_DIRECT on a disk: one sentence each.
+    pub concessions: Vec<String>,
+}
+
 /// The environment of one core. Cheap to clone; `!Send`.
 #[derive(Clone)]
 pub enum Env {
-    /// A glommio executor, with our own io_uring for disks and sockets.
+    /// A thread with io_uring or epoll.
     Real(real::RealEnv),
     /// The simulator.
     #[cfg(feature = "sim")]
@@ -110,6 +121,15 @@ impl Env {
     /// How much more memory this process may use before the machine or its control group runs short, in bytes; `None` where that is unknown.
     pub fn available_memory(&self) -> Option<u64> {
         dispatch!(self, e => e.available_memory())
+    }
+
+    /// How this process does its I/O.
+    pub fn io_report(&self) -> IoReport {
+        match self {
+            Env::Real(_) => real::io_report(),
+            #[cfg(feature = "sim")]
+            Env::Sim(_) => IoReport { backend: "simulated".to_owned(), ..IoReport::default() },
+        }
     }
 
     /// A random number from the operating system, or from the seed.

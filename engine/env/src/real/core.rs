@@ -1,24 +1,22 @@
-//! One core: a named, pinned thread with a glommio executor, an io_uring, timers and wake-ups.
+//! One core: a named, pinned thread with an executor, a reactor, timers and wake-ups.
 //!
 //! What must hold:
 //! - A panic on a core ends the process: a node must not go on without one of its cores.
-//! - glommio runs the core's tasks. One of them, [`drive`], is always runnable, and runs after all others that are. It gives operations to the
-//!   ring, wakes the receivers of messages, and fires timers. If no other task has run since then, none is runnable. It sleeps in the ring
+//! - The executor runs the core's tasks. One of them, [`drive`], is always runnable, and runs after all others that are. It gives operations to the
+//!   reactor, wakes the receivers of messages, and fires timers. If no other task has run since then, none is runnable. It sleeps in the reactor
 //!   then until a completion, a timer or another core ends that. A task that another thread wakes without a [`CoreWaker`] is noticed only at
 //!   the next turn.
-//! - glommio's own reactor costs three system calls a turn, so it runs only when its preempt timer fires ([`PREEMPT_TIMER`]). It may sleep then
-//!   although tasks are runnable: if that timer has expired before the first task, its `run_task_queues` reports that nothing ran. The
-//!   `watchdog` ends such a sleep from outside.
 //! - glommio's CPU topology is not used: it knows neither affinity nor cgroups, and panics on some machines. The thread is pinned here, within
 //!   the affinity of the process, before the executor is created.
 
+use super::backend::{self, IoBackend};
+use super::executor::{Executor, Spawner};
 use super::long_slices::LongSlices;
-use super::ring::Ring;
+use super::reactor::Reactor;
 use super::timers::Timers;
 use super::{CoreWaker, RealEnv, memory, watchdog, worker};
-use crate::Env;
+use crate::{Env, core_queue};
 use futures::future::LocalBoxFuture;
-use glommio::{LocalExecutorBuilder, Placement, Task};
 use std::cell::{Cell, RefCell};
 use std::ffi::CString;
 use std::future::Future;
@@ -31,11 +29,10 @@ use std::task::Poll;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-const PREEMPT_TIMER: Duration = Duration::from_secs(1);
-/// While tasks are runnable, the ring is checked at most once in this time, because each check may be a system call. Computing tasks check it more
+/// While tasks are runnable, the reactor is checked at most once in this time, because each check may be a system call. Computing tasks check it more
 /// often ([`WORK_SLICE`]).
-const RING_CHECK_INTERVAL: Duration = Duration::from_micros(50);
-/// When tasks have run for so long since the last check of the ring, computing tasks yield, so that it is checked. A request that has just arrived
+const REACTOR_CHECK_INTERVAL: Duration = Duration::from_micros(50);
+/// When tasks have run for so long since the last check of the reactor, computing tasks yield, so that it is checked. A request that has just arrived
 /// waits for that.
 const WORK_SLICE: Duration = Duration::from_micros(25);
 /// The same for tasks that use sockets. It is longer than most requests take: one that yields waits for all others before it goes on.
@@ -44,12 +41,8 @@ const SOCKET_SLICE: Duration = Duration::from_micros(200);
 const SLEEP_MAX: Duration = Duration::from_millis(200);
 /// How long the end of a core waits for operations of its disks.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);
-/// glommio's registered I/O memory, in bytes: the smallest amount that it accepts. Its disk I/O is not used.
-const GLOMMIO_IO_MEMORY_BYTES: usize = 64 << 10;
-/// Submission entries of each of glommio's three rings.
-const GLOMMIO_RING_ENTRIES: usize = 128;
 /// How often a file is tried to be opened while no file descriptor is free.
-pub(super) const DESCRIPTOR_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+const DESCRIPTOR_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How many random numbers are read from the operating system at a time.
 const RANDOM_REFILL: usize = 64;
 
@@ -147,17 +140,8 @@ fn run_core_here(
     {
         tracing::warn!(cpu = id, "cannot pin the core to its CPU");
     }
-    let executor = LocalExecutorBuilder::new(Placement::Unbound)
-        .preempt_timer(PREEMPT_TIMER)
-        .io_memory(GLOMMIO_IO_MEMORY_BYTES)
-        .ring_depth(GLOMMIO_RING_ENTRIES)
-        .make();
-    let made = executor.map_err(io::Error::from).and_then(|executor| {
-        let ring = Ring::new(waker.eventfd()?)?;
-        Ok((executor, ring))
-    });
     // Sending fails only if the receiving thread has ended.
-    let (executor, ring) = match made {
+    let (executor, reactor) = match start_backend(waker) {
         Ok(made) => {
             let _ = report.send(Ok(()));
             made
@@ -168,7 +152,8 @@ fn run_core_here(
         }
     };
     let core = Rc::new(Core {
-        ring,
+        reactor,
+        spawner: executor.spawner(),
         timers: Timers::default(),
         waker: waker.clone(),
         tasks: Rc::default(),
@@ -177,7 +162,7 @@ fn run_core_here(
         long_slices: LongSlices::default(),
         random: RefCell::new(Vec::new()),
     });
-    executor.run(async move {
+    executor.run(waker, async move {
         let ended = Rc::new(Cell::new(None));
         let (end, env) = (ended.clone(), Env::Real(RealEnv::new(core.clone())));
         let main = main(env);
@@ -185,12 +170,26 @@ fn run_core_here(
             main.await;
             end.set(Some(Instant::now()));
         }));
-        let waker = core.waker.clone();
-        let for_watchdog = waker.clone();
-        drop(run_in_queue(async move { for_watchdog.register_executor().await }).detach());
-        run_in_queue(drive(core, ended)).await;
-        waker.retire();
+        drive(core, ended).await;
     });
+    waker.retire();
+}
+
+fn start_backend(waker: &CoreWaker) -> io::Result<(Executor, Reactor)> {
+    let choice = backend::chosen().map_err(io::Error::other)?;
+    let start = |backend| Ok((Executor::new(backend)?, Reactor::new(backend, waker.eventfd()?)?));
+    match start(choice.backend) {
+        // New kernels count rings as locked memory, for all processes of a user together. So there may be enough for some cores only.
+        Err(error) if choice.backend == IoBackend::IoUring && !choice.was_asked_for => {
+            let concession = format!(
+                "some cores use epoll, because io_uring cannot be set up for them ({error}): allow more locked memory"
+            );
+            tracing::warn!(core = waker.name(), "{concession}");
+            backend::concede(concession);
+            start(IoBackend::Epoll)
+        }
+        started => started,
+    }
 }
 
 /// See the description of the module. Ends after `ended` is set, when the operations of the disks have ended.
@@ -202,19 +201,19 @@ async fn drive(core: Rc<Core>, ended: Rc<Cell<Option<Instant>>>) {
         let mut now = Instant::now();
         core.long_slices.end_turn(now.duration_since(turn_began));
         if is_idle && core.waker.begin_sleep() {
-            core.ring.wait(core.timers.next(now).min(SLEEP_MAX));
+            core.reactor.wait(core.timers.next(now).min(SLEEP_MAX));
             core.waker.end_sleep();
             now = Instant::now();
             core.last_check.set(now);
         } else {
-            core.check_ring_if_due(now);
+            core.check_reactor_if_due(now);
         }
         turn_began = now;
         core.wake_receivers();
         core.timers.fire(now);
         if let Some(since) = ended.get() {
             core.tasks.drop_all();
-            if !core.ring.is_busy() || since.elapsed() > DRAIN_LIMIT {
+            if !core.reactor.is_busy() || since.elapsed() > DRAIN_LIMIT {
                 return;
             }
         }
@@ -239,16 +238,7 @@ async fn yield_once() {
     .await;
 }
 
-/// Queues a task after those that are runnable. glommio's `spawn_local` would run it at once, inside its caller, which may have borrowed
-/// something.
-fn run_in_queue(task: impl Future<Output = ()> + 'static) -> Task<()> {
-    match glommio::spawn_local_into(task, glommio::TaskQueueHandle::default()) {
-        Ok(task) => task,
-        Err(error) => unreachable!("the default task queue always exists: {error}"),
-    }
-}
-
-/// The tasks of one core. When its executor ends, glommio never drops the remaining tasks, and the files that they have open would stay open in
+/// The tasks of one core. An executor that ends never drops the remaining tasks, and the files that they have open would stay open in
 /// a process that goes on.
 #[derive(Default)]
 struct Tasks {
@@ -301,18 +291,19 @@ impl Tasks {
 }
 
 /// Whether the process, or the machine, has too many open files.
-pub(super) fn lacks_descriptor(error: &io::Error) -> bool {
+fn lacks_descriptor(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// The state of one core that its modules share.
 pub(super) struct Core {
-    pub(super) ring: Rc<Ring>,
+    pub(super) reactor: Reactor,
+    spawner: Spawner,
     pub(super) timers: Timers,
     pub(super) long_slices: LongSlices,
     waker: Arc<CoreWaker>,
     tasks: Rc<Tasks>,
-    /// When the ring was checked last.
+    /// When the reactor was checked last.
     last_check: Cell<Instant>,
     /// The poll, counted by [`Tasks::polled`], in which a time slice was used up last.
     slice_ended_in: Cell<Option<u64>>,
@@ -325,7 +316,7 @@ impl Core {
     pub(super) fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
         let tasks = self.tasks.clone();
         let (at, slot) = tasks.add(task);
-        let task = run_in_queue(async move {
+        self.spawner.spawn(async move {
             std::future::poll_fn(|cx| {
                 tasks.polled.set(tasks.polled.get().wrapping_add(1));
                 match &mut *slot.borrow_mut() {
@@ -336,7 +327,6 @@ impl Core {
             .await;
             tasks.remove(at);
         });
-        drop(task.detach());
     }
 
     /// Wakes this core from any thread.
@@ -365,7 +355,7 @@ impl Core {
     pub(super) async fn open(&self, path: CString, flags: i32) -> io::Result<OwnedFd> {
         let mut has_waited = false;
         loop {
-            match self.ring.open(path.clone(), flags).await {
+            match self.reactor.open(path.clone(), flags).await {
                 Err(error) if lacks_descriptor(&error) => {
                     if !std::mem::replace(&mut has_waited, true) {
                         tracing::warn!(%error, path = %path.to_string_lossy(), "a file cannot be opened yet: raise LimitNOFILE");
@@ -377,6 +367,32 @@ impl Core {
         }
     }
 
+    /// For rare system calls that io_uring does not have. They have a thread of their own, because a failing disk may take long to answer. While no
+    /// thread or file descriptor is free, it waits: that says nothing about the disk.
+    pub(super) async fn on_thread<T: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> io::Result<T> + Clone + Send + 'static,
+    ) -> io::Result<T> {
+        loop {
+            let (sender, answer) = core_queue(1, self.waker());
+            let call = call.clone();
+            let thread = std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
+                // The only message of its queue always has space.
+                let _ = sender.send(call());
+            });
+            let answer = match thread {
+                Ok(_) => answer.recv().await,
+                Err(error) => Err(error),
+            };
+            match answer {
+                Err(error) if lacks_descriptor(&error) || error.kind() == io::ErrorKind::WouldBlock => {
+                    self.timers.sleep(DESCRIPTOR_RETRY_INTERVAL).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
     /// Wakes the receivers of messages if another core has woken this one. Many functions call this, so that a busy core notices messages without
     /// a system call.
     pub(super) fn wake_receivers(&self) -> bool {
@@ -384,14 +400,14 @@ impl Core {
     }
 
     /// Gives the kernel the operations that are queued, and wakes the tasks whose operations have ended.
-    pub(super) fn check_ring(&self) {
-        self.ring.submit_and_reap();
+    pub(super) fn check_reactor(&self) {
+        self.reactor.submit_and_reap();
         self.last_check.set(Instant::now());
     }
 
-    fn check_ring_if_due(&self, now: Instant) {
-        if now.duration_since(self.last_check.get()) >= RING_CHECK_INTERVAL {
-            self.check_ring();
+    fn check_reactor_if_due(&self, now: Instant) {
+        if now.duration_since(self.last_check.get()) >= REACTOR_CHECK_INTERVAL {
+            self.check_reactor();
         }
     }
 
@@ -405,7 +421,7 @@ impl Core {
         }
     }
 
-    /// The same for a computing task. It checks the ring first: otherwise it would be queued before the requests that have arrived meanwhile, and they
+    /// The same for a computing task. It checks the reactor first: otherwise it would be queued before the requests that have arrived meanwhile, and they
     /// would wait for its next slice, too.
     ///
     /// The slice stays used up until the task returns to the executor. A task may poll many futures, and goes on with the others when one yields.
@@ -417,17 +433,17 @@ impl Core {
         let this_poll = Some(self.tasks.polled.get());
         if self.slice_ended_in.get() != this_poll && self.last_check.get().elapsed() >= WORK_SLICE {
             self.slice_ended_in.set(this_poll);
-            self.check_ring();
+            self.check_reactor();
         }
         if self.wake_receivers() || self.slice_ended_in.get() == this_poll {
             yield_once().await;
         }
     }
 
-    /// Lets every runnable task run, also those whose operations have ended before the ring was due to be checked.
+    /// Lets every runnable task run, also those whose operations have ended before the reactor was due to be checked.
     pub(super) async fn yield_now(&self) {
         self.wake_receivers();
-        self.check_ring_if_due(Instant::now());
+        self.check_reactor_if_due(Instant::now());
         yield_once().await;
     }
 
@@ -436,12 +452,12 @@ impl Core {
         if self.tasks.run_others().await {
             return false;
         }
-        self.check_ring();
-        if self.ring.is_busy() {
-            // Operations that would block are left to threads of the kernel, which may share this CPU. Beside a core that never sleeps, they
+        self.check_reactor();
+        if self.reactor.is_busy() {
+            // Operations that would block are left to other threads, which may share this CPU. Beside a core that never sleeps, they
             // could wait for the end of its time slice.
             std::thread::yield_now();
-            self.check_ring();
+            self.check_reactor();
         }
         self.wake_receivers();
         !self.tasks.run_others().await

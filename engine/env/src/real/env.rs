@@ -1,13 +1,13 @@
 //! The environment of a real core.
 
-use super::core::{Core, DESCRIPTOR_RETRY_INTERVAL, lacks_descriptor};
+use super::core::Core;
+use super::disk_call::{QueueId, ReadBuffer};
 use super::disk_health;
 use super::faults::faults_of;
 use super::file::{RealFile, c_path, is_transient};
 use super::file_lock;
 use super::kernel;
 use super::memory;
-use super::ring::{QueueId, ReadBuffer};
 use super::tcp::{RealListener, RealStream};
 use super::worker;
 use crate::{
@@ -95,7 +95,7 @@ impl RealEnv {
 
     pub(crate) async fn start_disk_io(&self) {
         self.core.yield_now().await;
-        self.core.check_ring();
+        self.core.check_reactor();
     }
 
     pub(crate) fn waker(&self) -> Arc<dyn WakeCore> {
@@ -129,7 +129,7 @@ impl RealEnv {
         let mut missing: Vec<PathBuf> = vec![path.to_owned()];
         let mut has_parent = false;
         while let Some(next) = missing.last() {
-            match self.core.ring.make_dir(c_path(next)?).await {
+            match self.core.reactor.make_dir(c_path(next)?).await {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists && next.is_dir() => {}
                 // A parent may exist and still refuse new names in this way: a mounted directory that was removed.
@@ -151,31 +151,13 @@ impl RealEnv {
         Ok(())
     }
 
-    /// Asks a disk by system calls that io_uring does not have. They have a thread of their own, because a failing disk may take long to answer. While
-    /// no thread or file descriptor is free, it waits: that says nothing about the disk.
     async fn ask_disk<T: Send + 'static>(
         &self,
         path: &Path,
         ask: fn(&Path) -> io::Result<T>,
     ) -> io::Result<T> {
-        loop {
-            let (sender, answer) = core_queue(1, self.core.waker());
-            let path = path.to_owned();
-            let thread = std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
-                // The only message of its queue always has space.
-                let _ = sender.send(ask(&path));
-            });
-            let answer = match thread {
-                Ok(_) => answer.recv().await,
-                Err(error) => Err(error),
-            };
-            match answer {
-                Err(error) if lacks_descriptor(&error) || error.kind() == io::ErrorKind::WouldBlock => {
-                    self.core.timers.sleep(DESCRIPTOR_RETRY_INTERVAL).await;
-                }
-                answer => return answer,
-            }
-        }
+        let path = path.to_owned();
+        self.core.on_thread(move || ask(&path)).await
     }
 
     pub(crate) async fn list_dir(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -183,25 +165,25 @@ impl RealEnv {
     }
 
     pub(crate) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.core.ring.rename(c_path(from)?, c_path(to)?).await
+        self.core.reactor.rename(c_path(from)?, c_path(to)?).await
     }
 
     pub(crate) async fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.core.ring.unlink(c_path(path)?).await
+        self.core.reactor.unlink(c_path(path)?).await
     }
 
     pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let directory = self.core.open(c_path(path)?, libc::O_RDONLY | libc::O_DIRECTORY).await?;
-        self.core.ring.sync_all(QueueId::NAMES, &Rc::new(directory)).await
+        self.core.reactor.sync_all(QueueId::NAMES, &Arc::new(directory)).await
     }
 
     pub(crate) async fn read_file(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let ring = &self.core.ring;
-        let file = Rc::new(self.core.open(c_path(path)?, libc::O_RDONLY).await?);
+        let reactor = &self.core.reactor;
+        let file = Arc::new(self.core.open(c_path(path)?, libc::O_RDONLY).await?);
         let mut content = Vec::new();
         loop {
             let (buffer, piece) = (ReadBuffer::new(SMALL_READ_BYTES), (0, SMALL_READ_BYTES));
-            let read = ring.read(QueueId::NAMES, &file, &buffer, piece, content.len() as u64).await;
+            let read = reactor.read(QueueId::NAMES, &file, &buffer, piece, content.len() as u64).await;
             match read {
                 Ok(0) => return Ok(content),
                 Ok(read) => content.extend_from_slice(&buffer.into_filled()[..read]),
@@ -222,19 +204,19 @@ impl RealEnv {
         let temporary = path.with_file_name(temporary);
         let written = async {
             let flags = libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC;
-            let file = Rc::new(self.core.open(c_path(&temporary)?, flags).await?);
+            let file = Arc::new(self.core.open(c_path(&temporary)?, flags).await?);
             let content = AlignedBuf::padded_copy(content).freeze().slice(0..content.len());
             let mut done = 0;
             while done < content.len() {
                 let rest = content.slice(done..content.len());
                 let mode = WriteMode::Unflushed;
-                let written = self.core.ring.write(QueueId::NAMES, &file, rest, done as u64, mode).await?;
+                let written = self.core.reactor.write(QueueId::NAMES, &file, rest, done as u64, mode).await?;
                 if written == 0 {
                     return Err(io::ErrorKind::WriteZero.into());
                 }
                 done += written;
             }
-            self.core.ring.sync_all(QueueId::NAMES, &file).await?;
+            self.core.reactor.sync_all(QueueId::NAMES, &file).await?;
             self.rename(&temporary, path).await
         }
         .await;
@@ -247,7 +229,7 @@ impl RealEnv {
     }
 
     pub(crate) async fn disk_space(&self, path: &Path) -> io::Result<DiskSpace> {
-        let space = self.ask_disk(path, |path| kernel::space(&c_path(path)?)).await?;
+        let space = self.ask_disk(path, space_of).await?;
         let free_bytes = if faults_of(path).full { 0 } else { space.free_bytes };
         Ok(DiskSpace { free_bytes, ..space })
     }
@@ -275,6 +257,16 @@ impl RealEnv {
     pub(crate) fn attach(&self, socket: OwnedFd) -> Stream {
         Stream::Real(RealStream::new(&self.core, socket))
     }
+}
+
+/// File systems in memory that have no limit report a size of zero.
+fn space_of(path: &Path) -> io::Result<DiskSpace> {
+    let space = kernel::space(&c_path(path)?)?;
+    if space.total_bytes > 0 {
+        return Ok(space);
+    }
+    let total_bytes = kernel::memory_bytes();
+    Ok(DiskSpace { free_bytes: memory::available().unwrap_or(0).min(total_bytes), total_bytes })
 }
 
 /// The names in a directory, sorted.

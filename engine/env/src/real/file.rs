@@ -1,8 +1,9 @@
-//! Files that are read and written through the core's ring.
+//! Files that are read and written through the core's reactor.
 
 use super::core::Core;
+use super::disk_call::{FileStatus, QueueId, ReadBuffer};
 use super::faults::FaultInjector;
-use super::ring::{FileStatus, PIECE_BYTES_MAX, QueueId, ReadBuffer};
+use super::file_fallbacks::{self, BufferedFlushes};
 use crate::cpu_cache;
 use crate::{ALIGNMENT, AlignedBuf, AlignedBytes, Fault, OpenMode, WriteMode};
 use futures::future::{join_all, try_join_all};
@@ -14,8 +15,12 @@ use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+/// Longest single I/O. Longer ones delay others, and have made old kernels hang.
+const PIECE_BYTES_MAX: usize = 1 << 20;
+const _: () = assert!(PIECE_BYTES_MAX.is_multiple_of(ALIGNMENT));
 
 /// How long opening a file waits for a killed process that still writes to it.
 const PREVIOUS_PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,8 +36,10 @@ pub struct RealFile {
 struct OpenFile {
     core: Rc<Core>,
     /// `None` only while it is being dropped. Operations in the kernel have a reference, too.
-    descriptor: Option<Rc<OwnedFd>>,
+    descriptor: Option<Arc<OwnedFd>>,
     queue: QueueId,
+    /// `None` with O_DIRECT.
+    buffered: Option<Rc<BufferedFlushes>>,
     injector: Option<FaultInjector>,
     _open: OpenHandle,
 }
@@ -40,8 +47,8 @@ struct OpenFile {
 impl Drop for OpenFile {
     fn drop(&mut self) {
         // An abandoned operation may have another reference. It closes the file then.
-        if let Some(descriptor) = self.descriptor.take().and_then(Rc::into_inner) {
-            self.core.ring.close(descriptor);
+        if let Some(descriptor) = self.descriptor.take().and_then(Arc::into_inner) {
+            self.core.reactor.close(descriptor);
         }
     }
 }
@@ -50,26 +57,27 @@ impl RealFile {
     pub(super) async fn open(core: &Rc<Core>, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
         let name = c_path(path)?;
         let (descriptor, direct) = open_direct(core, &name, mode).await?;
-        if !direct {
-            tracing::warn!(path = %path.display(), "the file system does not support O_DIRECT: I/O goes through the page cache");
-        }
         let handle = wait_for_previous_process(core, &descriptor).await?;
-        let descriptor = Rc::new(descriptor);
-        let status = core.ring.status(QueueId::NAMES, &descriptor).await?;
-        let queue = core.ring.queue_of(status.device);
+        let descriptor = Arc::new(descriptor);
+        if !direct && mode == OpenMode::Existing {
+            file_fallbacks::empty_cache(core, &descriptor).await?;
+        }
+        let status = core.reactor.status(QueueId::NAMES, &descriptor).await?;
+        let queue = core.reactor.queue_of(status.device);
         let injector = FaultInjector::new(core, path);
         Ok(RealFile {
             open: Rc::new(OpenFile {
                 core: core.clone(),
                 descriptor: Some(descriptor),
                 queue,
+                buffered: (!direct).then(Rc::default),
                 injector,
                 _open: handle,
             }),
         })
     }
 
-    fn descriptor(&self) -> &Rc<OwnedFd> {
+    fn descriptor(&self) -> &Arc<OwnedFd> {
         match &self.open.descriptor {
             Some(descriptor) => descriptor,
             None => unreachable!("only the last drop takes the descriptor"),
@@ -103,13 +111,13 @@ impl RealFile {
 
     /// Reads `piece` of the buffer, whose start corresponds to `offset` in the file. A short read is continued. If one returns less than a page,
     /// the file ends there.
-    async fn read_piece(&self, buffer: &Rc<ReadBuffer>, offset: u64, piece: Range<usize>) -> io::Result<()> {
+    async fn read_piece(&self, buffer: &Arc<ReadBuffer>, offset: u64, piece: Range<usize>) -> io::Result<()> {
         let mut done = piece.start;
         while done < piece.end {
             let at = offset + done as u64;
-            let ring = &self.open.core.ring;
+            let reactor = &self.open.core.reactor;
             let read =
-                match ring.read(self.open.queue, self.descriptor(), buffer, (done, piece.end), at).await {
+                match reactor.read(self.open.queue, self.descriptor(), buffer, (done, piece.end), at).await {
                     Err(error) if is_transient(&error) => continue,
                     other => other?,
                 };
@@ -153,7 +161,7 @@ impl RealFile {
 
     async fn write_all(&self, offset: u64, data: AlignedBytes, mode: WriteMode) -> io::Result<()> {
         self.open.core.wake_receivers();
-        if data.len() <= PIECE_BYTES_MAX {
+        if data.len() <= PIECE_BYTES_MAX && self.open.buffered.is_none() {
             return self.write_piece(offset, data, mode).await;
         }
         // One flush after all pieces is cheaper than one in each.
@@ -169,9 +177,9 @@ impl RealFile {
 
     async fn write_piece(&self, mut offset: u64, mut data: AlignedBytes, mode: WriteMode) -> io::Result<()> {
         while !data.is_empty() {
-            let ring = &self.open.core.ring;
+            let reactor = &self.open.core.reactor;
             let written =
-                match ring.write(self.open.queue, self.descriptor(), data.clone(), offset, mode).await {
+                match reactor.write(self.open.queue, self.descriptor(), data.clone(), offset, mode).await {
                     Err(error) if is_transient(&error) => continue,
                     other => other?,
                 };
@@ -201,8 +209,11 @@ impl RealFile {
 
     async fn flush(&self) -> io::Result<()> {
         self.open.core.wake_receivers();
+        if let Some(buffered) = &self.open.buffered {
+            return buffered.flush(&self.open.core, self.open.queue, self.descriptor()).await;
+        }
         // Never retried, whatever the error: after a failed flush the kernel does not know any more what was unflushed.
-        self.open.core.ring.sync_data(self.open.queue, self.descriptor()).await
+        self.open.core.reactor.sync_data(self.open.queue, self.descriptor()).await
     }
 
     /// Fails if the file would have to grow up to `end` on a disk that is full by an injected fault.
@@ -216,7 +227,12 @@ impl RealFile {
 
     pub(crate) async fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
         self.check_space(offset + len).await?;
-        self.fallocate(offset, len, 0).await
+        match self.fallocate(offset, len, 0).await {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                Box::pin(file_fallbacks::extend(&self.open.core, self.descriptor(), offset + len)).await
+            }
+            allocated => allocated,
+        }
     }
 
     pub(crate) async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
@@ -229,7 +245,13 @@ impl RealFile {
         }
         self.open.core.wake_receivers();
         loop {
-            match self.open.core.ring.fallocate(self.open.queue, self.descriptor(), offset, len, mode).await {
+            match self
+                .open
+                .core
+                .reactor
+                .fallocate(self.open.queue, self.descriptor(), offset, len, mode)
+                .await
+            {
                 Err(error) if is_transient(&error) => {}
                 other => return other,
             }
@@ -237,7 +259,8 @@ impl RealFile {
     }
 
     pub(crate) async fn size(&self) -> io::Result<u64> {
-        let FileStatus { size, .. } = self.open.core.ring.status(self.open.queue, self.descriptor()).await?;
+        let FileStatus { size, .. } =
+            self.open.core.reactor.status(self.open.queue, self.descriptor()).await?;
         Ok(size)
     }
 }

@@ -10,7 +10,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, OwnedFd};
 
-/// A counter whose changes a ring can wait for.
+/// A counter whose changes a reactor can wait for.
 pub(super) fn eventfd() -> io::Result<OwnedFd> {
     Ok(rustix::event::eventfd(0, rustix::event::EventfdFlags::CLOEXEC)?)
 }
@@ -26,6 +26,24 @@ pub(super) fn space(path: &CStr) -> io::Result<DiskSpace> {
         free_bytes: space.f_bavail.saturating_mul(space.f_frsize),
         total_bytes: space.f_blocks.saturating_mul(space.f_frsize),
     })
+}
+
+/// Leaves all signals that can be blocked to other threads.
+pub(super) fn block_signals() {
+    let mut all = MaybeUninit::<libc::sigset_t>::zeroed();
+    // SAFETY: the set lives for both calls, which cannot fail with these arguments.
+    unsafe {
+        libc::sigfillset(all.as_mut_ptr());
+        libc::pthread_sigmask(libc::SIG_BLOCK, all.as_ptr(), std::ptr::null_mut());
+    }
+}
+
+/// The memory of the machine.
+pub(super) fn memory_bytes() -> u64 {
+    // SAFETY: calls without pointers.
+    let [pages, page_bytes] =
+        [libc::_SC_PHYS_PAGES, libc::_SC_PAGESIZE].map(|name| unsafe { libc::sysconf(name) });
+    u64::try_from(pages.saturating_mul(page_bytes)).unwrap_or(0)
 }
 
 /// Makes a TCP socket drop packets that arrive with a smaller time to live (IPv6: hop limit) than `least`; 0 keeps all.

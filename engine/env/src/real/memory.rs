@@ -35,11 +35,28 @@ pub(super) fn available() -> Option<u64> {
     available_below(Path::new("/"))
 }
 
+/// The memory of the machine, or the lowest limit of a control group that this process is in, in bytes; `None` where the kernel does not report it.
+pub fn memory_limit() -> Option<u64> {
+    limit_below(Path::new("/"))
+}
+
 fn available_below(root: &Path) -> Option<u64> {
+    least(root, "MemAvailable:", left)
+}
+
+fn limit_below(root: &Path) -> Option<u64> {
+    least(root, "MemTotal:", limit)
+}
+
+/// Reads an amount of memory from the directory of a group; `None` where it has no limit.
+type Amount = fn(&Path, &Files) -> Option<u64>;
+
+/// The smallest of a field of /proc/meminfo and the amounts of all groups.
+fn least(root: &Path, name: &str, amount: Amount) -> Option<u64> {
     let meminfo = fs::read_to_string(root.join("proc/meminfo")).ok()?;
-    let of_machine = field(&meminfo, "MemAvailable:")? * 1024;
+    let of_machine = field(&meminfo, name)? * 1024;
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    groups.lines().filter_map(|line| of_group(root, line)).chain([of_machine]).min()
+    groups.lines().filter_map(|line| of_group(root, line, amount)).chain([of_machine]).min()
 }
 
 /// The files of one version of control groups.
@@ -61,9 +78,9 @@ const VERSION_2: Files = Files {
     page_cache: ["inactive_file", "active_file"],
 };
 
-/// The smallest amount that a group or one of its parents has left; `None` where they have no limit. `line` is one of /proc/self/cgroup, such
+/// The smallest amount of a group and its parents; `None` where they have no limit. `line` is one of /proc/self/cgroup, such
 /// as `0::/system.slice/bucketsd.service` or `4:memory:/docker/1f2e`.
-fn of_group(root: &Path, line: &str) -> Option<u64> {
+fn of_group(root: &Path, line: &str, amount: Amount) -> Option<u64> {
     let mut parts = line.splitn(3, ':').skip(1);
     let (controllers, path) = (parts.next()?, parts.next()?);
     let (files, mount) = match controllers {
@@ -76,15 +93,22 @@ fn of_group(root: &Path, line: &str) -> Option<u64> {
     let group = mount.join(path.trim_start_matches('/'));
     // In a container the path may be the one outside of it. The mount itself is the container's group then.
     let groups = group.ancestors().take_while(|group| group.starts_with(&mount));
-    groups.filter_map(|group| left(group, &files)).min()
+    groups.filter_map(|group| amount(group, &files)).min()
+}
+
+fn number(group: &Path, name: &str) -> Option<u64> {
+    fs::read_to_string(group.join(name)).ok()?.trim().parse().ok()
+}
+
+fn limit(group: &Path, files: &Files) -> Option<u64> {
+    files.limits.iter().filter_map(|name| number(group, name)).min()
 }
 
 fn left(group: &Path, files: &Files) -> Option<u64> {
-    let number = |name: &str| fs::read_to_string(group.join(name)).ok()?.trim().parse::<u64>().ok();
-    let limit = files.limits.iter().filter_map(|name| number(name)).min()?;
+    let limit = limit(group, files)?;
     let stat = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
     let page_cache: u64 = files.page_cache.iter().filter_map(|name| field(&stat, name)).sum();
-    Some(limit.saturating_sub(number(files.usage)?.saturating_sub(page_cache)))
+    Some(limit.saturating_sub(number(group, files.usage)?.saturating_sub(page_cache)))
 }
 
 /// The number after a name.
@@ -100,13 +124,17 @@ mod tests {
     use super::*;
 
     fn available_with(files: &[(&str, &str)]) -> Option<u64> {
+        available_below(root_with(files).path())
+    }
+
+    fn root_with(files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in files {
             let path = root.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        available_below(root.path())
+        root
     }
 
     const MEMINFO: (&str, &str) =
@@ -127,6 +155,8 @@ mod tests {
             ("sys/fs/cgroup/system.slice/memory.stat", "anon 7\ninactive_file 20000\nactive_file 10000\n"),
         ];
         assert_eq!(available_with(&version_2), Some(330_000));
+        assert_eq!(limit_below(root_with(&version_2).path()), Some(400_000));
+        assert_eq!(limit_below(root_with(&[MEMINFO]).path()), Some(9000 << 10));
         let version_1 = [
             MEMINFO,
             ("proc/self/cgroup", "5:cpu,cpuacct:/x\n4:memory:/docker/1f2e\n0::/\n"),

@@ -1,16 +1,21 @@
-//! The real environment: a glommio executor for each core, and in it our own io_uring for disks, sockets and sleeping.
+//! The real environment: each core has an `executor` for its tasks, and a `reactor` for disks, sockets and sleeping.
 //!
-//! glommio 0.9 runs the tasks. Each of its problems is solved in one place:
+//! | `backend` | tasks | disks | sockets and sleeping |
+//! |---|---|---|---|
+//! | io_uring | glommio | `ring` | `ring` |
+//! | epoll | a queue | `disk_threads` | `epoll` |
+//!
+//! Each problem of glommio 0.9 is solved in one place:
 //!
 //! | problem | solved in |
 //! |---|---|
 //! | every turn of its reactor sets two timers with three system calls; a sleep and a wake-up take eight | `core::drive`: tasks run without turns |
 //! | it checks no socket or timer while tasks are runnable | `core::drive` |
-//! | it sleeps while tasks are runnable | `core`: a long preempt timer; `watchdog` wakes it from outside |
+//! | it sleeps while tasks are runnable | `executor`: a long preempt timer; `watchdog` wakes it from outside |
 //! | it reads the online CPUs, not the affinity, and panics on unusual topologies | `core`: pins the thread itself |
-//! | `spawn_local` runs the task at once, inside its caller | `core::spawn` |
+//! | `spawn_local` runs the task at once, inside its caller | `executor` |
 //! | it wakes another core only if that one sleeps | `waker`: our own eventfd, and a check in many calls of `Env` |
-//! | it panics or exits where io_uring is blocked; it needs 512 KiB of memlock | `preflight`, before any executor |
+//! | it panics or exits where io_uring is blocked; it needs 512 KiB of memlock | `backend`, before any executor |
 //! | a dropped `accept` leaks its socket; a listener shared by executors blocks | not used: `tcp` |
 //! | its disk files (see below) | not used |
 //!
@@ -23,18 +28,26 @@
 //! - look up the device in sysfs when a file is opened, synchronously and always as minor 0, and panic if that is a partition;
 //! - sometimes report short writes as success, use paths for stat, and rename and remove files in a pool with a single thread.
 
+mod backend;
 mod core;
+mod disk_call;
 mod disk_health;
+mod disk_threads;
 mod env;
+mod epoll;
+mod executor;
 mod faults;
 mod file;
+mod file_fallbacks;
 mod file_lock;
 mod kernel;
 mod long_slices;
 mod memory;
 mod preflight;
+mod reactor;
 mod ring;
 mod samples;
+mod start_error;
 mod tcp;
 mod timers;
 mod waker;
@@ -42,12 +55,15 @@ mod watchdog;
 mod worker;
 
 pub use self::core::{CoreHandle, CoreOptions, run_core, usable_cpus};
+pub use backend::{IoSetting, choose_io, io_report};
 pub use env::RealEnv;
 pub use faults::set_disk_faults;
 pub use file::RealFile;
 pub use file_lock::try_lock;
-pub use preflight::{StartError, Warning, preflight, preflight_disk};
+pub use memory::memory_limit;
+pub use preflight::{Warning, preflight, preflight_disk};
 pub use samples::{Registers, Sample, sample_threads};
+pub use start_error::StartError;
 pub use tcp::{RealListener, RealReadHalf, RealStream, RealWriteHalf};
 pub use waker::CoreWaker;
 pub use watchdog::on_stall;

@@ -13,7 +13,8 @@
     reason = "submission entries have raw pointers; each operation keeps its memory alive"
 )]
 
-use crate::{ALIGNMENT, AlignedBuf, AlignedBytes, WriteMode};
+use super::disk_call::{FileStatus, QueueId, ReadBuffer, failed_flush};
+use crate::{AlignedBytes, WriteMode};
 use io_uring::{IoUring, cqueue, opcode, squeue, types};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -23,11 +24,12 @@ use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// Limit on operations of one device in the kernel.
-pub(super) const IN_FLIGHT_PER_DEVICE_MAX: u32 = 128;
+const IN_FLIGHT_PER_DEVICE_MAX: u32 = 128;
 /// Submission entries. More operations at once take a second system call.
 const SUBMISSION_ENTRIES: u32 = 256;
 /// Limit on the kernel's threads for operations that would block: flushes, opens, renames. They are started when needed. Each operation of a
@@ -38,13 +40,7 @@ const COMPLETION_ENTRIES: u32 = 4096;
 
 const _: () = assert!(COMPLETION_ENTRIES >= 8 * IN_FLIGHT_PER_DEVICE_MAX);
 
-/// The index of a queue of operations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct QueueId(u32);
-
 impl QueueId {
-    /// Operations on names (open, rename, remove), whose device is not known before they end.
-    pub(super) const NAMES: QueueId = QueueId(0);
     /// Waits for sockets, which are not limited.
     const SOCKETS: QueueId = QueueId(1);
     /// The first queue of a device.
@@ -54,18 +50,18 @@ impl QueueId {
 /// The memory and descriptors of an operation, which must live until the kernel has completed it.
 pub(super) enum Resources {
     Read {
-        _file: Rc<OwnedFd>,
-        _buffer: Rc<ReadBuffer>,
+        _file: Arc<OwnedFd>,
+        _buffer: Arc<ReadBuffer>,
     },
     Write {
-        _file: Rc<OwnedFd>,
+        _file: Arc<OwnedFd>,
         _data: AlignedBytes,
     },
     File {
-        _file: Rc<OwnedFd>,
+        _file: Arc<OwnedFd>,
     },
     Status {
-        _file: Rc<OwnedFd>,
+        _file: Arc<OwnedFd>,
         status: Box<libc::statx>,
     },
     Open {
@@ -83,28 +79,6 @@ pub(super) enum Resources {
         file: OwnedFd,
     },
     Nothing,
-}
-
-/// A buffer that the kernel fills, shared by the pieces of one read. Its bytes are accessible only after [`ReadBuffer::into_filled`], which
-/// requires that all pieces are complete.
-pub(super) struct ReadBuffer {
-    buffer: AlignedBuf,
-    base: *mut u8,
-}
-
-impl ReadBuffer {
-    pub(super) fn new(len: usize) -> Rc<ReadBuffer> {
-        let mut buffer = AlignedBuf::with_len(len);
-        let base = buffer.as_mut_ptr();
-        Rc::new(ReadBuffer { buffer, base })
-    }
-
-    pub(super) fn into_filled(self: Rc<Self>) -> AlignedBuf {
-        match Rc::try_unwrap(self) {
-            Ok(whole) => whole.buffer,
-            Err(_) => unreachable!("a piece of a complete read is still in the kernel"),
-        }
-    }
 }
 
 /// Who waits for the completion.
@@ -249,14 +223,12 @@ impl Ring {
     pub(super) async fn read(
         self: &Rc<Self>,
         queue: QueueId,
-        file: &Rc<OwnedFd>,
-        buffer: &Rc<ReadBuffer>,
+        file: &Arc<OwnedFd>,
+        buffer: &Arc<ReadBuffer>,
         (start, end): (usize, usize),
         offset: u64,
     ) -> io::Result<usize> {
-        assert!(start < end && end <= buffer.buffer.len());
-        // SAFETY: `start` is within the allocation (asserted above).
-        let pointer = unsafe { buffer.base.add(start) };
+        let pointer = buffer.start_of(start..end);
         let entry = opcode::Read::new(types::Fd(file.as_raw_fd()), pointer, (end - start) as u32)
             .offset(offset)
             .build();
@@ -272,7 +244,7 @@ impl Ring {
     pub(super) async fn write(
         self: &Rc<Self>,
         queue: QueueId,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
         data: AlignedBytes,
         offset: u64,
         mode: WriteMode,
@@ -296,22 +268,21 @@ impl Ring {
         let (results, _) = unsafe { self.start_entries(queue, entries, resources) }.await;
         let written = results.first()? as usize;
         if written == len {
-            // After a short write the flush was cancelled, and the continuation flushes. The error is made permanent here, because a failed flush must
-            // not be retried.
-            results.then().map_err(|error| io::Error::other(format!("the flush failed: {error}")))?;
+            // After a short write the flush was cancelled, and the continuation flushes.
+            results.then().map_err(failed_flush)?;
         }
         Ok(written)
     }
 
     /// fdatasync.
-    pub(super) async fn sync_data(self: &Rc<Self>, queue: QueueId, file: &Rc<OwnedFd>) -> io::Result<()> {
+    pub(super) async fn sync_data(self: &Rc<Self>, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<()> {
         let entry =
             opcode::Fsync::new(types::Fd(file.as_raw_fd())).flags(types::FsyncFlags::DATASYNC).build();
         self.on_file(queue, entry, file).await
     }
 
     /// fsync, for directories, whose entries are not "data" in the sense of fdatasync.
-    pub(super) async fn sync_all(self: &Rc<Self>, queue: QueueId, file: &Rc<OwnedFd>) -> io::Result<()> {
+    pub(super) async fn sync_all(self: &Rc<Self>, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<()> {
         let entry = opcode::Fsync::new(types::Fd(file.as_raw_fd())).build();
         self.on_file(queue, entry, file).await
     }
@@ -320,7 +291,7 @@ impl Ring {
     pub(super) async fn fallocate(
         self: &Rc<Self>,
         queue: QueueId,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
         offset: u64,
         len: u64,
         mode: i32,
@@ -334,7 +305,7 @@ impl Ring {
         self: &Rc<Self>,
         queue: QueueId,
         entry: squeue::Entry,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
     ) -> io::Result<()> {
         // SAFETY: these entries have no pointers; the descriptor is kept alive.
         let (result, _) = unsafe { self.start(queue, entry, Resources::File { _file: file.clone() }) }.await;
@@ -345,7 +316,7 @@ impl Ring {
     pub(super) async fn status(
         self: &Rc<Self>,
         queue: QueueId,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
     ) -> io::Result<FileStatus> {
         // SAFETY: `statx` is plain integers, for which zero is a value.
         let mut status: Box<libc::statx> = Box::new(unsafe { std::mem::zeroed() });
@@ -359,10 +330,9 @@ impl Ring {
         let (result, resources) = unsafe { self.start(queue, entry, resources) }.await;
         result?;
         match resources {
-            Resources::Status { status, .. } => Ok(FileStatus {
-                size: status.stx_size,
-                device: u64::from(status.stx_dev_major) << 32 | u64::from(status.stx_dev_minor),
-            }),
+            Resources::Status { status, .. } => {
+                Ok(FileStatus::new(status.stx_size, status.stx_dev_major, status.stx_dev_minor))
+            }
             _ => unreachable!("an operation returns the resources that it was started with"),
         }
     }
@@ -738,13 +708,6 @@ impl Drop for Ring {
     }
 }
 
-/// Size and device of an open file.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct FileStatus {
-    pub(super) size: u64,
-    pub(super) device: u64,
-}
-
 /// Waits until an operation is complete.
 struct Completion {
     ring: Rc<Ring>,
@@ -834,10 +797,6 @@ fn flush_by(device: u64) -> FlushBy {
         _ => FlushBy::WriteThrough,
     }
 }
-
-/// Longest single I/O. Longer ones delay others, and have made old kernels hang.
-pub(super) const PIECE_BYTES_MAX: usize = 1 << 20;
-const _: () = assert!(PIECE_BYTES_MAX.is_multiple_of(ALIGNMENT));
 
 #[cfg(test)]
 mod tests {
@@ -932,7 +891,7 @@ mod tests {
         let open = |_| Box::pin(ring.open(name.clone(), libc::O_WRONLY | libc::O_CREAT));
         let mut hanging: Vec<_> = (0..IN_FLIGHT_PER_DEVICE_MAX).map(open).collect();
         assert!(hanging.iter_mut().all(|open| open.as_mut().now_or_never().is_none()));
-        let file = Rc::new(OwnedFd::from(tempfile::tempfile().unwrap()));
+        let file = Arc::new(OwnedFd::from(tempfile::tempfile().unwrap()));
         let mut flush = pin!(ring.sync_data(ring.queue_of(0), &file));
         let is_flushed = holds_soon(&ring, || flush.as_mut().now_or_never().is_some());
 

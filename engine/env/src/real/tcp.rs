@@ -1,4 +1,4 @@
-//! TCP: system calls are tried first; the core's ring is used only to wait until a socket is ready.
+//! TCP: system calls are tried first; the core's reactor is used only to wait until a socket is ready.
 //!
 //! What must hold: every socket has TCP_NODELAY. A slow or flooding peer cannot keep the core busy, because each call yields when the time
 //! slice is used up. Writing to a closed connection returns an error and raises no signal.
@@ -67,7 +67,7 @@ impl RealListener {
             let socket = match accept_with(&self.socket, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK) {
                 Ok(socket) => socket,
                 Err(rustix::io::Errno::AGAIN) => {
-                    self.core.ring.ready(&self.socket, libc::POLLIN).await?;
+                    self.core.reactor.ready(&self.socket, libc::POLLIN).await?;
                     continue;
                 }
                 // The peer has closed the connection while it waited to be accepted.
@@ -169,7 +169,7 @@ impl RealStream {
             Ok(()) => {}
             // The kernel continues the attempt.
             Err(rustix::io::Errno::INPROGRESS | rustix::io::Errno::INTR) => {
-                core.ring.ready(socket, libc::POLLOUT).await?;
+                core.reactor.ready(socket, libc::POLLOUT).await?;
                 socket_error(socket)??;
             }
             Err(error) => return Err(error.into()),
@@ -211,7 +211,7 @@ impl RealStream {
 impl RealReadHalf {
     pub(crate) async fn readable(&mut self) -> io::Result<()> {
         if !self.readable {
-            self.core.ring.ready(&self.socket, libc::POLLIN).await?;
+            self.core.reactor.ready(&self.socket, libc::POLLIN).await?;
             self.readable = true;
         }
         Ok(())
@@ -276,9 +276,9 @@ impl RealWriteHalf {
             match write(&mut NoWait(&self.socket)) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    let events = self.core.ring.ready(&self.socket, libc::POLLOUT).await?;
+                    let events = self.core.reactor.ready(&self.socket, libc::POLLOUT).await?;
                     if events & libc::POLLOUT == 0 {
-                        // The peer has shut down writing, so the ring cannot wait for this socket any more.
+                        // The peer has shut down writing, so io_uring cannot wait for this socket any more.
                         self.core.timers.sleep(pause).await;
                         pause = (pause * 2).min(HALF_CLOSED_PAUSE_MAX);
                     }

@@ -23,7 +23,7 @@ use std::task::{Poll, Waker};
 pub struct CoreWaker {
     is_pending: AtomicBool,
     is_asleep: AtomicBool,
-    /// The core's ring waits for this eventfd while the core sleeps.
+    /// The core's reactor waits for this eventfd while the core sleeps.
     eventfd: File,
     receivers: Mutex<Vec<Weak<AtomicWaker>>>,
     name: OnceLock<String>,
@@ -53,7 +53,7 @@ impl CoreWaker {
         assert!(self.name.set(name.to_owned()).is_ok(), "a waker belongs to one core");
     }
 
-    /// Another descriptor of the eventfd, for the core's ring.
+    /// Another descriptor of the eventfd, for the core's reactor.
     pub(super) fn eventfd(&self) -> io::Result<OwnedFd> {
         Ok(self.eventfd.try_clone()?.into())
     }

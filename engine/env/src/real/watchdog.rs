@@ -2,7 +2,7 @@
 //!
 //! What must hold:
 //! - A core that makes no progress is woken: glommio can put an executor to sleep that has runnable tasks, and nothing inside it ends that sleep
-//!   (see `core`). A wake-up from another thread does. If the executor has nothing to do, it changes nothing.
+//!   (see `executor`). A wake-up from another thread does. If the executor has nothing to do, it changes nothing.
 //! - A core that makes no progress for more than a second is reported once. The cause is a task that computes or blocks for that long, which
 //!   stops all connections and disks of the core, and the core cannot report that itself.
 

@@ -2,6 +2,7 @@
 
 mod real_cores;
 mod real_cost;
+mod real_epoll;
 mod real_files;
 mod real_preflight;
 mod real_tcp;

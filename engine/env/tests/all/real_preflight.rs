@@ -1,6 +1,6 @@
 //! The checks before any core is started.
 
-use buckets_env::real::{StartError, Warning, preflight};
+use buckets_env::real::{IoSetting, StartError, Warning, choose_io, preflight};
 use std::path::Path;
 use std::process::Command;
 
@@ -26,17 +26,19 @@ fn the_error_names_a_disk_that_does_not_exist() {
 }
 
 #[test]
-fn too_little_lockable_memory_is_an_error_with_its_remedy() {
+fn too_little_lockable_memory_rules_out_io_uring() {
     if std::env::var_os(CHILD).is_some() {
-        let error = preflight(&[]).err().unwrap();
+        let error = choose_io(Some(IoSetting::IoUring)).err().unwrap();
         assert!(matches!(error, StartError::MemoryLock { bytes: 65_536 }), "{error}");
         assert!(error.to_string().contains("LimitMEMLOCK=infinity"), "{error}");
+        let report = choose_io(Some(IoSetting::Auto)).unwrap();
+        assert!(report.backend == "epoll" && report.reason.contains("64 KiB"), "{report:?}");
         return;
     }
     let status = Command::new("sh")
         .args([
             "-c",
-            "ulimit -l 64 && exec \"$0\" --exact real_preflight::too_little_lockable_memory_is_an_error_with_its_remedy",
+            "ulimit -l 64 && exec \"$0\" --exact real_preflight::too_little_lockable_memory_rules_out_io_uring",
         ])
         .arg(std::env::current_exe().unwrap())
         .env(CHILD, "1")

@@ -1,0 +1,100 @@
+//! Files on a file system without O_DIRECT or fallocate.
+//!
+//! If the kernel fails to write a page from its cache, it keeps the page as if it were written, and reports the error to one flush only.
+//!
+//! What must hold:
+//! - No flush of a file succeeds beside or after one that fails: the lost page may have been its own.
+//! - After a file is opened, reads return what the disk has.
+
+use super::core::Core;
+use super::disk_call::{QueueId, failed_flush};
+use crate::FairLock;
+use futures::channel::oneshot;
+use rustix::fs::{self, Advice};
+use std::cell::Cell;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The flushes of one file that is written through the page cache.
+#[derive(Default)]
+pub(super) struct BufferedFlushes {
+    turn: FairLock,
+    has_failed: Cell<bool>,
+}
+
+impl BufferedFlushes {
+    pub(super) async fn flush(
+        self: &Rc<Self>,
+        core: &Rc<Core>,
+        queue: QueueId,
+        file: &Arc<OwnedFd>,
+    ) -> io::Result<()> {
+        let (answer, answered) = oneshot::channel();
+        let (flushes, of_task, file) = (self.clone(), core.clone(), file.clone());
+        // In a task, so that the error is seen even if the caller stops waiting.
+        core.spawn(Box::pin(async move {
+            let _ = answer.send(flushes.in_turn(of_task.reactor.sync_data(queue, &file)).await);
+        }));
+        answered.await.map_err(io::Error::other)?
+    }
+
+    async fn in_turn(&self, flush: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+        let _turn = self.turn.lock().await;
+        if self.has_failed.get() {
+            return Err(io::Error::other("an earlier flush of the file has failed"));
+        }
+        // Whatever the cause, data is lost: nobody may take it for a disk that is merely full.
+        flush.await.map_err(failed_flush).inspect_err(|_| self.has_failed.set(true))
+    }
+}
+
+/// Flushes what a killed process has left in the page cache, and drops the pages, some of which a failed flush may not have written.
+pub(super) async fn empty_cache(core: &Core, file: &Arc<OwnedFd>) -> io::Result<()> {
+    let file = file.clone();
+    core.on_thread(move || {
+        fs::fdatasync(&file).map_err(|error| failed_flush(error.into()))?;
+        Ok(fs::fadvise(&file, 0, None, Advice::DontNeed)?)
+    })
+    .await
+}
+
+/// Extends a file to `size` if it is shorter. The space must be free, but is not reserved.
+pub(super) async fn extend(core: &Core, file: &Arc<OwnedFd>, size: u64) -> io::Result<()> {
+    let file = file.clone();
+    core.on_thread(move || {
+        let space = fs::fstatvfs(&file)?;
+        match size.saturating_sub(fs::fstat(&file)?.st_size.cast_unsigned()) {
+            0 => Ok(()),
+            // A file system without a limit has no blocks.
+            missing if space.f_blocks > 0 && missing > space.f_bavail.saturating_mul(space.f_frsize) => {
+                Err(io::Error::from_raw_os_error(libc::ENOSPC))
+            }
+            _ => Ok(fs::ftruncate(&file, size)?),
+        }
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use std::pin::pin;
+
+    #[test]
+    fn no_flush_succeeds_beside_or_after_one_that_fails() {
+        let flushes = BufferedFlushes::default();
+        let succeeding = || flushes.in_turn(async { Ok(()) });
+        assert!(succeeding().now_or_never().unwrap().is_ok());
+        let (end, ended) = oneshot::channel();
+        let (mut failing, mut beside) =
+            (pin!(flushes.in_turn(ended.map(Result::unwrap))), pin!(succeeding()));
+        assert!(failing.as_mut().now_or_never().is_none() && beside.as_mut().now_or_never().is_none());
+        end.send(Err(io::Error::from_raw_os_error(libc::EIO))).unwrap();
+        assert!(failing.now_or_never().unwrap().is_err());
+        assert!(beside.now_or_never().unwrap().is_err());
+        assert!(succeeding().now_or_never().unwrap().is_err());
+    }
+}

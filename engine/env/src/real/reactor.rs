@@ -1,0 +1,216 @@
+//! The system calls of a core that wait, on either back end.
+//!
+//! What must hold: the core only blocks in [`Reactor::wait`]. An operation owns its memory and descriptors. If its future is dropped, it may
+//! still take place.
+
+use super::backend::IoBackend;
+use super::disk_call::{FileStatus, QueueId, ReadBuffer, failed_flush};
+use super::disk_threads::DiskThreads;
+use super::epoll::Epoll;
+use super::ring::Ring;
+use crate::{AlignedBytes, WriteMode};
+use rustix::fs::{self, FallocateFlags, Mode, OFlags};
+use std::ffi::CString;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) enum Reactor {
+    Ring(Rc<Ring>),
+    Epoll(Epoll, DiskThreads),
+}
+
+impl Reactor {
+    /// Creates the reactor of this thread. Writing to the eventfd `wake_up` ends its waits.
+    pub(super) fn new(backend: IoBackend, wake_up: OwnedFd) -> io::Result<Reactor> {
+        Ok(match backend {
+            IoBackend::IoUring => Reactor::Ring(Ring::new(wake_up)?),
+            IoBackend::Epoll => Reactor::Epoll(Epoll::new(&wake_up)?, DiskThreads::new(wake_up)),
+        })
+    }
+
+    /// Starts the queued operations, and wakes the tasks whose operations have ended.
+    pub(super) fn submit_and_reap(&self) {
+        match self {
+            Reactor::Ring(ring) => ring.submit_and_reap(),
+            Reactor::Epoll(epoll, disks) => {
+                disks.submit();
+                disks.reap();
+                epoll.reap();
+            }
+        }
+    }
+
+    /// As [`Reactor::submit_and_reap`], but waits for the end of an operation or a wake-up for up to `limit`.
+    pub(super) fn wait(&self, limit: Duration) {
+        match self {
+            Reactor::Ring(ring) => ring.wait(limit),
+            Reactor::Epoll(epoll, disks) => {
+                disks.submit();
+                if disks.begin_sleep() {
+                    epoll.sleep(limit);
+                }
+                disks.reap();
+                epoll.reap();
+            }
+        }
+    }
+
+    /// Whether operations of disks have not ended yet.
+    pub(super) fn is_busy(&self) -> bool {
+        match self {
+            Reactor::Ring(ring) => ring.is_busy(),
+            Reactor::Epoll(_, disks) => disks.is_busy(),
+        }
+    }
+
+    /// Waits until a socket is ready for `events` (`libc::POLLIN`, `libc::POLLOUT`), has failed or is closed. Returns the events that occurred.
+    pub(super) async fn ready(&self, socket: &Rc<OwnedFd>, events: i16) -> io::Result<i16> {
+        match self {
+            Reactor::Ring(ring) => ring.ready(socket, events).await,
+            Reactor::Epoll(epoll, _) => epoll.ready(socket, events).await,
+        }
+    }
+
+    /// The queue of a device, given as [`FileStatus::device`].
+    pub(super) fn queue_of(&self, device: u64) -> QueueId {
+        match self {
+            Reactor::Ring(ring) => ring.queue_of(device),
+            Reactor::Epoll(_, disks) => disks.queue_of(device),
+        }
+    }
+
+    /// Reads into `buffer[start..end]` from `offset`, and returns the number of bytes read.
+    pub(super) async fn read(
+        &self,
+        queue: QueueId,
+        file: &Arc<OwnedFd>,
+        buffer: &Arc<ReadBuffer>,
+        (start, end): (usize, usize),
+        offset: u64,
+    ) -> io::Result<usize> {
+        match self {
+            Reactor::Ring(ring) => ring.read(queue, file, buffer, (start, end), offset).await,
+            Reactor::Epoll(_, disks) => {
+                let buffer = buffer.clone();
+                disks.on_file(queue, file, move |file| buffer.read(file, start..end, offset)).await
+            }
+        }
+    }
+
+    /// Writes `data` at `offset`, and returns the number of bytes written. A short flushed write may not be durable; its continuation makes the
+    /// whole file durable.
+    pub(super) async fn write(
+        &self,
+        queue: QueueId,
+        file: &Arc<OwnedFd>,
+        data: AlignedBytes,
+        offset: u64,
+        mode: WriteMode,
+    ) -> io::Result<usize> {
+        match self {
+            Reactor::Ring(ring) => ring.write(queue, file, data, offset, mode).await,
+            Reactor::Epoll(_, disks) => {
+                let write = move |file: &OwnedFd| {
+                    let written = rustix::io::pwrite(file, &data, offset)?;
+                    // Not RWF_DSYNC, which sandboxes and emulators may lack.
+                    if mode == WriteMode::Flushed && written == data.len() {
+                        fs::fdatasync(file).map_err(|error| failed_flush(error.into()))?;
+                    }
+                    Ok(written)
+                };
+                disks.on_file(queue, file, write).await
+            }
+        }
+    }
+
+    /// fdatasync.
+    pub(super) async fn sync_data(&self, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<()> {
+        match self {
+            Reactor::Ring(ring) => ring.sync_data(queue, file).await,
+            Reactor::Epoll(_, disks) => disks.on_file(queue, file, |file| Ok(fs::fdatasync(file)?)).await,
+        }
+    }
+
+    /// fsync, for directories, whose entries are not "data" in the sense of fdatasync.
+    pub(super) async fn sync_all(&self, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<()> {
+        match self {
+            Reactor::Ring(ring) => ring.sync_all(queue, file).await,
+            Reactor::Epoll(_, disks) => disks.on_file(queue, file, |file| Ok(fs::fsync(file)?)).await,
+        }
+    }
+
+    /// fallocate with `mode` (`libc::FALLOC_FL_*`).
+    pub(super) async fn fallocate(
+        &self,
+        queue: QueueId,
+        file: &Arc<OwnedFd>,
+        offset: u64,
+        len: u64,
+        mode: i32,
+    ) -> io::Result<()> {
+        match self {
+            Reactor::Ring(ring) => ring.fallocate(queue, file, offset, len, mode).await,
+            Reactor::Epoll(_, disks) => {
+                let mode = FallocateFlags::from_bits_retain(mode.cast_unsigned());
+                disks.on_file(queue, file, move |file| Ok(fs::fallocate(file, mode, offset, len)?)).await
+            }
+        }
+    }
+
+    /// Size and device of an open file, from its descriptor.
+    pub(super) async fn status(&self, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<FileStatus> {
+        match self {
+            Reactor::Ring(ring) => ring.status(queue, file).await,
+            Reactor::Epoll(_, disks) => {
+                let status = disks.on_file(queue, file, |file| Ok(fs::fstat(file)?)).await?;
+                let (size, device) = (status.st_size.cast_unsigned(), status.st_dev);
+                Ok(FileStatus::new(size, fs::major(device), fs::minor(device)))
+            }
+        }
+    }
+
+    /// Opens a file with `flags` (`libc::O_*`) and mode 0600.
+    pub(super) async fn open(&self, path: CString, flags: i32) -> io::Result<OwnedFd> {
+        match self {
+            Reactor::Ring(ring) => ring.open(path, flags).await,
+            Reactor::Epoll(_, disks) => {
+                let flags = OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC;
+                disks.on_names(move || fs::open(&path, flags, Mode::RUSR | Mode::WUSR)).await
+            }
+        }
+    }
+
+    /// Closes a descriptor on another thread: the last close of a removed file frees its space, which may take milliseconds. Nobody waits for it.
+    pub(super) fn close(&self, file: OwnedFd) {
+        match self {
+            Reactor::Ring(ring) => ring.close(file),
+            Reactor::Epoll(_, disks) => disks.close(file),
+        }
+    }
+
+    pub(super) async fn rename(&self, from: CString, to: CString) -> io::Result<()> {
+        match self {
+            Reactor::Ring(ring) => ring.rename(from, to).await,
+            Reactor::Epoll(_, disks) => disks.on_names(move || fs::rename(&from, &to)).await,
+        }
+    }
+
+    /// Removes a file.
+    pub(super) async fn unlink(&self, path: CString) -> io::Result<()> {
+        match self {
+            Reactor::Ring(ring) => ring.unlink(path).await,
+            Reactor::Epoll(_, disks) => disks.on_names(move || fs::unlink(&path)).await,
+        }
+    }
+
+    /// Creates a directory with mode 0700.
+    pub(super) async fn make_dir(&self, path: CString) -> io::Result<()> {
+        match self {
+            Reactor::Ring(ring) => ring.make_dir(path).await,
+            Reactor::Epoll(_, disks) => disks.on_names(move || fs::mkdir(&path, Mode::RWXU)).await,
+        }
+    }
+}

@@ -18,6 +18,7 @@ mod renewal;
 mod resolve;
 mod restart;
 mod servers;
+mod sizing;
 
 use crate::audit::{AuditError, AuditWriter};
 use crate::cluster::ClusterError;
@@ -39,6 +40,7 @@ use buckets_engine::format::DiskSizes;
 use buckets_engine::map::NodeMap;
 use buckets_engine::node::{self, NodeOptions};
 use buckets_engine::peers::Network;
+use buckets_engine::sizing::Sizing;
 use buckets_env::real::StartError;
 use buckets_identity::IdentityProviders;
 use buckets_integrations::{Integrations, IntegrationsError, Vault, WhenFull};
@@ -143,6 +145,8 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
     let mut config = args.resolve(|name| std::env::var(name).ok())?;
     let trace = Arc::<Trace>::default();
     start_log(&config, trace.clone())?;
+    let io = buckets_env::real::choose_io(config.io)?;
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting with {}, because {}", io.backend, io.reason);
     if !std::io::stderr().is_terminal() {
         // A reload during the start would kill the process. It reads the newest files anyway.
         signal_hook::flag::register(SIGHUP, Arc::default()).map_err(DaemonError::Core)?;
@@ -165,9 +169,7 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
         root_credentials(&config, config.cluster.as_ref().map(|cluster| &cluster.file.credentials))?;
     let root_key = Arc::new(ArcSwap::from_pointee(root_key(&root)));
 
-    // With more cores than a CPU quota allows, the kernel would stop all of them for most of the time.
-    let allowed = || std::thread::available_parallelism().map_or(1, usize::from);
-    let cores = config.cores.unwrap_or_else(allowed);
+    let (cores, sizing) = sizing::choose(&config);
     // Without a cluster file this is the only node. It may have a name already.
     let own = match &config.cluster {
         Some(cluster) => Some(cluster.node.clone().unwrap_or_else(gateway_address)),
@@ -179,7 +181,7 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
         Some(cluster) => Some(network(cluster, &map, tls.clone())?),
         None => None,
     };
-    let options = node_options(&config, &origin)?;
+    let options = node_options(&config, &origin, sizing)?;
     let event_targets = config.events.start()?;
     let replication = config.replication.start()?;
     let audit = config.audit.start(&map.own_node().name)?;
@@ -203,7 +205,7 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
         replication,
         trace,
         spans,
-        ..server_options(&config, &root_key, cores)
+        ..server_options(&config, &root_key, cores, &options.sizing)
     };
     let shared = Shared {
         services: services(&config, certificates.as_ref(), s3_options),
@@ -271,9 +273,10 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
     Err(DaemonError::Restart(program.execute()))
 }
 
-fn node_options(config: &NodeConfig, origin: &Origin) -> Result<NodeOptions, DaemonError> {
+fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<NodeOptions, DaemonError> {
     Ok(NodeOptions {
-        cache_bytes: config.cache_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
+        cache_bytes: config.cache_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)).or(sizing.cache_bytes()),
+        sizing,
         disk_sizes: match &config.cluster {
             Some(cluster) => cluster.file.disk_sizes,
             None if config.dev => DiskSizes::Dev,
@@ -385,7 +388,7 @@ fn connections_max(wanted: usize, open_files: Option<u64>, servers: usize) -> us
     wanted.min((possible / servers).max(1))
 }
 
-fn server_options(config: &NodeConfig, root_key: &Arc<ArcSwap<RootKey>>, cores: usize) -> Options {
+fn server_options(config: &NodeConfig, root_key: &Arc<ArcSwap<RootKey>>, cores: usize, sizing: &Sizing) -> Options {
     let serves = if config.metrics_listen.is_some() { Serves::AllButMetrics } else { Serves::Everything };
     let domains = config.domains.clone();
     let mut options = Options {
@@ -400,6 +403,7 @@ fn server_options(config: &NodeConfig, root_key: &Arc<ArcSwap<RootKey>>, cores: 
         new_buckets_have_acls: config.access_control_lists,
         compatibility: config.compatibility,
         serves,
+        limits: sizing::limits(sizing, cores),
         console: config.console.then(|| Arc::new(Files) as Arc<dyn ConsoleFiles>),
         ..Options::default()
     };

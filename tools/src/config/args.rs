@@ -6,6 +6,7 @@ use crate::age::AgeLimit;
 use crate::https::CertificateFiles;
 use crate::size::ByteSize;
 use crate::tls::TlsSection;
+use buckets_env::real::IoSetting;
 use buckets_s3::server::Compatibility;
 use std::path::PathBuf;
 
@@ -58,6 +59,9 @@ pub struct NodeArgs {
     /// Number of cores to use, each with one pinned thread [default: all that this process may use]
     #[arg(long, value_name = "N")]
     pub cores: Option<usize>,
+    /// How to do I/O: io_uring, epoll, or auto for io_uring where it is allowed [default: BUCKETS_IO, or auto]
+    #[arg(long, value_name = "BACKEND")]
+    pub io: Option<IoSetting>,
     /// Total memory for the caches of all cores, for example 1GiB [default: follows the available memory]
     #[arg(long, value_name = "SIZE")]
     pub cache: Option<ByteSize>,
@@ -122,6 +126,7 @@ impl NodeArgs {
             https: if https.is_empty() { file.https } else { https },
             metrics_listen: self.metrics_listen.or(file.metrics_listen),
             cores: self.cores.or(file.cores),
+            io: self.io.or(file.io),
             disks_named_in: file.disks_named_in.filter(|_| self.disks.is_empty()),
             disks: if self.disks.is_empty() { file.disks } else { self.disks },
             cluster: self.cluster.or(file.cluster),

@@ -12,6 +12,7 @@ use crate::telemetry::TelemetrySection;
 use crate::tls::TlsSection;
 use crate::toml_file;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
+use buckets_env::real::IoSetting;
 use buckets_s3::server::Compatibility;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -40,6 +41,8 @@ pub struct ConfigFile {
     /// Address and port for `/metrics` only.
     pub metrics_listen: Option<String>,
     pub cores: Option<usize>,
+    /// The I/O back end.
+    pub io: Option<IoSetting>,
     /// Directories of the disks, as patterns.
     pub disks: Vec<String>,
     /// The file that names `disks`; `None` if flags do.

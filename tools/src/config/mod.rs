@@ -29,6 +29,7 @@ use buckets_engine::node::{DAY, ScrubOptions};
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
 use buckets_ring::Endpoint;
 use buckets_s3::Network;
+use buckets_env::real::IoSetting;
 use buckets_s3::server::Compatibility;
 use disks::absolute;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -71,6 +72,8 @@ pub struct NodeConfig {
     pub websites: Option<WebsitesConfig>,
     /// Number of cores; `None`: all that this process may use.
     pub cores: Option<usize>,
+    /// The I/O back end; `None`: as `BUCKETS_IO` says.
+    pub io: Option<IoSetting>,
     /// This node's disks: absolute paths, or with a cluster file URLs whose paths are the directories.
     pub disks: Vec<Endpoint>,
     /// The cluster file; `None` if the deployment has local disks only.
@@ -265,6 +268,7 @@ impl NodeArgs {
             metrics_listen,
             websites,
             cores: file.cores,
+            io: file.io,
             disks,
             cluster,
             tls,

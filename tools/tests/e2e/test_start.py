@@ -200,7 +200,7 @@ def test_credentials_that_cannot_work(node, environment, says):
 def test_memlock_that_is_too_small(node):
     done = subprocess.run(
         ["prlimit", "--memlock=65536:65536", "setpriv", "--inh-caps=-all", "--bounding-set=-all", BINARIES / "bucketsd",
-         "--disks", node.pattern, "--listen", f"127.0.0.1:{free_port()}"],
+         "--io", "io_uring", "--disks", node.pattern, "--listen", f"127.0.0.1:{free_port()}"],
         capture_output=True, text=True, timeout=30, env={**clean_environment(), "HOME": str(node.directory)},
     )  # fmt: skip
     assert done.returncode == 1 and "memlock" in done.stderr.lower(), (done.returncode, done.stderr)

@@ -17,7 +17,7 @@ find_cargo
 say "building the web console"
 build_console >&2 || die "the web console could not be built"
 say "building the release binaries (the first time, this can take half an hour on two cores)"
-build_release
+build_programs_with release
 
 # io_uring pins memory; the soft limit is small on many machines.
 ulimit -l unlimited 2>/dev/null || ulimit -l "$(ulimit -H -l)" 2>/dev/null || true

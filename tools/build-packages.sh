@@ -61,9 +61,11 @@ build_console() {
     (cd tools/console && npm ci --no-audit --no-fund --loglevel=error && npm run --silent build -- --logLevel=warn)
 }
 
-# Builds the three programs; arguments go to Cargo. Linking one takes 4 to 6 GB of memory, so only as many are linked at a time as fit.
-build_release() {
-    set -- --release --locked --package buckets-programs --package buckets-tools --package bucketsbench "$@"
-    cargo build "$@" --lib &&
-        cargo build "$@" --jobs "$(awk '$1 == "MemAvailable:" { print ($2 < 11e6 ? 1 : $2 < 16e6 ? 2 : 3) }' /proc/meminfo)"
+# build_programs_with PROFILE [TARGET]: builds bucketsd, and links the names of the other two programs to it.
+build_programs_with() {
+    built="${CARGO_TARGET_DIR:-target}/${2:+$2/}$1"
+    # The compiler's allocator, jemalloc, asks for huge pages, which spares it most page faults.
+    MALLOC_CONF=thp:always,metadata_thp:always \
+        cargo build --locked --profile "$1" ${2:+--target "$2"} --package buckets-programs --bin bucketsd &&
+        ln -sf bucketsd "$built/bucketsctl" && ln -sf bucketsd "$built/bucketsbench"
 }

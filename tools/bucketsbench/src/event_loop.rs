@@ -11,6 +11,7 @@ use buckets_tools::client_stream::ClientStream;
 use buckets_tools::content::Slices;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fd::OwnedFd;
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType};
 use std::cmp::Reverse;
@@ -133,8 +134,7 @@ impl Thread<'_> {
             }
             let next = self.waiting.peek().map_or(next_tick, |Reverse((due, _))| next_tick.min(*due));
             let wait = if again.is_empty() { next.saturating_duration_since(now) } else { Duration::ZERO };
-            let wait = rustix::time::Timespec { tv_sec: 0, tv_nsec: i64::from(wait.subsec_nanos()) };
-            match epoll::wait(&self.epoll, spare_capacity(&mut events), Some(&wait)) {
+            match self.wait_for_events(&mut events, wait) {
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -154,6 +154,16 @@ impl Thread<'_> {
             }
         }
         Ok(())
+    }
+
+    /// epoll_wait counts in milliseconds, which is too coarse for --rate. epoll_pwait2 is missing in old kernels and sandboxes.
+    fn wait_for_events(&self, events: &mut Vec<epoll::Event>, limit: Duration) -> rustix::io::Result<usize> {
+        let mut limit = Timespec { tv_sec: 0, tv_nsec: i64::from(limit.subsec_nanos()) };
+        if !self.waiting.is_empty() {
+            poll(&mut [PollFd::new(&self.epoll, PollFlags::IN)], Some(&limit))?;
+            limit.tv_nsec = 0;
+        }
+        epoll::wait(&self.epoll, spare_capacity(events), Some(&limit))
     }
 
     /// Sends the requests that are due now. Connections that have more to send are added to `again`.

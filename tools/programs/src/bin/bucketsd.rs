@@ -1,10 +1,14 @@
 //! The daemon of a node; see `buckets_tools::daemon`.
+//!
+//! Called as `bucketsctl` or `bucketsbench`, it is that program. They share most of their code, so a release builds and ships one file.
 
 use buckets_tools::config::NodeArgs;
+use buckets_tools::ctl;
 use buckets_tools::daemon;
 use buckets_tools::escape::tell;
 use clap::Parser;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 // With the allocator of the C library, a PUT of 4 KiB spends 8 % of its time in it.
@@ -32,6 +36,18 @@ struct Cli {
 
 fn main() -> ExitCode {
     buckets_env::panics::abort_unless_contained();
+    let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    // A copy may have its version behind the name.
+    match called.file_name().unwrap_or_default().to_string_lossy() {
+        name if name.starts_with("bucketsctl") => {
+            ctl::Cli::of_process().run(&mut std::io::stdout().lock()).into()
+        }
+        name if name.starts_with("bucketsbench") => bucketsbench::main(),
+        _ => run_node(),
+    }
+}
+
+fn run_node() -> ExitCode {
     // The memory contains keys and user data, which must not end up in core dumps.
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
         tell(format_args!("bucketsd: core dumps cannot be disabled: {error}"));

@@ -5,7 +5,7 @@
 #   ./run.sh --listen :9000          further flags go to bucketsd (see bucketsd --help)
 #   BUCKETS_DATA=/srv/buckets ./run.sh
 #
-# Needs Rust, 8 GB of memory and, for build packages that are missing, root or sudo. Ctrl-C drains, flushes and stops.
+# Needs Rust, 4 GB of memory and, for build packages that are missing, root or sudo. Ctrl-C drains, flushes and stops.
 set -eu
 cd "$(dirname "$0")"
 . tools/build-packages.sh
@@ -14,14 +14,13 @@ cd "$(dirname "$0")"
 install_packages $BUILD_PACKAGES
 find_cargo
 
-say "building the web console"
+say "1 of 2: building the web console"
 build_console >&2 || die "the web console could not be built"
-say "building the release binaries (the first time, this can take half an hour on two cores)"
-build_programs_with release
+say "2 of 2: building the programs (the first time, about ten minutes on two cores; the last step, bucketsd, is a quarter of that)"
+with_progress build_programs_with release
 
-# io_uring pins memory; the soft limit is small on many machines.
-ulimit -l unlimited 2>/dev/null || ulimit -l "$(ulimit -H -l)" 2>/dev/null || true
-ulimit -n "$(ulimit -H -n)" 2>/dev/null || true
+# io_uring pins memory. bucketsd raises the soft limits itself, but only root may raise this hard one.
+ulimit -l unlimited 2>/dev/null || true
 
 data="${BUCKETS_DATA:-./data}"
 say "starting bucketsd on $data (Ctrl-C stops it)"

@@ -69,3 +69,23 @@ build_programs_with() {
         cargo build --locked --profile "$1" ${2:+--target "$2"} --package buckets-programs --bin bucketsd &&
         ln -sf bucketsd "$built/bucketsctl" && ln -sf bucketsd "$built/bucketsbench"
 }
+
+# Runs a build, and says every 30 seconds that it goes on: Cargo is silent for minutes while it compiles a large crate.
+with_progress() {
+    (
+        seconds=0
+        while sleep 1 && kill -0 $$ 2>/dev/null; do
+            seconds=$((seconds + 1))
+            [ $((seconds % 30)) -eq 0 ] || continue
+            # In place of Cargo's bar, which it draws again.
+            if [ -t 2 ]; then printf '\r\033[K'; fi
+            printf '%12s for %d:%02d\n' Building $((seconds / 60)) $((seconds % 60))
+        done
+    ) >&2 &
+    ticker=$!
+    status=0
+    "$@" || status=$?
+    kill "$ticker"
+    wait "$ticker" 2>/dev/null || true
+    return "$status"
+}

@@ -4,11 +4,8 @@ use buckets_s3::server::ConsoleFiles;
 use rust_embed::RustEmbed;
 use std::borrow::Cow;
 
-/// Empty if the console was not built: `run.sh` does that.
-#[derive(Debug, RustEmbed)]
-#[folder = "console/dist/"]
-#[allow_missing = true]
-pub(crate) struct Files;
+// Declares `Files`, with the folder that `build.rs` has chosen.
+include!(concat!(env!("OUT_DIR"), "/console_files.rs"));
 
 impl ConsoleFiles for Files {
     fn get(&self, path: &str) -> Option<Cow<'static, [u8]>> {

@@ -62,7 +62,9 @@ fn unwind_registers(registers: &Registers) -> UnwindRegsNative {
 
 #[cfg(target_arch = "aarch64")]
 fn unwind_registers(registers: &Registers) -> UnwindRegsNative {
-    UnwindRegsNative::new(registers.link, registers.stack, registers.frame)
+    // Libraries that are built with pointer authentication keep a signature above the 48 bits of a return address.
+    let mask = framehop::aarch64::PtrAuthMask(u64::MAX >> 16);
+    UnwindRegsNative::new_with_ptr_auth_mask(mask, registers.link, registers.stack, registers.frame)
 }
 
 fn sections_of(module: &Module) -> Option<ExplicitModuleSectionInfo<Vec<u8>>> {

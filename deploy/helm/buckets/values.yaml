@@ -48,9 +48,16 @@ resources:
   requests: { cpu: 4, memory: 8Gi }
   limits: { cpu: 4, memory: 8Gi }
 
-# The default profile of container runtimes forbids io_uring. To allow it and not much else, copy deploy/container/seccomp.json to
-# /var/lib/kubelet/seccomp/buckets.json on each machine and write { type: Localhost, localhostProfile: buckets.json }.
-seccompProfile: { type: Unconfined }
+# The default profile of container runtimes forbids io_uring, so the nodes use epoll. To allow io_uring, copy
+# deploy/container/seccomp.json to /var/lib/kubelet/seccomp/buckets.json on each machine and write
+# { type: Localhost, localhostProfile: buckets.json }. Or write { type: Unconfined }, if the namespace allows it.
+seccompProfile: { type: RuntimeDefault }
+
+# Added to `env`, `envFrom` and `volumeMounts` of both containers, and to `volumes` of the pod.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # A node that is stopped is drained first: it waits up to this time until the deployment can do without it.
 drainSeconds: 600

@@ -67,6 +67,10 @@ spec:
               value: /disks/disk{1...{{ .Values.disks }}}
             - name: SERVICE
               value: http://{{ $name }}:{{ .Values.service.port }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           # The same as for bucketsd: otherwise the kubelet gives the pod no CPUs of its own.
           resources: &resources {{- toYaml .Values.resources | nindent 12 }}
           securityContext: &restricted
@@ -79,12 +83,16 @@ spec:
             {{- range $disk := untilStep 1 (int (add1 .Values.disks)) 1 }}
             - { name: disk{{ $disk }}, mountPath: /disks/disk{{ $disk }} }
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       containers:
         - name: bucketsd
           image: {{ include "buckets.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [--config, /etc/buckets/node.toml]
           env: *env
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           securityContext: *restricted
           volumeMounts: *mounts
           ports:
@@ -124,6 +132,7 @@ spec:
             sources:
               - secret: { name: {{ $name }} }
               - secret: { name: {{ .Values.clusterSecret }} }
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   # The volumes stay when pods, or the whole release, are deleted.
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   volumeClaimTemplates:

@@ -4,7 +4,7 @@
 #   deploy/build-optimized.sh
 #
 # It builds programs that count what they execute, runs benches/training.py with them, and builds them again with these counts. That takes twice
-# as long as a plain release build, and the machine must be able to run bucketsd. Prints the directory of the programs.
+# as long as a plain build of the profile dist, and the machine must be able to run bucketsd. Prints the directory of the programs.
 #
 # Needs Rust and, for packages that are missing, root or sudo.
 set -eu
@@ -17,7 +17,7 @@ find_cargo
 host="$(rustc --print host-tuple)"
 mkdir -p "${CARGO_TARGET_DIR:-target}/optimized"
 work="$(cd "${CARGO_TARGET_DIR:-target}/optimized" && pwd)"
-programs="$work/$host/release"
+programs="$work/$host/dist"
 
 # Only the llvm-profdata of the compiler's LLVM can read the counts.
 llvm="$(rustc --version --verbose | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
@@ -31,8 +31,8 @@ fi
 
 # With --target, the flag does not apply to build scripts.
 build() (
-    export RUSTFLAGS="${RUSTFLAGS:-} $1"
-    build_release --target "$host" --target-dir "$work"
+    export RUSTFLAGS="${RUSTFLAGS:-} $1" CARGO_TARGET_DIR="$work"
+    build_programs_with dist "$host" >&2
 )
 
 say "building the web console"

@@ -7,11 +7,10 @@
 #   docker compose -f deploy/container/compose.yaml exec node1 bucketsctl info
 #
 # All of it is on one machine: this is for trying it out and for tests. In production each node is a machine of its own, and each volume a disk of its own:
-# replace the named volumes by bind mounts (/mnt/disk1:/disks/disk1, owned by user 9000). The file system must support O_DIRECT: ext4 and XFS do, and most
-# overlay file systems do not.
+# replace the named volumes by bind mounts (/mnt/disk1:/disks/disk1, owned by user 9000).
 #
-# tools/tests/e2e/test_deploy.py checks this file with Docker Compose. Tried by hand, with podman and runc: the nodes with HAProxy in front, a node that was
-# killed, and all of them removed and created again. The images of Prometheus and Grafana were not.
+# tools/tests/e2e/test_image.py runs the nodes of this file with Docker Compose and Podman. HAProxy was tried by hand; the images of
+# Prometheus and Grafana were not.
 
 name: buckets
 
@@ -32,15 +31,12 @@ x-node: &node
     - >-
       bucketsctl format --cluster /etc/buckets/cluster.toml;
       exec bucketsd --cluster /etc/buckets/cluster.toml --metrics-listen :9001 --log-format json
-  # The default profile of Docker forbids io_uring. This one allows it, and forbids system calls that affect the host.
+  user: buckets
+  # The default seccomp profile forbids io_uring, so the nodes use epoll. For io_uring, add `seccomp=./seccomp.json` to this list,
+  # and `ulimits: { memlock: -1 }`.
   security_opt: &security
-    - seccomp=./seccomp.json
     - no-new-privileges:true
   cap_drop: &capabilities [ALL]
-  # io_uring registers its buffers with the kernel, which makes them locked memory.
-  ulimits: &limits
-    memlock: -1
-    nofile: 1048576
   restart: unless-stopped
   stop_grace_period: 6m
   # By default, Docker keeps all lines for ever. With a single file, it would delete all of them when that is full.
@@ -56,9 +52,9 @@ services:
       - >-
         test -e /etc/buckets/cluster.toml ||
         exec bucketsctl topology new 'http://node{1...3}:9100/disks/disk{1...4}' --ec 8+4 --out /etc/buckets/cluster.toml
+    user: buckets
     security_opt: *security
     cap_drop: *capabilities
-    ulimits: *limits
     volumes:
       - cluster:/etc/buckets
 

@@ -1,13 +1,16 @@
 #!/bin/sh
 # Builds the Debian package from programs that are built already.
 #
-#   cargo build --release --locked -p buckets-programs -p bucketsbench    # or ./run.sh, which also builds the web console into bucketsd
+#   ./run.sh --version
 #   deploy/debian/build.sh [--out DIRECTORY] [--binaries target/release] [OPTION OF dpkg-deb...]
 #
-# Prints the path of the package. Needs dpkg-deb, gzip and awk. README.Debian says what the package does on a machine.
+# Prints the path of the package. Needs dpkg-deb, binutils, gzip and awk, and qemu-user for programs of another architecture.
+# README.Debian says what the package does on a machine.
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"
 repository="$here/../.."
+. "$repository/tools/build-packages.sh"
+. "$here/../architectures.sh"
 binaries="$repository/target/release"
 out=.
 while :; do
@@ -19,14 +22,20 @@ while :; do
 done
 
 umask 022
+architecture="$(architecture_of "$binaries/bucketsd")"
+emulator="$(emulator_of "$architecture")"
 root="$(mktemp -d)"
 chmod 0755 "$root"
-trap 'rm -rf "$root"' EXIT
+# The programs under their three names. The temporary folder may forbid to run the copy in it.
+names="$(mktemp -d)"
+trap 'rm -rf "$root" "$names"' EXIT
+for program in bucketsd bucketsctl bucketsbench; do ln -s "$(realpath "$binaries/bucketsd")" "$names/$program"; done
 # The same files give the same package, byte by byte.
 SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}"
 export SOURCE_DATE_EPOCH
 date="$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%d)"
-version="$("$binaries/bucketsctl" --version | cut -d ' ' -f 2)"
+version="$($emulator "$names/bucketsctl" --version | sed -n 's/^bucketsctl //p')"
+[ -n "$version" ] || die "$binaries/bucketsd does not run as bucketsctl: build it again"
 # Before its release, each commit of a version is a package of its own. Otherwise apt and Ansible would take it for the installed one.
 if ! git -C "$here" describe --exact-match --tags >/dev/null 2>&1; then
     version="$version~git$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)"
@@ -40,16 +49,14 @@ put() {
     chmod "$1" "$root/$3"
 }
 
+install_programs "$binaries/bucketsd" "$root/usr/bin"
 for program in bucketsd bucketsctl bucketsbench; do
-    put 0755 "$binaries/$program" "usr/bin/$program"
-    # bucketsd keeps the names of its functions, for `bucketsctl profile`.
-    if [ "$program" = bucketsd ]; then less=--strip-debug; else less=--strip-unneeded; fi
-    if command -v strip >/dev/null; then strip "$less" "$root/usr/bin/$program"; fi
-    awk -v binary="$binaries/$program" -v date="$date" -f "$here/manual.awk" | gzip -9n | put 0644 - "usr/share/man/man1/$program.1.gz"
+    awk -v emulator="$emulator" -v binary="$names/$program" -v date="$date" -f "$here/manual.awk" |
+        gzip -9n | put 0644 - "usr/share/man/man1/$program.1.gz"
 done
-"$binaries/bucketsctl" completions bash | put 0644 - usr/share/bash-completion/completions/bucketsctl
-"$binaries/bucketsctl" completions zsh | put 0644 - usr/share/zsh/vendor-completions/_bucketsctl
-"$binaries/bucketsctl" completions fish | put 0644 - usr/share/fish/vendor_completions.d/bucketsctl.fish
+$emulator "$names/bucketsctl" completions bash | put 0644 - usr/share/bash-completion/completions/bucketsctl
+$emulator "$names/bucketsctl" completions zsh | put 0644 - usr/share/zsh/vendor-completions/_bucketsctl
+$emulator "$names/bucketsctl" completions fish | put 0644 - usr/share/fish/vendor_completions.d/bucketsctl.fish
 
 # The unit without the steps to install it by hand, which are in front of the first section.
 sed -n -e 's,/usr/local/bin,/usr/bin,' -e '/^\[Unit\]/,$p' "$here/../systemd/bucketsd.service" |
@@ -77,11 +84,11 @@ for script in postinst prerm postrm; do put 0755 "$here/$script" "DEBIAN/$script
 printf '/etc/%s\n' buckets/node.toml logrotate.d/buckets needrestart/conf.d/buckets.conf | put 0644 - DEBIAN/conffiles
 (cd "$root" && find usr -type f -exec md5sum {} +) | LC_ALL=C sort -k 2 | put 0644 - DEBIAN/md5sums
 # The programs need the C library whose newest symbols they use, and nothing else.
-libc="$(grep -aoh 'GLIBC_2\.[0-9]*' "$root"/usr/bin/* | sort -uV | tail -1 | cut -d _ -f 2)"
-sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$(dpkg --print-architecture)/" -e "s/@LIBC@/$libc/" \
+libc="$(grep -aoh 'GLIBC_2\.[0-9]*' "$root/usr/bin/bucketsd" | sort -uV | tail -1 | cut -d _ -f 2)"
+sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" -e "s/@LIBC@/$libc/" \
     -e "s/@MAINTAINER@/$maintainer/" -e "s/@SIZE@/$(du -sk --apparent-size "$root" | cut -f 1)/" "$here/control" |
     put 0644 - DEBIAN/control
 mkdir -p "$out"
-package="$out/buckets_${version}_$(dpkg --print-architecture).deb"
+package="$out/buckets_${version}_$architecture.deb"
 dpkg-deb --root-owner-group "$@" --build "$root" "$package" >&2
 echo "$package"

@@ -10,7 +10,7 @@ function escaped(text) {
 
 # Prints what `binary PATH --help` says, then the same for its subcommands.
 function describe(path, command, line, section, is_command, names, count, i, at) {
-    command = "'" binary "'" path " --help"
+    command = emulator " '" binary "'" path " --help"
     while ((command | getline line) > 0) {
         if (line == "") {
             print ".PP"
@@ -46,8 +46,8 @@ function describe(path, command, line, section, is_command, names, count, i, at)
 BEGIN {
     program = binary
     sub(/.*\//, "", program)
-    ("'" binary "' --version") | getline version
-    ("'" binary "' -h") | getline about
+    (emulator " '" binary "' --version") | getline version
+    (emulator " '" binary "' -h") | getline about
     sub(/^Buckets: /, "", about)
     printf ".TH %s 1 \"%s\" \"%s\"\n", toupper(program), date, version
     printf ".SH NAME\n%s \\- %s\n.SH DESCRIPTION\n", program, escaped(about)

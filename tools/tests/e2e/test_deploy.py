@@ -130,6 +130,10 @@ tolerations: [{key: storage, operator: Exists}]
 podAnnotations: {a: b}
 priorityClassName: high
 serviceAccountName: buckets
+extraEnv: [{name: SSL_CERT_FILE, value: /authorities/ca.crt}]
+extraEnvFrom: [{secretRef: {name: variables}}]
+extraVolumes: [{name: authorities, configMap: {name: ca}}]
+extraVolumeMounts: [{name: authorities, mountPath: /authorities}]
 """
 
 
@@ -153,10 +157,35 @@ def test_the_chart_fits_the_schemas_of_kubernetes(values, tmp_path):
         subprocess.run(["sh", "-n"], input=files[name], text=True, check=True)
 
 
-def test_a_drain_of_zero_seconds_has_a_time_limit():
-    command = [program("helm"), "template", "buckets", DEPLOY / "helm/buckets", "--set", "drainSeconds=0"]
-    resources = yaml.safe_load_all(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
+def pod_of(values):
+    command = [program("helm"), "template", "buckets", DEPLOY / "helm/buckets", "--values", "-"]
+    resources = yaml.safe_load_all(subprocess.run(command, input=values, check=True, capture_output=True, text=True).stdout)
     (pod,) = [resource["spec"]["template"]["spec"] for resource in resources if resource["kind"] == "StatefulSet"]
+    return pod
+
+
+def test_the_pods_meet_the_security_standard_restricted():
+    pod = pod_of("{}")
+    context = pod["securityContext"]
+    assert context["seccompProfile"] == {"type": "RuntimeDefault"} and context["runAsNonRoot"] and context["runAsUser"] != 0
+    assert not (pod.keys() | context.keys()) & {"hostNetwork", "hostPID", "hostIPC", "sysctls", "seLinuxOptions", "appArmorProfile"}
+    assert {key for volume in pod["volumes"] for key in volume} <= {"name", "configMap", "emptyDir", "projected", "secret"}
+    restricted = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
+    for container in pod["initContainers"] + pod["containers"]:
+        assert container["securityContext"] == restricted
+        assert not any("hostPort" in port for port in container.get("ports", []))
+
+
+def test_extra_variables_and_volumes_reach_both_containers():
+    values, plain, pod = yaml.safe_load(ALL_VALUES), pod_of("{}"), pod_of(ALL_VALUES)
+    assert pod["volumes"] == plain["volumes"] + values["extraVolumes"]
+    for kind in ("initContainers", "containers"):
+        for field, extra in (("env", "extraEnv"), ("envFrom", "extraEnvFrom"), ("volumeMounts", "extraVolumeMounts")):
+            assert pod[kind][0][field] == plain[kind][0].get(field, []) + values[extra]
+
+
+def test_a_drain_of_zero_seconds_has_a_time_limit():
+    pod = pod_of("drainSeconds: 0")
     assert pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"][:2] == ["timeout", "1"]
 
 
@@ -179,6 +208,31 @@ def test_the_settings_that_ansible_writes_are_understood(tmp_path):
     done = subprocess.run([program("ansible"), *command], env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert_understood(written)
+
+
+# Releases
+
+
+def test_the_release_workflow_has_no_faults_that_its_linter_finds():
+    done = subprocess.run([program("actionlint"), REPOSITORY / ".github/workflows/release.yml"], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    "arguments, error",
+    [
+        ("--arch riscv64", "choose amd64 or arm64"),
+        ("--arch", "needs a value"),
+        ("--profile dev", "choose dist or release"),
+        ("--profile release --pgo", "needs the profile dist"),
+        ("--binaries nowhere", "nowhere/bucketsd is missing"),
+        ("--binaries . --arch arm64", "builds nothing"),
+        ("arm64", "unknown option"),
+    ],
+)
+def test_a_release_with_wrong_options_makes_nothing(arguments, error, tmp_path):
+    done = subprocess.run([DEPLOY / "release.sh", "--out", "out", *arguments.split()], cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 1 and error in done.stderr and not list(tmp_path.iterdir()), done.stderr
 
 
 # Containers and load balancers

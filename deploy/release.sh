@@ -1,0 +1,111 @@
+#!/bin/sh
+# Makes a tarball, a Debian package and an OCI image for each architecture, and SHA256SUMS.
+#
+#   deploy/release.sh [--out FOLDER] [--arch amd64|arm64] [--profile dist|release] [--pgo] [--binaries FOLDER]
+#
+#   --out       where the files go; default: target/packages
+#   --arch      only this architecture; default: both
+#   --profile   Cargo's profile; default: dist
+#   --pgo       profile-guided optimization, for the architecture of this machine
+#   --binaries  packs the bucketsd in this folder, and builds nothing
+#
+# Prints the folder. Needs Debian, Rust and, for packages that are missing, root or sudo.
+set -eu
+repository="$(cd "$(dirname "$0")/.." && pwd)"
+# shellcheck source=tools/build-packages.sh
+. "$repository/tools/build-packages.sh"
+# shellcheck source=deploy/architectures.sh
+. "$repository/deploy/architectures.sh"
+
+out='' architectures='' profile='' pgo='' binaries=''
+while [ $# -gt 0 ]; do
+    case "$1" in
+    --out | --arch | --profile | --binaries) [ -n "${2:-}" ] || die "$1 needs a value" ;;
+    esac
+    case "$1" in
+    --out) out="$(realpath -m "$2")" && shift ;;
+    --arch) cpu_of "$2" >/dev/null && architectures="$architectures $2" && shift ;;
+    --profile) profile="$2" && shift ;;
+    --binaries) binaries="$(realpath -m "$2")" && shift ;;
+    --pgo) pgo=yes ;;
+    -h | --help) exec sed -n '2,/^set /s/^# \{0,1\}//p' "$0" ;;
+    *) die "unknown option '$1': see $0 --help" ;;
+    esac
+    shift
+done
+if [ -n "$binaries" ]; then
+    [ -z "$architectures$profile$pgo" ] || die "--binaries builds nothing, so it takes no --arch, --profile or --pgo"
+    architectures="$(architecture_of "$binaries/bucketsd")"
+fi
+case "${profile:=dist}" in
+dist) ;;
+release) [ -z "$pgo" ] || die "--pgo needs the profile dist" ;;
+*) die "unknown profile '$profile': choose dist or release" ;;
+esac
+
+cd "$repository"
+target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
+out="${out:-$target/packages}"
+umask 022
+mkdir -p "$out"
+work="$(mktemp -d)"
+trap 'rm -rf "$work"' EXIT
+trap 'exit 1' INT TERM
+SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}"
+export SOURCE_DATE_EPOCH
+
+# build ARCHITECTURE: prints the folder of the programs.
+build() (
+    set -e
+    # shellcheck disable=SC2086 # one word per package
+    install_packages $BUILD_PACKAGES
+    find_cargo
+    build_console >&2
+    if ! is_native "$1"; then
+        prepare_cross_build "$1"
+        build_programs_with "$profile" "$(triple_of "$1")" >&2
+        echo "$target/$(triple_of "$1")/$profile"
+    elif [ -n "$pgo" ]; then
+        deploy/build-optimized.sh
+    else
+        build_programs_with "$profile" >&2
+        echo "$target/$profile"
+    fi
+)
+
+# make_tarball PROGRAMS NAME
+make_tarball() {
+    install_programs "$1/bucketsd" "$work/$2/bin"
+    install -m 0644 -t "$work/$2" LICENSE README.md deploy/node.toml
+    install -m 0644 -D -t "$work/$2/systemd" deploy/systemd/*
+    tar --create --gzip --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
+        --file "$work/made/$2.tar.gz" --directory "$work" "$2"
+}
+
+# With a store of its own, which needs no overlay file system and leaves the user's images alone.
+own_buildah() { buildah --log-level error --root "$work/store" --runroot "$work/run" --storage-driver vfs "$@" >&2; }
+
+# make_image PROGRAMS NAME ARCHITECTURE VERSION: the last stage of the Containerfile, with a folder in place of those before it.
+make_image() {
+    deploy/container/files.sh "$1/bucketsd" "$work/$3/image"
+    sed -n '/^FROM scratch/,$p' deploy/container/Containerfile >"$work/$3/Containerfile"
+    own_buildah build --quiet --isolation chroot --platform "linux/$3" --timestamp "$SOURCE_DATE_EPOCH" \
+        --label "org.opencontainers.image.version=$4" --build-context "build=$work/$3" --tag buckets "$work/$3"
+    own_buildah push --quiet buckets "oci-archive:$work/made/$2.oci.tar:localhost/buckets:$4"
+    own_buildah rmi --all 2>/dev/null
+}
+
+install_packages binutils buildah
+for architecture in ${architectures:-amd64 arm64}; do
+    install_cross_tools "$architecture"
+    programs="${binaries:-$(build "$architecture")}"
+    say "packing for $architecture"
+    package="$(deploy/debian/build.sh --binaries "$programs" --out "$work/made")"
+    # The tag of an image cannot contain a tilde.
+    version="$(dpkg-deb --field "$package" Version | tr '~' -)"
+    make_tarball "$programs" "buckets-$version-linux-$architecture"
+    make_image "$programs" "buckets-$version-linux-$architecture" "$architecture" "$version"
+    mv "$work"/made/* "$out"
+done
+(cd "$out" && sha256sum buckets_*.deb buckets-*.tar.gz buckets-*.oci.tar >SHA256SUMS)
+echo "$out"

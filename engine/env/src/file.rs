@@ -53,7 +53,7 @@ impl File {
     /// Allocates `[offset, offset + len)` on the disk, and extends the file to that size if it is shorter (fallocate). New bytes are zero. Errors:
     /// `StorageFull`.
     ///
-    /// On a file system without fallocate, the file is only extended. Nothing else may extend it at the same time.
+    /// On a file system without fallocate, the file is only extended. No write may extend it at the same time.
     pub async fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
         dispatch!(self, f => f.allocate(offset, len).await)
     }

@@ -10,6 +10,7 @@
 //!   the affinity of the process, before the executor is created.
 
 use super::backend::{self, IoBackend};
+use super::disk_call::QueueId;
 use super::executor::{Executor, Spawner};
 use super::long_slices::LongSlices;
 use super::reactor::Reactor;
@@ -367,22 +368,17 @@ impl Core {
         }
     }
 
-    /// For rare system calls that io_uring does not have. They have a thread of their own, because a failing disk may take long to answer. While no
-    /// thread or file descriptor is free, it waits: that says nothing about the disk.
+    /// For rare system calls that io_uring does not have. They run on another thread, because a failing disk may take long to answer. While no
+    /// thread or file descriptor is free, or the call returns `WouldBlock`, it waits: that says nothing about the disk.
     pub(super) async fn on_thread<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> io::Result<T> + Clone + Send + 'static,
     ) -> io::Result<T> {
         loop {
-            let (sender, answer) = core_queue(1, self.waker());
             let call = call.clone();
-            let thread = std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
-                // The only message of its queue always has space.
-                let _ = sender.send(call());
-            });
-            let answer = match thread {
-                Ok(_) => answer.recv().await,
-                Err(error) => Err(error),
+            let answer = match &self.reactor {
+                Reactor::Ring(_) => self.on_new_thread(call).await,
+                Reactor::Epoll(_, disks) => disks.run(QueueId::NAMES, move || call.clone()()).await,
             };
             match answer {
                 Err(error) if lacks_descriptor(&error) || error.kind() == io::ErrorKind::WouldBlock => {
@@ -391,6 +387,18 @@ impl Core {
                 answer => return answer,
             }
         }
+    }
+
+    async fn on_new_thread<T: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (sender, answer) = core_queue(1, self.waker());
+        std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
+            // The only message of its queue always has space.
+            let _ = sender.send(call());
+        })?;
+        answer.recv().await
     }
 
     /// Wakes the receivers of messages if another core has woken this one. Many functions call this, so that a busy core notices messages without

@@ -1,11 +1,11 @@
 //! The threads that make the blocking system calls of one core where there is no io_uring.
 //!
 //! What must hold:
-//! - Each device has its own threads, so a disk that hangs does not delay another. They are started when needed, and end with the core.
+//! - Each device has its own threads, so a disk that hangs does not delay another. They are started when needed, and all but one end when idle.
 //! - While calls wait and the limit allows it, one thread is on its way to them. It calls the next one before it blocks. So the core makes one
 //!   system call for many operations, and short calls need few threads.
 //! - A call returns to the core with all that it owns, so buffers go back to the core's pool.
-//! - A call whose future was dropped before it began is not made.
+//! - A call whose future was dropped before it began is not made, and does not pile up in front of a disk that hangs.
 
 use super::disk_call::QueueId;
 use super::kernel;
@@ -16,11 +16,14 @@ use std::collections::VecDeque;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// Also the number of a core's operations that a device has at a time.
 const THREADS_PER_DEVICE_MAX: usize = 16;
 /// All disks share the queue of operations on names. Those of a disk that hangs must not take all threads.
 const THREADS_FOR_NAMES_MAX: usize = 128;
+/// A container may limit its threads, so a burst must not keep them.
+const IDLE_MAX: Duration = Duration::from_secs(1);
 const STACK_BYTES: usize = 256 << 10;
 
 trait Job: Send {
@@ -28,6 +31,9 @@ trait Job: Send {
     fn run(&mut self);
     /// Afterwards, on the core.
     fn finish(self: Box<Self>) {}
+    fn is_abandoned(&self) -> bool {
+        false
+    }
 }
 
 struct Call<F, T> {
@@ -38,7 +44,11 @@ struct Call<F, T> {
 
 impl<F: Fn() -> T + Send, T: Send> Job for Call<F, T> {
     fn run(&mut self) {
-        self.result = (!self.answer.is_canceled()).then(&self.call);
+        self.result = (!self.is_abandoned()).then(&self.call);
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.answer.is_canceled()
     }
 
     fn finish(self: Box<Self>) {
@@ -102,6 +112,8 @@ struct PoolState {
     idle: usize,
     /// A thread was woken or started, and has not looked at the jobs yet.
     is_thread_coming: bool,
+    /// Since the core has last looked at a long queue.
+    has_taken_job: bool,
     is_closed: bool,
 }
 
@@ -143,7 +155,11 @@ impl DiskThreads {
         self.enqueue(QueueId::NAMES, Box::new(Close(Some(file))));
     }
 
-    async fn run<T: Send + 'static>(&self, queue: QueueId, call: impl Fn() -> T + Send + 'static) -> T {
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        queue: QueueId,
+        call: impl Fn() -> T + Send + 'static,
+    ) -> T {
         let (answer, answered) = oneshot::channel();
         self.enqueue(queue, Box::new(Call { call, result: None, answer }));
         answered.await.unwrap_or_else(|_| unreachable!("a call that is waited for is made"))
@@ -159,6 +175,13 @@ impl DiskThreads {
         let mut queues = self.queues.borrow_mut();
         for queue in queues.iter_mut().filter(|queue| !queue.unsubmitted.is_empty() || queue.lacks_thread) {
             let mut state = lock(&queue.pool.state);
+            // Nothing else shortens the queue of a disk that hangs.
+            if state.jobs.len() > queue.pool.threads_max && !std::mem::take(&mut state.has_taken_job) {
+                let jobs = std::mem::take(&mut state.jobs).into_iter();
+                let (abandoned, wanted): (VecDeque<_>, _) = jobs.partition(|job| job.is_abandoned());
+                state.jobs = wanted;
+                abandoned.into_iter().for_each(|job| self.ended.add(job));
+            }
             state.jobs.extend(queue.unsubmitted.drain(..));
             let is_first = state.threads == 0;
             // A thread that runs already does all jobs in the end.
@@ -239,16 +262,23 @@ impl Pool {
         }
     }
 
-    /// Waits for a job. `None` when the core has ended.
+    /// Waits for a job. `None` if this thread is to end.
     fn next_job(self: &Arc<Self>) -> Option<Box<dyn Job>> {
         let mut state = lock(&self.state);
         while state.jobs.is_empty() && !state.is_closed {
             state.idle += 1;
-            state = self.is_needed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            let waited;
+            (state, waited) =
+                self.is_needed.wait_timeout(state, IDLE_MAX).unwrap_or_else(PoisonError::into_inner);
             state.idle -= 1;
             state.is_thread_coming = false;
+            if waited.timed_out() && state.jobs.is_empty() && state.threads > 1 {
+                state.threads -= 1;
+                return None;
+            }
         }
         let job = state.jobs.pop_front();
+        state.has_taken_job = true;
         // Without another thread, this one does the other jobs later.
         let _ = self.call_thread(state);
         job
@@ -279,7 +309,6 @@ mod tests {
     use std::pin::pin;
     use std::sync::RwLock;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::time::Duration;
 
     fn holds_soon(disks: &DiskThreads, mut holds: impl FnMut() -> bool) -> bool {
         (0..20_000).any(|_| {
@@ -309,9 +338,15 @@ mod tests {
         assert!(holds_soon(&disks, || other.as_mut().now_or_never() == Some(7)));
 
         drop(calls);
-        assert!(disks.is_busy());
+        for _ in 0..1000 {
+            assert!(disks.run(disks.queue_of(1), call).now_or_never().is_none());
+            disks.submit();
+            disks.reap();
+        }
+        assert!((THREADS_PER_DEVICE_MAX..3 * THREADS_PER_DEVICE_MAX).contains(&disks.outstanding.get()));
         drop(hang);
         assert!(holds_soon(&disks, || !disks.is_busy()));
         assert_eq!(BEGUN.load(Ordering::SeqCst), THREADS_PER_DEVICE_MAX);
+        assert!(holds_soon(&disks, || lock(&disks.queues.borrow()[1].pool.state).threads == 1));
     }
 }

@@ -5,6 +5,7 @@
 //! What must hold:
 //! - No flush of a file succeeds beside or after one that fails: the lost page may have been its own.
 //! - After a file is opened, reads return what the disk has.
+//! - One call extends a file at a time: a late ftruncate would cut off what another has added.
 
 use super::core::Core;
 use super::disk_call::{QueueId, failed_flush};
@@ -12,10 +13,14 @@ use crate::FairLock;
 use futures::channel::oneshot;
 use rustix::fs::{self, Advice};
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The files that are being extended, by device and inode. A call may outlive its disk, which is then opened again.
+static EXTENDING: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 
 /// The flushes of one file that is written through the page cache.
 #[derive(Default)]
@@ -64,17 +69,29 @@ pub(super) async fn empty_cache(core: &Core, file: &Arc<OwnedFd>) -> io::Result<
 pub(super) async fn extend(core: &Core, file: &Arc<OwnedFd>, size: u64) -> io::Result<()> {
     let file = file.clone();
     core.on_thread(move || {
-        let space = fs::fstatvfs(&file)?;
-        match size.saturating_sub(fs::fstat(&file)?.st_size.cast_unsigned()) {
-            0 => Ok(()),
-            // A file system without a limit has no blocks.
-            missing if space.f_blocks > 0 && missing > space.f_bavail.saturating_mul(space.f_frsize) => {
-                Err(io::Error::from_raw_os_error(libc::ENOSPC))
-            }
-            _ => Ok(fs::ftruncate(&file, size)?),
+        let status = fs::fstat(&file)?;
+        let id = (status.st_dev, status.st_ino);
+        let extending = || EXTENDING.lock().unwrap_or_else(PoisonError::into_inner);
+        if !extending().insert(id) {
+            return Err(io::ErrorKind::WouldBlock.into());
         }
+        let extended = extend_alone(&file, size);
+        extending().remove(&id);
+        extended
     })
     .await
+}
+
+fn extend_alone(file: &OwnedFd, size: u64) -> io::Result<()> {
+    let space = fs::fstatvfs(file)?;
+    match size.saturating_sub(fs::fstat(file)?.st_size.cast_unsigned()) {
+        0 => Ok(()),
+        // A file system without a limit has no blocks.
+        missing if space.f_blocks > 0 && missing > space.f_bavail.saturating_mul(space.f_frsize) => {
+            Err(io::Error::from_raw_os_error(libc::ENOSPC))
+        }
+        _ => Ok(fs::ftruncate(file, size)?),
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 use crate::core::DiskCore;
 use crate::counters::add;
 use crate::group_commit::GroupCommit;
+use crate::limits::wal_step_bytes;
 use crate::wal::OpenBatch;
 use crate::wal::batch::{BatchHeader, BatchKind, HEADER_BYTES, batch_bytes, empty_batch};
 use crate::wal::record::Checkpoint;
@@ -120,11 +121,39 @@ async fn write_checkpoint(core: &Rc<DiskCore>) -> io::Result<()> {
 /// Continues in the next segment if `bytes` do not fit after the last batch. The next record is `first_lsn`.
 async fn make_room(core: &Rc<DiskCore>, bytes: usize, first_lsn: u64) -> io::Result<()> {
     while !core.segments.borrow().fits(bytes) {
+        if extend(core).await? {
+            continue;
+        }
         roll(core, first_lsn).await?;
-        let usable = core.segments.borrow().fits(bytes);
+        let segments = core.segments.borrow();
+        let usable = segments.fits(bytes) || segments.short_current().is_some();
         assert!(usable, "a batch and a checkpoint fit one segment");
     }
     Ok(())
+}
+
+/// Adds a step to the segment that is written to. False if it has its full size, or if there is no space.
+async fn extend(core: &DiskCore) -> io::Result<bool> {
+    let (file, added) = {
+        let segments = core.segments.borrow();
+        let Some(short) = segments.short_current() else { return Ok(false) };
+        // The checkpoint with which a segment begins is written even if the file is too short for it.
+        let start = short.bytes.max(u64::from(segments.page) * ALIGNMENT as u64);
+        let whole = segments.segment_bytes();
+        (short.file.clone(), start..whole.min(start + wal_step_bytes(whole)))
+    };
+    match segment::fill(&file, added.clone()).await {
+        Err(error) if is_lack_of_space(&error) => return Ok(false),
+        filled => filled?,
+    }
+    if let Some(current) = core.segments.borrow_mut().current_mut() {
+        current.segment.bytes = added.end;
+    }
+    Ok(true)
+}
+
+fn is_lack_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
 /// Begins the next segment with a checkpoint, and then says so at the end of the previous one. If a segment that has begun is not found
@@ -221,7 +250,7 @@ pub(crate) async fn add_segment(core: &Rc<DiskCore>) -> io::Result<bool> {
             segments.give_reusable(segment);
             Ok(true)
         }
-        Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+        Err(error) if is_lack_of_space(&error) => {
             // Not for each attempt: there are many in a second.
             if !std::mem::replace(&mut segments.lacks_space, true) {
                 tracing::warn!(disk = %core.path.display(), %error, "no space to extend the disk's log: writes have to wait if this lasts");

@@ -8,6 +8,7 @@ use crate::core::DiskCore;
 use crate::flusher::{add_segment, may_add_segment, segments_allowed, segments_wanted};
 use crate::replica::ReplicaStore;
 use crate::wal::segment;
+use buckets_env::DiskSpace;
 use std::cmp::Reverse;
 use std::rc::Rc;
 
@@ -32,7 +33,10 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
         if core.fence.is_closed() {
             return;
         }
-        check_space(&core).await;
+        // If the file system cannot be asked, nothing changes.
+        let space = core.env.disk_space(&core.path).await.ok();
+        let needs_spares = !is_little_used(&core, space);
+        check_space(&core, space, needs_spares).await;
         core.chunks.expire_writers();
         compact_logs(&core).await;
         bound_retained(&core);
@@ -45,15 +49,26 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
             core.replicas.borrow().values().for_each(|replica| replica.index().reclaim_at_rest());
         }
         free_segments(&core);
-        prepare_segment(&core).await;
+        if needs_spares {
+            prepare_segment(&core).await;
+        }
         begin_segment_while_short(&core);
         remove_surplus_segments(&core).await;
     }
 }
 
-async fn check_space(core: &Rc<DiskCore>) {
-    // If the file system cannot be asked, nothing changes.
-    if let Ok(space) = core.env.disk_space(&core.path).await {
+/// Whether a disk that grows on demand needs no spare segment and no reserve file yet. They let deletes go on when it is full: but it is far
+/// from full, and deletes would free less than they take.
+fn is_little_used(core: &DiskCore, space: Option<DiskSpace>) -> bool {
+    let segments = core.segments.borrow();
+    segments.count() == 1
+        && segments.short_current().is_some()
+        && core.chunks.used_bytes() < core.reserve.bytes()
+        && space.is_none_or(|space| space.free_bytes >= 2 * core.options.space_reserve_bytes)
+}
+
+async fn check_space(core: &Rc<DiskCore>, space: Option<DiskSpace>, needs_spares: bool) {
+    if let Some(space) = space {
         // The same whether the reserve file exists or not.
         let usable_bytes =
             (space.free_bytes + core.reserve.present_bytes()).saturating_sub(core.reserve.bytes());
@@ -70,7 +85,7 @@ async fn check_space(core: &Rc<DiskCore>) {
         }
         core.replicas.borrow().values().for_each(|replica| replica.index().note_space(short));
         core.chunks.inner.table.note_space(short);
-        if let Err(error) = core.reserve.update(space.free_bytes, core.lacks_space()).await {
+        if needs_spares && let Err(error) = core.reserve.update(space.free_bytes, core.lacks_space()).await {
             core.fence.fail("flush of the disk's directory", &error);
         }
         // Before it counts as short.

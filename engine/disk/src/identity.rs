@@ -18,7 +18,7 @@
 //! ```
 
 use crate::error::{DiskFormatError, DiskOpenError};
-use crate::limits::{DiskOptions, WAL_SEGMENTS_INITIAL};
+use crate::limits::{DiskOptions, WAL_SEGMENTS_INITIAL, wal_step_bytes};
 use crate::superblock::{SUPERBLOCK_BYTES, SUPERBLOCK_FILE, Superblock};
 use crate::wal::batch::{BatchHeader, BatchKind, BatchSeal, HEADER_BYTES, empty_batch};
 use crate::wal::record::Checkpoint;
@@ -229,8 +229,12 @@ async fn write_superblock(env: &Env, path: &Path, superblock: &Superblock) -> io
 /// Creates the first segments. The log begins with an empty checkpoint.
 async fn create_log(env: &Env, path: &Path, format: &FormatJson, options: &DiskOptions) -> io::Result<()> {
     let dir = wal_dir(path);
-    for slot in 0..WAL_SEGMENTS_INITIAL {
-        let segment = segment::create(env, &dir, slot, options.wal_segment_bytes).await?;
+    let (count, bytes) = match options.grows_on_demand {
+        true => (1, wal_step_bytes(options.wal_segment_bytes)),
+        false => (WAL_SEGMENTS_INITIAL, options.wal_segment_bytes),
+    };
+    for slot in 0..count {
+        let segment = segment::create(env, &dir, slot, bytes).await?;
         if slot > 0 {
             continue;
         }

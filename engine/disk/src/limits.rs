@@ -32,6 +32,8 @@ pub const OWNER_BYTES_MAX: usize = 4096;
 const OBJECTS_BYTES_MIN: u64 = 64 << 20;
 /// Log segments that are created, and filled with zeroes, when a disk is formatted.
 pub(crate) const WAL_SEGMENTS_INITIAL: u32 = 3;
+/// A short segment grows by one part in so many of a whole one. Writes wait meanwhile: for 2 MiB, with the usual segments.
+const WAL_SEGMENT_STEPS: u64 = 32;
 /// Most space files of one disk.
 pub(crate) const SPACE_FILES_MAX: u32 = 1 << 16;
 /// Units in one stored page of the free map.
@@ -45,9 +47,17 @@ const _: () = {
     assert!(BLOCK_BYTES_MAX <= IO_BYTES_MAX && BATCH_CLOSE_BYTES <= IO_BYTES_MAX);
 };
 
+/// The first size of a segment that grows on demand, and what each step adds.
+pub(crate) fn wal_step_bytes(segment_bytes: u64) -> u64 {
+    (segment_bytes / WAL_SEGMENT_STEPS).next_multiple_of(UNIT_BYTES).max(4 * UNIT_BYTES)
+}
+
 /// Settings of one disk.
 #[derive(Clone)]
 pub struct DiskOptions {
+    /// Whether a disk takes little space while it is little used: its log is one short segment that grows, it has no reserve file, and its
+    /// space files grow in small steps. Such a disk can also be opened without this.
+    pub grows_on_demand: bool,
     /// Size of a log segment. Applies when the disk is formatted.
     pub wal_segment_bytes: u64,
     /// With more segments in use, the indexes that need the oldest ones are flushed.
@@ -92,6 +102,7 @@ impl DiskOptions {
     /// The defaults, with these options for the indexes.
     pub fn new(index: IndexOptions) -> Self {
         DiskOptions {
+            grows_on_demand: false,
             wal_segment_bytes: 64 << 20,
             wal_segments_soft_max: 8,
             wal_segments_max: 24,
@@ -118,6 +129,7 @@ impl DiskOptions {
     /// occur between two limits.
     pub fn small(index: IndexOptions) -> Self {
         DiskOptions {
+            grows_on_demand: false,
             wal_segment_bytes: 256 << 10,
             wal_segments_soft_max: 3,
             wal_segments_max: 6,

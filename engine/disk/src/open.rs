@@ -328,7 +328,8 @@ impl Opening {
     ) -> Result<Replayed, DiskOpenError> {
         let dir = identity::wal_dir(&self.path);
         let seal = BatchSeal::new(self.identity.format.disk);
-        let replay = Replay::begin(&self.env, &dir, seal, self.identity.superblock.wal_segment_bytes).await;
+        let segment_bytes = self.identity.superblock.wal_segment_bytes;
+        let replay = Replay::begin(&self.env, &dir, seal, segment_bytes, self.options.grows_on_demand).await;
         let mut replay = replay.map_err(|source| self.io("read the log", source))?;
         let mut reading = ReplayState {
             flushed: groups.iter().map(|(group, opened)| (*group, opened.index.flushed())).collect(),

@@ -33,6 +33,10 @@ const RESERVE_DIVISOR: u64 = 32;
 /// Space files grow ahead while at least one part in so many of their size is available.
 const AHEAD_DIVISOR: u64 = 8;
 
+/// On a disk that grows on demand, a step is at most one part in so many of the space files, or the first step if that is more.
+const ON_DEMAND_DIVISOR: u64 = 4;
+const ON_DEMAND_FIRST_UNITS: u64 = 1024;
+
 struct SpaceFile {
     file: File,
     flushes: Rc<Flushes>,
@@ -70,6 +74,7 @@ pub(crate) struct Space {
     counters: Counters,
     units_per_file: u64,
     step_units: u64,
+    grows_on_demand: bool,
     reserve_bytes: u64,
     files: RefCell<Vec<SpaceFile>>,
     pub(crate) free: RefCell<FreeMap>,
@@ -104,6 +109,7 @@ impl Space {
             counters,
             units_per_file,
             step_units: options.space_step_bytes / UNIT_BYTES,
+            grows_on_demand: options.grows_on_demand,
             reserve_bytes: options.space_reserve_bytes,
             files: RefCell::new(Vec::new()),
             free: RefCell::new(free),
@@ -257,11 +263,17 @@ impl Space {
         }
     }
 
+    /// The units of the next step if there is much space.
+    fn usual_step(&self) -> u64 {
+        let on_demand = (self.free.borrow().units() / ON_DEMAND_DIVISOR).max(ON_DEMAND_FIRST_UNITS);
+        if self.grows_on_demand { self.step_units.min(on_demand) } else { self.step_units }
+    }
+
     async fn add_step(&self, units: u64) -> io::Result<()> {
         let free_bytes = self.env.disk_space(&self.dir).await?.free_bytes;
         let available = free_bytes.saturating_sub(self.reserve_bytes()) / UNIT_BYTES;
         let step =
-            self.step_units.min((available / STEP_DIVISOR).max(STEP_UNITS_MIN)).max(units).min(available);
+            self.usual_step().min((available / STEP_DIVISOR).max(STEP_UNITS_MIN)).max(units).min(available);
         if step < STEP_UNITS_MIN.min(self.step_units) || self.free.borrow().free() + step < units {
             return Err(io::ErrorKind::StorageFull.into());
         }

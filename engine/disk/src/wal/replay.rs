@@ -74,7 +74,6 @@ struct Done {
 /// Reads a log from its oldest segment to its end.
 pub(crate) struct Replay {
     seal: BatchSeal,
-    segment_pages: u64,
     /// Segments to read, oldest first.
     todo: VecDeque<Found>,
     done: Vec<Done>,
@@ -105,12 +104,13 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// Inspects all segment files in `dir`.
+    /// Inspects all segment files in `dir`. With `grows_on_demand`, the first one stays as short as it is.
     pub(crate) async fn begin(
         env: &Env,
         dir: &Path,
         seal: BatchSeal,
         segment_bytes: u64,
+        grows_on_demand: bool,
     ) -> io::Result<Replay> {
         let segment_pages = segment_bytes / PAGE;
         let mut found = BTreeMap::new();
@@ -122,7 +122,7 @@ impl Replay {
             let file = env.open(&path, OpenMode::Existing).await?;
             let size = file.size().await?;
             let pages = (size / PAGE).min(segment_pages);
-            let segment = Segment { slot, file };
+            let mut segment = Segment { slot, file, bytes: segment_bytes };
             let mut reader = Reader::new(segment.file.clone(), pages);
             let first = reader.header(&seal, 0).await;
             let hides_first = std::mem::take(&mut reader.unreadable);
@@ -139,7 +139,9 @@ impl Replay {
             let short = size < segment_bytes;
             match number {
                 Some(number) => {
-                    if short {
+                    if grows_on_demand && slot == 0 {
+                        segment.bytes = pages * PAGE;
+                    } else if short {
                         restore_size(&segment.file, segment_bytes).await?;
                     }
                     let old: Option<Found> =
@@ -151,7 +153,7 @@ impl Replay {
                 None if short && !is_unreadable => env.remove_file(&path).await?,
                 None => {
                     if short {
-                        segment::fill(&segment.file, segment_bytes).await?;
+                        segment::fill(&segment.file, 0..segment_bytes).await?;
                     }
                     unused.push(segment);
                 }
@@ -159,7 +161,6 @@ impl Replay {
         }
         let mut replay = Replay {
             seal,
-            segment_pages,
             todo: VecDeque::new(),
             done: Vec::new(),
             unused,
@@ -187,7 +188,7 @@ impl Replay {
     async fn choose_live(&mut self, mut found: BTreeMap<u64, Found>) {
         let mut oldest = 0;
         for (number, file) in found.iter().rev() {
-            if let Some(checkpoint) = self.newest_checkpoint(&file.segment.file, *number).await {
+            if let Some(checkpoint) = self.newest_checkpoint(&file.segment, *number).await {
                 oldest = checkpoint.oldest_segment;
                 break;
             }
@@ -200,11 +201,11 @@ impl Replay {
     }
 
     /// The newest checkpoint of a segment. `None` where it does not begin with one: its first write was torn, or it is damaged.
-    async fn newest_checkpoint(&mut self, file: &File, number: u64) -> Option<Checkpoint> {
-        let mut reader = Reader::new(file.clone(), self.segment_pages);
+    async fn newest_checkpoint(&mut self, segment: &Segment, number: u64) -> Option<Checkpoint> {
+        let mut reader = Reader::new(segment.file.clone(), segment.bytes / PAGE);
         let mut newest: Option<(u64, Checkpoint)> = None;
         let mut page = 0;
-        while page < self.segment_pages {
+        while page < reader.pages {
             let header = reader.header(&self.seal, page).await.filter(|header| header.segment == number);
             let mut pages = 1;
             if let Some(header) = header

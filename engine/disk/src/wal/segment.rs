@@ -3,11 +3,14 @@
 //! What must hold: a segment is overwritten only when no record in it is needed *and* a durable checkpoint says so. Until then it is
 //! retired, not reusable. So the log that the last durable checkpoint describes is always complete, even if the first write into the
 //! next segment is torn.
+//!
+//! The first segment of a disk that grows on demand is short. It is extended with zeroes before a batch is written there.
 
 use super::batch::batch_bytes;
 use buckets_env::{ALIGNMENT, AlignedBuf, Env, File, OpenMode, WriteMode};
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 const ZERO_WRITE_BYTES: usize = 1 << 20;
@@ -18,6 +21,8 @@ pub(crate) struct Segment {
     /// The number in the file's name.
     pub(crate) slot: u32,
     pub(crate) file: File,
+    /// The length of the file.
+    pub(crate) bytes: u64,
 }
 
 /// A segment that is a part of the log.
@@ -132,7 +137,12 @@ impl Segments {
     /// The same for the last checkpoint of a segment, which needs no space for another one.
     pub(crate) fn fits_at_end(&self, bytes: usize) -> bool {
         let end = u64::from(self.page) * ALIGNMENT as u64 + bytes as u64 + batch_bytes(0) as u64;
-        !self.live.is_empty() && end <= self.segment_bytes
+        self.current().is_some_and(|current| end <= current.segment.bytes)
+    }
+
+    /// The segment that is written to, if it can still be extended.
+    pub(crate) fn short_current(&self) -> Option<&Segment> {
+        self.current().map(|current| &current.segment).filter(|segment| segment.bytes < self.segment_bytes)
     }
 
     pub(crate) fn take_slot(&mut self) -> u32 {
@@ -236,9 +246,9 @@ pub(crate) async fn create(env: &Env, dir: &Path, slot: u32, segment_bytes: u64)
     let path = path(dir, slot);
     let made = async {
         let file = env.open(&path, OpenMode::CreateNew).await?;
-        fill(&file, segment_bytes).await?;
+        fill(&file, 0..segment_bytes).await?;
         env.sync_dir(dir).await?;
-        Ok(Segment { slot, file })
+        Ok(Segment { slot, file, bytes: segment_bytes })
     };
     match made.await {
         Ok(segment) => Ok(segment),
@@ -250,13 +260,13 @@ pub(crate) async fn create(env: &Env, dir: &Path, slot: u32, segment_bytes: u64)
     }
 }
 
-/// Writes zeroes over a whole segment and flushes them.
-pub(crate) async fn fill(file: &File, segment_bytes: u64) -> io::Result<()> {
-    file.allocate(0, segment_bytes).await?;
-    let zeroes = AlignedBuf::zeroed(ZERO_WRITE_BYTES.min(segment_bytes as usize)).freeze();
-    let mut offset = 0;
-    while offset < segment_bytes {
-        let len = (zeroes.len() as u64).min(segment_bytes - offset) as usize;
+/// Writes zeroes over these bytes of a segment and flushes them.
+pub(crate) async fn fill(file: &File, Range { start, end }: Range<u64>) -> io::Result<()> {
+    file.allocate(start, end - start).await?;
+    let zeroes = AlignedBuf::zeroed(ZERO_WRITE_BYTES.min((end - start) as usize)).freeze();
+    let mut offset = start;
+    while offset < end {
+        let len = (zeroes.len() as u64).min(end - offset) as usize;
         file.write_at(offset, zeroes.slice(0..len), WriteMode::Unflushed).await?;
         offset += len as u64;
     }

@@ -51,6 +51,7 @@ fn acknowledged_data_survives_a_crash_at_any_operation() {
         // Small segments: about every tenth write starts the next one.
         let options = DiskOptions {
             wal_segment_bytes: if seed % 2 == 0 { 256 << 10 } else { 64 << 10 },
+            grows_on_demand: seed % 3 == 0,
             ..crate::rig::options()
         };
         let (simulation, node) = crate::rig::formatted_with(Simulation::new(seed), &options);
@@ -59,20 +60,25 @@ fn acknowledged_data_survives_a_crash_at_any_operation() {
         for round in 0..5 {
             // The crash may come while the disk is being opened.
             node.crash_at_io(1 + rng.below(if round % 2 == 0 { 60 } else { 700 }));
-            let work = work_until_crash(&node, &model, rng.fork());
+            // In the end as a version does that knows no short segments.
+            let options = DiskOptions {
+                grows_on_demand: options.grows_on_demand && round < 4,
+                ..crate::rig::options()
+            };
+            let work = work_until_crash(&node, &model, options.clone(), rng.fork());
             assert_eq!(work, None, "the work ends only with the crash");
             node.cancel_crash();
-            check(&node, &model);
+            check(&node, &model, options);
         }
         assert!(model.borrow().acknowledged > 0 || seed != 0);
     });
 }
 
 /// Opens the disk and writes to it. `None`: the node crashed.
-fn work_until_crash(node: &SimNode, model: &Shared, mut rng: SimRng) -> Option<()> {
+fn work_until_crash(node: &SimNode, model: &Shared, options: DiskOptions, mut rng: SimRng) -> Option<()> {
     let model = model.clone();
     node.try_run(0, |env| async move {
-        let disk = crate::rig::open(&env).await;
+        let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
         for group in 0..GROUPS {
             env.spawn(append_for_ever(env.clone(), disk.clone(), GroupId(group), model.clone(), rng.fork()));
         }
@@ -222,10 +228,10 @@ fn set(model: &Shared, id: ChunkId, now: Vec<Option<Content>>) {
 }
 
 /// Opens the disk after a crash, compares everything with the model, and updates the model.
-fn check(node: &SimNode, model: &Shared) {
+fn check(node: &SimNode, model: &Shared, options: DiskOptions) {
     let model = model.clone();
     node.run(0, |env| async move {
-        let disk = crate::rig::open(&env).await;
+        let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
         let counters = disk.counters();
         let damages = (counters.wal_damages, counters.chunk_chain_breaks, counters.replicas_damaged);
         assert_eq!(damages, (0, 0, 0), "a crash is no damage");

@@ -87,6 +87,35 @@ fn one_step_of_chunk_space_takes_little_of_a_small_file_system() {
 }
 
 #[test]
+fn a_log_that_grows_on_demand_waits_for_space_and_gets_spare_segments() {
+    let options = || DiskOptions { grows_on_demand: true, ..crate::rig::options() };
+    let (_simulation, node) = crate::rig::formatted_with(Simulation::new(1), &options());
+    let sim_disk = node.disk(crate::rig::PATH);
+    node.run(0, |env| async move {
+        let disk = Disk::open(&env, crate::rig::path(), options()).await.unwrap();
+        let replica = disk.replica(GroupId(1)).await.unwrap();
+        let append = |index| replica.append(&[entry(index, 1, 30_000)], None, None).unwrap();
+        disk.wal().durable(append(1)).await.unwrap();
+        env.sleep(Duration::from_secs(1)).await;
+        assert_eq!(disk.wal_segments(), (1, 1));
+        let space = env.disk_space(crate::rig::path()).await.unwrap();
+        sim_disk.set_capacity(space.total_bytes - space.free_bytes);
+        assert_eq!(env.timeout(Duration::from_secs(1), disk.wal().durable(append(2))).await, None);
+        sim_disk.set_capacity(space.total_bytes);
+        disk.wal().durable(append(3)).await.unwrap();
+        env.sleep(Duration::from_secs(1)).await;
+        assert_eq!(disk.wal_segments(), (2, 3));
+    });
+    node.crash();
+    node.run(0, |env| async move {
+        let disk = Disk::open(&env, crate::rig::path(), options()).await.unwrap();
+        let entries = disk.existing_replica(GroupId(1)).unwrap().entries(1..4, usize::MAX);
+        assert_eq!(entries, [1, 2, 3].map(|index| entry(index, 1, 30_000)));
+        assert_eq!(disk.counters().wal_damages, 0);
+    });
+}
+
+#[test]
 fn a_chunk_may_be_fragmented() {
     let (_simulation, node) = crate::rig::formatted(2);
     node.disk(crate::rig::PATH).set_capacity(6 << 20);

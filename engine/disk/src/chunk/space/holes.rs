@@ -36,6 +36,9 @@ impl Space {
             return;
         }
         self.punch(&holes).await;
+        if self.punch_failed.get() {
+            return;
+        }
         let bytes = holes.len() as u64 * PAGE_BYTES;
         tracing::info!(dir = %self.dir.display(), bytes, "returned the space of deleted chunks to the file system, because rows need it");
     }
@@ -80,6 +83,10 @@ impl Space {
         if let Err(error) = punch().await {
             tracing::warn!(dir = %self.dir.display(), %error, "cannot return the space of deleted chunks to the file system");
             self.punch_failed.set(true);
+            if error.kind() == io::ErrorKind::Unsupported {
+                // They still have their space. As holes they would wait until the file system has as much again.
+                self.free.borrow_mut().fill_holes(holes);
+            }
         }
     }
 

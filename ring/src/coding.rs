@@ -1,6 +1,6 @@
 //! K+M, the numbers of data and parity chunks, and the quorums that follow from them.
 //!
-//! What must hold: K and M are both 1..=16. Voters, quorums and degraded codes are computed only here.
+//! What must hold: K and M are both 1..=16, except in 1+0, the code of a single disk. Voters, quorums and degraded codes are computed only here.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -9,7 +9,7 @@ use std::str::FromStr;
 /// Limit on data chunks, and on parity chunks.
 pub const CHUNKS_OF_A_KIND_MAX: u8 = 16;
 
-/// K data and M parity chunks, each 1..=16.
+/// K data and M parity chunks, each 1..=16, or [`Coding::SINGLE`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "StoredCoding", into = "StoredCoding")]
 pub struct Coding {
@@ -18,12 +18,15 @@ pub struct Coding {
 }
 
 impl Coding {
-    /// Two plain copies, the smallest code.
+    /// One copy, without redundancy, for a deployment that is founded with one disk.
+    pub const SINGLE: Coding = Coding { k: 1, m: 0 };
+
+    /// Two plain copies, the smallest code with redundancy.
     pub const TWO_COPIES: Coding = Coding { k: 1, m: 1 };
 
-    /// `None` unless both are 1..=16.
+    /// `None` unless both are 1..=16, or the code is 1+0.
     pub const fn new(k: u8, m: u8) -> Option<Coding> {
-        if k == 0 || k > CHUNKS_OF_A_KIND_MAX || m == 0 || m > CHUNKS_OF_A_KIND_MAX {
+        if k == 0 || k > CHUNKS_OF_A_KIND_MAX || m == 0 && k > 1 || m > CHUNKS_OF_A_KIND_MAX {
             return None;
         }
         Some(Coding { k, m })
@@ -45,9 +48,9 @@ impl Coding {
     }
 
     /// Number of chunks that must be flushed before a write is acknowledged: K+1, so that the next failure does not lose the object, or a majority
-    /// of the chunks if that is more.
+    /// of the chunks if that is more. Without parity it is the only chunk.
     pub const fn write_quorum(self) -> u8 {
-        let (redundant, majority) = (self.k + 1, self.n() / 2 + 1);
+        let (redundant, majority) = (if self.m == 0 { self.k } else { self.k + 1 }, self.n() / 2 + 1);
         if redundant > majority { redundant } else { majority }
     }
 
@@ -58,13 +61,18 @@ impl Coding {
     }
 
     /// Number of a partition's disks that have to be in service for writes, if `lost` others were declared lost: as many as there are data chunks,
-    /// at least two, and a majority of the voters. Lost disks do not vote; in the worst case, all of them did.
+    /// at least two if there is parity, and a majority of the voters. Lost disks do not vote; in the worst case, all of them did.
     pub const fn needed_for_writes(self, lost: u8) -> u8 {
         let voters = self.voters().saturating_sub(lost);
         let may_be_silent = voters.saturating_sub(1) / 2;
         let for_metadata = self.n().saturating_sub(lost + may_be_silent);
-        let for_data = if self.k < 2 { 2 } else { self.k };
+        let for_data = self.needed_for_data();
         if for_metadata > for_data { for_metadata } else { for_data }
+    }
+
+    /// Number of disks that the chunks of a new part need: K, and more than one if the code promises redundancy.
+    pub const fn needed_for_data(self) -> u8 {
+        if self.k < 2 && self.m > 0 { 2 } else { self.k }
     }
 
     /// Number of a set's disks that may fail without stopping writes.
@@ -80,9 +88,9 @@ impl Coding {
     }
 
     /// The code for the other disks while `missing` disks are not available. It has fewer data chunks and, if possible, as many parity chunks.
-    /// `None` if there would be no redundancy.
+    /// `None` if that would cost all redundancy.
     pub const fn degraded(self, missing: u8) -> Option<Coding> {
-        if missing >= self.n() {
+        if missing > 0 && missing >= self.n() - 1 {
             return None;
         }
         let k = if self.k > missing { self.k - missing } else { 1 };
@@ -156,6 +164,7 @@ mod tests {
             ("2+2", 3, 4, 1, 2),
             ("8+4", 9, 9, 4, 4),
             ("16+4", 17, 9, 4, 4),
+            ("1+0", 1, 1, 0, 0),
             ("1+1", 2, 2, 0, 1),
             ("1+2", 2, 3, 1, 1),
             ("1+3", 3, 4, 1, 2),
@@ -207,6 +216,7 @@ mod tests {
         assert_eq!(of("2+2", 3), None);
         assert_eq!(of("1+1", 1), None);
         assert_eq!(of("1+1", 9), None);
+        assert_eq!((of("1+0", 0).as_deref(), of("1+0", 1)), (Some("1+0"), None));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //!   the next one is read. If few clients write, up to [`FAST_STRIPES_MAX`] writes are in flight, each with one stripe or with
 //!   several small ones. No more is buffered.
 //! - A part is reported as written only if at least K+1 chunks are flushed, so that no acknowledged object is without
-//!   redundancy. Chunks that were not written are marked as missing.
+//!   redundancy, unless the code is 1+0. Chunks that were not written are marked as missing.
 //! - If failures during the write leave only K chunks, the part is copied to the remaining disks before it is reported.
 //! - Once enough chunks are written, the others are waited for only briefly: a disk or node that hangs costs a chunk,
 //!   not the write.
@@ -230,8 +230,7 @@ impl<'a> PartWriter<'a> {
         let (on_trial, needed) = match wanted {
             Wanted::Enough => {
                 leave_out_full(core, &target.disks, planned, &mut places);
-                // A single disk would have no redundancy.
-                let needed = planned.k().max(2);
+                let needed = planned.needed_for_data();
                 (leave_out_slow(core, &target.disks, planned, is_pack, &mut places), needed)
             }
             Wanted::All => (None, planned.n()),

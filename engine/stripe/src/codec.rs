@@ -31,18 +31,20 @@ pub struct Codec {
     m: usize,
     /// The parity rows, m x k, row-major.
     parity_matrix: Vec<u8>,
-    encode_tables: Tables,
+    /// `None` with K = 1, where chunks are copies.
+    encode_tables: Option<Tables>,
     decode_tables: RefCell<PatternCache>,
 }
 
 impl Codec {
-    /// A codec for `k` data and `m` parity chunks. `None` unless both are 1..=16.
+    /// A codec for `k` data and `m` parity chunks. `None` unless both are 1..=16, or the code is 1+0.
     pub fn new(k: usize, m: usize) -> Option<Codec> {
-        if !(1..=DATA_CHUNKS_MAX).contains(&k) || !(1..=PARITY_CHUNKS_MAX).contains(&m) {
+        let parity_min = usize::from(k > 1);
+        if !(1..=DATA_CHUNKS_MAX).contains(&k) || !(parity_min..=PARITY_CHUNKS_MAX).contains(&m) {
             return None;
         }
         let parity_matrix = parity_matrix(k, m);
-        let encode_tables = Tables::new(k, m, &parity_matrix);
+        let encode_tables = (k > 1).then(|| Tables::new(k, m, &parity_matrix));
         Some(Codec {
             k,
             m,
@@ -65,13 +67,10 @@ impl Codec {
     /// Computes the M parity blocks of K data blocks. Panics unless there are K and M slices of the same length.
     pub fn encode(&self, data: &[&[u8]], parity: &mut [&mut [u8]]) {
         assert!(data.len() == self.k && parity.len() == self.m, "{}+{} given", data.len(), parity.len());
-        if self.k == 1 {
-            for copy in parity.iter_mut() {
-                copy.copy_from_slice(data[0]);
-            }
-            return;
+        match &self.encode_tables {
+            Some(tables) => tables.multiply(data, parity),
+            None => parity.iter_mut().for_each(|copy| copy.copy_from_slice(data[0])),
         }
-        self.encode_tables.multiply(data, parity);
     }
 
     /// Computes the blocks of the chunks `wanted` (numbers 0..K+M, data or parity) into `out`, from K of the blocks in `present`, given with their

@@ -150,7 +150,7 @@ fn fewer_than_k_chunks_are_an_error() {
 
 #[test]
 fn codes_outside_the_limits_are_rejected() {
-    for (k, m) in [(0, 1), (1, 0), (17, 1), (1, 17)] {
+    for (k, m) in [(0, 1), (2, 0), (17, 1), (1, 17)] {
         assert!(Codec::new(k, m).is_none());
     }
 }

@@ -30,6 +30,9 @@ pub enum PlanError {
         /// The present code.
         to: Coding,
     },
+    /// The other code is 1+0.
+    #[error("with 1+0 the loss of any disk would lose data; choose a code with parity chunks, such as 1+1")]
+    NoParity,
     /// A set has fewer than K+M disks for another code.
     #[error(
         "{coding} needs {} disks, and set {set} has {disks} that can be used; add {} to it first (bucketsctl disk add --set {set})",

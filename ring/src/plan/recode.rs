@@ -21,6 +21,11 @@ impl TopologyJson {
         };
         let homes = self.homes();
         for set in sets.into_iter().filter(|set| self.sets[*set].coding != coding).collect::<Vec<_>>() {
+            // Except to revert a change. So only deployments that were founded with it have this code, which older versions do not know.
+            let is_reverted = self.recoded_partitions(set as u16).any(|(_, former)| former.coding == coding);
+            if coding == Coding::SINGLE && !is_reverted {
+                return Err(PlanError::NoParity);
+            }
             self.check_disks_for(set, coding)?;
             let generation = self.generation;
             let of_set = self.partitions.iter_mut().zip(&homes).filter(|(_, home)| **home == set);

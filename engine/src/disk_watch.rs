@@ -215,10 +215,13 @@ pub(crate) async fn open_unless_it_hangs(
 
 async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
     let mapped = core.map.disk(index);
-    let options = DiskOptions {
+    let of_index = IndexOptions::new(core.caches.index.clone());
+    let mut options = DiskOptions {
         gives_up_unreadable: matches!(opening, Opening::Again { gives_up: true, .. }),
-        ..core.options.disk_sizes.options(IndexOptions::new(core.caches.index.clone()))
+        ..core.options.disk_sizes.options_at(&core.env, &mapped.path, of_index).await
     };
+    let (disks, groups) = (core.map.disks_of(core.map.own).count(), core.map.groups().count());
+    core.options.sizing.limit_disk(&mut options, disks, groups);
     let disk = match Disk::open(&core.env, &mapped.path, options).await {
         // Somebody has added a disk that was prepared for another deployment. The node would refuse it at its next start.
         Ok(foreign) if foreign.deployment() != core.map.deployment => {

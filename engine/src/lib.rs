@@ -62,6 +62,7 @@ pub mod rows;
 mod scrub;
 mod secrets;
 mod serve;
+pub mod sizing;
 pub mod slow_commits;
 pub mod timings;
 mod unreferenced_chunks;

@@ -32,6 +32,7 @@ use crate::root;
 use crate::root_state::RootState;
 use crate::rows;
 use crate::serve;
+use crate::sizing::Sizing;
 use crate::usage_history;
 use arc_swap::ArcSwap;
 use buckets_env::{CoreReceiver, CoreSender, Env, WakeCore, core_queue};
@@ -67,6 +68,8 @@ pub struct NodeOptions {
     pub cache_bytes: Option<usize>,
     /// Sizes of logs, tables and space files; the same as when formatting.
     pub disk_sizes: DiskSizes,
+    /// The limits of a small machine.
+    pub sizing: Sizing,
     /// Uploads in progress are removed at this age; `None`: never.
     pub upload_age_max: Option<Duration>,
     /// A disk that has been gone for this long is replaced by other disks; `None`: never automatically.
@@ -136,8 +139,7 @@ pub fn connect(
         None => wakers.iter().map(|_| None).collect(),
     };
     let capacity = match options.disk_sizes {
-        DiskSizes::Full | DiskSizes::Dev => QUEUED_MESSAGES_MAX,
-        // A queue's memory is touched when it is created, and a simulation creates thousands.
+        DiskSizes::Full | DiskSizes::Dev | DiskSizes::OnDemand => QUEUED_MESSAGES_MAX,
         DiskSizes::Tiny => 1024,
     };
     let queues: Vec<_> = wakers.into_iter().map(|waker| core_queue(capacity, waker)).collect();
@@ -211,6 +213,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
         unpacked_bytes_max: options.unpacked_bytes_max,
         options: CoreOptions {
             disk_sizes: options.disk_sizes,
+            sizing: options.sizing.clone(),
             scrub: options.scrub,
             day_ms: (options.lifecycle_day.as_millis() as u64).max(1),
             drops_events: options.drops_events,

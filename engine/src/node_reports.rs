@@ -10,7 +10,7 @@ use crate::latency::REPORTED_FOR;
 use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
 use crate::message::{Refusal, Reply, Request};
 use crate::partition::{damaged_records, waiting_events};
-use crate::report::{DiskLatency, FileSystem, NodeReport};
+use crate::report::{DiskLatency, FileSystem, Machine, NodeReport};
 use crate::verified::PACKS_NAME;
 use buckets_disk::Disk;
 use buckets_env::{DiskSpace, Instant};
@@ -57,6 +57,7 @@ impl Core {
         let statuses = self.host.statuses();
         report.latencies = self.disk_latencies(&statuses);
         report.version = env!("CARGO_PKG_VERSION").to_owned();
+        report.machine = Some(self.machine());
         report.leads = Some(statuses.iter().filter(|status| status.role == Role::Leader).count() as u64);
         report.cpu_us = Some(u64::try_from(self.env.cpu_time().as_micros()).unwrap_or(u64::MAX));
         report.is_draining = map.own_node().is_draining();
@@ -107,6 +108,12 @@ impl Core {
             report.file_systems.extend(file_system.map(|id| (index, FileSystem { id, own_free_bytes })));
         }
         report
+    }
+
+    fn machine(&self) -> Machine {
+        let io = self.env.io_report();
+        let concessions = [self.options.sizing.concessions.clone(), io.concessions].concat();
+        Machine { io: io.backend, io_reason: io.reason, concessions }
     }
 
     /// How long the disks take that this core has used lately.

@@ -137,7 +137,7 @@ pub(crate) async fn plan(
 
 /// How full a disk is with objects: what an empty one takes does not count.
 pub(crate) fn used(core: &Core, DiskSpace { free_bytes, total_bytes }: DiskSpace) -> DiskUse {
-    let total_bytes = total_bytes.saturating_sub(core.options.disk_sizes.overhead_bytes());
+    let total_bytes = total_bytes.saturating_sub(core.options.disk_sizes.overhead_bytes(total_bytes));
     DiskUse { used_bytes: total_bytes.saturating_sub(free_bytes), total_bytes }
 }
 

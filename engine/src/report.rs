@@ -77,6 +77,21 @@ pub struct NodeReport {
     pub activity: Activity,
     /// The version of its program; empty if an older version does not report it.
     pub version: String,
+    /// How it uses its machine; `None` if an older version does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub machine: Option<Machine>,
+}
+
+/// How a node uses its machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Machine {
+    /// The I/O back end.
+    pub io: String,
+    /// Why that was chosen.
+    pub io_reason: String,
+    /// What the node gives up because of its limits and file systems, in sentences.
+    pub concessions: Vec<String>,
 }
 
 /// The file system of a disk. In a trial, several disks may be directories on the same one.
@@ -279,7 +294,9 @@ impl NodeReport {
             key_service_failure,
             activity,
             version,
+            machine,
         } = other;
+        self.machine = self.machine.take().or(machine);
         self.secret = self.secret.or(secret);
         self.key_service_failure = self.key_service_failure.take().or(key_service_failure);
         // Each core reports that of the whole process.

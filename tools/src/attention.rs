@@ -7,7 +7,7 @@ use crate::size::ByteSize;
 use crate::stop_check::stop_check;
 use buckets_admin_api::{
     AfterLoss, Concern, DiskCondition, DiskInfo, DrainState, FailingWork, FullnessInfo, HealDelay,
-    LateTarget, NodeCondition, NodeInfo, ServerInfo, SetInfo, Severity, StopCheck,
+    LateTarget, NodeCondition, NodeInfo, ServerInfo, SetInfo, Severity, StopCheck, Verdict,
 };
 use std::collections::BTreeSet;
 
@@ -26,6 +26,7 @@ pub(crate) fn explained(info: ServerInfo) -> ServerInfo {
 fn summary(info: &ServerInfo) -> String {
     let not_ok = info.disks().filter(|disk| disk.condition != DiskCondition::Ok).count();
     let state = match (not_ok, info.disks().count()) {
+        (0, 1) => "1 disk ok".to_owned(),
         (0, all) => format!("all {all} disks ok"),
         (not_ok, all) => format!("{not_ok} of {all} disks not ok"),
     };
@@ -58,7 +59,29 @@ fn summary(info: &ServerInfo) -> String {
         1 => " once 1 part of an object is repaired".to_owned(),
         parts => format!(" once {parts} parts of objects are repaired"),
     };
-    format!("{state}, {tolerated} of a set may fail without loss{once}")
+    let usual = format!("{state}, {tolerated} of a set may fail without loss{once}");
+    match fewer_devices(info) {
+        Some(why) if info.no_redundancy() && info.verdict == Verdict::Safe => format!("{state}, but {why}"),
+        Some(why) => format!("{usual}; {why}"),
+        None => usual,
+    }
+}
+
+/// Why no device may fail, or fewer than disks.
+fn fewer_devices(info: &ServerInfo) -> Option<String> {
+    let has_one_copy =
+        |set: &SetInfo| set.erasure.m() == 0 || set.former_codes.iter().any(|former| former.erasure.m() == 0);
+    if info.sets.iter().any(has_one_copy) {
+        return Some("objects are stored only once (1+0), so a failure of their disk loses them".to_owned());
+    }
+    let disks = info.sets.iter().filter_map(|set| set.failures_tolerated).min()?;
+    match info.sets.iter().filter_map(|set| set.device_failures_tolerated).min()? {
+        devices if devices >= disks && !info.no_redundancy() => None,
+        devices if devices == 0 || info.no_redundancy() => {
+            Some("disks share a device, whose failure loses data".to_owned())
+        }
+        devices => Some(format!("disks share devices, of which only {devices} may fail")),
+    }
 }
 
 /// What needs attention, the most urgent first.

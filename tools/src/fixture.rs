@@ -104,6 +104,8 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
             state: MemberState::Active,
             verdict: health.verdict,
             failures_tolerated: health.failures_tolerated,
+            device_failures_tolerated: health.failures_tolerated,
+            no_redundancy: false,
             writable: well >= erasure.needed_for_writes(0),
             keeps_reserve: false,
             full: false,
@@ -139,6 +141,7 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         damage: Default::default(),
         late_targets: Vec::new(),
         failing_work: Vec::new(),
+        machines: Vec::new(),
         expirations: None,
     }
 }

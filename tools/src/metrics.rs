@@ -111,6 +111,11 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
         "How many more disks of the set may fail without loss; -1 if some data cannot be read now.",
         tolerated,
     );
+    text.gauges(
+        "buckets_set_no_redundancy",
+        "1 if the failure of one device loses data of the set: its code is 1+0, or too many disks of this node share a file system.",
+        info.sets.iter().map(|set| (format!("set=\"{}\"", set.set), u8::from(set.no_redundancy))),
+    );
     let full = info.sets.iter().map(|set| (format!("set=\"{}\"", set.set), u8::from(set.full)));
     text.gauges(
         "buckets_set_full",
@@ -150,6 +155,17 @@ fn write_process(text: &mut Text, status: &NodeStatus) {
     text.counters("buckets_cpu_seconds_total", "CPU time that this node has used.", cpu_seconds.into_iter());
     let resident = resident_bytes().map(|bytes| (String::new(), bytes));
     text.gauges("buckets_memory_bytes", "Resident memory of this node.", resident.into_iter());
+    let machine = || status.own.machine.iter();
+    text.gauges(
+        "buckets_io_backend",
+        "1 for the I/O back end of this node: `io_uring` or `epoll`.",
+        machine().map(|machine| (format!("backend=\"{}\"", escaped(&machine.io)), 1)),
+    );
+    text.gauges(
+        "buckets_concessions",
+        "How many things this node gives up because of its limits and file systems; `bucketsctl info` names them.",
+        machine().map(|machine| (String::new(), machine.concessions.len())),
+    );
 }
 
 /// `None` where the kernel does not report it.

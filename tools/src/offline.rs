@@ -55,6 +55,7 @@ pub fn idle_node() -> NodeOptions {
     NodeOptions {
         cache_bytes: None,
         disk_sizes: DiskSizes::Full,
+        sizing: Default::default(),
         upload_age_max: None,
         heal_after: None,
         pack_after: None,

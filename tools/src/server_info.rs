@@ -8,8 +8,8 @@ use crate::verdict::{SetHealth, accepts_writes, overall};
 use buckets_admin_api::{
     AfterLoss, ConnectionsInfo, DamageInfo, DeploymentKeyInfo, DiskCondition, DiskInfo, ExpirationInfo,
     FailingWork, FullnessInfo, HealDelay, HealthInfo, KeyServiceFailure, LateTarget, LatencyInfo,
-    NodeCondition, NodeInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo, SetInfo, SpaceInfo,
-    Verdict,
+    MachineInfo, NodeCondition, NodeInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo, SetInfo,
+    SpaceInfo, Verdict,
 };
 use buckets_engine::counters::{CoreCounters, RefusedConnections};
 use buckets_engine::map::{DiskState, NodeState};
@@ -79,6 +79,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         attention: Vec::new(),
         not_ready: None,
         nodes,
+        machines: status.nodes.iter().filter_map(machine_info).collect(),
         sets,
         moves: topology.moves_under_way().count() as u64,
         waiting_disks: topology.waiting_disks().len() as u64,
@@ -163,6 +164,16 @@ fn expirations(status: &NodeStatus) -> Option<ExpirationInfo> {
 /// What the nodes that answered in time reported.
 fn reports(status: &NodeStatus) -> impl Iterator<Item = &NodeReport> {
     status.nodes.iter().filter_map(|node| node.report.as_ref())
+}
+
+fn machine_info(node: &PeerStatus) -> Option<MachineInfo> {
+    let report::Machine { io, io_reason, concessions } = node.report.as_ref()?.machine.clone()?;
+    Some(MachineInfo {
+        node: Some(node.name.clone()).filter(|name| !name.is_empty()),
+        io,
+        io_reason,
+        concessions,
+    })
 }
 
 fn node_info(node: &PeerStatus, topology: &TopologyJson) -> NodeInfo {
@@ -429,6 +440,8 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
             state: topology.sets[number].state,
             verdict: health.verdict,
             failures_tolerated: health.failures_tolerated,
+            device_failures_tolerated: None,
+            no_redundancy: false,
             writable: accepts_writes(topology, number, |disk| in_service.contains(&disk)),
             keeps_reserve: reserves[number].is_some(),
             full: topology.sets[number].is_full,
@@ -449,7 +462,26 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
     let mut sets: Vec<SetInfo> = status.sets.iter().map(set_info).collect();
     let free = free_for_objects(topology, &sets, &reserves);
     sets.iter_mut().for_each(|set| set.space.free_bytes = free[usize::from(set.set)]);
+    note_devices(status, &mut sets, &well);
     sets
+}
+
+/// Adds what the sets tolerate if the disks of a file system fail together. `well`: the disks that have all their chunks.
+fn note_devices(status: &NodeStatus, sets: &mut [SetInfo], well: &BTreeSet<u16>) {
+    let file_systems: BTreeMap<_, _> = reports(status).flat_map(|report| &report.file_systems).collect();
+    // A disk that has not reported its file system counts as a device of its own.
+    let device_of = |disk: u16| Some(file_systems.get(&disk).map(|file_system| &file_system.id).ok_or(disk));
+    let if_well = |disk: u16| device_of(disk).filter(|_| well.contains(&disk));
+    for set in sets {
+        set.device_failures_tolerated = set.failures_tolerated;
+        let former = set.former_codes.iter().map(|former| (former.erasure, &former.placements));
+        for (coding, placements) in former.chain([(set.erasure, &set.placements)]) {
+            let places = coding.read_failures_tolerated();
+            let devices = placements.devices_tolerated(places, if_well);
+            set.device_failures_tolerated = set.device_failures_tolerated.min(Some(devices));
+            set.no_redundancy |= placements.settled().devices_tolerated(places, device_of) == 0;
+        }
+    }
 }
 
 fn disk_info(disk: &DiskStatus, known: &TopologyDisk, slot: usize) -> DiskInfo {

@@ -5,6 +5,7 @@ use super::hedges::Hedges;
 use crate::api::ObjectError;
 use crate::budget::{Budget, Reservation};
 use crate::compression::MEMORY_BYTES;
+use crate::sizing::Sizing;
 use crate::timings::Wait;
 use buckets_env::Env;
 use std::time::Duration;
@@ -64,20 +65,23 @@ pub(crate) struct Budgets {
 
 impl Budgets {
     /// For one of so many `cores` of this node.
-    pub(super) fn new(env: &Env, cores: usize) -> Budgets {
+    pub(super) fn new(env: &Env, cores: usize, sizing: &Sizing) -> Budgets {
         let available = usize::try_from(env.available_memory().unwrap_or(0)).unwrap_or(usize::MAX);
-        let body_bytes = (available / BODY_MEMORY_SHARE / cores).max(BODY_BYTES_MIN);
+        let sized = |usual| sizing.of_core(usual, cores);
+        // It shrinks later than the others, because each slow client holds some.
+        let body_bytes_min = sized(2 * BODY_BYTES_MIN).min(BODY_BYTES_MIN);
+        let body_bytes = (available / BODY_MEMORY_SHARE / cores).max(body_bytes_min);
         Budgets {
             body_bytes: Budget::new(body_bytes),
             body_copy_bytes: Budget::new(body_bytes / 2),
             part_copy_bytes: Budget::new(body_bytes / 2),
-            small_copies: Budget::new(SMALL_COPIES_MAX),
-            extra_stripes: Budget::new(AHEAD_MAX),
-            second_windows: Budget::new(AHEAD_MAX),
-            compression_bytes: Budget::new(COMPRESSION_BYTES_MAX),
+            small_copies: Budget::new(sized(SMALL_COPIES_MAX)),
+            extra_stripes: Budget::new(sized(AHEAD_MAX)),
+            second_windows: Budget::new(sized(AHEAD_MAX)),
+            compression_bytes: Budget::new(sized(COMPRESSION_BYTES_MAX)),
             repair_bytes: Budget::new(REPAIR_BYTES_MAX),
             moving_stripes: Budget::new(1),
-            listings: Budget::new(LISTINGS_MAX),
+            listings: Budget::new(sized(LISTINGS_MAX)),
             hedges: Hedges::new(),
         }
     }

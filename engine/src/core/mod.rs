@@ -42,6 +42,7 @@ use crate::map::{CoreId, DiskIndex, DiskState, NodeMap};
 use crate::message::{Answer, Leadership, Refusal, Request};
 use crate::peers::Nodes;
 use crate::root_state::RootState;
+use crate::sizing::Sizing;
 use crate::timings::CurrentRequest;
 use arc_swap::ArcSwap;
 use buckets_disk::Disk;
@@ -141,6 +142,7 @@ pub(crate) struct Core {
 /// The settings of a core.
 pub(crate) struct CoreOptions {
     pub(crate) disk_sizes: DiskSizes,
+    pub(crate) sizing: Sizing,
     pub(crate) scrub: ScrubOptions,
     /// The length of a day for lifecycle rules.
     pub(crate) day_ms: u64,
@@ -176,10 +178,10 @@ impl Core {
         Rc::new(Core {
             number: parts.number,
             started: parts.env.now(),
+            budgets: Budgets::new(&parts.env, parts.exchange.cores(), &parts.options.sizing),
             options: parts.options,
             serve: parts.serve,
             map: parts.map,
-            budgets: Budgets::new(&parts.env, parts.exchange.cores()),
             exchange: parts.exchange,
             nodes: parts.nodes,
             disks: RefCell::default(),

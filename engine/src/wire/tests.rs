@@ -648,6 +648,7 @@ fn report() -> NodeReport {
         behind: [(7, 12), (513, u64::MAX)].into(),
         activity: Activity { uptime_ms: 1, requests: 2, durations: vec![1, 2], ..Activity::default() },
         version: "1.2.3".to_owned(),
+        machine: None,
         unreadable: vec!["photos/ä: 1 of 2 needed chunks can be read".to_owned()],
         failing: [(
             "end renames".to_owned(),

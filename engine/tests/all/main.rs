@@ -26,6 +26,7 @@ mod renames;
 mod scale;
 mod scrub;
 mod seen_versions;
+mod single_disk;
 mod uploads;
 mod verify;
 mod versions;

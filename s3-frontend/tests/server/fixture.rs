@@ -108,6 +108,7 @@ impl NodeAdmin for SharedReport {
             damage: Default::default(),
             late_targets: Vec::new(),
             failing_work: Vec::new(),
+            machines: Vec::new(),
             expirations: None,
         };
         async { Ok(info) }.boxed_local()
@@ -423,6 +424,7 @@ fn start_engine(node: &SimNode, assembly: &Assembly, has_master_key: bool) -> St
     let options = NodeOptions {
         cache_bytes: Some(1 << 20),
         disk_sizes: DiskSizes::Tiny,
+        sizing: Default::default(),
         upload_age_max: None,
         heal_after: None,
         pack_after: None,

@@ -201,6 +201,9 @@ pub struct ServerInfo {
     pub not_ready: Option<String>,
     /// All nodes; empty if the deployment has local disks only.
     pub nodes: Vec<NodeInfo>,
+    /// How each node that answers uses its machine, also if the deployment has local disks only. Older versions do not report it.
+    #[serde(default)]
+    pub machines: Vec<MachineInfo>,
     /// All sets that are not removed.
     pub sets: Vec<SetInfo>,
     /// Places of partitions that are moving between disks, because disks were added or are being removed.
@@ -249,6 +252,25 @@ impl ServerInfo {
     pub fn disks(&self) -> impl Iterator<Item = &DiskInfo> {
         self.sets.iter().flat_map(|set| &set.disks)
     }
+
+    /// Whether any set has [`SetInfo::no_redundancy`].
+    pub fn no_redundancy(&self) -> bool {
+        self.sets.iter().any(|set| set.no_redundancy)
+    }
+}
+
+/// How a node uses its machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MachineInfo {
+    /// [`NodeInfo::name`]; `null` if the deployment has local disks only.
+    pub node: Option<String>,
+    /// The I/O back end: `io_uring` or `epoll`.
+    pub io: String,
+    /// Why that was chosen.
+    pub io_reason: String,
+    /// What the node gives up because of its limits and file systems, in sentences.
+    pub concessions: Vec<String>,
 }
 
 /// A node that cannot use the key service.
@@ -584,6 +606,12 @@ pub struct SetInfo {
     pub verdict: Verdict,
     /// How many more disks may fail while everything stays readable; `null` if some data is not readable now.
     pub failures_tolerated: Option<u8>,
+    /// The same for devices: disks that are directories of one file system fail together. Also `null` from older versions.
+    pub device_failures_tolerated: Option<u8>,
+    /// Whether the failure of one device loses data even while all disks are well: the code is 1+0, or too many disks share a file system. The
+    /// verdict does not depend on it.
+    #[serde(default)]
+    pub no_redundancy: bool,
     pub writable: bool,
     /// Whether it keeps space free for the chunks of a lost node. In spite of [`ServerInfo::keeps_reserve`] it does not if it has too few disks, if that
     /// would take half of its space or more, or if its disks share a file system.

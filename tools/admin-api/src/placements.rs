@@ -81,6 +81,38 @@ impl Placements {
         self.iter().map(|places| count(places, can_be_read)).min().unwrap_or(coding.n())
     }
 
+    /// How many devices may fail, whichever they are, if each partition may lose `tolerated` places, including those that cannot be read now.
+    /// `device_of` a disk is `None` if the disk is not present.
+    pub fn devices_tolerated<D: Ord>(&self, tolerated: u8, device_of: impl Fn(u16) -> Option<D>) -> u8 {
+        let of_partition = |places: &[PlaceInfo]| {
+            let (mut lost, mut on_devices) = (0, BTreeMap::<D, u8>::new());
+            for place in places {
+                let devices: Option<BTreeSet<D>> =
+                    place.holders.iter().map(|disk| device_of(*disk)).collect();
+                match devices.filter(|devices| !devices.is_empty()) {
+                    Some(devices) => {
+                        devices.into_iter().for_each(|device| *on_devices.entry(device).or_default() += 1)
+                    }
+                    None => lost += 1,
+                }
+            }
+            let mut counts: Vec<u8> = on_devices.into_values().collect();
+            counts.sort_unstable();
+            let is_tolerated = |places: &u8| {
+                lost += places;
+                lost <= tolerated
+            };
+            counts.into_iter().rev().take_while(is_tolerated).count() as u8
+        };
+        self.iter().map(of_partition).min().unwrap_or(tolerated)
+    }
+
+    /// The placements once all moves and rebuilds have ended.
+    #[must_use]
+    pub fn settled(&self) -> Placements {
+        Placements::new(self.iter().map(|places| places.iter().map(|place| place.disk).collect()))
+    }
+
     /// How many places of the worst partition can be written if only these disks are present, and how many have to be. Disks that were declared
     /// lost do not vote.
     pub fn writable(
@@ -139,6 +171,18 @@ mod tests {
         let left = |lost: &[u16]| placements.readable(coding, |disk| !lost.contains(&disk));
         assert_eq!((left(&[]), left(&[0]), left(&[0, 4]), left(&[0, 1])), (4, 3, 3, 2));
         assert_eq!(Placements::default().readable(coding, |_| false), 4);
+    }
+
+    #[test]
+    fn disks_on_one_device_fail_together() {
+        let placements = Placements::new([vec![0, 1, 2, 3]]);
+        // The device of each disk of 2+2; `-` is a missing disk.
+        for (devices, expected) in
+            [("abcd", 2), ("aabb", 1), ("abcc", 1), ("abbb", 0), ("aaaa", 0), ("-bcd", 1), ("-abb", 0)]
+        {
+            let device_of = |disk: u16| devices.chars().nth(disk.into()).filter(|device| *device != '-');
+            assert_eq!(placements.devices_tolerated(2, device_of), expected, "{devices}");
+        }
     }
 
     #[test]

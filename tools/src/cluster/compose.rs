@@ -10,7 +10,7 @@ use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::{self, NodeAddress};
 use buckets_ring::id::DeploymentId;
 use buckets_ring::topology::{LEVEL_NEWEST, TopologyDisk, partitions_default};
-use buckets_ring::{BlockChecksum, Coding};
+use buckets_ring::{BlockChecksum, Coding, Endpoint};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -88,7 +88,7 @@ impl NewCluster<'_> {
         // Left out, it is 1. So builds without levels can read the file.
         let level = if level == 1 { String::new() } else { format!("level = {level}\n") };
         let small_disks = match disk_sizes {
-            DiskSizes::Full => "",
+            DiskSizes::Full | DiskSizes::OnDemand => "",
             DiskSizes::Dev => "# The disks are directories for tests.\nsmall_disks = true\n",
             DiskSizes::Tiny => unreachable!("only simulations have disks of this size"),
         };
@@ -116,6 +116,31 @@ impl NewCluster<'_> {
             endpoints.join(", ")
         )
     }
+}
+
+/// The text of the cluster file that `bucketsd server` stores on the disks. It has no root keys.
+pub(crate) fn compose_pools(
+    deployment: DeploymentId,
+    secret: &[u8; SECRET_BYTES],
+    coding: Coding,
+    partitions: usize,
+    pools: &[Vec<Endpoint>],
+) -> String {
+    let pool = |disks: &Vec<Endpoint>| {
+        let endpoints = toml::Value::Array(disks.iter().map(|disk| disk.to_string().into()).collect());
+        format!("\n[[pools]]\nendpoints = {endpoints}\n")
+    };
+    format!(
+        "# The cluster file, written at the first start of `bucketsd server`. Anybody who knows the secret can join as a node.\n\
+         deployment = \"{deployment}\"\n\
+         secret = \"{}\"\n\
+         ec = \"{coding}\"\n\
+         partitions = {partitions}\n\
+         level = {LEVEL_NEWEST}\n\
+         {}",
+        STANDARD.encode(secret),
+        pools.iter().map(pool).collect::<String>()
+    )
 }
 
 /// Creates a file that only its owner can read. Never overwrites a file: it may be the only copy of a deployment's secret.

@@ -7,8 +7,9 @@ use crate::admin_client::{AdminClient, AdminClientError};
 use crate::age::duration;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
-use buckets_admin_api::{AfterLoss, Concern, ServerInfo, SetInfo, Severity, Verdict};
+use buckets_admin_api::{AfterLoss, Concern, MachineInfo, ServerInfo, SetInfo, Severity, Verdict};
 use buckets_ring::MemberState;
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
@@ -54,7 +55,7 @@ fn wait_until_safe(client: &AdminClient, limit: Duration) {
 }
 
 fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>) -> io::Result<()> {
-    writeln!(out, "{}: {}", terminal::verdict(info.verdict), info.summary)?;
+    writeln!(out, "{}: {}", verdict(info.verdict, info.no_redundancy()), info.summary)?;
     for concern in &info.attention {
         let mark = match concern.severity {
             Severity::Critical => Look::Bad.paint("!"),
@@ -76,6 +77,7 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
         info.version,
         duration(info.uptime_seconds)
     )?;
+    write_machines(out, &info.machines)?;
     if let Some(key) = &info.deployment_key {
         writeln!(out, "encryption: {}", super::master_key::describe(key, crate::age::unix_ms()))?;
     }
@@ -106,8 +108,8 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
             MemberState::Active => String::new(),
             state => format!(", {state}"),
         };
-        let disks = set.disks.len();
-        writeln!(out, "set {} ({}, {disks} disks{state}): {}", set.set, set.erasure, set_line(set))?;
+        let disks = if set.disks.len() == 1 { "1 disk" } else { &format!("{} disks", set.disks.len()) };
+        writeln!(out, "set {} ({}, {disks}{state}): {}", set.set, set.erasure, set_line(set))?;
         if let Some(tolerated) = set.tolerates {
             writeln!(out, "  with all disks in service, {}", describe::domain_tolerance(tolerated))?;
         }
@@ -122,6 +124,29 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
             "damage found since the nodes started: {times} (`bucketsctl disk list` says on which disks)"
         ),
     }
+}
+
+/// Data without redundancy is not called safe.
+fn verdict(verdict: Verdict, no_redundancy: bool) -> String {
+    match verdict {
+        Verdict::Safe if no_redundancy => Look::Warning.paint("no redundancy"),
+        verdict => terminal::verdict(verdict),
+    }
+}
+
+/// The I/O back ends, and what nodes give up. Each line is written once, with the names of its nodes unless all report it.
+fn write_machines(out: &mut dyn Write, machines: &[MachineInfo]) -> io::Result<()> {
+    let mut lines: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
+    for machine in machines {
+        let limited = machine.concessions.iter().map(|concession| ("limited", concession.clone()));
+        for line in limited.chain([("I/O", format!("{} ({})", machine.io, machine.io_reason))]) {
+            lines.entry(line).or_default().push(machine.node.as_deref().unwrap_or_default());
+        }
+    }
+    lines.into_iter().try_for_each(|((label, text), nodes)| match nodes.len() == machines.len() {
+        true => writeln!(out, "{label}: {text}"),
+        false => writeln!(out, "{label} on {}: {text}", nodes.join(", ")),
+    })
 }
 
 /// The node on which the command of a concern has to run; `None` if any will do.
@@ -144,8 +169,13 @@ fn stored_line(info: &ServerInfo) -> String {
 }
 
 fn set_line(set: &SetInfo) -> String {
-    let mut parts = vec![terminal::verdict(set.verdict)];
+    let mut parts = vec![verdict(set.verdict, set.no_redundancy)];
     parts.push(describe::further_failures(set.failures_tolerated));
+    match set.device_failures_tolerated.filter(|devices| Some(*devices) < set.failures_tolerated) {
+        Some(0) => parts.push("but not a device that they share".to_owned()),
+        Some(devices) => parts.push(format!("but only {devices} of their devices")),
+        None => {}
+    }
     if !set.writable {
         parts.push("no writes".to_owned());
     }
@@ -159,6 +189,12 @@ fn set_line(set: &SetInfo) -> String {
 fn loss_line(info: &ServerInfo, set: &SetInfo) -> Option<String> {
     if set.disks.iter().any(|disk| !disk.condition.is_in_service()) {
         return None;
+    }
+    if set.erasure.m() == 0 {
+        return Some(
+            "for redundancy, add disks (bucketsctl disk add), then change the code (bucketsctl set recode)"
+                .to_owned(),
+        );
     }
     let lost = if set.disks.iter().any(|disk| disk.node.is_some()) { "a node" } else { "a disk" };
     Some(match set.after_loss {

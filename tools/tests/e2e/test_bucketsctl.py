@@ -168,7 +168,7 @@ def opened(node):
 def test_info_says_safe_degraded_at_risk(node):
     opened(node)
     done = node.control("info")
-    assert done.returncode == OK and done.stdout.splitlines()[0].startswith("safe: all 4 disks ok, 2 more"), done
+    assert done.returncode == OK and done.stdout.splitlines()[0].startswith("no redundancy: all 4 disks ok, but"), done
     info = node.info()
     assert info["verdict"] == "safe" and info["sets"][0]["failuresTolerated"] == 2
     assert [disk["condition"] for disk in info["sets"][0]["disks"]] == ["ok"] * 4
@@ -200,7 +200,7 @@ def test_only_terminals_get_colours(node):
         with open(screen) as text:
             return text.readline()
 
-    assert shown().startswith("\x1b[32msafe\x1b[m: all 4 disks ok")
+    assert shown().startswith("\x1b[33mno redundancy\x1b[m: all 4 disks ok")
     assert shown(NO_COLOR="1") == node.control("info").stdout.partition("\n")[0] + "\n"
 
 

@@ -223,7 +223,7 @@ def test_from_the_first_bucket_to_a_shared_link(page, server, s3, bucket_name, t
     sign_in(page, server.access_key, "wrong")
     expect(page.get_by_role("alert")).to_contain_text("The secret key is wrong")
     sign_in(page, server.access_key, server.secret_key)
-    expect(page.get_by_role("status").filter(has_text="Your data is")).to_contain_text("may fail without loss")
+    expect(page.get_by_role("status").filter(has_text="Your data has no redundancy")).to_contain_text("disks share a device")
 
     go(page, "Buckets")
     page.get_by_role("button", name="Create bucket").click()
@@ -282,6 +282,7 @@ def test_the_first_sentence_says_what_is_urgent(page, server):
     concerns = [note | {"severity": "critical", "title": "3 disks are full"}]
     concerns += [note | {"severity": "warning", "title": f"disk {number} is slow"} for number in range(20)]
     info = server.info() | {"verdict": "safe", "attention": concerns}
+    info["sets"][0]["noRedundancy"] = False
     page.route("**/admin/v1/info*", lambda route: route.fulfill(json=info))
     page.route("**/buckets/history", lambda route: route.fulfill(status=409, json={"code": "", "message": "No history yet."}))
     sign_in(page, server.access_key, server.secret_key)

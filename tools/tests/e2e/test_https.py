@@ -152,7 +152,7 @@ def test_certificates_are_chosen_by_name_and_renewed_by_sighup(node):
 def test_bucketsctl_trusts_the_ca_that_it_is_told(node):
     root = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
     command = ["info", "--endpoint", f"https://localhost:{node.https_port}"]
-    assert run("bucketsctl", *command, "--wait=30", "--ca", node.own[0], environment=root, check=True).stdout.startswith("safe")
+    assert "disks ok" in run("bucketsctl", *command, "--wait=30", "--ca", node.own[0], environment=root, check=True).stdout
     assert run("bucketsctl", *command, environment={**root, "SSL_CERT_FILE": str(node.own[0])}).returncode == 0
     for arguments in (["--ca", node.other[0]], []):
         refused = run("bucketsctl", *command, *arguments, environment=root)

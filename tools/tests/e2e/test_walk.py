@@ -56,7 +56,7 @@ def test_from_the_first_bucket_to_a_replaced_disk(tmp_path):
         page.goto(CONSOLE)
         walk.step("sign-in")
         sign_in(page, server.access_key, server.secret_key)
-        expect(page.get_by_role("status").filter(has_text="Your data is safe")).to_be_visible()
+        expect(page.get_by_role("status").filter(has_text="Your data has no redundancy")).to_be_visible()
         walk.step("overview")
 
         go(page, "Buckets")
@@ -114,7 +114,7 @@ def test_from_the_first_bucket_to_a_replaced_disk(tmp_path):
         page.keyboard.press("Escape")
 
         go(page, "Overview")
-        expect(page.get_by_role("status").filter(has_text="Your data is safe")).to_be_visible(timeout=60_000)
+        expect(page.get_by_role("status").filter(has_text="Your data has no redundancy")).to_be_visible(timeout=60_000)
         walk.step("healed")
         wait_until(lambda: server.control("info").returncode == 0, tell=lambda: server.control("info").stdout)
         browser.close()

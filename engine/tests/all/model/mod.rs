@@ -185,6 +185,7 @@ pub(crate) fn options() -> NodeOptions {
     NodeOptions {
         cache_bytes: Some(1 << 20),
         disk_sizes: format::DiskSizes::Tiny,
+        sizing: Default::default(),
         upload_age_max: None,
         heal_after: Some(HEAL_AFTER),
         pack_after: None,

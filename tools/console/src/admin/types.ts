@@ -33,6 +33,7 @@ export interface ServerInfo {
   /** The most urgent first. */
   attention: Concern[];
   nodes: NodeInfo[];
+  machines: MachineInfo[];
   sets: SetInfo[];
   /** Places of partitions that still have to move. */
   moves: number;
@@ -48,6 +49,15 @@ export interface ServerInfo {
   unreadable: string[];
   /** What lifecycle rules have to do; `null` if nothing is due. */
   expirations: ExpirationInfo | null;
+}
+
+/** How a node uses its machine. */
+export interface MachineInfo {
+  node: string | null;
+  io: string;
+  ioReason: string;
+  /** What the node gives up because of its limits and file systems. */
+  concessions: string[];
 }
 
 /** Something that needs attention. Its texts begin without a capital letter. */
@@ -171,6 +181,10 @@ export interface SetInfo {
   verdict: Verdict;
   /** `null` if some data is not readable now. */
   failuresTolerated: number | null;
+  /** Disks that are directories of one file system fail together. */
+  deviceFailuresTolerated: number | null;
+  /** Whether the failure of one device loses data even while all disks are well. */
+  noRedundancy: boolean;
   writable: boolean;
   /** Whether uploads are refused before a lost node could no longer be rebuilt. */
   keepsReserve: boolean;

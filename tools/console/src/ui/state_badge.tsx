@@ -20,10 +20,11 @@ export function NodeBadge({ node }: { node: NodeInfo }) {
 
 const VERDICT_COLORS: Record<Verdict, StateColor> = { safe: "green", degraded: "yellow", "at-risk": "red" };
 
-export function VerdictBadge({ verdict }: { verdict: Verdict }) {
+export function VerdictBadge({ verdict, noRedundancy }: { verdict: Verdict; noRedundancy?: boolean }) {
+  const isUnprotected = verdict === "safe" && noRedundancy;
   return (
-    <Badge variant="light" color={VERDICT_COLORS[verdict]}>
-      {verdict.replace("-", " ")}
+    <Badge variant="light" color={isUnprotected ? "yellow" : VERDICT_COLORS[verdict]}>
+      {isUnprotected ? "no redundancy" : verdict.replace("-", " ")}
     </Badge>
   );
 }

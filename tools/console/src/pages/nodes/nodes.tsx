@@ -13,6 +13,7 @@ import { type PlannedChange, TopologyDialog } from "../../ui/topology_dialog";
 import { AddDisks } from "./add_disks";
 import { CpuProfile } from "./cpu_profile";
 import { DiskDetails } from "./disk_details";
+import { Machines } from "./machines";
 import { NodeDetails } from "./node_details";
 import { NodeTable } from "./node_table";
 import { SetList } from "./set_list";
@@ -102,6 +103,7 @@ function Disks({ info, onOpenNode, onOpenDisk, onPlan }: DisksProps) {
       ) : (
         sets.map(set => <SetSection key={set.set} set={set} {...ofSets} />)
       )}
+      {info.machines?.length > 0 && <Machines machines={info.machines} />}
       {info.nodes.length === 0 && (
         <Allowed to="Profiling">
           <Section title="CPU">

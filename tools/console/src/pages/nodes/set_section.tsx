@@ -43,7 +43,7 @@ export function SetTitle({ set }: { set: SetInfo }) {
   return (
     <Group gap="sm" fw={650}>
       {`Set ${set.set}`}
-      <VerdictBadge verdict={set.verdict} />
+      <VerdictBadge verdict={set.verdict} noRedundancy={set.noRedundancy} />
     </Group>
   );
 }
@@ -80,17 +80,25 @@ function RemoveSet({ set, canRemove, onPlan }: SetSectionProps) {
   );
 }
 
-function aboutSet({ erasure: { data, parity }, failuresTolerated, writable, state }: SetInfo): string {
+function sharedDevices({ failuresTolerated, deviceFailuresTolerated: devices }: SetInfo): string {
+  if (devices == null || devices === failuresTolerated) return "";
+  return devices ? `, but only ${devices} of their devices` : ", but not a device that they share";
+}
+
+function aboutSet(set: SetInfo): string {
+  const { erasure, failuresTolerated, writable, state } = set;
+  const { data, parity } = erasure;
   const tolerated =
     failuresTolerated === null
       ? "Some data cannot be read"
       : `${failuresTolerated ? plural(failuresTolerated, "more disk") : "No further disk"} may fail without loss`;
   const refused = writable ? "" : "; writes are refused";
   const removal = state === "draining" ? " It is being removed." : "";
-  return `${data}+${parity}: ${data} data and ${parity} parity chunks. ${tolerated}${refused}.${removal}`;
+  return `${data}+${parity}: ${data} data and ${parity} parity chunks. ${tolerated}${sharedDevices(set)}${refused}.${removal}`;
 }
 
-function afterLossText({ disks, afterLoss, keepsReserve }: SetInfo): string | undefined {
+function afterLossText({ erasure, disks, afterLoss, keepsReserve }: SetInfo): string | undefined {
+  if (erasure.parity === 0) return "For redundancy, add disks, then change the code with bucketsctl set recode.";
   const lost = disks.some(disk => disk.node) ? "a node" : "a disk";
   const beyond = keepsReserve ? "Then uploads are refused." : "This space is not kept free.";
   switch (afterLoss.rebuild) {

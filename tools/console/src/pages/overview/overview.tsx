@@ -20,14 +20,21 @@ const VERDICTS: Record<Verdict, { title: string; color: string; icon: typeof Shi
   "at-risk": { title: "Your data is at risk", color: "red", icon: ShieldX },
 };
 
+const NO_REDUNDANCY = { title: "Your data has no redundancy", color: "yellow", icon: ShieldAlert };
+
+const hasRedundancy = ({ sets }: ServerInfo) => !sets.some(set => set.noRedundancy);
+
 /** Nobody should rely on an old answer. */
 const UNKNOWN = { title: "The current state is unknown", color: "gray", icon: ShieldAlert };
 
 /** The verdict is about the data only. Clients may still get errors, for example because disks are full. */
-function stateOf({ verdict, attention }: ServerInfo) {
+function stateOf(info: ServerInfo) {
+  const { verdict, attention } = info;
   const urgent = attention.find(({ severity }) => severity === "critical");
+  if (verdict === "safe" && !urgent && !hasRedundancy(info)) return NO_REDUNDANCY;
   if (verdict === "at-risk" || !urgent) return VERDICTS[verdict];
-  const ofData = verdict === "safe" ? "Your data is safe, but" : "Less protection than usual, and";
+  const ifWell = hasRedundancy(info) ? "Your data is safe, but" : `${NO_REDUNDANCY.title}, and`;
+  const ofData = verdict === "safe" ? ifWell : "Less protection than usual, and";
   return { title: `${ofData} ${urgent.title}`, color: "red", icon: ShieldAlert };
 }
 
@@ -76,7 +83,7 @@ interface StateBannerProps {
 /** Whether everything is all right. What to do is below it. */
 function StateBanner({ info, answeredUnixMs, error }: StateBannerProps) {
   const { title, color, icon: Icon } = error ? UNKNOWN : stateOf(info);
-  const isAllRight = !error && info.verdict === "safe" && info.attention.length === 0;
+  const isAllRight = !error && info.verdict === "safe" && hasRedundancy(info) && info.attention.length === 0;
   const up = info.nodes.filter(node => node.condition === "up" || node.condition === "draining").length;
   return (
     <Section className={`section verdict verdict-${color}`} aria-label="State">

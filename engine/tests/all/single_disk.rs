@@ -1,0 +1,147 @@
+//! One disk with the code 1+0 keeps what it has acknowledged, and gets redundancy from more disks and another code.
+
+use crate::model::nodes::format_of_new;
+use crate::model::{self, BUCKET, Cluster, Content, HEAL_AFTER, Layout, check_content, path, put};
+use crate::verify::{stop, wait_for_chunks};
+use buckets_disk::FormatMode;
+use buckets_engine::api::WriteCondition;
+use buckets_engine::format::{DiskSizes, format_disk};
+use buckets_engine::node::NodeOptions;
+use buckets_engine::object::store::Store;
+use buckets_env::sim::{SimNode, sweep};
+use buckets_ring::coding::Coding;
+use buckets_ring::id::DiskUuid;
+use buckets_ring::plan::Change;
+use buckets_ring::topology::NewDisk;
+use std::cell::Cell;
+use std::time::Duration;
+
+const SINGLE: Layout = Layout { cores: 2, coding: Coding::SINGLE, partitions: 4 };
+const GROWN: Layout = Layout { coding: Coding::new(2, 2).unwrap(), ..SINGLE };
+
+fn start(node: &SimNode, layout: Layout) -> Cluster {
+    model::start_with(node, layout, &NodeOptions { pack_after: Some(model::PACK_AFTER), ..model::options() })
+}
+
+/// Inline or packed, one block, and several stripes.
+fn content(number: u64) -> Content {
+    Content { seed: number, len: [3000, 30_000, 5000, 0, 7000, 300_000, 2000][number as usize % 7] }
+}
+
+/// Writes the next object, and counts it once it is acknowledged.
+async fn write(store: &Store, written: &Cell<u64>) {
+    let (key, content) = (written.get().to_string(), content(written.get()));
+    if written.get() % 5 == 1 {
+        let (upload, parts) = model::upload(store, &key, content).await.unwrap();
+        model::complete(store, &key, upload, parts, WriteCondition::Always).await.unwrap();
+    } else {
+        put(store, &key, content, WriteCondition::Always).await.unwrap();
+    }
+    written.set(written.get() + 1);
+}
+
+async fn check(store: &Store, written: &Cell<u64>) {
+    for number in 0..written.get() {
+        check_content(store, &number.to_string(), content(number)).await;
+    }
+}
+
+async fn fill(store: &Store, written: &Cell<u64>) {
+    store.create_bucket(BUCKET, "").await.unwrap();
+    while written.get() < 20 {
+        write(store, written).await;
+    }
+}
+
+async fn add_disks(node: &SimNode, store: &Store) {
+    let mut disks = Vec::new();
+    for path in (1..GROWN.disks()).map(path) {
+        node.disk(&path);
+        let uuid = DiskUuid::from_random(store.env().random_id());
+        let format = format_of_new(&store.topology(), uuid, None);
+        format_disk(store.env(), path.as_ref(), &format, None, FormatMode::New, DiskSizes::Tiny)
+            .await
+            .unwrap();
+        disks.push(NewDisk { uuid, endpoint: path.parse().unwrap(), capacity_bytes: 1 << 40 });
+    }
+    store.change_topology(Change::AddDisks { set: 0, disks }).await.unwrap();
+}
+
+/// Writes now and then until nothing moves or is recoded any more.
+async fn write_until_settled(store: &Store, written: &Cell<u64>) {
+    for second in 0..600_u64 {
+        if second < 8 {
+            write(store, written).await;
+        }
+        store.env().sleep(Duration::from_secs(1)).await;
+        let topology = store.topology();
+        if topology.moves().next().is_none() && topology.recoded_partitions(0).next().is_none() {
+            return;
+        }
+    }
+    panic!("the change does not end: {:?}", store.topology().partitions);
+}
+
+#[test]
+fn a_single_disk_survives_crashes_and_after_a_recode_its_own_loss() {
+    sweep(0..6, |seed| {
+        let (simulation, node) = model::new_node(seed, SINGLE);
+        let (mut rng, written) = (simulation.rng(), &Cell::new(0));
+        let mut crash_during = |cluster: Cluster, layout| {
+            node.crash_at_io(1 + rng.below(300));
+            if cluster.try_run(0, async |store| write_until_settled(&store, written).await).is_ok() {
+                node.cancel_crash();
+                node.kill();
+            }
+            start(&node, layout)
+        };
+        let cluster = start(&node, SINGLE);
+        cluster.run(0, async |store| fill(&store, written).await);
+        let cluster = crash_during(cluster, SINGLE);
+        cluster.run(1, async |store| {
+            store.env().sleep(3 * model::PACK_AFTER).await;
+            check(&store, written).await;
+            add_disks(&node, &store).await;
+        });
+        let cluster = crash_during(cluster, GROWN);
+        cluster.run(0, async |store| {
+            write_until_settled(&store, written).await;
+            store.change_topology(Change::Recode { set: None, coding: GROWN.coding }).await.unwrap();
+        });
+        let cluster = crash_during(cluster, GROWN);
+        cluster.run(0, async |store| {
+            write_until_settled(&store, written).await;
+            wait_for_chunks(&store, |_| false).await;
+            let back = store.change_topology(Change::Recode { set: None, coding: Coding::SINGLE }).await;
+            assert!(back.unwrap_err().to_string().contains("parity"));
+            // Until all voters have logged what is committed.
+            store.env().sleep(Duration::from_secs(3)).await;
+            stop(&store, &cluster).await;
+        });
+        node.crash();
+        for disk in [0, 1 + (seed % 3) as u8] {
+            node.disk(path(disk)).remove();
+        }
+        start(&node, GROWN).run(0, async |store| check(&store, written).await);
+    });
+}
+
+#[test]
+fn a_disk_with_the_only_copies_is_not_given_up() {
+    sweep(0..2, |seed| {
+        let (_simulation, node) = model::new_node(seed, SINGLE);
+        let written = &Cell::new(0);
+        start(&node, SINGLE).run(0, async |store| {
+            fill(&store, written).await;
+            add_disks(&node, &store).await;
+            write_until_settled(&store, written).await;
+            let away = node.disk(path((seed % 4) as u8));
+            away.remove();
+            store.env().sleep(2 * HEAL_AFTER).await;
+            assert!(store.topology().disks().all(|(.., disk)| !disk.is_lost));
+            away.restore();
+            store.env().sleep(2 * HEAL_AFTER).await;
+            check(&store, written).await;
+        });
+    });
+}

@@ -74,6 +74,8 @@ pub enum Origin {
     File(PathBuf),
     /// Generated now and stored in this file. They are shown once.
     Generated(PathBuf),
+    /// MinIO's environment variables.
+    MinioEnvironment,
 }
 
 impl fmt::Display for Origin {
@@ -81,6 +83,7 @@ impl fmt::Display for Origin {
         match self {
             Origin::Environment => write!(f, "the environment ({ACCESS_KEY_VARIABLE})"),
             Origin::ClientEnvironment => f.write_str("the environment (AWS_ACCESS_KEY_ID)"),
+            Origin::MinioEnvironment => f.write_str("the environment (MINIO_ROOT_USER)"),
             Origin::Configuration => f.write_str("the configuration or its cluster file"),
             Origin::File(path) | Origin::Generated(path) => path.display().fmt(f),
         }

@@ -15,10 +15,10 @@ mod joining;
 mod log_writer;
 mod recent_warnings;
 mod renewal;
-mod resolve;
 mod restart;
 mod servers;
 mod sizing;
+mod systemd;
 
 use crate::audit::{AuditError, AuditWriter};
 use crate::cluster::ClusterError;
@@ -33,6 +33,8 @@ use crate::local_disks::LockError;
 use crate::master_keys::{self, MASTER_KEYS_VARIABLE, MasterKeysError};
 use crate::node_admin::StoreAdminOptions;
 use crate::random;
+use crate::resolve;
+use crate::server::{self, Environment, Server, ServerError};
 use crate::tls::TlsFilesError;
 use addresses::{Setting, free_address};
 use arc_swap::ArcSwap;
@@ -64,10 +66,11 @@ use rustix::process::{Resource, getrlimit};
 use servers::{Service, Shared};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
+use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tracing_subscriber::layer::SubscriberExt;
@@ -105,9 +108,12 @@ pub enum DaemonError {
     Assembly(#[from] AssemblyError),
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The directory of `--dev` could not be created.
+    #[error(transparent)]
+    Server(#[from] ServerError),
+    /// A directory cannot be written at the first start.
     #[error("{0}")]
     Setup(String),
+    /// Not returned: such a file system only gets a warning.
     #[error("{} is on a file system without direct I/O (O_DIRECT): use ext4 or xfs on a disk", .0.display())]
     NoDirectIo(std::path::PathBuf),
     #[error(transparent)]
@@ -141,15 +147,42 @@ pub enum DaemonError {
 
 /// Runs a node until a signal ends it.
 pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
+    run_node(args.resolve(|name| std::env::var(name).ok())?, None)
+}
+
+/// The same for `bucketsd server`, with the result of [`server::server_arguments`]. `--help` and invalid flags end the process.
+pub fn run_server(arguments: Vec<OsString>) -> Result<(), DaemonError> {
+    let names: Vec<String> = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect();
+    match Server::configure(arguments, &Environment::load(&|name| std::env::var(name).ok())?, &names) {
+        Ok((server, config)) => run_node(config, Some(&server)),
+        Err(ServerError::Usage(error)) => error.exit(),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), DaemonError> {
     let program = Program::running();
-    let mut config = args.resolve(|name| std::env::var(name).ok())?;
     let trace = Arc::<Trace>::default();
     start_log(&config, trace.clone())?;
     let io = buckets_env::real::choose_io(config.io)?;
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting with {}, because {}", io.backend, io.reason);
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        "starting with {}, because {}",
+        io.backend,
+        io.reason
+    );
     if !std::io::stderr().is_terminal() {
         // A reload during the start would kill the process. It reads the newest files anyway.
         signal_hook::flag::register(SIGHUP, Arc::default()).map_err(DaemonError::Core)?;
+    }
+    let is_starting = Arc::new(AtomicBool::new(true));
+    if let Some(server) = server {
+        // The first start may wait for long, and the first process of a container ignores signals that it does not handle.
+        for signal in [SIGTERM, SIGINT] {
+            signal_hook::flag::register_conditional_shutdown(signal, 0, is_starting.clone())
+                .map_err(DaemonError::Core)?;
+        }
+        server.prepare(&mut config)?;
     }
     let tls = tls(&config)?;
     let joining = Joining::of(&config);
@@ -165,8 +198,13 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
     }
     let (assembly, locks) = disks::open(&config)?;
     addresses::choose(&mut config)?;
-    let (root, origin) =
-        root_credentials(&config, config.cluster.as_ref().map(|cluster| &cluster.file.credentials))?;
+    if let Some(server) = server {
+        server.adopt(&mut config, &assembly)?;
+    }
+    let (root, origin) = match server.and_then(|server| server.root.clone()) {
+        Some(root) => (root, Origin::MinioEnvironment),
+        None => root_credentials(&config, config.cluster.as_ref().map(|cluster| &cluster.file.credentials))?,
+    };
     let root_key = Arc::new(ArcSwap::from_pointee(root_key(&root)));
 
     let (cores, sizing) = sizing::choose(&config);
@@ -191,6 +229,7 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
         Arc::new(Integrations::start(&config.openid, config.ldap.as_ref())?);
     // From here on, signals no longer kill the process.
     let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(DaemonError::Core)?;
+    is_starting.store(false, Ordering::SeqCst);
     // SIGHUP reloads certificates, root's keys and the deployment's secret, and opens the audit log again. Without these, a process on a
     // terminal ends with the terminal.
     let has_files = network.is_some() || certificates.is_some() || audit.is_some();
@@ -223,6 +262,9 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
     let running = servers::start(map.clone(), &options, network.as_ref(), shared)?;
     // The cores share these locks now. They release that of a disk that has failed, so that it can be unmounted.
     drop(locks);
+    if config.is_server {
+        server::copy_to_new_disks(map.clone()).map_err(DaemonError::Core)?;
+    }
     if let Some(joining) = &joining {
         joining.watch(map.clone(), signals.handle()).map_err(DaemonError::Core)?;
     }
@@ -238,7 +280,10 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
         websites = config.websites.as_ref().map(|websites| tracing::field::display(websites.listen)),
         "serving S3"
     );
-    print_greeting(&config, &root, &origin);
+    if server.is_none_or(|server| !server.is_quiet) || matches!(origin, Origin::Generated(_)) {
+        print_greeting(&config, &root, &origin);
+    }
+    systemd::notify_started();
     // Ends with a signal, or without one if the node is to restart.
     let signal = loop {
         match signals.forever().next() {
@@ -246,7 +291,7 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
                 &config,
                 tls.as_ref(),
                 certificates.as_ref(),
-                &root_key,
+                (origin != Origin::MinioEnvironment).then_some(&root_key),
                 network.as_ref(),
                 audit.as_ref(),
             ),
@@ -275,11 +320,15 @@ pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
 
 fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<NodeOptions, DaemonError> {
     Ok(NodeOptions {
-        cache_bytes: config.cache_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)).or(sizing.cache_bytes()),
+        cache_bytes: config
+            .cache_bytes
+            .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
+            .or(sizing.cache_bytes()),
         sizing,
         disk_sizes: match &config.cluster {
             Some(cluster) => cluster.file.disk_sizes,
             None if config.dev => DiskSizes::Dev,
+            None if config.is_server => DiskSizes::OnDemand,
             None => DiskSizes::Full,
         },
         upload_age_max: config.upload_age_max,
@@ -313,12 +362,12 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
     })
 }
 
-/// After SIGHUP: reads keys and certificates again, and opens the audit log again.
+/// After SIGHUP: reads keys and certificates again, and opens the audit log again. `root_key`: `None` if only a restart changes it.
 fn reload(
     config: &NodeConfig,
     tls: Option<&Tls>,
     certificates: Option<&ServedCertificates>,
-    root_key: &ArcSwap<RootKey>,
+    root_key: Option<&ArcSwap<RootKey>>,
     network: Option<&Network>,
     audit: Option<&AuditWriter>,
 ) {
@@ -328,7 +377,9 @@ fn reload(
     if let (Some(https), Some(certificates)) = (&config.https, certificates) {
         renew_https(&https.files, certificates);
     }
-    renew_root_key(config, root_key);
+    if let Some(root_key) = root_key {
+        renew_root_key(config, root_key);
+    }
     if let (Some(cluster), Some(network)) = (&config.cluster, network) {
         renew_secrets(cluster, &network.secrets);
     }
@@ -388,7 +439,12 @@ fn connections_max(wanted: usize, open_files: Option<u64>, servers: usize) -> us
     wanted.min((possible / servers).max(1))
 }
 
-fn server_options(config: &NodeConfig, root_key: &Arc<ArcSwap<RootKey>>, cores: usize, sizing: &Sizing) -> Options {
+fn server_options(
+    config: &NodeConfig,
+    root_key: &Arc<ArcSwap<RootKey>>,
+    cores: usize,
+    sizing: &Sizing,
+) -> Options {
     let serves = if config.metrics_listen.is_some() { Serves::AllButMetrics } else { Serves::Everything };
     let domains = config.domains.clone();
     let mut options = Options {
@@ -452,7 +508,7 @@ fn services(
         services.push(Service { options: options.clone(), addresses });
         options.console = None;
     }
-    let mut addresses = vec![(config.listen, None)];
+    let mut addresses = Vec::from_iter(config.serves_http.then_some((config.listen, None)));
     addresses.extend(config.https.as_ref().map(|https| (https.listen, certificates.cloned())));
     services.push(Service { options, addresses });
     services

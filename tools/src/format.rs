@@ -11,6 +11,7 @@ pub mod add;
 pub mod cluster;
 pub mod replace;
 
+use crate::escape::tell;
 use crate::local_disks::{self, DirectoryState, DiskLock, LockError};
 use crate::random;
 use crate::size::ByteSize;
@@ -213,12 +214,15 @@ pub enum FormatDisksError {
     Division(#[from] EndpointError),
     #[error("{wanted} partitions are not possible; with these disks use {least} to {most}")]
     Partitions { wanted: u16, least: usize, most: usize },
+    #[error("1+0 is for a single disk; with {0} disks choose a code with parity chunks, such as 1+1 or 2+2")]
+    NoParity(usize),
     #[error("nothing was formatted: {}", reasons(.0))]
     Refused(Vec<RefusedFormat>),
     #[error("no disk of this deployment belongs at {endpoint}; its disks belong at: {}", list(known))]
     NoSuchDisk { endpoint: Endpoint, known: Vec<Endpoint> },
     #[error(transparent)]
     Start(StartError),
+    /// Not returned: such a file system only gets a warning.
     #[error("{}: its file system has no O_DIRECT, which a node needs; use ext4 or xfs", path.display())]
     NoDirectIo { path: PathBuf },
     #[error("cannot start a core for formatting: {0}")]
@@ -240,6 +244,9 @@ fn list(disks: &[Endpoint]) -> String {
 /// Checks and locks all disks, and decides what to do. Changes nothing, except that it creates missing directories if that is requested and no
 /// disk is refused.
 pub fn plan(request: &FormatRequest) -> Result<FormatPlan, FormatDisksError> {
+    if request.coding == Coding::SINGLE && request.disks.len() > 1 {
+        return Err(FormatDisksError::NoParity(request.disks.len()));
+    }
     let sets = endpoint::group(&request.disks, usize::from(request.coding.n()))?;
     let (least, most) = (sets.len(), partitions_max(request.disks.len()));
     let is_possible = |wanted: &u16| (least..=most).contains(&usize::from(*wanted));
@@ -341,7 +348,8 @@ impl FormatPlan {
             let destroyed: u64 =
                 disks.iter().filter_map(|(disk, _)| disk.destroys.as_ref()).map(|stored| stored.bytes).sum();
             let count = disks.len() as u64;
-            let needed = format::bytes_needed(self.sizes, count);
+            let total = disks.iter().find_map(|(disk, _)| local_disks::capacity_bytes(&disk.endpoint).ok());
+            let needed = format::bytes_needed_on(self.sizes, count, total.unwrap_or(u64::MAX));
             let too_small =
                 disks.iter().map(|(disk, free)| (disk, free + destroyed)).filter(|(_, free)| *free < needed);
             refused.extend(too_small.map(|(disk, free)| RefusedFormat {
@@ -448,10 +456,9 @@ pub fn execute(plan: FormatPlan) -> Result<(), FormatDisksError> {
     }
     let paths: Vec<&Path> = plan.disks.iter().map(|disk| Path::new(disk.endpoint.path())).collect();
     for warning in real::preflight(&paths).map_err(FormatDisksError::Start)? {
-        match warning {
-            Warning::NoDirectIo { path } => return Err(FormatDisksError::NoDirectIo { path }),
-            // Formatting opens few files.
-            Warning::FewOpenFiles { .. } => {}
+        // Formatting opens few files. A node logs all warnings when it opens the disks.
+        if matches!(warning, Warning::NoDirectIo { .. }) && !tracing::dispatcher::has_been_set() {
+            tell(format_args!("warning: {warning}"));
         }
     }
     let waker = real::CoreWaker::new().map_err(FormatDisksError::Core)?;

@@ -23,11 +23,29 @@ const IDENTITY_BYTES_MAX: u64 = 64 << 20;
 const HARMLESS_NAME: &str = "lost+found";
 /// Files that an interrupted check of direct I/O leaves behind.
 const PREFLIGHT_PREFIX: &str = ".buckets-preflight-";
+/// See [`first_start_mark`].
+const FIRST_START_MARK: &str = ".buckets-first-start";
 /// How many foreign names an error shows.
 const EXAMPLES_MAX: usize = 3;
 
 pub fn system_dir(disk: &Endpoint) -> PathBuf {
     Path::new(disk.path()).join(SYSTEM_DIR)
+}
+
+/// The file by which `bucketsd server` marks a directory that it formats. It is there until a node starts with the disk. A marked directory may
+/// contain other files, as those of MinIO may.
+pub(crate) fn first_start_mark(disk: &Endpoint) -> PathBuf {
+    Path::new(disk.path()).join(FIRST_START_MARK)
+}
+
+/// Removes the mark durably, if there is one.
+pub(crate) fn remove_first_start_mark(disk: &Endpoint) -> io::Result<()> {
+    let mark = first_start_mark(disk);
+    if mark.exists() {
+        fs::remove_file(mark)?;
+        File::open(disk.path())?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Reads the identity files of a disk.
@@ -67,10 +85,18 @@ fn not_responding() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, what)
 }
 
+/// As [`ask_each`], for as long as a start waits for its disks.
+pub(crate) fn ask_all<T: Send + 'static>(
+    disks: &[Endpoint],
+    ask: impl Fn(&Endpoint) -> T + Copy + Send + 'static,
+) -> Vec<Option<T>> {
+    ask_each(disks, ask, RESPONSE_TIMEOUT)
+}
+
 /// Asks each disk on a thread of its own, because one that hangs never returns from a system call. `None`: it has not answered in time.
 fn ask_each<T: Send + 'static>(
     disks: &[Endpoint],
-    ask: fn(&Endpoint) -> T,
+    ask: impl Fn(&Endpoint) -> T + Copy + Send + 'static,
     timeout: Duration,
 ) -> Vec<Option<T>> {
     let begin = |disk: &Endpoint| {
@@ -167,7 +193,7 @@ fn try_inspect(disk: &Endpoint) -> io::Result<DirectoryState> {
     let ours = names.iter().any(|name| name == SYSTEM_DIR);
     let mut foreign: Vec<String> =
         names.into_iter().filter(|name| !is_harmless(name) && name != SYSTEM_DIR).collect();
-    if !foreign.is_empty() {
+    if !foreign.is_empty() && !first_start_mark(disk).exists() {
         foreign.sort();
         let names = foreign.len();
         foreign.truncate(EXAMPLES_MAX);
@@ -188,7 +214,7 @@ fn try_inspect(disk: &Endpoint) -> io::Result<DirectoryState> {
 }
 
 fn is_harmless(name: &str) -> bool {
-    name == HARMLESS_NAME || name.starts_with(PREFLIGHT_PREFIX)
+    name == HARMLESS_NAME || name.starts_with(PREFLIGHT_PREFIX) || name.starts_with(FIRST_START_MARK)
 }
 
 /// Space allocated by the files below a directory, in bytes.

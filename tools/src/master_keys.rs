@@ -1,8 +1,9 @@
 //! The master keys. They encrypt the deployment's key, from which the keys of encrypted objects are derived. They are read from a file that is
-//! not on the disks, from the environment, or from a command that asks a key service. A node without a cluster file makes its own.
+//! not on the disks, from the environment, or from a command that asks a key service. A node without a cluster file makes its own. Only
+//! `bucketsd server` keeps that on the disks.
 //!
-//! Invariants: no error and no log line contains a key. A file that others can read is refused. If the key service hangs or fails, the
-//! node still serves everything that needs no key.
+//! Invariants: no error and no log line contains a key. A configured file that others can read is refused. If the key service hangs or
+//! fails, the node still serves everything that needs no key.
 
 use crate::credentials::write_secret;
 use crate::random;
@@ -40,6 +41,8 @@ pub enum KeySource {
     Environment,
     /// The output of a shell command.
     Command(String),
+    /// The file that `bucketsd server` has made on a disk. Its mode is not checked, because some volumes of containers have none.
+    OnDisk(PathBuf),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -74,6 +77,13 @@ pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<Master
             Ok(Arc::new(parse(&text, MASTER_KEYS_VARIABLE)?.into()))
         }
         KeySource::Command(command) => from_command(command.clone(), START_MAX),
+        KeySource::OnDisk(path) => {
+            tracing::info!(
+                "the master key is beside the data, in {}: encryption protects a stolen disk only with {MASTER_KEYS_VARIABLE} or master_keys",
+                path.display()
+            );
+            Ok(Arc::new(read_with_any_mode(path)?.beside_derived().into()))
+        }
     }
 }
 
@@ -140,6 +150,11 @@ fn read(path: &Path) -> Result<MasterKeys, MasterKeysError> {
     if std::fs::metadata(path).map_err(failed)?.permissions().mode() & 0o007 != 0 {
         return Err(MasterKeysError::Readable(path.to_owned()));
     }
+    read_with_any_mode(path)
+}
+
+fn read_with_any_mode(path: &Path) -> Result<MasterKeys, MasterKeysError> {
+    let failed = |error| MasterKeysError::Io { path: path.to_owned(), error };
     let bytes = Zeroizing::new(std::fs::read(path).map_err(failed)?);
     let text = Zeroizing::new(text_file::decode(&bytes).map_err(|error| failed(error.into()))?);
     parse(&text, &path.display().to_string())
@@ -176,7 +191,7 @@ fn run(command: &str, limit: Duration) -> Result<MasterKeys, MasterKeysError> {
     parse(&Zeroizing::new(text), &format!("`{command}`"))
 }
 
-fn parse(text: &str, from: &str) -> Result<MasterKeys, MasterKeysError> {
+pub(crate) fn parse(text: &str, from: &str) -> Result<MasterKeys, MasterKeysError> {
     let mut keys = Vec::new();
     for (number, line) in text.lines().map(str::trim).enumerate() {
         if line.is_empty() || line.starts_with('#') {
@@ -191,11 +206,15 @@ fn parse(text: &str, from: &str) -> Result<MasterKeys, MasterKeysError> {
 /// Like [`read`], but creates a missing file with a new key.
 fn read_or_create(path: &Path) -> Result<MasterKeys, MasterKeysError> {
     if !path.exists() {
-        let key = hex::encode(random::bytes::<KEY_BYTES>());
-        write_secret(path, &format!("{key}\n"))
+        write_secret(path, &generate())
             .map_err(|error| MasterKeysError::Io { path: path.to_owned(), error })?;
     }
     read(path)
+}
+
+/// The text of a file with a new key.
+pub(crate) fn generate() -> String {
+    format!("{}\n", hex::encode(random::bytes::<KEY_BYTES>()))
 }
 
 fn parse_key(line: &str) -> Option<[u8; KEY_BYTES]> {

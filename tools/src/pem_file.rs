@@ -2,7 +2,7 @@
 
 use buckets_s3::text_file;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 const BEGIN: &[u8] = b"-----BEGIN ";
@@ -20,6 +20,27 @@ pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
         )),
         Err(error) => Err(error.into()),
     }
+}
+
+/// As [`read`], but for a folder the content of all its files.
+pub(crate) fn read_file_or_folder(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+    if !path.is_dir() {
+        return read(path);
+    }
+    let mut all = Zeroizing::new(Vec::new());
+    for file in entries(path)?.iter().filter(|entry| entry.is_file()) {
+        all.extend(read(file)?.iter().chain(b"\n"));
+    }
+    Ok(all)
+}
+
+/// What is in a folder, sorted. Hidden entries are left out: Kubernetes keeps a second copy of a mounted secret in them.
+pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let all = std::fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
+    let visible = all.iter().filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut paths: Vec<PathBuf> = visible.map(|entry| entry.path()).collect();
+    paths.sort();
+    Ok(paths)
 }
 
 #[cfg(test)]

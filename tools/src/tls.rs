@@ -84,7 +84,11 @@ impl TlsFiles {
     pub fn load(&self, own_host: Option<&str>) -> Result<Tls, TlsFilesError> {
         let read = |file: TlsFile| {
             let path = self.path(file).to_owned();
-            crate::pem_file::read(&path).map_err(|error| TlsFilesError::Read { file, path, error })
+            let pem = match file {
+                TlsFile::Ca => crate::pem_file::read_file_or_folder(&path),
+                TlsFile::Certificate | TlsFile::Key => crate::pem_file::read(&path),
+            };
+            pem.map_err(|error| TlsFilesError::Read { file, path, error })
         };
         let (ca, certificate) = (read(TlsFile::Ca)?, read(TlsFile::Certificate)?);
         let key = read(TlsFile::Key)?;

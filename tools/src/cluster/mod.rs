@@ -14,7 +14,7 @@ mod parse;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use compose::LocalDeployment;
+pub(crate) use compose::{LocalDeployment, compose_pools};
 pub use compose::{NewCluster, write_new};
 pub use error::ClusterError;
 

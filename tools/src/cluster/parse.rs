@@ -144,6 +144,10 @@ impl ClusterFile {
             }
             endpoints.extend(disks);
         }
+        if coding.m() == 0 && endpoints.len() > 1 {
+            let what = "1+0 is for a single disk; choose a code with parity chunks, such as 1+1 or 2+2";
+            return Err(invalid("ec".to_owned(), what.to_owned()));
+        }
         // There is no default, because it would have to be the same in all versions.
         let Some(partitions) = written.partitions else {
             let default = partitions_default(endpoints.len());

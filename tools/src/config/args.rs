@@ -117,7 +117,7 @@ pub struct NodeArgs {
 
 impl NodeArgs {
     /// The settings of the configuration file, replaced by the flags that are given.
-    pub(super) fn merge(self, file: ConfigFile) -> Result<ConfigFile, ConfigError> {
+    pub(crate) fn merge(self, file: ConfigFile) -> Result<ConfigFile, ConfigError> {
         let tls = TlsSection { ca: self.tls_ca, certificate: self.tls_certificate, key: self.tls_key };
         let https = https_files(self.https_certificate, self.https_key)?;
         Ok(ConfigFile {

@@ -26,10 +26,10 @@ use crate::telemetry::TelemetrySection;
 use crate::tls::{TlsFiles, TlsSection};
 use buckets_engine::map::{INLINE_BYTES_DEFAULT, INLINE_BYTES_MAX};
 use buckets_engine::node::{DAY, ScrubOptions};
+use buckets_env::real::IoSetting;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
 use buckets_ring::Endpoint;
 use buckets_s3::Network;
-use buckets_env::real::IoSetting;
 use buckets_s3::server::Compatibility;
 use disks::absolute;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -64,6 +64,8 @@ pub struct NodeConfig {
     pub path: Option<PathBuf>,
     /// Where S3 clients connect.
     pub listen: SocketAddr,
+    /// Whether `listen` serves HTTP. If not, it is the address of `https`.
+    pub serves_http: bool,
     /// HTTPS for S3 clients.
     pub https: Option<HttpsConfig>,
     /// Address that serves only `/metrics`; `None`: served at `listen`.
@@ -138,6 +140,8 @@ pub struct NodeConfig {
     pub disk_faults: Option<PathBuf>,
     /// Create and format the disks if they do not exist.
     pub dev: bool,
+    /// Whether the node was started with `bucketsd server`.
+    pub is_server: bool,
 }
 
 /// HTTPS for S3 clients.
@@ -165,10 +169,8 @@ impl NodeArgs {
             Some(path) => ConfigFile::load(path)?,
             None => ConfigFile::default(),
         };
-        let path = self.config.clone();
         let dev = self.dev.as_deref().map(absolute).transpose()?;
-        let (lifecycle_day, disk_faults) = (self.lifecycle_day, self.disk_faults.clone());
-        let file = self.merge(file)?;
+        let file = self.clone().merge(file)?;
         let settings = match &dev {
             Some(directory) => DiskSettings {
                 disks: vec![format!("{}/{DEV_DISKS}", directory.display())],
@@ -176,7 +178,17 @@ impl NodeArgs {
             },
             None => file.disk_settings(),
         };
-        let (disks, cluster) = settings.resolve()?;
+        self.complete(file, settings.resolve()?, env)
+    }
+
+    /// Checks the settings, into which the flags were merged, and adds the defaults.
+    pub(crate) fn complete(
+        &self,
+        file: ConfigFile,
+        (disks, cluster): (Vec<Endpoint>, Option<NodeCluster>),
+        env: impl Fn(&str) -> Option<String>,
+    ) -> Result<NodeConfig, ConfigError> {
+        let dev = self.dev.as_deref().map(absolute).transpose()?;
         let tls = tls_files(file.tls, cluster.as_ref())?;
         let listen_default = if dev.is_some() { LISTEN_DEV_DEFAULT } else { LISTEN_DEFAULT };
         if let Some(cores) = file.cores.filter(|cores| !(1..=CORES_MAX).contains(cores)) {
@@ -262,8 +274,9 @@ impl NodeArgs {
             }
         }
         Ok(NodeConfig {
-            path,
+            path: self.config.clone(),
             listen,
+            serves_http: true,
             https,
             metrics_listen,
             websites,
@@ -313,16 +326,20 @@ impl NodeArgs {
                 every: file.limits.scrub_every.unwrap_or(SCRUB_EVERY_DEFAULT).0,
                 bytes_per_second_max: scrub_rate_max.0,
             },
-            lifecycle_day: lifecycle_day.and_then(|day| day.0).unwrap_or(DAY),
+            lifecycle_day: self.lifecycle_day.and_then(|day| day.0).unwrap_or(DAY),
             limits: file.limits,
-            disk_faults,
+            disk_faults: self.disk_faults.clone(),
             dev: dev.is_some(),
+            is_server: false,
         })
     }
 }
 
 /// The three TLS files if the cluster file says https, otherwise none.
-fn tls_files(section: TlsSection, cluster: Option<&NodeCluster>) -> Result<Option<TlsFiles>, ConfigError> {
+pub(crate) fn tls_files(
+    section: TlsSection,
+    cluster: Option<&NodeCluster>,
+) -> Result<Option<TlsFiles>, ConfigError> {
     let files = section.complete().map_err(ConfigError::TlsIncomplete)?;
     match (files, cluster.map(|cluster| &cluster.file)) {
         (Some(_), None) => Err(ConfigError::WithoutCluster("tls")),

@@ -4,7 +4,8 @@ use super::CtlError;
 use crate::admin_client::AdminClient;
 use crate::cluster::ClusterFile;
 use crate::config::{ConfigFile, DiskSettings, NodeCluster};
-use crate::credentials::{self, ACCESS_KEY_VARIABLE, CredentialsSection};
+use crate::credentials::{self, ACCESS_KEY_VARIABLE, CredentialsError, CredentialsSection, Origin};
+use crate::server::{self, Environment};
 use buckets_ring::Endpoint;
 use buckets_ring::endpoint::NodeAddress;
 use std::path::{Path, PathBuf};
@@ -163,9 +164,23 @@ impl AccessArgs {
         }
         // A node whose configuration names no file keeps them in the default one.
         let has_default = config.is_some() || cluster.is_some();
+        let names_file = self.credentials.is_some();
         let kept = self.credentials.or_else(|| file.credentials.file.clone());
         let kept = kept.or_else(|| has_default.then(|| credentials::default_file(&env)));
-        let (credentials, origin) = credentials::find_for_client(&env, &file.credentials, kept.as_deref())?;
+        let (credentials, origin) =
+            match credentials::find_for_client(&env, &file.credentials, kept.as_deref()) {
+                // MinIO's variables count last: during a migration, they are those of the other server.
+                Err(error @ (CredentialsError::NotFound { .. } | CredentialsError::Io { .. }))
+                    if !names_file =>
+                {
+                    let access = Environment::load(&env).and_then(|minio| server::local_access(&minio));
+                    let access = access.map_err(|error| CtlError::Other(error.to_string()))?.ok_or(error)?;
+                    (file.listen, file.region) =
+                        (access.listen.or(file.listen), access.region.or(file.region));
+                    (access.root, Origin::MinioEnvironment)
+                }
+                found => found?,
+            };
         let of_clients = credentials::client_endpoint(&env, &origin);
         let endpoint = match (self.endpoint.or(of_clients), &file.listen) {
             (Some(endpoint), _) => endpoint,

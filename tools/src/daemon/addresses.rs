@@ -13,10 +13,12 @@ const PORT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Checks the addresses for clients. A port 0 is replaced by a free one.
 pub(super) fn choose(config: &mut NodeConfig) -> Result<(), DaemonError> {
+    let (listen, console) =
+        if config.is_server { ("--address", "--console-address") } else { ("--listen", "console_listen") };
     let addresses = [
-        ("--listen", Some(&mut config.listen)),
+        (listen, Some(&mut config.listen)),
         ("metrics_listen", config.metrics_listen.as_mut()),
-        ("console_listen", config.console_listen.as_mut()),
+        (console, config.console_listen.as_mut()),
         ("websites.listen", config.websites.as_mut().map(|websites| &mut websites.listen)),
         ("https_listen", config.https.as_mut().map(|https| &mut https.listen)),
     ];
@@ -24,6 +26,9 @@ pub(super) fn choose(config: &mut NodeConfig) -> Result<(), DaemonError> {
         if let Some(address) = address {
             *address = free_address(*address, Setting::Changeable(setting))?;
         }
+    }
+    if let Some(https) = config.https.as_mut().filter(|_| !config.serves_http) {
+        https.listen = config.listen;
     }
     Ok(())
 }

@@ -28,10 +28,15 @@ pub(super) fn open(config: &NodeConfig) -> Result<(Assembly, Vec<DiskLock>), Dae
     if config.dev {
         create_dev_disks(config)?;
     }
-    report_warnings(real::preflight(&[])?)?;
+    report_warnings(real::preflight(&[])?);
     let assembly = find_deployment(config)?;
     let locks = assembly.members.iter().map(|member| DiskLock::acquire(&member.endpoint));
     let locks = locks.collect::<Result<Vec<_>, _>>()?;
+    // However the node was started: `bucketsd server` would format a marked disk again.
+    for disk in assembly.members.iter().map(|member| &member.endpoint) {
+        local_disks::remove_first_start_mark(disk)
+            .map_err(|error| DaemonError::Setup(format!("{disk} cannot be written: {error}")))?;
+    }
     Ok((assembly, locks))
 }
 
@@ -42,7 +47,7 @@ fn find_deployment(config: &NodeConfig) -> Result<Assembly, DaemonError> {
         cluster => identify_disks(&config.disks, cluster.as_ref().map(|cluster| &cluster.file))?,
     };
     check_cluster_file(config, &assembly.topology)?;
-    check_disks(&assembly)?;
+    check_disks(config, &assembly)?;
     Ok(assembly)
 }
 
@@ -87,15 +92,10 @@ fn without_disks(file: &ClusterFile) -> Assembly {
     }
 }
 
-/// Logs the warnings. Missing direct I/O is an error.
-fn report_warnings(warnings: Vec<Warning>) -> Result<(), DaemonError> {
+fn report_warnings(warnings: impl IntoIterator<Item = Warning>) {
     for warning in warnings {
-        match warning {
-            Warning::NoDirectIo { path } => return Err(DaemonError::NoDirectIo(path)),
-            other => tracing::warn!("{other}"),
-        }
+        tracing::warn!("{warning}");
     }
-    Ok(())
 }
 
 /// Creates and formats the disks of `--dev`, unless one of them is formatted already. What an interrupted start has left is formatted again.
@@ -146,17 +146,23 @@ fn identify_disks(disks: &[Endpoint], cluster: Option<&ClusterFile>) -> Result<A
 
 /// Like a missing disk, one that cannot be written does not prevent the start: its core opens it as soon as it can be. But if none can be
 /// written, the node runs as the wrong user, or its disks are not what they should be.
-fn check_disks(assembly: &Assembly) -> Result<(), DaemonError> {
+fn check_disks(config: &NodeConfig, assembly: &Assembly) -> Result<(), DaemonError> {
     let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
     for disk in disks.iter().map(|disk| Path::new(disk.path())) {
-        if let Some(owner) = local_disks::foreign_owner(disk) {
-            return Err(DaemonError::ForeignDisk { disk: disk.to_owned(), owner });
+        match local_disks::foreign_owner(disk) {
+            // Containers often run as root on a folder of the host's user.
+            Some(owner) if config.is_server => tracing::warn!(
+                "bucketsd runs as root, but {} belongs to user {owner}: run `chown -R` on it before you start bucketsd as that user",
+                disk.display()
+            ),
+            Some(owner) => return Err(DaemonError::ForeignDisk { disk: disk.to_owned(), owner }),
+            None => {}
         }
     }
     let mut failed = Vec::new();
     for checked in local_disks::preflight_all(&disks) {
         match checked {
-            Ok(warning) => report_warnings(warning.into_iter().collect())?,
+            Ok(warning) => report_warnings(warning),
             Err(error @ StartError::Disk { .. }) => failed.push(error),
             Err(error) => return Err(error.into()),
         }

@@ -27,10 +27,10 @@ pub(crate) fn endpoint_of(scheme: &str, address: SocketAddr) -> String {
 /// `--dev` shows them always: its data is for trials.
 pub(crate) fn print_greeting(config: &NodeConfig, root: &credentials::Credentials, origin: &Origin) {
     let shows_secret = config.dev || std::io::stdout().is_terminal();
+    let endpoint = endpoint_of(if config.serves_http { "http" } else { "https" }, config.listen);
     if config.log_format == LogFormat::Json {
-        return print_json_greeting(config.listen, root, origin, shows_secret);
+        return print_json_greeting(endpoint, root, origin, shows_secret);
     }
-    let endpoint = endpoint_of("http", config.listen);
     say!("Buckets serves S3 at {endpoint}");
     match config.console_listen {
         Some(console) => {
@@ -50,7 +50,9 @@ pub(crate) fn print_greeting(config: &NodeConfig, root: &credentials::Credential
             say!("  secret key  {}", root.secret_key);
         }
         Origin::File(path) => say!("Root credentials: {}", path.display()),
-        Origin::Environment | Origin::ClientEnvironment => say!("Root credentials: from the environment"),
+        Origin::Environment | Origin::ClientEnvironment | Origin::MinioEnvironment => {
+            say!("Root credentials: from the environment")
+        }
         Origin::Configuration => say!("Root credentials: from the configuration"),
     }
     if config.dev {
@@ -86,7 +88,7 @@ struct Greeting<'a> {
 
 /// Prints the same as one line of JSON.
 fn print_json_greeting(
-    address: SocketAddr,
+    endpoint: String,
     root: &credentials::Credentials,
     origin: &Origin,
     shows_secret: bool,
@@ -96,7 +98,7 @@ fn print_json_greeting(
         _ => None,
     };
     let greeting = Greeting {
-        endpoint: endpoint_of("http", address),
+        endpoint,
         access_key: &root.access_key,
         secret_key: generated.filter(|_| shows_secret).map(|_| root.secret_key.as_str()),
         credentials_file: generated.map(|path| path.as_path()),

@@ -95,7 +95,7 @@ def clean_environment():
     return {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(("AWS_", "BUCKETS_", "RCLONE_")) and name.lower() not in ("http_proxy", "https_proxy")
+        if not name.startswith(("AWS_", "BUCKETS_", "MINIO_", "RCLONE_")) and name.lower() not in ("http_proxy", "https_proxy")
     }
 
 

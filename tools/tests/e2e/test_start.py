@@ -222,10 +222,13 @@ def test_a_file_system_without_o_direct(ramfs):
     with Bucketsd(directory=ramfs / "node") as node:
         for disk in node.disks:
             disk.mkdir(parents=True)
-        done = run("bucketsctl", "format", "--disks", node.pattern, "--ec", "2+2")
-        if done.returncode == 0:
-            done = run("bucketsd", "--disks", node.pattern, "--listen", f"127.0.0.1:{free_port()}", timeout=30)
-        assert done.returncode == 1 and "o_direct" in done.stderr.lower(), (done.returncode, done.stderr)
+        done = run("bucketsctl", "format", "--disks", node.pattern, "--ec", "2+2", "--small-disks", check=True)
+        assert "does not support direct I/O" in done.stderr
+        s3 = node.start().client()
+        s3.create_bucket(Bucket="buffered")
+        s3.put_object(Bucket="buffered", Key="key", Body=b"x" * 100_000)
+        assert s3.get_object(Bucket="buffered", Key="key")["Body"].read() == b"x" * 100_000
+        assert "does not support direct I/O" in node.log()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small file system")

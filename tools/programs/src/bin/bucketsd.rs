@@ -6,6 +6,7 @@ use buckets_tools::config::NodeArgs;
 use buckets_tools::ctl;
 use buckets_tools::daemon;
 use buckets_tools::escape::tell;
+use buckets_tools::server::server_arguments;
 use clap::Parser;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const EXAMPLES: &str = "Examples:
+  bucketsd server ./data                    as MinIO; see `bucketsd server --help`
   bucketsd --dev ./data                     to try it out, on four directories
   bucketsd --disks '/mnt/disk{1...4}'       a single node
   bucketsd --cluster cluster.toml           a node of a cluster
@@ -55,7 +57,11 @@ fn run_node() -> ExitCode {
     // The allocator requests huge pages. Its memory is accessed sparsely, and the kernel clears 2 MiB for each first access while a core
     // waits. A failure only costs that time. Large buffers get huge pages nevertheless (engine/env/src/huge_pages.rs).
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    match daemon::run(Cli::parse().node) {
+    let ended = match server_arguments(std::env::args_os().skip(1)) {
+        Some(arguments) => daemon::run_server(arguments),
+        None => daemon::run(Cli::parse().node),
+    };
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tell(format_args!("bucketsd: {error}"));

@@ -17,7 +17,7 @@ const ROUNDS_UNREACHABLE: u32 = 8;
 const ROUNDS_UP: u32 = 240;
 
 /// Starts a thread that resolves the names of the other nodes for as long as the process runs.
-pub(super) fn start(map: Arc<NodeMap>) -> std::io::Result<()> {
+pub(crate) fn start(map: Arc<NodeMap>) -> std::io::Result<()> {
     let resolver = std::thread::Builder::new().name("resolve".to_owned());
     resolver.spawn(move || {
         let mut known = BTreeSet::new();
@@ -67,7 +67,7 @@ fn choose(before: Option<SocketAddr>, is_up: bool, mut addresses: Vec<SocketAddr
 }
 
 /// The address on which this node listens for other nodes: that of its own name, if it is an address of this machine that others can reach.
-pub(super) fn own_address(name: &str, port: u16) -> SocketAddr {
+pub(crate) fn own_address(name: &str, port: u16) -> SocketAddr {
     let is_here = |address: &SocketAddr| std::net::UdpSocket::bind((address.ip(), 0)).is_ok();
     let addresses: Vec<SocketAddr> = name.to_socket_addrs().map(Iterator::collect).unwrap_or_default();
     // Otherwise the address is translated on the way, or the name does not resolve yet: listen on all addresses.

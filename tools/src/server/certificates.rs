@@ -1,0 +1,47 @@
+//! MinIO's folder of certificates: `public.crt` and `private.key`, more such pairs in subfolders, and `CAs`.
+
+use super::error::ServerError;
+use crate::https::CertificateFiles;
+use crate::tls::TlsSection;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+const CERTIFICATE_FILE: &str = "public.crt";
+const KEY_FILE: &str = "private.key";
+const CA_DIR: &str = "CAs";
+
+/// The certificates in the folder, the default one first. Errors: one may be there, but cannot be used. The node must not serve HTTP then.
+pub(super) fn find(folder: &Path) -> Result<Vec<CertificateFiles>, ServerError> {
+    let invalid = |what: String| ServerError::setting("--certs-dir", what);
+    let unreadable = |error: io::Error| invalid(format!("{} cannot be read: {error}", folder.display()));
+    let mut folders: Vec<PathBuf> = match crate::pem_file::entries(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(unreadable)?,
+    };
+    folders.retain(|path| path.is_dir() && !path.ends_with(CA_DIR) && !path.ends_with("lost+found"));
+    folders.insert(0, folder.to_owned());
+    let exists =
+        |path: &Path| path.try_exists().map(|exists| exists || path.is_symlink()).map_err(unreadable);
+    let mut found = Vec::new();
+    for folder in folders {
+        let (certificate, key) = (folder.join(CERTIFICATE_FILE), folder.join(KEY_FILE));
+        match (exists(&certificate)?, exists(&key)?) {
+            (true, true) => found.push(CertificateFiles { certificate, key }),
+            (false, false) => {}
+            _ => {
+                return Err(invalid(format!(
+                    "{} needs both {CERTIFICATE_FILE} and {KEY_FILE}",
+                    folder.display()
+                )));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The files for TLS between nodes. Without CAs, all nodes must have the same self-signed certificate.
+pub(super) fn between_nodes(folder: &Path, own: &CertificateFiles) -> TlsSection {
+    let has_files = |cas: &PathBuf| crate::pem_file::entries(cas).is_ok_and(|files| !files.is_empty());
+    let ca = Some(folder.join(CA_DIR)).filter(has_files).unwrap_or_else(|| own.certificate.clone());
+    TlsSection { ca: Some(ca), certificate: Some(own.certificate.clone()), key: Some(own.key.clone()) }
+}

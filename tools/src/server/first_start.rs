@@ -1,0 +1,169 @@
+//! Formats the folders at the first start.
+//!
+//! Invariants:
+//! - A folder is marked before it is formatted, and every start removes the marks before it serves. So a marked folder has no data, and is
+//!   formatted again after a crash.
+//! - If one folder of the node is formatted and not marked, none is formatted: an empty one beside it may be a missing mount.
+//! - Other files in a folder are never changed.
+
+use super::error::ServerError;
+use super::key_files::{self, CLUSTER_FILE};
+use super::layout::Layout;
+use super::rendezvous::Rendezvous;
+use super::secret;
+use crate::cluster::{self, ClusterFile, SECRET_BYTES};
+use crate::credentials::{Credentials, write_secret};
+use crate::format::cluster::{ClusterFormatRequest, plan_cluster};
+use crate::format::{self, FormatDisksError, FormatPlan, FormatRequest, Obstacle};
+use crate::local_disks::{self, DirectoryState, DiskLock, first_start_mark, system_dir};
+use crate::master_keys::{self, MASTER_KEYS_FILE};
+use buckets_engine::format::DiskSizes;
+use buckets_ring::endpoint::NodeAddress;
+use buckets_ring::id::DeploymentId;
+use buckets_ring::topology::partitions_default;
+use buckets_ring::{BlockChecksum, Coding, Endpoint};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::OnceLock;
+
+const MINIO_DIR: &str = ".minio.sys";
+/// The number of partitions is fixed, and a deployment of one folder may grow.
+const PARTITIONS_MIN: usize = 4;
+
+pub(super) fn refuse_minio(folders: &[Endpoint]) -> Result<(), ServerError> {
+    let found = local_disks::ask_all(folders, |folder| Path::new(folder.path()).join(MINIO_DIR).exists());
+    match found.iter().position(|has_minio| *has_minio == Some(true)) {
+        Some(at) => Err(ServerError::MinioData(folders[at].path().to_owned())),
+        None => Ok(()),
+    }
+}
+
+/// Whether none of the folders is known to have been in service. One that hangs may have been.
+pub(super) fn is_due(folders: &[Endpoint]) -> bool {
+    local_disks::ask_all(folders, has_served).iter().all(|has_served| *has_served == Some(false))
+}
+
+/// A folder that cannot be read cannot be marked either.
+fn has_served(folder: &Endpoint) -> bool {
+    system_dir(folder).symlink_metadata().is_ok() && !first_start_mark(folder).exists()
+}
+
+/// Formats the folders of a single node.
+pub(super) fn format_local(
+    folders: &[Endpoint],
+    coding: Coding,
+    needs_master_key: bool,
+) -> Result<(), ServerError> {
+    create(folders)?;
+    mark_and_clear(folders, "")?;
+    execute(format::plan(&FormatRequest {
+        disks: folders.to_vec(),
+        coding,
+        block_checksum: BlockChecksum::default(),
+        partitions: u16::try_from(partitions(folders.len())).ok(),
+        force: false,
+        create_missing: false,
+        sizes: DiskSizes::OnDemand,
+    }))?;
+    match needs_master_key {
+        true => key_files::store(folders, MASTER_KEYS_FILE, &master_keys::generate()),
+        false => Ok(()),
+    }
+}
+
+/// Waits for all other nodes, formats the folders of this one, and stores the cluster file in them.
+pub(super) fn format_node(
+    layout: &Layout,
+    node: &NodeAddress,
+    root: &Credentials,
+) -> Result<(), ServerError> {
+    let (folders, coding) = (layout.folders_of(Some(node)), layout.coding()?);
+    let partitions = partitions(layout.pools.iter().flatten().count());
+    let compose = |id, secret| cluster::compose_pools(id, &secret, coding, partitions, &layout.pools);
+    let path = system_dir(&folders[0]).join(CLUSTER_FILE);
+    let template = compose(DeploymentId::from_bytes([0; 16]), [0; SECRET_BYTES]);
+    ClusterFile::parse(&path, &template)?;
+    create(&folders)?;
+
+    let secret = secret::derive(root, &template);
+    let recorded = folders.iter().find_map(recorded_id).map_or_else(OnceLock::new, OnceLock::from);
+    let record = |id: DeploymentId| mark_and_clear(&folders, &id.to_string());
+    let id = Rendezvous { own: node, nodes: layout.nodes(), secret: &secret, recorded }.meet(record)?;
+    // An interrupted start may have marked or formatted only some folders.
+    record(id)?;
+
+    let text = compose(id, secret);
+    let mut cluster = ClusterFile::parse(&path, &text)?;
+    cluster.disk_sizes = DiskSizes::OnDemand;
+    execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }))?;
+    key_files::store(&folders, CLUSTER_FILE, &text)
+}
+
+fn partitions(disks: usize) -> usize {
+    partitions_default(disks).max(PARTITIONS_MIN)
+}
+
+fn recorded_id(folder: &Endpoint) -> Option<DeploymentId> {
+    uuid::Uuid::parse_str(&fs::read_to_string(first_start_mark(folder)).ok()?).ok().map(DeploymentId)
+}
+
+/// Creates the missing folders durably, and warns about other files in them.
+fn create(folders: &[Endpoint]) -> Result<(), ServerError> {
+    for folder in folders {
+        let path = Path::new(folder.path());
+        let missing = path.ancestors().take_while(|above| !above.exists()).count();
+        let sync_parents =
+            |()| path.ancestors().skip(1).take(missing).try_for_each(|above| File::open(above)?.sync_all());
+        fs::create_dir_all(path).and_then(sync_parents).map_err(|error| not_written(folder, error))?;
+        if let DirectoryState::Foreign { examples, .. } = local_disks::inspect(folder) {
+            tracing::warn!(
+                "{} has other files, such as {}: they are left alone and do not become buckets or objects; use `mc mb` and `mc mirror` for that",
+                path.display(),
+                examples.join(", ")
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Marks the folders, and removes what an interrupted first start has formatted.
+fn mark_and_clear(folders: &[Endpoint], id: &str) -> Result<(), ServerError> {
+    // Another process may have started, or a disk may have been mounted, since the folders were inspected.
+    let _locks = folders.iter().map(DiskLock::acquire).collect::<Result<Vec<_>, _>>()?;
+    refuse_minio(folders)?;
+    for folder in folders {
+        let is_formatted = system_dir(folder).try_exists().map_err(|error| not_written(folder, error))?;
+        if is_formatted && !first_start_mark(folder).exists() {
+            return Err(ServerError::Appeared(folder.path().to_owned()));
+        }
+    }
+    for folder in folders {
+        write_secret(&first_start_mark(folder), id).map_err(|error| not_written(folder, error))?;
+        match fs::remove_dir_all(system_dir(folder)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(not_written(folder, error)),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the errors that advise `--force`, which this command neither has nor needs.
+fn execute(plan: Result<FormatPlan, FormatDisksError>) -> Result<(), ServerError> {
+    if let Err(FormatDisksError::Refused(refused)) = &plan
+        && let Some(disk) = refused.iter().find(|disk| matches!(disk.obstacle, Obstacle::NotMounted))
+    {
+        return Err(ServerError::NotMounted(disk.endpoint.path().to_owned()));
+    }
+    let plan = plan?;
+    let (folders, sets, code) = (plan.disks.len(), plan.topology.sets.len(), plan.topology.founding_coding);
+    tracing::info!(folders, sets, %code, "formatting the folders of a new deployment");
+    format::execute(plan).map_err(|error| match error {
+        FormatDisksError::Disk { disk, what } => not_written(&disk, io::Error::other(what)),
+        other => other.into(),
+    })
+}
+
+fn not_written(folder: &Endpoint, error: io::Error) -> ServerError {
+    ServerError::Write { path: folder.path().into(), error }
+}

@@ -168,7 +168,7 @@ def test_what_is_named_above_is_on_the_pages():
 def write_stand_ins(directory):
     """Programs in the place of npm and of Cargo, which delivers the programs that are tested."""
     directory.mkdir()
-    (directory / "cargo").write_text(f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR" && ln -sfn {BINARIES} "$CARGO_TARGET_DIR/release"\n')
+    (directory / "cargo").write_text(f'#!/bin/sh\nmkdir -p "$CARGO_TARGET_DIR/release" && ln -s {BINARIES}/bucketsd "$CARGO_TARGET_DIR/release"\n')
     (directory / "npm").write_text("#!/bin/sh\n")
     for program in directory.iterdir():
         program.chmod(0o755)
@@ -195,6 +195,9 @@ def test_the_first_commands_of_the_readme(builds):
             assert node.poll() is None, log.read_text()
             time.sleep(0.1)
         shell.run("\n".join([*re.findall("export .*", log.read_text()), use]))
+        for name in ("bucketsctl", "bucketsbench"):
+            program = pathlib.Path(environment["CARGO_TARGET_DIR"], "release", name)
+            assert run(program, "--version", check=True).stdout.split()[0] == name
         node.send_signal(signal.SIGINT)
         assert node.wait(60) == 0, log.read_text()
     finally:

@@ -94,7 +94,7 @@ def test_nodes_of_both_back_ends_form_a_cluster():
         write(with_ring, "first")
         write(with_epoll, "second")
         deployment.wait_whole()
-        assert sorted(node["io"] for node in with_ring.info()["nodes"]) == ["epoll", "epoll", "io_uring"]
+        assert sorted(machine["io"] for machine in with_ring.info()["machines"]) == ["epoll", "epoll", "io_uring"]
         assert other.terminate() == 0
         check(with_epoll, "first")
         check(with_ring, "second")

@@ -121,13 +121,12 @@ impl<'a> ResponseWriter<'a> {
     /// Sends an object of several blocks. While one is written, the next one is read.
     async fn write_blocks(
         &mut self,
-        head: &[u8],
+        mut head: &[u8],
         length: u64,
         first: BodyBlock,
         mut blocks: BodyStream,
     ) -> Result<(), SendFailed> {
-        let (written, mut next) = join(self.write_parts(head, &first), blocks.next()).await;
-        written?;
+        let mut next = Ok(Some(first));
         loop {
             let block = match next {
                 Ok(Some(block)) => block,
@@ -138,11 +137,22 @@ impl<'a> ResponseWriter<'a> {
                     return Err(SendFailed);
                 }
             };
-            let (written, following) = join(self.write_parts(&[], &block), blocks.next()).await;
+            let is_last = self.sent_bytes + block.len() as u64 >= length;
+            let write = self.write_block(std::mem::take(&mut head), block);
+            let (written, following) = match is_last {
+                // Its memory stays reserved until the client has it.
+                true => (write.await, blocks.next().await),
+                false => join(write, blocks.next()).await,
+            };
             written?;
             next = following;
         }
         if self.sent_bytes == length { Ok(()) } else { Err(SendFailed) }
+    }
+
+    /// Frees the block as soon as it is sent. It may keep a larger buffer in memory, for which nothing is reserved while the next one is awaited.
+    async fn write_block(&mut self, head: &[u8], block: BodyBlock) -> Result<(), SendFailed> {
+        self.write_parts(head, &block).await
     }
 
     /// Sends a body in chunks, while it is made.

@@ -162,11 +162,13 @@ fn check_disks(config: &NodeConfig, assembly: &Assembly) -> Result<(), DaemonErr
     let mut failed = Vec::new();
     for checked in local_disks::preflight_all(&disks) {
         match checked {
-            Ok(warning) => report_warnings(warning),
+            Ok(_) => {}
             Err(error @ StartError::Disk { .. }) => failed.push(error),
             Err(error) => return Err(error.into()),
         }
     }
+    // A check returns only the first thing that a file system lacks.
+    real::io_report().concessions.iter().for_each(|concession| tracing::warn!("{concession}"));
     if !failed.is_empty() && failed.len() == assembly.members.len() {
         return Err(failed.remove(0).into());
     }

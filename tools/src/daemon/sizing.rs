@@ -10,6 +10,10 @@ use buckets_s3::server::Limits;
 
 /// With little memory, each list of free buffers keeps at most one part in so many of a core's memory.
 const FREE_BUFFERS_SHARE: usize = 64;
+/// With less memory, the buffers of sockets do not grow: 190 uploads at once took 300 MiB there.
+const GROWING_SOCKETS_BYTES_MIN: u64 = 1 << 30;
+/// Their size then. Those of all requests take at most a quarter of the memory.
+const SOCKET_BUFFER_BYTES: usize = 256 << 10;
 
 /// The number of cores, and the limits of the engine. Logs what is given up.
 pub(super) fn choose(config: &NodeConfig) -> (usize, Sizing) {
@@ -27,8 +31,19 @@ pub(super) fn choose(config: &NodeConfig) -> (usize, Sizing) {
             ByteSize(bytes)
         ));
     }
+    if saves_on_sockets(&sizing) {
+        real::limit_socket_buffers(SOCKET_BUFFER_BYTES);
+        let size = ByteSize(SOCKET_BUFFER_BYTES as u64);
+        sizing
+            .concessions
+            .push(format!("each connection buffers only {size}, which slows down distant clients"));
+    }
     sizing.concessions.iter().for_each(|concession| tracing::info!("{concession}"));
     (cores, sizing)
+}
+
+fn saves_on_sockets(sizing: &Sizing) -> bool {
+    sizing.memory_bytes().is_some_and(|bytes| bytes < GROWING_SOCKETS_BYTES_MIN)
 }
 
 /// How many cores fit, and why they are fewer than the CPUs.
@@ -47,8 +62,10 @@ fn cores(memory: Option<u64>) -> (usize, Option<String>) {
 /// The default limits of each core's server.
 pub(super) fn limits(sizing: &Sizing, cores: usize) -> Limits {
     let usual = Limits::default();
+    // A connection whose request is refused has buffers, too.
+    let connections = if saves_on_sockets(sizing) { 2 * usual.in_flight_max } else { usual.connections_max };
     Limits {
-        connections_max: sizing.of_core(usual.connections_max, cores),
+        connections_max: sizing.of_core(connections, cores),
         in_flight_max: sizing.of_core(usual.in_flight_max, cores),
         document_bytes_max: sizing.of_core(usual.document_bytes_max, cores),
         response_bytes_max: sizing.of_core(usual.response_bytes_max, cores),

@@ -233,6 +233,7 @@ def test_a_node_sizes_itself_by_its_control_group():
 
 
 @pytest.mark.long
+@pytest.mark.seconds(600)
 @pytest.mark.parametrize("folders", [1, 4])
 def test_256_mib_are_enough_under_heavy_load(folders):
     with Server(folders) as node, limited(node):
@@ -253,6 +254,11 @@ def test_256_mib_are_enough_under_heavy_load(folders):
         node.check_alive()
         for done in work:
             done.result()
+        # A download that waits for memory holds none. Each of these would keep 1 MiB or more.
+        bench("large-gets", "--rw get --size 8MiB --iodepth 190 --objects 16 --ops 300 --verify")
+        status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{node.process.pid}/status").read_text().splitlines())
+        peak_kib, program_kib = (int(status[name].split()[0]) for name in ("VmHWM", "RssFile"))
+        assert peak_kib - program_kib < 190 * 1024, status
         # Recovery has to fit, too.
         node.kill()
         check(node.start(60), bodies | {"parts0": part * 3})

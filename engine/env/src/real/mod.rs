@@ -64,6 +64,6 @@ pub use memory::memory_limit;
 pub use preflight::{Warning, preflight, preflight_disk};
 pub use samples::{Registers, Sample, sample_threads};
 pub use start_error::StartError;
-pub use tcp::{RealListener, RealReadHalf, RealStream, RealWriteHalf};
+pub use tcp::{RealListener, RealReadHalf, RealStream, RealWriteHalf, limit_socket_buffers};
 pub use waker::CoreWaker;
 pub use watchdog::on_stall;

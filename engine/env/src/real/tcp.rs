@@ -7,9 +7,9 @@ use super::core::Core;
 use super::kernel;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::sockopt::{
-    set_ipv6_v6only, set_socket_keepalive, set_socket_linger, set_socket_reuseaddr, set_socket_reuseport,
-    set_tcp_keepcnt, set_tcp_keepidle, set_tcp_keepintvl, set_tcp_nodelay, set_tcp_user_timeout,
-    socket_error,
+    set_ipv6_v6only, set_socket_keepalive, set_socket_linger, set_socket_recv_buffer_size,
+    set_socket_reuseaddr, set_socket_reuseport, set_socket_send_buffer_size, set_tcp_keepcnt,
+    set_tcp_keepidle, set_tcp_keepintvl, set_tcp_nodelay, set_tcp_user_timeout, socket_error,
 };
 use rustix::net::{
     AddressFamily, RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, SocketFlags, SocketType, accept_with,
@@ -20,6 +20,7 @@ use std::io::{self, IoSlice, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Slices given to one system call. Linux accepts 1024.
@@ -36,6 +37,14 @@ const QUEUE_CHECKS_MAX: usize = 1000;
 /// The first pause before a full socket is tried again whose peer has shut down writing; doubled each time until the maximum.
 const HALF_CLOSED_PAUSE_FIRST: Duration = Duration::from_millis(1);
 const HALF_CLOSED_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+static BUFFER_BYTES: OnceLock<usize> = OnceLock::new();
+
+/// Fixes the kernel's memory for each direction of the connections that later listeners accept. By itself it grows to several MB for each, which
+/// count towards the limit of a control group. Only the first call has an effect.
+pub fn limit_socket_buffers(bytes: usize) {
+    BUFFER_BYTES.get_or_init(|| bytes);
+}
 
 /// A listening TCP socket of one core. Other cores listen on the same address with their own.
 pub struct RealListener {
@@ -55,6 +64,11 @@ impl RealListener {
         set_socket_reuseport(&socket, true)?;
         // Connections left by a killed process must not keep the port from its successor. Accepted sockets inherit this option.
         set_socket_reuseaddr(&socket, true)?;
+        if let Some(bytes) = BUFFER_BYTES.get() {
+            // The kernel doubles them.
+            set_socket_recv_buffer_size(&socket, bytes / 2)?;
+            set_socket_send_buffer_size(&socket, bytes / 2)?;
+        }
         bind(&socket, &address)?;
         listen(&socket, BACKLOG)?;
         let (is_ipv6, is_closing) = (address.is_ipv6(), Cell::new(false));

@@ -251,10 +251,8 @@ impl Pool {
         // On some file systems, a signal would make a flush fail.
         kernel::block_signals();
         // It has inherited the one CPU of its core. A failure only costs time.
-        if std::env::var_os("PIN").is_none() {
-            let _ = sched_getaffinity(Some(rustix::process::getpid()))
-                .and_then(|all| sched_setaffinity(None, &all));
-        }
+        let _ =
+            sched_getaffinity(Some(rustix::process::getpid())).and_then(|all| sched_setaffinity(None, &all));
         lock(&self.state).is_thread_coming = false;
         while let Some(mut job) = self.next_job() {
             job.run();

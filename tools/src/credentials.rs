@@ -270,7 +270,9 @@ fn read_private<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Creden
         Err(error) => return Err(at(path, error)),
     };
     let mode = metadata.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
+    // `bucketsd server` sets the mode of its copies on the disks, but some volumes of containers have no modes.
+    let is_on_disk = path.parent().is_some_and(|parent| parent.ends_with(buckets_ring::format::SYSTEM_DIR));
+    if mode & 0o077 != 0 && !is_on_disk {
         return Err(CredentialsError::Exposed { path: path.to_owned(), mode });
     }
     let text = buckets_s3::text_file::read(path).map_err(|error| at(path, error))?;

@@ -201,6 +201,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
     if let Some(server) = server {
         server.adopt(&mut config, &assembly)?;
     }
+    disks::adopt_master_key(&mut config, &assembly);
     let (root, origin) = match server.and_then(|server| server.root.clone()) {
         Some(root) => (root, Origin::MinioEnvironment),
         None => root_credentials(&config, config.cluster.as_ref().map(|cluster| &cluster.file.credentials))?,
@@ -324,6 +325,8 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
             .cache_bytes
             .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
             .or(sizing.cache_bytes()),
+        // They should fit into a memtable.
+        unpacked_bytes_max: sizing.of_core(node::UNPACKED_BYTES_MAX, 1),
         sizing,
         disk_sizes: match &config.cluster {
             Some(cluster) => cluster.file.disk_sizes,
@@ -334,7 +337,6 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
         upload_age_max: config.upload_age_max,
         heal_after: config.heal_after,
         pack_after: config.pack_after,
-        unpacked_bytes_max: node::UNPACKED_BYTES_MAX,
         rebalance_every: Some(REBALANCE_EVERY),
         scrub: config.scrub,
         lifecycle_day: config.lifecycle_day,

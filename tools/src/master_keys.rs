@@ -79,7 +79,7 @@ pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<Master
         KeySource::Command(command) => from_command(command.clone(), START_MAX),
         KeySource::OnDisk(path) => {
             tracing::info!(
-                "the master key is beside the data, in {}: encryption protects a stolen disk only with {MASTER_KEYS_VARIABLE} or master_keys",
+                "the master key is beside the data, in {}: encryption protects a stolen disk only if the first start has {MASTER_KEYS_VARIABLE} or master_keys",
                 path.display()
             );
             Ok(Arc::new(read_with_any_mode(path)?.beside_derived().into()))

@@ -54,7 +54,8 @@ pub(crate) enum OfflineError {
 pub fn idle_node() -> NodeOptions {
     NodeOptions {
         cache_bytes: None,
-        disk_sizes: DiskSizes::Full,
+        // A log that is still short is not extended: the disk may be full.
+        disk_sizes: DiskSizes::OnDemand,
         sizing: Default::default(),
         upload_age_max: None,
         heal_after: None,

@@ -113,7 +113,11 @@ struct Replayed {
 
 impl Opening {
     async fn recover(&self) -> Result<Rc<DiskCore>, DiskOpenError> {
-        let reserve = Reserve::open(&self.env, &self.path, &self.options).await;
+        // The reserve has to make room for a segment of the size that the disk was formatted with.
+        let wal_segment_bytes =
+            self.options.wal_segment_bytes.max(self.identity.superblock.wal_segment_bytes);
+        let options = DiskOptions { wal_segment_bytes, ..self.options.clone() };
+        let reserve = Reserve::open(&self.env, &self.path, &options).await;
         let reserve = reserve.map_err(|source| self.io("remove the reserve file", source))?;
         let names = self.env.list_dir(&identity::system_dir(&self.path)).await;
         let names = names.map_err(|source| self.io("list its files", source))?;

@@ -15,7 +15,7 @@ pub enum BadPem {
     NoCertificate,
     /// The certificate is damaged or of an unsupported kind.
     #[error(
-        "holds a certificate that cannot be used ({0}); issue one of X.509 version 3 with a subjectAltName"
+        "holds a certificate that cannot be used ({0}); issue one of X.509 version 3 with a subjectAltName and basicConstraints=CA:FALSE"
     )]
     BadCertificate(String),
     /// The key's file has no PEM.

@@ -140,7 +140,7 @@ pub struct NodeConfig {
     pub disk_faults: Option<PathBuf>,
     /// Create and format the disks if they do not exist.
     pub dev: bool,
-    /// Whether the node was started with `bucketsd server`.
+    /// Whether the node was started with `bucketsd server`, or has disks that this has formatted.
     pub is_server: bool,
 }
 

@@ -5,6 +5,7 @@ use crate::cluster::ClusterFile;
 use crate::config::{NodeCluster, NodeConfig};
 use crate::format::{self, FormatRequest};
 use crate::local_disks::{self, DiskLock};
+use crate::master_keys::KeySource;
 use buckets_engine::format::DiskSizes;
 use buckets_env::real::{self, StartError, Warning};
 use buckets_ring::assembly::{Assembly, Refusal, assemble};
@@ -38,6 +39,19 @@ pub(super) fn open(config: &NodeConfig) -> Result<(Assembly, Vec<DiskLock>), Dae
             .map_err(|error| DaemonError::Setup(format!("{disk} cannot be written: {error}")))?;
     }
     Ok((assembly, locks))
+}
+
+/// Disks that `bucketsd server` has formatted keep their master key and their sizes, however the node is started.
+pub(super) fn adopt_master_key(config: &mut NodeConfig, assembly: &Assembly) {
+    let Some(path) = crate::server::master_key_on_disks(assembly) else { return };
+    config.is_server = true;
+    match config.master_keys {
+        None => config.master_keys = Some(KeySource::OnDisk(path)),
+        Some(_) => tracing::warn!(
+            "{} is not used, because master keys are configured: what was encrypted with its key needs it among them for one start",
+            path.display()
+        ),
+    }
 }
 
 /// The deployment that this node belongs to. Fails if its disks do not match the configuration, or if none of them can be used.

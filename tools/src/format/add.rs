@@ -35,7 +35,8 @@ pub fn plan_local(known: &[Endpoint], disks: Vec<Endpoint>, force: bool) -> Resu
         coding: assembly.topology.sets[0].coding,
         block_checksum: assembly.block_checksum,
     };
-    Ok(plan(disks, &like, assembly.topology, DiskSizes::Full, force)?)
+    let sizes = crate::server::local_disk_sizes(&assembly);
+    Ok(plan(disks, &like, assembly.topology, sizes, force)?)
 }
 
 fn plan(

@@ -91,7 +91,8 @@ pub fn plan_local(disks: &[Endpoint], directory: &Endpoint, force: bool) -> Resu
         Some(node) => directory.clone().at(node),
         None => directory.clone(),
     };
-    Ok(plan(endpoint, None, assembly.topology, assembly.block_checksum, DiskSizes::Full, force)?)
+    let sizes = crate::server::local_disk_sizes(&assembly);
+    Ok(plan(endpoint, None, assembly.topology, assembly.block_checksum, sizes, force)?)
 }
 
 fn plan(

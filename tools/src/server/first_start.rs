@@ -1,8 +1,8 @@
 //! Formats the folders at the first start.
 //!
 //! Invariants:
-//! - A folder is marked before it is formatted, and every start removes the marks before it serves. So a marked folder has no data, and is
-//!   formatted again after a crash.
+//! - A folder is marked with the id of its deployment before it is formatted, and every start removes the marks before it serves. So a marked
+//!   folder has no data, and is formatted again after a crash. The mark does not cover another deployment that was copied there.
 //! - If one folder of the node is formatted and not marked, none is formatted: an empty one beside it may be a missing mount.
 //! - Other files in a folder are never changed.
 
@@ -19,9 +19,10 @@ use crate::local_disks::{self, DirectoryState, DiskLock, first_start_mark, syste
 use crate::master_keys::{self, MASTER_KEYS_FILE};
 use buckets_engine::format::DiskSizes;
 use buckets_ring::endpoint::NodeAddress;
+use buckets_ring::format::FORMAT_FILE;
 use buckets_ring::id::DeploymentId;
 use buckets_ring::topology::partitions_default;
-use buckets_ring::{BlockChecksum, Coding, Endpoint};
+use buckets_ring::{BlockChecksum, Coding, Endpoint, FormatJson};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -46,7 +47,17 @@ pub(super) fn is_due(folders: &[Endpoint]) -> bool {
 
 /// A folder that cannot be read cannot be marked either.
 fn has_served(folder: &Endpoint) -> bool {
-    system_dir(folder).symlink_metadata().is_ok() && !first_start_mark(folder).exists()
+    system_dir(folder).symlink_metadata().is_ok() && !is_unfinished(folder)
+}
+
+/// Whether the system directory is what an interrupted first start has left.
+fn is_unfinished(folder: &Endpoint) -> bool {
+    match fs::read(system_dir(folder).join(FORMAT_FILE)) {
+        Ok(bytes) => {
+            FormatJson::parse(&bytes).is_ok_and(|format| recorded_id(folder) == Some(format.deployment))
+        }
+        Err(error) => error.kind() == ErrorKind::NotFound && recorded_id(folder).is_some(),
+    }
 }
 
 /// Formats the folders of a single node.
@@ -57,7 +68,7 @@ pub(super) fn format_local(
 ) -> Result<(), ServerError> {
     create(folders)?;
     mark_and_clear(folders, "")?;
-    execute(format::plan(&FormatRequest {
+    let plan = format::plan(&FormatRequest {
         disks: folders.to_vec(),
         coding,
         block_checksum: BlockChecksum::default(),
@@ -65,7 +76,11 @@ pub(super) fn format_local(
         force: false,
         create_missing: false,
         sizes: DiskSizes::OnDemand,
-    }))?;
+    });
+    if let Ok(plan) = &plan {
+        mark_and_clear(folders, &plan.topology.deployment.to_string())?;
+    }
+    execute(plan)?;
     match needs_master_key {
         true => key_files::store(folders, MASTER_KEYS_FILE, &master_keys::generate()),
         false => Ok(()),
@@ -134,16 +149,19 @@ fn mark_and_clear(folders: &[Endpoint], id: &str) -> Result<(), ServerError> {
     refuse_minio(folders)?;
     for folder in folders {
         let is_formatted = system_dir(folder).try_exists().map_err(|error| not_written(folder, error))?;
-        if is_formatted && !first_start_mark(folder).exists() {
+        if is_formatted && !is_unfinished(folder) {
             return Err(ServerError::Appeared(folder.path().to_owned()));
         }
     }
     for folder in folders {
-        write_secret(&first_start_mark(folder), id).map_err(|error| not_written(folder, error))?;
-        match fs::remove_dir_all(system_dir(folder)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(not_written(folder, error)),
-            _ => {}
-        }
+        // The former mark is needed until what it covers is gone.
+        let cleared = match fs::remove_dir_all(system_dir(folder)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| File::open(folder.path())?.sync_all()),
+        };
+        cleared
+            .and_then(|()| write_secret(&first_start_mark(folder), id))
+            .map_err(|error| not_written(folder, error))?;
     }
     Ok(())
 }

@@ -7,8 +7,10 @@ use crate::cluster::ClusterFile;
 use crate::credentials::{CREDENTIALS_FILE, Credentials, write_secret};
 use crate::local_disks::{self, system_dir};
 use crate::master_keys::{self, MASTER_KEYS_FILE};
+use buckets_engine::format::DiskSizes;
 use buckets_engine::map::NodeMap;
 use buckets_ring::Endpoint;
+use buckets_ring::assembly::Assembly;
 use buckets_s3::text_file;
 use std::fs::{self, Permissions};
 use std::io;
@@ -54,6 +56,17 @@ pub(super) fn find(disks: &[Endpoint], name: &'static str) -> Option<PathBuf> {
         );
     }
     Some(best.path.clone())
+}
+
+/// The master key on the disks of a single node that `bucketsd server` has formatted. It is needed however the node is started.
+pub(crate) fn master_key_on_disks(assembly: &Assembly) -> Option<PathBuf> {
+    let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
+    find(&disks, MASTER_KEYS_FILE)
+}
+
+/// The sizes for the disks of a deployment without a cluster file. Those of `bucketsd server` may be on small volumes.
+pub(crate) fn local_disk_sizes(assembly: &Assembly) -> DiskSizes {
+    master_key_on_disks(assembly).map_or(DiskSizes::Full, |_| DiskSizes::OnDemand)
 }
 
 fn best(copies: &[KeyFile]) -> Option<&KeyFile> {

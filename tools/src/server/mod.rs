@@ -23,13 +23,13 @@ mod unused_variables;
 pub use args::server_arguments;
 pub(crate) use environment::Environment;
 pub use error::ServerError;
-pub(crate) use key_files::copy_to_new_disks;
+pub(crate) use key_files::{copy_to_new_disks, local_disk_sizes, master_key_on_disks};
 pub(crate) use settings::{Server, local_access};
 
 use crate::config::{DiskSettings, NodeConfig, tls_files};
 use crate::credentials::{self, CREDENTIALS_FILE, Credentials, CredentialsError, Origin};
 use crate::local_disks::system_dir;
-use crate::master_keys::{KeySource, MASTER_KEYS_FILE};
+use crate::master_keys::MASTER_KEYS_FILE;
 use buckets_engine::format::DiskSizes;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
@@ -104,7 +104,7 @@ impl Server {
         }
     }
 
-    /// Compares the command line with the disks that were found, and points `config` to the keys on them.
+    /// Compares the command line with the disks that were found, and points `config` to root's keys on them.
     pub(crate) fn adopt(&self, config: &mut NodeConfig, assembly: &Assembly) -> Result<(), ServerError> {
         let topology = &assembly.topology;
         if let Some(node) = config.cluster.as_ref().and_then(|cluster| cluster.node.as_ref())
@@ -127,9 +127,6 @@ impl Server {
             && let Some(file) = key_files::find(&disks, CREDENTIALS_FILE).or(new)
         {
             config.credentials_file = file;
-        }
-        if config.master_keys.is_none() {
-            config.master_keys = master_keys.map(KeySource::OnDisk);
         }
         Ok(())
     }

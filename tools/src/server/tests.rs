@@ -263,7 +263,9 @@ fn a_node_formats_only_when_all_have_recorded_the_same_id() {
 fn a_folder_that_has_served_prevents_all_formatting() {
     let directory = tempfile::tempdir().unwrap();
     let disks = disks(directory.path());
-    disks[..3].iter().for_each(|disk| fs::write(first_start_mark(disk), "").unwrap());
+    disks[..3]
+        .iter()
+        .for_each(|disk| fs::write(first_start_mark(disk), uuid::Uuid::nil().to_string()).unwrap());
     assert!(first_start::is_due(&disks[..3]) && !first_start::is_due(&disks));
     let formatted = first_start::format_local(&disks, "2+2".parse().unwrap(), true);
     assert!(matches!(formatted, Err(ServerError::Appeared(_))));

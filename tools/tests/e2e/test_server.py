@@ -88,6 +88,25 @@ def test_keys_survive_a_lost_folder_and_a_new_password():
         assert not os.listdir(node.disks[0]) and not (node.directory / "fifth").exists()
 
 
+def test_the_key_in_the_folder_is_used_without_the_server_command():
+    with Server("disk1") as node:
+        node.start().store_encrypted()
+        assert node.terminate() == 0
+        node.variables = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
+        node.spawn(["--disks", node.disks[0], "--listen", f"{node.host}:{node.port}"])
+        node.wait_ready()
+        assert node.has_encrypted()
+
+
+@pytest.mark.parametrize("mark", ["", "11111111-2222-3333-4444-555555555555"])
+def test_a_deployment_that_is_restored_beside_the_mark_of_a_failed_start_is_kept(mark):
+    with Server("disk1") as node:
+        node.start().store_encrypted()
+        assert node.terminate() == 0
+        (node.disks[0] / MARK).write_text(mark)
+        assert node.start().has_encrypted()
+
+
 def test_a_given_master_key_and_password_are_not_stored():
     with Server("disk1", BUCKETS_MASTER_KEYS="5a" * 32) as node:
         node.secret_key = "only-in-the-environment"

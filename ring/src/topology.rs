@@ -36,7 +36,7 @@ pub const PARTITIONS_MAX: usize = 8192;
 const PARTITIONS_OF_FEW_DISKS_MAX: usize = 512;
 /// The newest format level that this build understands, and the newest version of the protocol between nodes that it speaks: one number for
 /// both. It goes up with the first record or request that the build before cannot read.
-pub const LEVEL_NEWEST: u16 = 2;
+pub const LEVEL_NEWEST: u16 = 3;
 
 /// Most partitions of a new deployment with so many disks.
 pub fn partitions_max(disks: usize) -> usize {

@@ -247,7 +247,12 @@ def write_disks(directory: pathlib.Path, target_port: int) -> dict[str, Any]:
             write_settings(server, f"{name}-settings")
             users[name] = write_identities(server, name)
             if name == "packed":
-                wait_until(lambda server=server: server.metric("buckets_bodies_packed_total") >= 15, tell=server.log_tail)
+                # An optimized build writes no tiny packs.
+                for number in range(60):
+                    s3.put_object(Bucket="packed-objects", Key=f"many/{number}", Body=body(8000, name))
+                wait_until(lambda server=server: server.metric("buckets_bodies_packed_total") >= 60, tell=server.log_tail)
+                if server.info()["level"] >= 2:
+                    server.control("master-key", "replace-deployment-key", "--yes", check=True)
             if name == "tables":
                 # More than one package of encryption. It cannot be compressed, so there is only one.
                 s3.put_object(Bucket="tables-objects", Key="chunked/sse-c", Body=body(66_000, name), **SSE_C)

@@ -17,7 +17,7 @@ from clients import Clients
 from deployment import Deployment
 from test_old_disks import check_upgrade
 
-OLD_LEVEL, OLD_COMMIT = 1, "d18a0b8c"
+OLD_LEVEL, OLD_COMMIT = 2, "b4ce21f1"
 
 # Alone, because the build takes all CPUs for minutes.
 pytestmark = [pytest.mark.long, pytest.mark.alone]
@@ -78,8 +78,6 @@ def test_a_rolling_upgrade_and_the_way_back_fail_no_request(old_binaries, monkey
         if node is not last:
             early = first.control("upgrade", "finish", "--yes")
             assert early.returncode == 1 and "runs an older version" in early.stderr, early
-        early = first.control("master-key", "replace-deployment-key", "--yes")
-        assert early.returncode == 1 and "bucketsctl upgrade finish" in early.stderr, early
 
     with deployment:
         deployment.start()

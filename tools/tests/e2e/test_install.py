@@ -1,0 +1,77 @@
+"""Each way of docs/install.md gives programs that serve outside of the checkout. Those of the other architecture run in qemu-user."""
+
+import json
+import subprocess
+
+import pytest
+
+import releases
+from bucketsd import REPOSITORY
+from releases import CPUS, FOREIGN, check_installation, emulator, output_of, released
+
+pytestmark = releases.MARKS
+
+
+def test_each_file_has_a_checksum():
+    checked = output_of("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=releases.folder())
+    names = {released(architecture, extension).name for architecture in CPUS for extension in ("tar.gz", "deb", "oci.tar")}
+    assert {line.partition(":")[0] for line in checked.splitlines()} == names
+
+
+@pytest.mark.parametrize("architecture", CPUS)
+def test_the_tarball_serves(architecture, tmp_path):
+    check_installation(releases.unpack_tarball(architecture, tmp_path), emulator(architecture))
+
+
+@pytest.mark.parametrize("architecture", CPUS)
+def test_the_debian_package_serves(architecture, tmp_path):
+    """test_debian_package.py runs its installation scripts."""
+    package = released(architecture, "deb")
+    assert output_of("dpkg-deb", "--field", package, "Architecture").strip() == architecture
+    output_of("dpkg-deb", "--extract", package, tmp_path)
+    assert "bucketsctl disk replace" in output_of("zcat", tmp_path / "usr/share/man/man1/bucketsctl.1.gz")
+    check_installation(tmp_path / "usr/bin", emulator(architecture))
+
+
+@pytest.mark.parametrize("architecture", CPUS)
+def test_the_image_is_small(architecture):
+    assert released(architecture, "oci.tar").stat().st_size < 50_000_000
+
+
+def test_the_files_of_the_foreign_image_serve(tmp_path):
+    """test_image.py runs the native one in containers."""
+
+    def blob(descriptor):
+        return tmp_path / "blobs" / descriptor["digest"].replace(":", "/")
+
+    output_of("tar", "--extract", "--file", released(FOREIGN, "oci.tar"), "--directory", tmp_path)
+    (descriptor,) = json.loads((tmp_path / "index.json").read_text())["manifests"]
+    manifest, root = json.loads(blob(descriptor).read_text()), tmp_path / "root"
+    assert json.loads(blob(manifest["config"]).read_text())["architecture"] == FOREIGN
+    root.mkdir()
+    for layer in manifest["layers"]:
+        output_of("tar", "--extract", "--file", blob(layer), "--directory", root)
+    for name in ("sh", "curl"):
+        assert CPUS[FOREIGN] in output_of(*emulator(FOREIGN, root), root / "bin" / name, "--version")
+    check_installation(root / "usr/local/bin", emulator(FOREIGN, root))
+
+
+def test_a_build_without_npm_fails_unless_the_console_is_declined(tmp_path):
+    clone, script = tmp_path / "clone", tmp_path / "build"
+    output_of("git", "clone", REPOSITORY, clone)
+    output_of("rustc", "--edition=2024", REPOSITORY / "tools/build.rs", "-o", script)
+
+    def build(**variables):
+        environment = {"PATH": "/nowhere", "OUT_DIR": str(tmp_path), **variables}
+        return subprocess.run([script], cwd=clone / "tools", env=environment, capture_output=True, text=True)
+
+    refused = build(PROFILE="release")
+    assert refused.returncode == 1 and "Node.js" in refused.stderr and "BUCKETS_WITHOUT_CONSOLE=1" in refused.stderr
+    assert build(PROFILE="release", BUCKETS_WITHOUT_CONSOLE="1").returncode == 0
+    assert build(PROFILE="debug").returncode == 0
+
+
+def test_cargo_installs_the_last_commit_with_the_console(tmp_path):
+    command = ["cargo", "install", "--locked", "--git", REPOSITORY.as_uri(), "buckets-programs", "bucketsbench", "--root", tmp_path]
+    output_of(*command, cwd=tmp_path, env=releases.build_environment())
+    check_installation(tmp_path / "bin", [])

@@ -4,7 +4,8 @@
 #   ./test.sh              everything, once
 #   ./test.sh rust         only the checks in Rust
 #   ./test.sh e2e          only the end-to-end suite
-#   ./test.sh long         end-to-end tests that take long and repeat much of what the others show
+#   ./test.sh epoll        the end-to-end suite with io_uring forbidden
+#   ./test.sh long         that, and end-to-end tests that take long and repeat much of what the others show
 #   ./test.sh sweep [SEEDS] [TEST]
 #                          the simulator's tests (or those with TEST in their name: faults::) with 100,000 new seeds, at low priority;
 #                          goes on where it was interrupted
@@ -21,8 +22,8 @@ cd "$(dirname "$0")"
 
 stage="${1:-all}"
 case "$stage" in
-all | rust | e2e | long | sweep) ;;
-*) die "usage: ./test.sh [all|rust|e2e|long|sweep [SEEDS] [TEST]]" ;;
+all | rust | e2e | epoll | long | sweep) ;;
+*) die "usage: ./test.sh [all|rust|e2e|epoll|long|sweep [SEEDS] [TEST]]" ;;
 esac
 if [ $# -gt 0 ]; then shift; fi
 
@@ -32,6 +33,7 @@ venv="$target/e2e-venv"
 rm -rf "$logs"
 mkdir -p "$logs"
 passed=0
+filter=
 : >"$logs/failed"
 began=$(date +%s)
 
@@ -206,11 +208,19 @@ run_timed_e2e_tests() {
     run_pytest e2e-alone -m "$1"
 }
 
+# The usual ones under a seccomp filter, so that each node finds io_uring forbidden.
+run_e2e_tests_with_epoll() {
+    filter=tools/tests/without_io_uring.py
+    run_e2e_tests "not alone and not long"
+    run_timed_e2e_tests "alone and not long"
+    filter=
+}
+
 run_pytest() {
-    name="$1"
+    name="$1${filter:+-epoll}"
     shift
     # Container images often forbid Python to keep what it has compiled. Then each start of a client compiles all of it again.
-    PYTHONDONTWRITEBYTECODE='' PYTHONPYCACHEPREFIX="$(realpath "$target")/pycache" "$venv/bin/python" -m pytest \
+    PYTHONDONTWRITEBYTECODE='' PYTHONPYCACHEPREFIX="$(realpath "$target")/pycache" ${filter:+"$filter"} "$venv/bin/python" -m pytest \
         tools/tests/e2e "$@" --junit-xml="$logs/$name.xml"
     if [ $? -gt 1 ]; then echo "pytest ended early" >>"$logs/failed"; fi
 }
@@ -325,6 +335,13 @@ long)
     check "the installation of the tools for releases" install_release_tools
     run_e2e_tests "long and not alone"
     run_timed_e2e_tests "long and alone"
+    run_e2e_tests_with_epoll
+    ;;
+epoll)
+    check "the web console" build_and_check_console
+    build_programs || fail_build
+    check "the installation of the S3 clients" install_clients
+    run_e2e_tests_with_epoll
     ;;
 all)
     install_clients >"$logs/install.log" 2>&1 &

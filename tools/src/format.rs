@@ -536,6 +536,15 @@ fn failed(disk: &PlannedDisk, error: &dyn std::error::Error) -> FormatDisksError
     FormatDisksError::Disk { disk: disk.endpoint.clone(), what: error.to_string() }
 }
 
+/// The sizes for a new disk of a deployment without a cluster file. One that `bucketsd server` has founded may be on small volumes.
+fn sizes_beside(assembly: &buckets_ring::assembly::Assembly) -> DiskSizes {
+    let mut systems = assembly.members.iter().map(|member| local_disks::system_dir(&member.endpoint));
+    match systems.any(|system| system.join(crate::master_keys::MASTER_KEYS_FILE).exists()) {
+        true => DiskSizes::OnDemand,
+        false => DiskSizes::Full,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -35,7 +35,7 @@ pub fn plan_local(known: &[Endpoint], disks: Vec<Endpoint>, force: bool) -> Resu
         coding: assembly.topology.sets[0].coding,
         block_checksum: assembly.block_checksum,
     };
-    let sizes = crate::server::local_disk_sizes(&assembly);
+    let sizes = super::sizes_beside(&assembly);
     Ok(plan(disks, &like, assembly.topology, sizes, force)?)
 }
 

@@ -91,7 +91,7 @@ pub fn plan_local(disks: &[Endpoint], directory: &Endpoint, force: bool) -> Resu
         Some(node) => directory.clone().at(node),
         None => directory.clone(),
     };
-    let sizes = crate::server::local_disk_sizes(&assembly);
+    let sizes = super::sizes_beside(&assembly);
     Ok(plan(endpoint, None, assembly.topology, assembly.block_checksum, sizes, force)?)
 }
 

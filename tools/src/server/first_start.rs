@@ -78,7 +78,11 @@ pub(super) fn format_local(
         sizes: DiskSizes::OnDemand,
     });
     if let Ok(plan) = &plan {
-        mark_and_clear(folders, &plan.topology.deployment.to_string())?;
+        // The plan has found the folders empty, and keeps them locked.
+        for folder in folders {
+            write_secret(&first_start_mark(folder), &plan.topology.deployment.to_string())
+                .map_err(|error| not_written(folder, error))?;
+        }
     }
     execute(plan)?;
     match needs_master_key {

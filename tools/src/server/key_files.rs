@@ -7,7 +7,6 @@ use crate::cluster::ClusterFile;
 use crate::credentials::{CREDENTIALS_FILE, Credentials, write_secret};
 use crate::local_disks::{self, system_dir};
 use crate::master_keys::{self, MASTER_KEYS_FILE};
-use buckets_engine::format::DiskSizes;
 use buckets_engine::map::NodeMap;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
@@ -62,11 +61,6 @@ pub(super) fn find(disks: &[Endpoint], name: &'static str) -> Option<PathBuf> {
 pub(crate) fn master_key_on_disks(assembly: &Assembly) -> Option<PathBuf> {
     let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
     find(&disks, MASTER_KEYS_FILE)
-}
-
-/// The sizes for the disks of a deployment without a cluster file. Those of `bucketsd server` may be on small volumes.
-pub(crate) fn local_disk_sizes(assembly: &Assembly) -> DiskSizes {
-    master_key_on_disks(assembly).map_or(DiskSizes::Full, |_| DiskSizes::OnDemand)
 }
 
 fn best(copies: &[KeyFile]) -> Option<&KeyFile> {

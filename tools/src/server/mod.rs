@@ -23,7 +23,7 @@ mod unused_variables;
 pub use args::server_arguments;
 pub(crate) use environment::Environment;
 pub use error::ServerError;
-pub(crate) use key_files::{copy_to_new_disks, local_disk_sizes, master_key_on_disks};
+pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks};
 pub(crate) use settings::{Server, local_access};
 
 use crate::config::{DiskSettings, NodeConfig, tls_files};

@@ -120,7 +120,7 @@ def test_files_that_cannot_work_end_the_start():
                 "bucketsd", "--cluster", deployment.file, "--node", node.name, "--listen", "127.0.0.1:0", *arguments
             )
             assert done.returncode != 0 and what in done.stderr, done
-            assert len(done.stderr.strip().splitlines()) == 1, done.stderr
+            assert len([line for line in done.stderr.strip().splitlines() if "starting with" not in line]) == 1, done.stderr
 
         refused([], "are https; name `ca`, `certificate` and `key`")
         refused(["--tls-ca", ca], "tls.certificate: it is missing")

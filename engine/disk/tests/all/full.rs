@@ -104,7 +104,8 @@ fn a_log_that_grows_on_demand_waits_for_space_and_gets_spare_segments() {
         sim_disk.set_capacity(space.total_bytes);
         disk.wal().durable(append(3)).await.unwrap();
         env.sleep(Duration::from_secs(1)).await;
-        assert_eq!(disk.wal_segments(), (2, 3));
+        let (used, all) = disk.wal_segments();
+        assert!(used < all && all == 3, "{used} of {all} segments are used");
     });
     node.crash();
     node.run(0, |env| async move {

@@ -89,7 +89,7 @@ own_buildah() { buildah --log-level error --root "$work/store" --runroot "$work/
 make_image() {
     deploy/container/files.sh "$1/bucketsd" "$work/$3/image"
     sed -n '/^FROM scratch/,$p' deploy/container/Containerfile >"$work/$3/Containerfile"
-    own_buildah build --quiet --isolation chroot --platform "linux/$3" --timestamp "$SOURCE_DATE_EPOCH" \
+    own_buildah build --quiet --isolation chroot --platform "linux/$3" --timestamp "$SOURCE_DATE_EPOCH" --build-arg RUN_AS=0 \
         --label "org.opencontainers.image.version=$4" --build-context "build=$work/$3" --tag buckets "$work/$3"
     own_buildah push --quiet buckets "oci-archive:$work/made/$2.oci.tar:localhost/buckets:$4"
     own_buildah rmi --all 2>/dev/null

@@ -34,7 +34,7 @@ ENVIRONMENT = {
 }
 ROUNDS = 3
 # Each turn of deletions has to put its objects first.
-DELETED_OBJECTS = 2000
+DELETED_OBJECTS = 1000
 
 
 def jobs() -> Iterator[tuple[str, list[str]]]:
@@ -80,9 +80,9 @@ def compare(bench: list[str], targets: list[list[str]]) -> list[str]:
     """A cell of the table for each target."""
     if "--rw=delete" not in bench:
         for target in targets:
-            measure([*bench, *target, "--runtime=1s"])
+            measure([*bench, *target, "--runtime=500ms"])
         bench = [*bench, "--prepare=no"]
-    rounds = [[measure([*bench, *target, "--runtime=2s"]) for target in targets] for _ in range(ROUNDS)]
+    rounds = [[measure([*bench, *target, "--runtime=1s"]) for target in targets] for _ in range(ROUNDS)]
     medians = [[statistics.median(values) for values in zip(*turns, strict=True)] for turns in zip(*rounds, strict=True)]
     return [f"{rate:,.0f} ({cpu:,.0f} us)" for rate, cpu in medians]
 

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import damage
-from bucketsd import Bucketsd, run, wait_until
+from bucketsd import TARGET, Bucketsd, run, wait_until
 from wire import Wire
 
 MIB = 1 << 20
@@ -23,8 +23,8 @@ NOBODY = 65534
 class Server(Bucketsd):
     """`bucketsd server` on some folders."""
 
-    def __init__(self, folders=1):
-        super().__init__(k=folders, m=0, name="modest")
+    def __init__(self, folders=1, directory=None):
+        super().__init__(directory, k=folders, m=0, name="modest")
         self.through = []
 
     def wrapper(self):
@@ -236,7 +236,8 @@ def test_a_node_sizes_itself_by_its_control_group():
 @pytest.mark.seconds(600)
 @pytest.mark.parametrize("folders", [1, 4])
 def test_256_mib_are_enough_under_heavy_load(folders):
-    with Server(folders) as node, limited(node):
+    # Not with the other disks of the tests: on tmpfs, the objects would count as memory of the node.
+    with Server(folders, tempfile.mkdtemp(prefix="modest-", dir=TARGET)) as node, limited(node):
         bodies, s3, part = fill(node.start()), node.client(retries=10), random.randbytes(5 * MIB)
 
         def bench(name, job):

@@ -344,7 +344,7 @@ fn moves_of_another_generation_are_refused() {
     assert!(next.has_begun(&Change::Rebalance(plan.clone())));
     assert!(!topology.has_begun(&Change::Rebalance(plan.clone())) && !next.has_begun(&Change::CancelMoves));
     assert!(!next.has_begun(&Change::Rebalance(Rebalancing { is_automatic: false, ..plan.clone() })));
-    let renamed = topology.after(&Change::RaiseLevel { level: 2 }).unwrap();
+    let renamed = topology.after(&Change::RaiseLevel { level: topology.level }).unwrap();
     assert_eq!(renamed.after(&Change::Rebalance(plan.clone())), Err(PlanError::Outdated));
     let elsewhere = PlaceMove { from: free, to: from, ..moved };
     let plan = Rebalancing { moves: vec![elsewhere], ..plan };

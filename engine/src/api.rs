@@ -22,7 +22,6 @@ pub use event::{
     ConfirmLead, Created, Event, EventDetails, EventHandler, EventKind, FeedPage, FeedPosition,
     Notifications, Requester,
 };
-pub(crate) use listing::LISTED_HEADERS_BYTES_MAX;
 pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, ObjectSummary, rolled_up};
 pub use lock::{
     BucketLock, DefaultRetention, LockChange, ObjectLock, Retention, RetentionMode, RetentionPeriod,

@@ -11,14 +11,13 @@ use std::time::Duration;
 /// How often the leader of the root group looks for missing sizes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs as long as the core.
-pub(crate) async fn record_sizes(core: Rc<Core>) {
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+/// Records missing sizes while this core leads the root group.
+pub(crate) fn record_sizes(core: &Rc<Core>) {
+    core.work_every("disk sizes", CHECK_INTERVAL, async move |core| {
         if core.host.leader_term(GroupId::ROOT).is_some() {
-            core.attempted("record the sizes of disks", "", record_missing(&core).await);
+            core.attempted("record the sizes of disks", "", record_missing(core).await);
         }
-    }
+    });
 }
 
 async fn record_missing(core: &Rc<Core>) -> Result<(), Refusal> {

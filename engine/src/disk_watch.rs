@@ -6,6 +6,7 @@
 //! - No disk is opened while an earlier attempt is under way: its writes may still take effect.
 //! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again.
 
+use crate::core::workers::Next;
 use crate::core::{Core, UNREADABLE_FOR};
 use crate::disk_rebuild;
 use crate::disk_replacement;
@@ -66,28 +67,25 @@ pub(crate) fn own_disks(core: &Core) -> impl Iterator<Item = DiskIndex> + '_ {
     core.map.disks_of(core.map.own).map(|(index, _)| index).filter(|index| core.owns(*index))
 }
 
-/// Watches the disks of this core, each in a task of its own: one that hangs does not hold up the others.
-pub(crate) async fn watch_disks(core: Rc<Core>, mut hanging: HangingDisks) {
+/// Watches the disks of this core, each with a worker of its own: one that hangs does not hold up the others.
+pub(crate) fn watch_disks(core: &Rc<Core>, mut hanging: HangingDisks) {
     let mut watched = BTreeSet::new();
-    loop {
-        for index in own_disks(&core) {
-            if watched.insert(index) {
-                let (inside, opening) = (core.clone(), hanging.remove(&index));
-                core.env.spawn(async move {
-                    if let Some(opening) = opening {
-                        opening.await;
-                    }
-                    watch_disk(inside, index).await;
-                });
-            }
+    core.start_worker("disks", Next::at_once(), async move |core| {
+        for index in own_disks(core).filter(|index| watched.insert(*index)) {
+            let (inside, opening) = (core.clone(), hanging.remove(&index));
+            core.spawn_part_of_step(async move {
+                if let Some(opening) = opening {
+                    opening.await;
+                }
+                watch_disk(&inside, index);
+            });
         }
-        core.env.sleep(DISK_CHECK_INTERVAL).await;
-    }
+        Next::After(DISK_CHECK_INTERVAL)
+    });
 }
 
 /// Takes a disk out of service when it fails or disappears, and opens it when it is found again.
-async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
-    let mapped = core.map.disk(index);
+fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
     let (mut reopen_at, mut reopen_pause) = (core.env.now(), REOPEN_FIRST);
     let mut opened_at = core.env.now();
     let mut fullness = Fullness::default();
@@ -96,12 +94,14 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
     let mut was_fenced = false;
     // Since when the disk is an old copy that can be formatted.
     let mut dispensable_since = None;
-    for checks in 1u64.. {
-        core.env.sleep(DISK_CHECK_INTERVAL).await;
+    let mut checks = 0u64;
+    core.work_every("disks", DISK_CHECK_INTERVAL, async move |core| {
+        let mapped = core.map.disk(index);
+        checks += 1;
         let gives_up = fails_since.is_some_and(|since| core.env.now().since(since) >= UNREADABLE_FOR);
         let again = Opening::Again { gives_up, was_fenced };
         if mapped.is_removed() {
-            continue;
+            return;
         }
         let disk = core.disks.borrow().get(&index).cloned();
         let is_dispensable = core.options.heals
@@ -111,7 +111,7 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
         match (mapped.state(), disk) {
             (DiskState::Absent | DiskState::Fenced, Some(_)) => {}
             (_, Some(disk)) => {
-                let gone = why_gone(&core, index, &disk).await;
+                let gone = why_gone(core, index, &disk).await;
                 was_fenced = disk.check_writable().is_err();
                 if let Some(reason) = gone {
                     core.retire(index, DiskState::Absent, &reason);
@@ -129,23 +129,23 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
                     .is_some_and(|since| core.env.now().since(since) >= old_copy::FORMAT_AFTER)
                 {
                     dispensable_since = None;
-                    old_copy::format_as_replacement(&core, index, &disk).await;
+                    old_copy::format_as_replacement(core, index, &disk).await;
                 } else if mapped.state() != DiskState::ReadOnly
                     && let Some(error) = disk.chunk_table_failure(UNREADABLE_FOR)
                 {
                     core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
                 } else if checks.is_multiple_of(SPACE_CHECK_PERIOD) {
-                    note_fullness(&core, index, &disk, &mut fullness).await;
+                    note_fullness(core, index, &disk, &mut fullness).await;
                 }
             }
             (DiskState::Starting, None) if mapped.is_new() => {
                 tracing::info!(disk = %mapped.path.display(), "a disk of this node was added to the deployment");
-                if let Some((_, opening)) = open_unless_it_hangs(&core, index, again).await {
+                if let Some((_, opening)) = open_unless_it_hangs(core, index, again).await {
                     opening.await;
                 }
             }
             (DiskState::Absent, None) if checks.is_multiple_of(ABSENT_CHECK_PERIOD) => {
-                let fails = look_for_disk(&core, index, again).await;
+                let fails = look_for_disk(core, index, again).await;
                 fails_since = fails.then(|| fails_since.unwrap_or(core.env.now()));
             }
             (DiskState::Fenced, None) if core.env.now() >= reopen_at => {
@@ -153,14 +153,14 @@ async fn watch_disk(core: Rc<Core>, index: DiskIndex) {
                 tracing::info!(disk = %mapped.path.display(), "trying to use the disk again");
                 opened_at = core.env.now();
                 reopen_at = opened_at.after(reopen_pause);
-                open_disk(&core, index, again).await;
+                open_disk(core, index, again).await;
                 if mapped.state() == DiskState::Fenced {
                     reopen_pause = (reopen_pause * 2).min(REOPEN_PAUSE_MAX);
                 }
             }
             _ => {}
         }
-    }
+    });
 }
 
 /// Opens an absent disk if it is there again. Returns whether that fails.

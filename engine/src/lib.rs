@@ -34,6 +34,7 @@ mod heartbeat;
 pub mod key_service;
 mod latency;
 pub mod lifecycle;
+pub mod limits;
 mod lost_disks;
 pub mod manifest;
 mod manifest_cache;

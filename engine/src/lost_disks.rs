@@ -36,15 +36,14 @@ const DELAY_FACTOR: u32 = 6;
 /// A disk counts as back once it has been there for this part of the time after which it is declared lost.
 const BACK_AFTER_PART: u32 = 10;
 
-/// Runs as long as the core. `after`: how long a disk may be gone; `None`: only an operator declares disks lost.
-pub(crate) async fn declare_lost_disks(core: Rc<Core>, after: Option<Duration>) {
+/// `after`: how long a disk may be gone; `None`: only an operator declares disks lost.
+pub(crate) fn declare_lost_disks(core: &Rc<Core>, after: Option<Duration>) {
     // Since when disks are gone, and when they were last seen to be.
     let mut gone: BTreeMap<DiskIndex, (Instant, Instant)> = BTreeMap::new();
     let back_after = after.unwrap_or_default() / BACK_AFTER_PART;
     let mut nodes_up = BTreeSet::new();
     let mut diverter = Diverter::default();
-    loop {
-        core.env.sleep(after.map_or(CHECK_INTERVAL, |after| CHECK_INTERVAL.min(after))).await;
+    core.work_every("lost disks", after.map_or(CHECK_INTERVAL, |after| CHECK_INTERVAL.min(after)), async move |core| {
         let now = core.env.now();
         let up = core.map.nodes().filter(|(_, node)| node.state() == NodeState::Up);
         let were_up = std::mem::replace(&mut nodes_up, up.map(|(node, _)| node).collect());
@@ -53,14 +52,14 @@ pub(crate) async fn declare_lost_disks(core: Rc<Core>, after: Option<Duration>) 
         }
         gone.retain(|_, (_, seen)| now.since(*seen) <= back_after);
         if core.host.leader_term(GroupId::ROOT).is_none() {
-            continue;
+            return;
         }
         let mut long = core.map.lost_disks();
         // One that is there, but not in use again yet, must not hold up the others.
         long.retain(|disk| !core.map.in_service(*disk));
         if let Some(after) = after {
             // A node that was drained may have been stopped since the last check.
-            note_drained(&core, &(&were_up | &nodes_up)).await;
+            note_drained(core, &(&were_up | &nodes_up)).await;
             let delays = heal_delays(&core.map);
             let is_long = |(disk, (since, seen)): &(&DiskIndex, &(Instant, Instant))| {
                 let is_delayed = delays.contains_key(&core.map.disk(**disk).node);
@@ -69,7 +68,7 @@ pub(crate) async fn declare_lost_disks(core: Rc<Core>, after: Option<Duration>) 
             long.extend(gone.iter().filter(is_long).map(|(disk, _)| *disk));
         }
         for disks in replaceable(&core.map.topology(), &long) {
-            if core.attempted("declare disks lost", "", relieve(&core, &disks).await) == Some(true) {
+            if core.attempted("declare disks lost", "", relieve(core, &disks).await) == Some(true) {
                 // If they return, their time begins again.
                 gone.retain(|disk, _| !disks.contains(disk));
                 let names: Vec<String> = disks.iter().map(|disk| core.map.disk_name(*disk)).collect();
@@ -81,10 +80,10 @@ pub(crate) async fn declare_lost_disks(core: Rc<Core>, after: Option<Duration>) 
             }
         }
         // Otherwise a partition that has returned from a full disk would move there again.
-        if !diverter.check(&core).await {
-            level_sets(&core).await;
+        if !diverter.check(core).await {
+            level_sets(core).await;
         }
-    }
+    });
 }
 
 /// Declares disks lost, and lets others take as many of their places as they have space for. False if nothing changes.

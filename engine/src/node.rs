@@ -7,6 +7,7 @@ pub use buckets_peer::VERSIONS;
 pub use crate::core::ScrubOptions;
 use crate::core::caches::{self, Caches};
 use crate::core::keys::Keys;
+use crate::core::workers::Next;
 use crate::core::{Core, CoreOptions, CoreParts};
 use crate::disk_sizes;
 use crate::disk_watch::{
@@ -17,6 +18,7 @@ use crate::exchange::{CoreMessage, Exchange, QUEUED_MESSAGES_MAX};
 use crate::format::DiskSizes;
 use crate::heartbeat;
 use crate::key_service::KeyService;
+use crate::limits::Limits;
 use crate::lost_disks;
 use crate::map::{DiskIndex, DiskState, NodeMap};
 use crate::message::{Leadership, PartitionOp, Refusal, Request};
@@ -70,6 +72,8 @@ pub struct NodeOptions {
     pub disk_sizes: DiskSizes,
     /// The limits of a small machine.
     pub sizing: Sizing,
+    /// Sizes of pages, queues and caches: [`Limits::USUAL`] but in tests.
+    pub limits: Limits,
     /// Uploads in progress are removed at this age; `None`: never.
     pub upload_age_max: Option<Duration>,
     /// A disk that has been gone for this long is replaced by other disks; `None`: never automatically.
@@ -184,7 +188,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
         ..Default::default()
     };
     let host = GroupHost::new(env.clone(), of_groups, link.clone(), voter_terms);
-    let caches = Caches::new(cache_bytes);
+    let caches = Caches::new(cache_bytes, &options.limits);
     let (manifests, bucket_states) = (caches.manifests.clone(), caches.bucket_states.clone());
     host.on_change(move |rows, batch| {
         manifests.apply(rows, batch);
@@ -211,6 +215,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
         caches,
         events_waiting_max: options.events_waiting_max,
         unpacked_bytes_max: options.unpacked_bytes_max,
+        limits: options.limits,
         options: CoreOptions {
             disk_sizes: options.disk_sizes,
             sizing: options.sizing.clone(),
@@ -243,48 +248,47 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
     } else {
         hanging.into_values().for_each(|opening| env.spawn(opening));
     }
-    env.spawn(load_root(core.clone()));
+    load_root(&core);
     Ok(Store::new(core))
 }
 
 /// Starts what the node does by itself.
 fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDisks) {
-    let env = &core.env;
-    env.spawn(partition::collect_garbage(core.clone()));
-    env.spawn(partition::notice_stops(core.clone()));
-    env.spawn(reads::retain_open_reads(core.clone()));
-    env.spawn(partition::repair_chunks(core.clone()));
-    env.spawn(partition::find_repairs(core.clone()));
-    env.spawn(partition::find_lost_chunks(core.clone()));
-    env.spawn(partition::recode_parts(core.clone()));
-    env.spawn(partition::maintain_lock_clocks(core.clone()));
-    env.spawn(partition::apply_rules(core.clone()));
-    env.spawn(partition::measure_expirations(core.clone()));
-    env.spawn(partition::correct_usages(core.clone()));
-    env.spawn(partition::end_renames(core.clone()));
-    env.spawn(partition::forget_renames(core.clone()));
-    env.spawn(partition::deliver_events(core.clone()));
-    env.spawn(partition::maintain_events(core.clone()));
+    partition::collect_garbage(core);
+    partition::notice_stops(core);
+    reads::retain_open_reads(core);
+    partition::repair_chunks(core);
+    partition::find_repairs(core);
+    partition::find_lost_chunks(core);
+    partition::recode_parts(core);
+    partition::maintain_lock_clocks(core);
+    partition::apply_rules(core);
+    partition::measure_expirations(core);
+    partition::correct_usages(core);
+    partition::end_renames(core);
+    partition::forget_renames(core);
+    partition::deliver_events(core);
+    partition::maintain_events(core);
     if options.cache_bytes.is_none() {
-        env.spawn(caches::follow_memory(core.clone()));
+        caches::follow_memory(core);
     }
     if let Some(age_max) = options.upload_age_max {
-        env.spawn(partition::expire_uploads(core.clone(), age_max));
+        partition::expire_uploads(core, age_max);
     }
-    env.spawn(partition::pack_bodies(core.clone(), options.pack_after));
+    partition::pack_bodies(core, options.pack_after);
     if let Some(after) = options.pack_after {
-        env.spawn(partition::pack_new_bodies(core.clone()));
-        env.spawn(partition::join_parts(core.clone(), after));
+        partition::pack_new_bodies(core);
+        partition::join_parts(core, after);
     }
-    env.spawn(watch_disks(core.clone(), hanging));
-    env.spawn(replica_placement::apply_topology(core.clone()));
-    env.spawn(disk_sizes::record_sizes(core.clone()));
-    env.spawn(lost_disks::declare_lost_disks(core.clone(), options.heal_after));
-    env.spawn(reserve::keep_reserve(core.clone()));
+    watch_disks(core, hanging);
+    replica_placement::apply_topology(core);
+    disk_sizes::record_sizes(core);
+    lost_disks::declare_lost_disks(core, options.heal_after);
+    reserve::keep_reserve(core);
     if let Some(every) = options.rebalance_every {
-        env.spawn(rebalance::level_disks(core.clone(), every));
+        rebalance::level_disks(core, every);
     }
-    env.spawn(usage_history::record_usage(core.clone()));
+    usage_history::record_usage(core);
 }
 
 impl Store {
@@ -439,25 +443,28 @@ async fn begin_leading(core: &Rc<Core>, group: GroupId, term: u64) -> Result<(),
     partition::rescan_repairs(core, group, term).await
 }
 
-/// Loads the root group's state; without a majority it is read from the newest log. Afterwards, if this core leads the
-/// root group, it cancels stuck removals of buckets and finishes changes of settings.
-async fn load_root(core: Rc<Core>) {
-    loop {
-        core.env.sleep(ROOT_RETRY).await;
+/// Loads the root group's state; without a majority it is read from the newest log.
+fn load_root(core: &Rc<Core>) {
+    core.start_worker("bucket changes", Next::After(ROOT_RETRY), async |core| {
         if core.root.version().is_some() {
-            break;
+            core.known_keys();
+            end_stuck_bucket_changes(core);
+            return Next::End;
         }
         // Nodes that have not replied since the start may form a majority.
         let is_awaiting =
             core.map.disks().any(|(_, disk)| !disk.is_removed() && disk.state() == DiskState::Starting);
         if !is_awaiting && !core.map.surely_has_majority(GroupId::ROOT) {
-            core.attempted("read the buckets", "", root::load_root_without_majority(&core).await);
+            core.attempted("read the buckets", "", root::load_root_without_majority(core).await);
         }
-    }
+        Next::After(ROOT_RETRY)
+    });
+}
+
+/// Cancels stuck removals of buckets and finishes changes of settings while this core leads the root group.
+fn end_stuck_bucket_changes(core: &Rc<Core>) {
     let mut seen: BTreeSet<u64> = BTreeSet::new();
-    loop {
-        core.known_keys();
-        core.env.sleep(BUCKET_REMOVAL_TIMEOUT).await;
+    core.work_every("bucket changes", BUCKET_REMOVAL_TIMEOUT, async move |core| {
         let root = core.root.state.load_full();
         let removals = root.buckets.values().filter_map(|record| record.deleting);
         let changes =
@@ -469,5 +476,6 @@ async fn load_root(core: Rc<Core>) {
             core.finish_settings().await;
         }
         seen = under_way;
-    }
+        core.known_keys();
+    });
 }

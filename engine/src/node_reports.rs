@@ -89,6 +89,7 @@ impl Core {
             report.unreadable.push(format!("{name}/{what}"));
         }
         report.events = waiting_events(self).await;
+        report.workers = self.workers.report(now);
         report.failing = self.failures.report(now);
         report.scrubs = self.scrub_progress();
         let disks = self.disks.borrow().clone();

@@ -37,23 +37,15 @@ pub(crate) fn begin(core: &Rc<Core>, group: GroupId, version: ObjectId) -> Readi
     Reading { core: core.clone(), number }
 }
 
-/// Asks the leaders to keep what is being read. Runs as long as the core.
-pub(crate) async fn retain_open_reads(core: Rc<Core>) {
-    loop {
-        core.env.sleep(RETAIN_INTERVAL).await;
+/// Asks the leaders to keep what is being read.
+pub(crate) fn retain_open_reads(core: &Rc<Core>) {
+    core.work_every("open reads", RETAIN_INTERVAL, async move |core| {
         let long = core.open_reads.long(core.env.now());
-        let requests = long.into_iter().map(|(group, versions)| {
-            let core = &core;
-            async move {
-                let keep = PartitionOp::RetainVersions { versions: versions.into_iter().collect() };
-                let reply = core.env.timeout(RETAIN_TIMEOUT, core.ask_group(group, keep)).await;
-                core.attempted(
-                    "keep objects that are being read",
-                    group,
-                    reply.unwrap_or(Err(Refusal::Unknown)),
-                );
-            }
+        let requests = long.into_iter().map(|(group, versions)| async move {
+            let keep = PartitionOp::RetainVersions { versions: versions.into_iter().collect() };
+            let reply = core.env.timeout(RETAIN_TIMEOUT, core.ask_group(group, keep)).await;
+            core.attempted("keep objects that are being read", group, reply.unwrap_or(Err(Refusal::Unknown)));
         });
         join_all(requests.collect::<Vec<_>>()).await;
-    }
+    });
 }

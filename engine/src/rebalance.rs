@@ -12,6 +12,7 @@
 
 use crate::api::{ObjectError, Usage};
 use crate::core::Core;
+use crate::core::workers::Next;
 use crate::map::{DiskState, NodeState};
 use crate::message::{PartitionOp, Refusal, Reply, USAGES_MAX};
 use buckets_env::{DiskSpace, Instant};
@@ -31,40 +32,37 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after them, in which disks free the space.
 const SETTLE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Runs as long as the core. `every`: how often the leader of the root group compares the disks.
-pub(crate) async fn level_disks(core: Rc<Core>, every: Duration) {
+/// `every`: how often the leader of the root group compares the disks.
+pub(crate) fn level_disks(core: &Rc<Core>, every: Duration) {
     let mut moved: BTreeMap<(u16, u8), Instant> = BTreeMap::new();
-    let mut pause = every;
-    loop {
-        core.env.sleep(pause).await;
-        pause = every;
-        if core.host.leader_term(GroupId::ROOT).is_none() || !may_begin(&core) {
-            continue;
+    core.start_worker("rebalance", Next::After(every), async move |core| {
+        if core.host.leader_term(GroupId::ROOT).is_none() || !may_begin(core) {
+            return Next::After(every);
         }
         let now = core.env.now();
         moved.retain(|_, at| now.since(*at) < REST);
-        let begun = match begin(&core, &moved.keys().copied().collect()).await {
+        let begun = match begin(core, &moved.keys().copied().collect()).await {
             // Nothing may move now.
             Err(ObjectError::Conflict(why)) => {
                 tracing::debug!(why, "disks are not levelled out now");
-                continue;
+                return Next::After(every);
             }
             begun => begun,
         };
         match core.attempted("rebalance disks", "", begun) {
             Some(moves) if moves.is_empty() && !core.map.topology().is_rebalancing() => {
-                pause = every * IDLE_INTERVALS;
+                Next::After(every * IDLE_INTERVALS)
             }
             Some(moves) => {
                 moved.extend(moves.iter().map(|moved| ((moved.partition, moved.place), now)));
                 while are_awaited(&core.map.topology(), core.env.now().since(now), every) {
                     core.env.sleep(CHECK_INTERVAL).await;
                 }
-                pause = SETTLE_PAUSE;
+                Next::After(SETTLE_PAUSE)
             }
-            None => {}
+            None => Next::After(every),
         }
-    }
+    });
 }
 
 /// Whether other moves wait for the last ones, which have taken so long. If these lack space, they may never end without new disks, which wait for that.

@@ -30,24 +30,25 @@ const IDLE_CHECK_PERIOD: u64 = 8;
 /// How long the root group may take to record something, and a disk to read a row. Meanwhile no other group changes its members.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs as long as the core.
-pub(crate) async fn apply_topology(core: Rc<Core>) {
+/// Brings the replicas on this core's disks, and the members of the groups that it leads, in line with the topology.
+pub(crate) fn apply_topology(core: &Rc<Core>) {
     let (mut followed, mut is_done) = (0, false);
     let (written, updates) = (Rc::new(RefCell::new(BTreeMap::new())), Rc::default());
-    for look in 0u64.. {
-        core.env.sleep(CHECK_INTERVAL).await;
+    let mut checks = 0u64;
+    core.work_every("replica placement", CHECK_INTERVAL, async move |core| {
         core.nodes.tidy();
         let generation = core.map.generation();
-        let is_due = look.is_multiple_of(IDLE_CHECK_PERIOD);
+        let is_due = checks.is_multiple_of(IDLE_CHECK_PERIOD);
+        checks += 1;
         if is_done && followed == generation && !is_due {
-            continue;
+            return;
         }
         if followed != generation || is_due {
-            write_topology_to_disks(&core, &written);
+            write_topology_to_disks(core, &written);
         }
         if followed != generation {
             for group in core.host.groups() {
-                core.host.prefer(group, &preference(&core, group));
+                core.host.prefer(group, &preference(core, group));
             }
             followed = generation;
         }
@@ -63,13 +64,13 @@ pub(crate) async fn apply_topology(core: Rc<Core>) {
                     }
                 });
             } else if core.map.in_service(index) {
-                disk_replacement::readmit(&core, index).await;
-                is_done &= update_replicas_aside(&core, &updates, index, disk).await;
+                disk_replacement::readmit(core, index).await;
+                is_done &= update_replicas_aside(core, &updates, index, disk).await;
             }
         }
-        recovery::recover_all(&core).await;
-        is_done &= update_members(&core).await;
-    }
+        recovery::recover_all(core).await;
+        is_done &= update_members(core).await;
+    });
 }
 
 /// What is known of the topology on a disk.

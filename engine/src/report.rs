@@ -51,6 +51,8 @@ pub struct NodeReport {
     pub unreadable: Vec<String>,
     /// Events that wait, by their target. Without a name: those whose targets are not known yet.
     pub events: BTreeMap<String, WaitingEvents>,
+    /// Its background work, by the name of the worker.
+    pub workers: BTreeMap<String, WorkerReport>,
     /// Background work that keeps failing, by what it cannot do.
     pub failing: BTreeMap<String, FailingWork>,
     /// How far the data of its disks is verified.
@@ -138,6 +140,41 @@ impl FailingWork {
             *self = other;
         }
         self.subjects = subjects;
+    }
+}
+
+/// The workers of one name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct WorkerReport {
+    /// Whether a step is under way.
+    pub is_busy: bool,
+    /// How long ago the last step ended; `None` if none has.
+    pub last_run_seconds: Option<u64>,
+    /// The number of errors since the start.
+    pub errors: u64,
+    /// The newest of them.
+    pub last_error: Option<WorkerError>,
+}
+
+/// An error of a worker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct WorkerError {
+    /// How long ago it happened.
+    pub seconds: u64,
+    /// What could not be done, and why.
+    pub text: String,
+}
+
+impl WorkerReport {
+    /// Adds the worker of the same name on another core.
+    fn add(&mut self, other: WorkerReport) {
+        self.is_busy |= other.is_busy;
+        self.last_run_seconds = self.last_run_seconds.into_iter().chain(other.last_run_seconds).min();
+        self.errors += other.errors;
+        let errors = self.last_error.take().into_iter().chain(other.last_error);
+        self.last_error = errors.min_by_key(|error| error.seconds);
     }
 }
 
@@ -281,6 +318,7 @@ impl NodeReport {
             behind,
             unreadable,
             events,
+            workers,
             failing,
             scrubs,
             links,
@@ -326,6 +364,9 @@ impl NodeReport {
         self.unreadable.extend(unreadable);
         for (target, waiting) in events {
             self.events.entry(target).or_default().add(waiting);
+        }
+        for (name, worker) in workers {
+            self.workers.entry(name).or_default().add(worker);
         }
         for (work, failures) in failing {
             self.failing.entry(work).or_default().add(failures);

@@ -9,6 +9,7 @@
 //! - Data that moves is on two disks for a while. That stops no uploads.
 
 use crate::core::Core;
+use crate::core::workers::Next;
 use crate::map::DiskIndex;
 use crate::message::Refusal;
 pub use crate::report::DiskUsage;
@@ -168,14 +169,16 @@ fn stored_bytes(
     Some((least, most))
 }
 
-/// Runs as long as the core. The leader of the root group records which sets are full.
-pub(crate) async fn keep_reserve(core: Rc<Core>) {
-    loop {
-        core.env.sleep(CHECK_INTERVAL.max(CHECK_INTERVAL_PER_NODE * core.map.node_count() as u32)).await;
+/// Records which sets are full while this core leads the root group.
+pub(crate) fn keep_reserve(core: &Rc<Core>) {
+    let next =
+        |core: &Core| Next::After(CHECK_INTERVAL.max(CHECK_INTERVAL_PER_NODE * core.map.node_count() as u32));
+    core.start_worker("reserve", next(core), async move |core| {
         if may_be_full(&core.map.topology()) && core.host.leader_term(GroupId::ROOT).is_some() {
-            core.attempted("record which sets are full", "", note_full_sets(&core).await);
+            core.attempted("record which sets are full", "", note_full_sets(core).await);
         }
-    }
+        next(core)
+    });
 }
 
 /// Whether there is anything to check.

@@ -10,6 +10,7 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::counters::count;
+use crate::limits::Limits;
 use crate::map::DiskIndex;
 use crate::message::{PartitionOp, Refusal, Reply};
 use crate::partition;
@@ -21,13 +22,9 @@ use futures::future::join_all;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Least number of chunks that are looked for at once: each time, all records are read. Small in debug builds, so that tests have several sections.
-const SECTION_CHUNKS_MIN: usize = if cfg!(debug_assertions) { 64 } else { 1 << 18 };
 /// A disk with many chunks has larger sections instead of more: otherwise the work would grow with the square of their number. A section then takes a
 /// third of a byte of memory for each chunk of the disk.
 const SECTIONS_MAX: u64 = 64;
-/// Number of chunks that are listed at once.
-const LISTED_CHUNKS: usize = if cfg!(debug_assertions) { 16 } else { 4096 };
 /// Number of chunks that are removed at once. They share the flushes of the log.
 const REMOVED_AT_ONCE: usize = 64;
 /// The pause after each step takes this many times as long as the step, within these limits.
@@ -63,8 +60,8 @@ pub(crate) async fn remove_unreferenced(core: &Rc<Core>, index: DiskIndex, disk:
 }
 
 /// How many chunks are looked for at once, if the chunk table has so many rows. Each chunk has at least one.
-fn section_chunks(table_rows: u64) -> usize {
-    SECTION_CHUNKS_MIN.max(table_rows.div_ceil(SECTIONS_MAX) as usize)
+fn section_chunks(limits: &Limits, table_rows: u64) -> usize {
+    limits.section_chunks_min.max(table_rows.div_ceil(SECTIONS_MAX) as usize)
 }
 
 struct Search<'a> {
@@ -86,10 +83,13 @@ impl Search<'_> {
         }
         let generation = core.map.generation();
         let (mut section, mut after, mut is_last) = (Vec::new(), self.after, false);
-        let wanted = section_chunks(chunks.table().counters().table_rows);
+        let wanted = section_chunks(&core.limits, chunks.table().counters().table_rows);
         while section.len() < wanted && !is_last {
-            let listed = chunks.list(after, LISTED_CHUNKS).await.map_err(|_| Refusal::ChunkDamaged)?;
-            is_last = listed.len() < LISTED_CHUNKS;
+            let listed = chunks
+                .list(after, core.limits.long_page_rows_max)
+                .await
+                .map_err(|_| Refusal::ChunkDamaged)?;
+            is_last = listed.len() < core.limits.long_page_rows_max;
             after = listed.last().copied().or(after);
             section.extend(listed.into_iter().filter(|chunk| !chunks.is_pending(*chunk)));
             core.env.yield_if_needed().await;
@@ -180,9 +180,9 @@ mod tests {
 
     #[test]
     fn all_records_are_read_a_limited_number_of_times() {
-        assert_eq!(section_chunks(0), SECTION_CHUNKS_MIN);
+        assert_eq!(section_chunks(&Limits::USUAL, 0), Limits::USUAL.section_chunks_min);
         for chunks in [100_000_000u64, 1_000_000_001] {
-            assert_eq!(chunks.div_ceil(section_chunks(chunks) as u64), SECTIONS_MAX);
+            assert_eq!(chunks.div_ceil(section_chunks(&Limits::USUAL, chunks) as u64), SECTIONS_MAX);
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::api::ObjectError;
 use crate::core::Core;
+use crate::core::workers::Next;
 use crate::message::RootOp;
 use crate::object::store::Store;
 use crate::root_state::records::UsageSample;
@@ -23,22 +24,21 @@ const DAILY_FOR_DAYS: u64 = 400;
 /// Most samples that are removed at once: a wrong clock does not take all of them.
 const OUTDATED_MAX: usize = 2;
 
-/// Runs as long as the core.
-pub(crate) async fn record_usage(core: Rc<Core>) {
+/// Records the usage of all buckets while this core leads the root group.
+pub(crate) fn record_usage(core: &Rc<Core>) {
     let interval_ms = (core.options.day_ms / SAMPLES_PER_DAY).max(INTERVAL_MS_MIN);
-    let (mut recorded, mut pause_ms) = (None, interval_ms / 60);
-    loop {
-        core.env.sleep(Duration::from_millis(pause_ms)).await;
-        pause_ms = interval_ms / 60;
+    let [pause, retry] = [60, 6].map(|part| Duration::from_millis(interval_ms / part));
+    let mut recorded = None;
+    core.start_worker("usage history", Next::After(pause), async move |core| {
         let unix_ms = core.wall_unix_ms() / interval_ms * interval_ms;
-        if core.host.leader_term(GroupId::ROOT).is_none() || recorded == Some(unix_ms) {
-            continue;
+        if core.host.leader_term(GroupId::ROOT).is_some() && recorded != Some(unix_ms) {
+            match core.attempted("record the usage of buckets", "", record(core, unix_ms).await) {
+                Some(()) => recorded = Some(unix_ms),
+                None => return Next::After(retry),
+            }
         }
-        match core.attempted("record the usage of buckets", "", record(&core, unix_ms).await) {
-            Some(()) => recorded = Some(unix_ms),
-            None => pause_ms = interval_ms / 6,
-        }
-    }
+        Next::After(pause)
+    });
 }
 
 /// Does nothing if another leader has recorded this sample.

@@ -341,6 +341,7 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
         scrub: config.scrub,
         lifecycle_day: config.lifecycle_day,
         versions: node::VERSIONS,
+        limits: buckets_engine::limits::Limits::USUAL,
         master_keys: match &config.master_keys {
             Some(source) => Some(master_keys::load(source, config.dev)?),
             None => {

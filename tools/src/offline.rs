@@ -65,6 +65,7 @@ pub fn idle_node() -> NodeOptions {
         scrub: ScrubOptions { every: None, bytes_per_second_max: 1 },
         lifecycle_day: node::DAY,
         versions: node::VERSIONS,
+        limits: buckets_engine::limits::Limits::USUAL,
         master_keys: None,
         key_service: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,

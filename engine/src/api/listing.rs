@@ -26,9 +26,9 @@ pub struct ListRequest {
 }
 
 impl ListRequest {
-    /// As [`LISTED_HEADERS_BYTES_MAX`], for the entries of one partition: all partitions together must not return much more than a page has.
-    pub(crate) fn header_bytes_max(&self) -> usize {
-        self.max_keys.saturating_mul(LISTED_HEADERS_BYTES_MAX >> 10).min(LISTED_HEADERS_BYTES_MAX)
+    /// The limit for the headers of the entries of one partition: all partitions together must not return much more than a page has.
+    pub(crate) fn header_bytes_max(&self, of_page: usize) -> usize {
+        self.max_keys.saturating_mul(of_page >> 10).min(of_page)
     }
 }
 
@@ -40,10 +40,6 @@ pub enum ListEntry {
     /// A common prefix, with its delimiter.
     Prefix(String),
 }
-
-/// A list of entries ends once their headers have more bytes than this: it must fit a message between nodes. Small in debug builds, so that
-/// tests get there.
-pub(crate) const LISTED_HEADERS_BYTES_MAX: usize = if cfg!(debug_assertions) { 16 << 10 } else { 1 << 20 };
 
 impl ListEntry {
     /// The length of its headers.

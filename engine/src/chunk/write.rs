@@ -52,9 +52,6 @@ use std::time::Duration;
 const LATE_CHUNK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a slow disk that is tried again.
 const TRIAL_TIMEOUT: Duration = Duration::from_millis(100);
-/// Size of a full block in a pack, in bytes. A read of a small body reads and verifies a whole block. Smaller in debug builds, so that the packs of tests
-/// have several.
-pub(crate) const PACK_BLOCK_BYTES: u32 = if cfg!(debug_assertions) { 8 << 10 } else { 32 << 10 };
 /// A pack leaves out a slow disk only if the writes of that disk take longer than this. No client waits for a pack, and with fewer data chunks
 /// it would take more space for good. But packing must keep up with the clients.
 const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
@@ -264,7 +261,7 @@ impl<'a> PartWriter<'a> {
         let absent = order.as_slice().iter().copied().filter(|place| !places.contains(place));
         let absent: Vec<u8> = absent.take(usize::from(coding.m() - possible.m())).collect();
         let codec = core.codecs.of(coding);
-        let layout = match StripeLayout::from_stored(coding.k(), PACK_BLOCK_BYTES) {
+        let layout = match StripeLayout::from_stored(coding.k(), core.limits.pack_block_bytes) {
             Some(of_packs) if is_pack => of_packs,
             _ => StripeLayout::for_data_chunks(coding.k()),
         };

@@ -11,9 +11,6 @@ use std::time::Duration;
 
 /// Maximum number of parts that are remembered as reported.
 const REPORTED_PARTS_MAX: usize = 4096;
-/// While so many are remembered, none is added because a disk has failed to read its blocks. The disk may read all of them again at the same
-/// moment, into memory that nobody has reserved. Small in debug builds, so that tests reach it.
-const UNREAD_PARTS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 256 };
 /// A bad chunk is reported again after this long.
 const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(60);
 /// The same if its partition did not accept the report.
@@ -78,7 +75,7 @@ impl Core {
     ) -> bool {
         let mut reported_chunks = self.reported_chunks.borrow_mut();
         // Later readers or a scrub find what is bad.
-        if unread.is_some() && reported_chunks.len() >= UNREAD_PARTS_MAX {
+        if unread.is_some() && reported_chunks.len() >= self.limits.unread_parts_max {
             return false;
         }
         if reported_chunks.len() >= REPORTED_PARTS_MAX {

@@ -16,8 +16,6 @@ type Key = (ChunkId, u32);
 
 /// A cached block is at least one part in this many of its buffer.
 const BUFFER_SHARE_MIN: usize = 4;
-/// Maximum number of entries: a larger table would take too long to grow. Small in debug builds, so that tests reach it.
-const ENTRIES_MAX: usize = if cfg!(debug_assertions) { 10_000 } else { 1_000_000 };
 
 /// No chunk has this number.
 const BODY: u8 = u8::MAX;
@@ -31,6 +29,7 @@ enum Content {
 /// A bounded, scan-resistant cache (segmented, with lazy second-chance queues).
 pub(crate) struct BlockCache {
     bytes_max: usize,
+    entries_max: usize,
     probation_bytes: usize,
     protected_bytes: usize,
     entries: HashMap<Key, Entry, BuildHasherDefault<KeyHasher>>,
@@ -60,8 +59,9 @@ struct Entry {
 }
 
 impl BlockCache {
-    pub(crate) fn new(bytes_max: usize) -> BlockCache {
+    pub(crate) fn new(bytes_max: usize, entries_max: usize) -> BlockCache {
         BlockCache {
+            entries_max,
             bytes_max,
             probation_bytes: 0,
             protected_bytes: 0,
@@ -134,9 +134,9 @@ impl BlockCache {
 
     /// New blocks get a tenth of the cache. If read again there, they become protected instead of evicted.
     fn evict(&mut self) {
-        while self.bytes() > self.bytes_max || self.entries.len() > ENTRIES_MAX {
+        while self.bytes() > self.bytes_max || self.entries.len() > self.entries_max {
             let from_probation = self.probation_bytes > self.bytes_max / 10
-                || self.probation.len() > ENTRIES_MAX / 10
+                || self.probation.len() > self.entries_max / 10
                 || self.protected.is_empty();
             let queue = if from_probation { &mut self.probation } else { &mut self.protected };
             let Some(key) = queue.pop_front() else { return };
@@ -182,18 +182,20 @@ mod tests {
         Block { data: AlignedBuf::zeroed(4096).freeze(), len: 4096 }
     }
 
+    const ENTRIES_MAX: usize = 10_000;
+
     #[test]
     fn a_block_counts_with_the_memory_that_it_takes() {
         // Three pages are in a buffer of four.
         let data = AlignedBuf::zeroed(3 * 4096).freeze();
-        let mut cache = BlockCache::new(1 << 20);
+        let mut cache = BlockCache::new(1 << 20, ENTRIES_MAX);
         cache.insert(chunk(1), 0, Block { data, len: 3 * 4096 });
         assert!(cache.bytes() >= 4 * 4096);
     }
 
     #[test]
     fn a_shrinking_cache_evicts_the_least_read_blocks() {
-        let mut cache = BlockCache::new(64 * 5000);
+        let mut cache = BlockCache::new(64 * 5000, ENTRIES_MAX);
         for number in 0..60 {
             cache.insert(chunk(1), number, block());
         }
@@ -210,7 +212,7 @@ mod tests {
 
     #[test]
     fn many_tiny_bodies_do_not_evict_frequently_read_ones() {
-        let mut cache = BlockCache::new(1 << 30);
+        let mut cache = BlockCache::new(1 << 30, ENTRIES_MAX);
         let version = |number: u32| ObjectId::from_bytes(u128::from(number).to_be_bytes());
         let body = Bytes::from_static(b"x");
         for number in 0..3 * ENTRIES_MAX as u32 {
@@ -226,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_scan_does_not_evict_frequently_read_blocks() {
-        let mut cache = BlockCache::new(64 * 5000);
+        let mut cache = BlockCache::new(64 * 5000, ENTRIES_MAX);
         for number in 0..20 {
             cache.insert(chunk(1), number, block());
         }

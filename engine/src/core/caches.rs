@@ -8,6 +8,7 @@ use super::Core;
 use super::block_cache::BlockCache;
 use super::bucket_states::BucketStates;
 use super::rules::RuleCache;
+use crate::limits::Limits;
 use crate::manifest_cache::ManifestCache;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -45,13 +46,16 @@ pub(crate) struct Caches {
 
 impl Caches {
     /// `bytes`: of all of them together.
-    pub(crate) fn new(bytes: usize) -> Caches {
+    pub(crate) fn new(bytes: usize, limits: &Limits) -> Caches {
         let (index_bytes, manifest_bytes) = (bytes / INDEX_SHARE, bytes / MANIFEST_CACHE_SHARE);
         Caches {
             index: buckets_index::BlockCache::new(index_bytes),
             manifests: ManifestCache::new(manifest_bytes),
             // The remaining memory is for bodies.
-            blocks: RefCell::new(BlockCache::new(bytes - index_bytes - manifest_bytes)),
+            blocks: RefCell::new(BlockCache::new(
+                bytes - index_bytes - manifest_bytes,
+                limits.cached_blocks_max,
+            )),
             rules: RuleCache::default(),
             bucket_states: BucketStates::default(),
         }
@@ -74,26 +78,25 @@ fn index_limit(index: usize, held: usize, available: u64, cores: usize) -> usize
     (grown / GROWN_INDEX_SHARE).clamp(step, index + step)
 }
 
-/// Adjusts the caches of a core to the available memory. Runs as long as the core.
-pub(crate) async fn follow_memory(core: Rc<Core>) {
-    let Caches { index, manifests, blocks, .. } = &core.caches;
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+/// Adjusts the caches of a core to the available memory.
+pub(crate) fn follow_memory(core: &Rc<Core>) {
+    core.work_every("cache sizes", CHECK_INTERVAL, async move |core| {
+        let Caches { index, manifests, blocks, .. } = &core.caches;
         // It cannot be read while no file descriptor is free.
-        let Some(available) = core.env.available_memory() else { continue };
+        let Some(available) = core.env.available_memory() else { return };
         let held = || index.bytes() + manifests.bytes();
         let all = held() + blocks.borrow().bytes();
         let limit = limit(all, available, core.cores());
         let index_limit = index_limit(index.bytes(), all, available, core.cores());
-        resize(&core, index.bytes_max(), index_limit, |bytes| index.set_bytes_max(bytes)).await;
-        resize(&core, manifests.bytes_max(), limit / MANIFEST_CACHE_SHARE, |bytes| {
+        resize(core, index.bytes_max(), index_limit, |bytes| index.set_bytes_max(bytes)).await;
+        resize(core, manifests.bytes_max(), limit / MANIFEST_CACHE_SHARE, |bytes| {
             manifests.set_bytes_max(bytes)
         })
         .await;
         // Bodies get what the others do not use.
         let (before, bodies) = (blocks.borrow().bytes_max(), limit.saturating_sub(held()));
-        resize(&core, before, bodies, |bytes| blocks.borrow_mut().set_bytes_max(bytes)).await;
-    }
+        resize(core, before, bodies, |bytes| blocks.borrow_mut().set_bytes_max(bytes)).await;
+    });
 }
 
 async fn resize(core: &Core, from: usize, to: usize, set: impl Fn(usize)) {

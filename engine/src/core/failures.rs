@@ -53,17 +53,8 @@ impl Series {
 }
 
 impl Failures {
-    /// Notes how an attempt has ended. `work` follows "cannot". `subject` is a partition or a disk, or empty.
-    pub(crate) fn end_attempt(
-        &self,
-        work: &'static str,
-        subject: &dyn Display,
-        error: Option<&dyn Display>,
-        now: Instant,
-    ) {
-        if let Some(error) = error {
-            self.note_failed_part(work, subject, error);
-        }
+    /// Ends an attempt, which has failed if a part of it has. `work` follows "cannot". `subject` is a partition or a disk, or empty.
+    pub(crate) fn end_attempt(&self, work: &'static str, subject: &dyn Display, now: Instant) {
         let mut all = self.0.borrow_mut();
         let Some(of_work) = all.get_mut(work).filter(|of_work| !of_work.is_empty()) else { return };
         let subject = subject.to_string();
@@ -83,7 +74,7 @@ impl Failures {
     }
 
     /// Notes a failure after which the attempt goes on. It counts as failed when it ends.
-    pub(crate) fn note_failed_part(&self, work: &'static str, subject: &dyn Display, error: &dyn Display) {
+    pub(super) fn note_failed_part(&self, work: &'static str, subject: &dyn Display, error: &dyn Display) {
         tracing::debug!(%subject, %error, "cannot {work} yet");
         let mut all = self.0.borrow_mut();
         let series = all.entry(work).or_default().entry(subject.to_string()).or_default();
@@ -128,7 +119,8 @@ mod tests {
 
     fn fail(failures: &Failures, subject: &str, seconds: impl IntoIterator<Item = u64>) {
         for second in seconds {
-            failures.end_attempt(WORK, &subject, Some(&format!("error at {second}")), at(second));
+            failures.note_failed_part(WORK, &subject, &format!("error at {second}"));
+            failures.end_attempt(WORK, &subject, at(second));
         }
     }
 
@@ -139,10 +131,10 @@ mod tests {
         assert!(failures.report(at(60)).is_empty());
         fail(&failures, "partition 1", 61..=100);
         fail(&failures, "partition 2", 30..=100);
-        failures.end_attempt(WORK, &"partition 3", None, at(100));
+        failures.end_attempt(WORK, &"partition 3", at(100));
         let (subject, error) = ("partition 1".to_owned(), "error at 100".to_owned());
         assert_eq!(failures.report(at(101))[WORK], FailingWork { subjects: 2, subject, seconds: 100, error });
-        failures.end_attempt(WORK, &"partition 1", None, at(101));
+        failures.end_attempt(WORK, &"partition 1", at(101));
         assert_eq!(failures.report(at(101))[WORK].subject, "partition 2");
     }
 
@@ -172,10 +164,10 @@ mod tests {
         let failures = Failures::default();
         for second in [0, 60, 120] {
             failures.note_failed_part(WORK, &"", &"a key is damaged");
-            failures.end_attempt(WORK, &"", None, at(second));
+            failures.end_attempt(WORK, &"", at(second));
         }
         assert_eq!(failures.report(at(120))[WORK].error, "a key is damaged");
-        failures.end_attempt(WORK, &"", None, at(180));
+        failures.end_attempt(WORK, &"", at(180));
         assert!(failures.report(at(180)).is_empty());
     }
 }

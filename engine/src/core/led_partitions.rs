@@ -8,6 +8,7 @@ use super::recent_rate::RecentRate;
 use super::repair_queue::RepairQueue;
 use super::unpacked_bodies::UnpackedBodies;
 use crate::counters::CoreCounters;
+use crate::limits::Limits;
 use crate::map::DiskIndex;
 use crate::slow_commits::SlowCommits;
 use buckets_env::Instant;
@@ -92,11 +93,15 @@ pub(crate) struct Progress {
 }
 
 impl LedPartitions {
-    pub(super) fn new(events_waiting_max: usize, unpacked_bytes_max: usize) -> LedPartitions {
+    pub(super) fn new(
+        limits: &Limits,
+        events_waiting_max: usize,
+        unpacked_bytes_max: usize,
+    ) -> LedPartitions {
         LedPartitions {
             latches: Latches::default(),
             garbage: GarbageQueue::default(),
-            repairs: RepairQueue::default(),
+            repairs: RepairQueue::new(limits.queued_repairs_max),
             events: EventQueue::new(events_waiting_max),
             unpacked_bodies: UnpackedBodies::new(unpacked_bytes_max),
             begun_renames: RefCell::default(),

@@ -33,11 +33,13 @@ pub(crate) mod routing;
 pub(crate) mod rules;
 pub(crate) mod scrubs;
 pub(crate) mod unpacked_bodies;
+pub(crate) mod workers;
 
 use crate::counters::{CoreCounters, LiveCounters};
 use crate::exchange::{CoreMessage, Exchange};
 use crate::format::DiskSizes;
 use crate::latency::DiskLatencies;
+use crate::limits::Limits;
 use crate::map::{CoreId, DiskIndex, DiskState, NodeMap};
 use crate::message::{Answer, Leadership, Refusal, Request};
 use crate::peers::Nodes;
@@ -68,6 +70,8 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+pub use workers::Next;
+use workers::Workers;
 
 /// A disk that cannot read an index, or a table of it, for so long has lost it: a controller that is being reset takes less.
 pub(crate) const UNREADABLE_FOR: Duration = Duration::from_secs(60);
@@ -87,6 +91,8 @@ pub(crate) struct Core {
     pub(crate) started: Instant,
     /// What it was started with.
     pub(crate) options: CoreOptions,
+    /// Sizes of pages, queues and caches.
+    pub(crate) limits: Limits,
     /// Serves the requests for this core.
     pub(crate) serve: Serve,
     /// The nodes, disks and partitions, shared by the cores of this node.
@@ -133,6 +139,8 @@ pub(crate) struct Core {
     pub(crate) current: CurrentRequest,
     /// What has happened since the start, for operators.
     pub(crate) counters: LiveCounters,
+    /// Background work.
+    pub(crate) workers: Workers,
     /// Background work that fails.
     pub(crate) failures: Failures,
     /// What the front end does for the engine.
@@ -171,6 +179,7 @@ pub(crate) struct CoreParts {
     pub(crate) events_waiting_max: usize,
     pub(crate) unpacked_bytes_max: usize,
     pub(crate) options: CoreOptions,
+    pub(crate) limits: Limits,
 }
 
 impl Core {
@@ -180,6 +189,7 @@ impl Core {
             started: parts.env.now(),
             budgets: Budgets::new(&parts.env, parts.exchange.cores(), &parts.options.sizing),
             options: parts.options,
+            limits: parts.limits,
             serve: parts.serve,
             map: parts.map,
             exchange: parts.exchange,
@@ -191,7 +201,7 @@ impl Core {
             leaders: RefCell::default(),
             leaders_here: RefCell::default(),
             leader_found: NotifyAll::default(),
-            partitions: LedPartitions::new(parts.events_waiting_max, parts.unpacked_bytes_max),
+            partitions: LedPartitions::new(&parts.limits, parts.events_waiting_max, parts.unpacked_bytes_max),
             root: RootView::new(parts.root),
             keys: parts.keys,
             codecs: Codecs::new(parts.env.clone()),
@@ -202,6 +212,7 @@ impl Core {
             last_upload_ms: Cell::new(0),
             current: CurrentRequest::default(),
             counters: LiveCounters::default(),
+            workers: Workers::default(),
             failures: Failures::default(),
             hooks: Hooks::default(),
             env: parts.env,
@@ -227,8 +238,17 @@ impl Core {
         result: Result<T, impl Display>,
     ) -> Option<T> {
         let error = result.as_ref().err().map(|error| error as &dyn Display);
-        self.failures.end_attempt(work, &subject, error, self.env.now());
+        if let Some(error) = error {
+            self.note_failed_part(work, &subject, error);
+        }
+        self.failures.end_attempt(work, &subject, self.env.now());
         result.ok()
+    }
+
+    /// Notes a failure after which the attempt goes on. It counts as failed when it ends.
+    pub(crate) fn note_failed_part(&self, work: &'static str, subject: &dyn Display, error: &dyn Display) {
+        self.workers.note_error(work, subject, error, self.env.now());
+        self.failures.note_failed_part(work, subject, error);
     }
 
     /// The number of cores of this node.

@@ -11,9 +11,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Maximum length of the queue; scans find the remaining parts. Small in debug builds, so that tests reach the limit.
-const QUEUED_PARTS_MAX: usize = if cfg!(debug_assertions) { 256 } else { 65_536 };
-
 /// The time of parts that are held until [`RepairQueue::resume_moves`].
 const HELD: Instant = Instant(u64::MAX);
 
@@ -30,13 +27,13 @@ const UNREADABLE_REPORTED_MAX: usize = 10;
 pub(crate) type BadPart = (GroupId, ObjectId);
 
 /// The parts to repair, in the partitions that this core leads.
-#[derive(Default)]
 pub(crate) struct RepairQueue {
     queue: RefCell<Queue>,
 }
 
 #[derive(Default)]
 struct Queue {
+    parts_max: usize,
     parts: BTreeMap<BadPart, Queued>,
     /// Waiting parts with the time of their next attempt, by the number of chunks that they have lost.
     waiting: BTreeMap<u8, BTreeSet<(Instant, BadPart)>>,
@@ -80,6 +77,10 @@ enum Turn {
 }
 
 impl RepairQueue {
+    pub(crate) fn new(parts_max: usize) -> RepairQueue {
+        RepairQueue { queue: RefCell::new(Queue { parts_max, ..Queue::default() }) }
+    }
+
     /// Adds parts whose rows are committed.
     pub(crate) fn add(&self, group: GroupId, parts: impl IntoIterator<Item = (ObjectId, RepairWork)>) {
         let queue = &mut *self.queue.borrow_mut();
@@ -324,7 +325,7 @@ impl Queue {
     /// Whether there is room for one more part, which has lost so many chunks. If the queue is full, one that is less urgent makes room, or one
     /// whose repair has failed, so that others need not wait. No part that lacks chunks makes room for one that only moves.
     fn make_room(&mut self, lost_chunks: u8) -> bool {
-        if self.parts.len() < QUEUED_PARTS_MAX {
+        if self.parts.len() < self.parts_max {
             return true;
         }
         self.is_incomplete = true;
@@ -382,13 +383,15 @@ mod tests {
         ObjectId::from_bytes((number as u128).to_be_bytes())
     }
 
+    const QUEUED_PARTS_MAX: usize = 256;
+
     fn work(lost_chunks: u8, bytes: u64) -> RepairWork {
         RepairWork { lost_chunks, bytes }
     }
 
     #[test]
     fn a_part_added_during_its_repair_is_repaired_again() {
-        let (queue, part, now) = (RepairQueue::default(), (GROUP, object(7)), Instant(50));
+        let (queue, part, now) = (RepairQueue::new(QUEUED_PARTS_MAX), (GROUP, object(7)), Instant(50));
         queue.add(GROUP, [(part.1, work(1, 0))]);
         assert_eq!(queue.begin(now), Some(part));
         assert_eq!(queue.begin(now), None);
@@ -402,7 +405,7 @@ mod tests {
 
     #[test]
     fn adding_a_waiting_part_again_does_not_make_it_due_earlier() {
-        let (queue, [first, second]) = (RepairQueue::default(), [1, 2].map(object));
+        let (queue, [first, second]) = (RepairQueue::new(QUEUED_PARTS_MAX), [1, 2].map(object));
         queue.add(GROUP, [(first, work(1, 0))]);
         assert_eq!(queue.begin(Instant(1)), Some((GROUP, first)));
         queue.end((GROUP, first), Some(Instant(90)));
@@ -415,7 +418,7 @@ mod tests {
 
     #[test]
     fn the_most_endangered_parts_come_first_and_moves_last() {
-        let (queue, now) = (RepairQueue::default(), Instant(50));
+        let (queue, now) = (RepairQueue::new(QUEUED_PARTS_MAX), Instant(50));
         let lost = [0, 2, 1, 0, 3, 1];
         queue.add(GROUP, (0..).zip(lost).map(|(number, lost)| (object(number), work(lost, 10))));
         // What could not be repaired does not keep the others waiting, but comes before them when it is due again.
@@ -432,7 +435,7 @@ mod tests {
 
     #[test]
     fn a_part_that_lacks_chunks_takes_the_place_of_one_that_only_moves() {
-        let (queue, now) = (RepairQueue::default(), Instant(50));
+        let (queue, now) = (RepairQueue::new(QUEUED_PARTS_MAX), Instant(50));
         queue.add(GROUP, (0..QUEUED_PARTS_MAX).map(|number| (object(number), work(0, 10))));
         assert!(!queue.is_incomplete());
         let [moved, damaged, endangered] = [0, 1, 2].map(|more| object(QUEUED_PARTS_MAX + more));
@@ -450,7 +453,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_parts_that_are_not_in_the_queue_count() {
-        let queue = RepairQueue::default();
+        let queue = RepairQueue::new(QUEUED_PARTS_MAX);
         queue.begin_count(GROUP);
         let parts = QUEUED_PARTS_MAX + 50;
         queue.count_rows(GROUP, parts as i64 * 10);
@@ -465,7 +468,7 @@ mod tests {
 
     #[test]
     fn parts_that_cannot_be_repaired_are_replaced_by_others() {
-        let (queue, now) = (RepairQueue::default(), Instant(50));
+        let (queue, now) = (RepairQueue::new(QUEUED_PARTS_MAX), Instant(50));
         queue.add(GROUP, (0..QUEUED_PARTS_MAX).map(|number| (object(number), work(1, 10))));
         assert!(!queue.wants_more(now));
         // None has been attempted yet.
@@ -489,7 +492,7 @@ mod tests {
     #[test]
     fn a_lost_part_is_reported_until_it_can_be_read() {
         let (queue, part, bucket) =
-            (RepairQueue::default(), (GROUP, object(7)), BucketId::from_bytes([1; 16]));
+            (RepairQueue::new(QUEUED_PARTS_MAX), (GROUP, object(7)), BucketId::from_bytes([1; 16]));
         let reported = || (queue.lost(), queue.unreadable(&[GROUP]).len());
         queue.add(GROUP, [(part.1, work(3, 10))]);
         assert_eq!((queue.begin(Instant(50)), reported()), (Some(part), (0, 0)));
@@ -514,7 +517,7 @@ mod tests {
 
     #[test]
     fn repairs_try_a_full_disk_although_it_refuses_each_write() {
-        let (queue, disk) = (RepairQueue::default(), 3);
+        let (queue, disk) = (RepairQueue::new(QUEUED_PARTS_MAX), 3);
         let at = |seconds| Instant(0).after(Duration::from_secs(seconds));
         (0..40).for_each(|second| queue.note_full_for_writes(disk, at(second)));
         assert_eq!([20, 40].map(|second| queue.is_full(disk, at(second))), [true, false]);
@@ -523,7 +526,7 @@ mod tests {
 
     #[test]
     fn a_held_part_is_tried_again_if_it_lacks_something_or_when_moves_go_on() {
-        let (queue, now) = (RepairQueue::default(), Instant(u64::MAX - 1));
+        let (queue, now) = (RepairQueue::new(QUEUED_PARTS_MAX), Instant(u64::MAX - 1));
         let [first, second] = [1, 2].map(object);
         queue.add(GROUP, [first, second].map(|part| (part, work(0, 10))));
         while let Some(part) = queue.begin(now) {

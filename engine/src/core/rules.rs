@@ -17,8 +17,6 @@ use std::time::Duration;
 
 /// How long a reply to a client waits for rules.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-/// Maximum size of the cached rules, as text. Small in debug builds, so that tests reach the limit.
-const KNOWN_BYTES_MAX: usize = if cfg!(debug_assertions) { 512 << 10 } else { 16 << 20 };
 
 #[derive(Default)]
 pub(crate) struct RuleCache {
@@ -41,11 +39,11 @@ impl RuleCache {
     }
 
     /// Evicts only the rules of other buckets: those with the next lower ids. Ids are random, so no bucket is always the one to go.
-    fn add(&self, bucket: BucketId, known: Known) {
+    fn add(&self, bucket: BucketId, known: Known, bytes_max: usize) {
         let mut of_buckets = self.of_buckets.borrow_mut();
         let size = |removed: Option<Known>| removed.map_or(0, |removed| removed.text_bytes);
         let mut text_bytes = self.text_bytes.get() + known.text_bytes - size(of_buckets.remove(&bucket));
-        while text_bytes > KNOWN_BYTES_MAX {
+        while text_bytes > bytes_max {
             let lower = of_buckets.range(..bucket).next_back();
             let Some((&evicted, _)) = lower.or(of_buckets.last_key_value()) else { break };
             text_bytes -= size(of_buckets.remove(&evicted));
@@ -121,7 +119,11 @@ impl Core {
         let text = text.filter(|text| DocumentId::of(text) == id);
         let text = text.ok_or_else(|| unavailable("the lifecycle rules of the bucket are being changed"))?;
         let rules = Rc::new(Lifecycle::of_text(&text).map_err(ObjectError::Internal)?);
-        self.caches.rules.add(bucket, Known { id, rules: rules.clone(), text_bytes: text.len() });
+        self.caches.rules.add(
+            bucket,
+            Known { id, rules: rules.clone(), text_bytes: text.len() },
+            self.limits.cached_rules_bytes_max,
+        );
         Ok(rules)
     }
 }

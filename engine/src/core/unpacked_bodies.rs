@@ -34,16 +34,20 @@ impl UnpackedBodies {
         }
     }
 
-    /// Waits for a partition with too much, and begins to count anew.
-    pub(crate) async fn next(&self) -> GroupId {
-        let take_largest = || {
-            let mut of_groups = self.bytes.borrow_mut();
-            let largest = of_groups.iter().max_by_key(|(_, bytes)| **bytes);
-            let group = largest.filter(|(_, bytes)| **bytes > self.bytes_max).map(|(group, _)| *group)?;
-            of_groups.remove(&group);
-            Some(group)
-        };
-        self.exceeded.until(take_largest).await
+    /// Waits until a partition has too much.
+    pub(crate) async fn until_exceeded(&self) {
+        self.exceeded.until(|| self.next()).await;
+    }
+
+    /// The partition with most, if it has too much. Its count begins anew.
+    pub(crate) fn take_next(&self) -> Option<GroupId> {
+        self.next().filter(|group| self.bytes.borrow_mut().remove(group).is_some())
+    }
+
+    fn next(&self) -> Option<GroupId> {
+        let of_groups = self.bytes.borrow();
+        let largest = of_groups.iter().max_by_key(|(_, bytes)| **bytes);
+        largest.filter(|(_, bytes)| **bytes > self.bytes_max).map(|(group, _)| *group)
     }
 }
 
@@ -57,11 +61,12 @@ mod tests {
         let bodies = UnpackedBodies::new(100);
         let [few, most, more] = [1, 2, 3].map(GroupId);
         bodies.add(few, 100);
-        assert_eq!(bodies.next().now_or_never(), None);
+        assert_eq!(bodies.until_exceeded().now_or_never(), None);
         bodies.add(more, 101);
         (0..2).for_each(|_| bodies.add(most, 60));
-        assert_eq!([(); 3].map(|()| bodies.next().now_or_never()), [Some(most), Some(more), None]);
+        assert_eq!([(); 3].map(|()| bodies.take_next()), [Some(most), Some(more), None]);
         bodies.add(few, 1);
-        assert_eq!(bodies.next().now_or_never(), Some(few));
+        assert_eq!(bodies.until_exceeded().now_or_never(), Some(()));
+        assert_eq!(bodies.take_next(), Some(few));
     }
 }

@@ -6,8 +6,8 @@
 
 use super::store::Store;
 use crate::api::{
-    LISTED_HEADERS_BYTES_MAX, ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage,
-    UploadInfo, UploadsPage, VersionId, rolled_up,
+    ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage, UploadInfo, UploadsPage,
+    VersionId, rolled_up,
 };
 use crate::message::{PartitionOp, Reply};
 use buckets_ring::id::{BucketId, GroupId, UploadId};
@@ -60,7 +60,9 @@ impl Store {
                 if matches!(entry, ListEntry::Prefix(_)) && entries.last() == Some(&entry) {
                     continue;
                 }
-                if entries.len() == request.max_keys || header_bytes > LISTED_HEADERS_BYTES_MAX {
+                if entries.len() == request.max_keys
+                    || header_bytes > self.core.limits.listed_headers_bytes_max
+                {
                     let next = entries.last().map(|last| text(last).to_owned());
                     let next_version = entries.last().and_then(marker);
                     return Ok(ListPage { entries, next, next_version });

@@ -4,11 +4,12 @@ use super::put::{BodyWriter, Stored, commit};
 use super::store::Store;
 use crate::api::{CustomerKey, ObjectError, ObjectInfo, RenameRequest, Versioning};
 use crate::block_reader::BlockReader;
+use crate::core::Core;
 use crate::digest::BodyDigest;
 use crate::encryption::DataKey;
 use crate::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord};
 use crate::message::{PartitionOp, Refusal, Reply};
-use crate::partition::{COPIED_BYTES_MAX, is_always_copied};
+use crate::partition::is_always_copied;
 use buckets_ring::id::{BucketId, ObjectId};
 use md5::{Digest, Md5};
 
@@ -111,7 +112,7 @@ impl Store {
             Some(sealed) => Some(core.renamed_data_key(sealed, [&from, &to], customer_key).await?).unzip(),
             None => (None, None),
         };
-        let copied = match is_to_be_copied(manifest) {
+        let copied = match is_to_be_copied(&self.core, manifest) {
             true => Some(self.copy_body(request, manifest, &to, data_key.as_ref()).await?),
             false => None,
         };
@@ -179,9 +180,10 @@ impl Store {
     }
 }
 
-fn is_to_be_copied(manifest: &Manifest) -> bool {
+fn is_to_be_copied(core: &Core, manifest: &Manifest) -> bool {
     // A copy is in one part, like a body in a pack.
-    is_always_copied(manifest) || (manifest.is_to_be_packed() && manifest.size <= COPIED_BYTES_MAX)
+    is_always_copied(core, manifest)
+        || (manifest.is_to_be_packed() && manifest.size <= core.limits.rename_copied_bytes_max)
 }
 
 fn unexpected_reply() -> ObjectError {

@@ -7,6 +7,7 @@ use crate::api::{
     WriteCondition,
 };
 use crate::core::Core;
+use crate::core::Next;
 use crate::message::{PartitionOp, Refusal, Reply};
 use buckets_ring::id::{BucketId, GroupId};
 use std::collections::BTreeMap;
@@ -129,6 +130,21 @@ impl Store {
     /// Whether this core leads the root group. But for moments, one core of the deployment does.
     pub fn leads_root(&self) -> bool {
         self.core.host.leader_term(GroupId::ROOT).is_some()
+    }
+
+    /// Starts a worker of the front end. `first`: when it takes its first step; each step says when the next one is due.
+    pub fn start_worker(
+        &self,
+        name: &'static str,
+        first: Next,
+        mut step: impl AsyncFnMut() -> Next + 'static,
+    ) {
+        self.core.start_worker(name, first, async move |_| step().await);
+    }
+
+    /// Lets a part of a worker's current step go on in a task of its own.
+    pub fn spawn_part_of_step(&self, part: impl Future<Output = ()> + 'static) {
+        self.core.spawn_part_of_step(part);
     }
 
     /// Notes the result of background work of the front end, so that a failure that repeats is reported. `work` follows "cannot".

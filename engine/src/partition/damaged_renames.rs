@@ -15,13 +15,10 @@ use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::rc::Rc;
 
-/// Longer bodies stay where they are; then each read asks another partition where that is. Small in debug builds, so that tests have both.
-pub(crate) const COPIED_BYTES_MAX: u64 = if cfg!(debug_assertions) { 64 << 10 } else { 1 << 20 };
-
 /// Whether a rename copies the body, whatever has become of its parts while it was locked.
-pub(crate) fn is_always_copied(manifest: &Manifest) -> bool {
+pub(crate) fn is_always_copied(core: &Core, manifest: &Manifest) -> bool {
     matches!(manifest.body, Body::Inline | Body::Packed(_))
-        || (manifest.etag.parts() == 0 && manifest.size <= COPIED_BYTES_MAX)
+        || (manifest.etag.parts() == 0 && manifest.size <= core.limits.rename_copied_bytes_max)
 }
 
 /// Removes the damaged row of a rename that has begun, if that is safe. Otherwise the object is reported.
@@ -36,7 +33,7 @@ pub(super) async fn end_or_report(core: &Rc<Core>, group: GroupId, row: &Bytes) 
     }
     let mut change = Change::default();
     if let Some(locked) = key.current().await?.filter(|current| current.is_being_renamed) {
-        if !is_always_copied(&locked) {
+        if !is_always_copied(core, &locked) {
             if core.partitions.damaged_records.note(group, row, core.env.now()) {
                 tracing::warn!(%bucket, key = %from.escape_debug(), "the record of a rename is damaged: the object can only be read, replaced or deleted");
             }

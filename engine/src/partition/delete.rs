@@ -3,7 +3,7 @@
 use super::bucket::{OpenBucket, open_bucket};
 use super::change::Change;
 use super::next_check;
-use super::scan::{PROPOSAL_BYTES, is_damage};
+use super::scan::is_damage;
 use super::version::{Key, check_condition, check_deletion};
 use crate::api::{Deleted, Deletion, ObjectError, Versioning, WriteCondition};
 use crate::core::Core;
@@ -95,7 +95,7 @@ async fn delete_in_pieces(
             results[at] = delete_current(key, &mut change, &lead, &open, &deletions[at].condition).await?;
         }
         // The garbage of many keys may exceed the size of a log entry.
-        if change.bytes() >= PROPOSAL_BYTES {
+        if change.bytes() >= core.limits.proposal_bytes {
             change.commit(core, group, lead.term).await?;
             has_begun.set(true);
         }

@@ -10,13 +10,14 @@
 //! - A bucket is removed only after its last events have their notifications, because its rules are removed with it.
 
 use super::lock_clock;
-use super::scan::{PROPOSAL_BYTES, count_rows, next_row, read_rows};
+use super::scan::{count_rows, next_row, read_rows};
 use crate::api::{
     ConfirmLead, DocumentId, Event, EventDetails, EventHandler, ObjectError, REPLICATION_QUEUE,
 };
 use crate::core::Core;
 use crate::core::event_queue::{EventWork, FEED_DAYS, RETRY_MAX, RETRY_MIN};
 use crate::core::groups::Lead;
+use crate::core::workers::Next;
 use crate::counters::count;
 use crate::message::{Answer, ReadFrom, Refusal, Reply};
 use crate::report::WaitingEvents;
@@ -46,8 +47,6 @@ const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 const REFUSED_MAX: usize = 64;
 /// The longest such while. Some keys may be refused for ever, so the others must not wait long.
 const AWAY_MAX: Duration = Duration::from_secs(5);
-/// So many notifications may be in memory because they wait for others of the same keys, or are large and wait for other large ones.
-const WAITING_ROWS_MAX: usize = if cfg!(debug_assertions) { 100 } else { 1000 };
 /// Notifications wait at least so long for the next reading if too many would be in memory.
 const READ_AGAIN_PAUSE: Duration = Duration::from_secs(5);
 /// How often to look for new notifications while others are being sent or have to wait.
@@ -92,17 +91,15 @@ fn decode(row: &[u8], record: &[u8]) -> Option<Event> {
     })
 }
 
-/// Does what is due in the partitions that this core leads. Runs as long as the core.
-pub(crate) async fn deliver_events(core: Rc<Core>) {
-    loop {
-        let now = core.env.now();
-        let pause = core.partitions.events.next_due().map_or(UPKEEP_INTERVAL, |due| due.since(now));
-        core.env.timeout(pause, core.partitions.events.changed()).await;
-        core.env.sleep(GATHER_TIME).await;
-        let Some(handler) = core.hooks.event_handler.borrow().clone() else { continue };
+/// Does what is due in the partitions that this core leads.
+pub(crate) fn deliver_events(core: &Rc<Core>) {
+    core.start_worker("events", when_events_are_due(core), async |core| {
+        let Some(handler) = core.hooks.event_handler.borrow().clone() else {
+            return when_events_are_due(core);
+        };
         for (group, work) in core.partitions.events.take_due(core.env.now()) {
             let (core, handler) = (core.clone(), handler.clone());
-            core.env.clone().spawn(async move {
+            core.clone().spawn_part_of_step(async move {
                 let result = match &work {
                     EventWork::Route => route_events(&core, group, &*handler).await,
                     EventWork::Notify(target) => notify(&core, group, target, &*handler).await,
@@ -129,26 +126,36 @@ pub(crate) async fn deliver_events(core: Rc<Core>) {
                 }
             });
         }
-    }
+        when_events_are_due(core)
+    });
 }
 
-/// Counts what earlier leaders have left, and removes old entries of change feeds. Runs as long as the core.
-pub(crate) async fn maintain_events(core: Rc<Core>) {
+fn when_events_are_due(core: &Rc<Core>) -> Next {
+    let core = core.clone();
+    Next::When(Box::pin(async move {
+        let now = core.env.now();
+        let pause = core.partitions.events.next_due().map_or(UPKEEP_INTERVAL, |due| due.since(now));
+        core.env.timeout(pause, core.partitions.events.changed()).await;
+        core.env.sleep(GATHER_TIME).await;
+    }))
+}
+
+/// Counts what earlier leaders have left, and removes old entries of change feeds.
+pub(crate) fn maintain_events(core: &Rc<Core>) {
     let trim_interval = Duration::from_millis(core.options.day_ms / FEED_TRIMS_PER_DAY);
     let mut trimmed = core.env.now();
-    loop {
-        core.env.sleep(UPKEEP_INTERVAL).await;
+    core.work_every("event cleanup", UPKEEP_INTERVAL, async move |core| {
         let trims = core.env.now().since(trimmed) >= trim_interval;
         for group in core.led_groups() {
-            core.attempted("count waiting events", group, count_events(&core, group).await);
+            core.attempted("count waiting events", group, count_events(core, group).await);
             if trims {
-                core.attempted("trim change feeds", group, trim_feeds(&core, group).await);
+                core.attempted("trim change feeds", group, trim_feeds(core, group).await);
             }
         }
         if trims {
             trimmed = core.env.now();
         }
-    }
+    });
 }
 
 /// How far a queue was worked off.
@@ -185,7 +192,7 @@ async fn route_events(
         start = Bound::Included(first.clone());
         let (mut batch, mut routed, mut notified) = (WriteBatch::new(), 0, BTreeMap::<String, usize>::new());
         for (row, record) in found {
-            if batch.bytes() >= PROPOSAL_BYTES {
+            if batch.bytes() >= core.limits.proposal_bytes {
                 break;
             }
             start = Bound::Excluded(row.clone());
@@ -416,7 +423,7 @@ impl<'a> Delivery<'a> {
     fn takes_more(&self) -> bool {
         !self.refusals.is_away(self.core.env.now())
             && self.may_send(false)
-            && self.accepted.len() < WAITING_ROWS_MAX
+            && self.accepted.len() < self.core.limits.waiting_notifications_max
     }
 
     fn is_free(&self, next: &Notification, may_send_large: bool) -> bool {
@@ -469,7 +476,7 @@ impl<'a> Delivery<'a> {
             notification.is_large = notification.is_large
                 || self.waiting.iter().any(|before| before.is_large && before.key == key);
             // If new large ones took the room in memory, those that were passed over might never have their turn.
-            let lacks_room = self.waiting.len() >= WAITING_ROWS_MAX
+            let lacks_room = self.waiting.len() >= self.core.limits.waiting_notifications_max
                 || notification.is_large && self.next_large_turn.is_some();
             if let Some(until) = self.refusals.pauses_until(key, now) {
                 self.pass_over(key, until.max(now.after(RETRY_MIN)));

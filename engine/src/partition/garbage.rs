@@ -40,26 +40,21 @@ const PROPOSAL_ROWS_MAX: usize = 256;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long until failed rows are retried.
 const RETRY: Duration = Duration::from_secs(30);
-/// A [`page`] ends with the row that reaches this number of rows or of parts. With the 10,000 parts that this row may have, a reply that names all
-/// their chunks still fits a message between nodes. Small in debug builds, so that tests have several pages.
-const PAGE_ITEMS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 1024 };
 
-/// Lets the queue tell a stop of the node from a round that waits for a disk or another node. Runs as long as the core.
-pub(crate) async fn notice_stops(core: Rc<Core>) {
-    loop {
-        core.env.sleep(RUNNING_INTERVAL).await;
+/// Lets the queue tell a stop of the node from a round that waits for a disk or another node.
+pub(crate) fn notice_stops(core: &Rc<Core>) {
+    core.work_every("stop detection", RUNNING_INTERVAL, async move |core| {
         core.partitions.garbage.note_running(core.env.now());
-    }
+    });
 }
 
-/// Removes the chunks that are due. Runs as long as the core.
-pub(crate) async fn collect_garbage(core: Rc<Core>) {
+/// Removes the chunks that are due.
+pub(crate) fn collect_garbage(core: &Rc<Core>) {
     let mut walk = Walk::new(rows::all_garbage(), rows::garbage);
     let mut last_scan = core.env.now();
     // The partitions of which the last rows were all removed.
     let mut freeing = BTreeSet::new();
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+    core.work_every("garbage", CHECK_INTERVAL, async move |core| {
         loop {
             let now = core.env.now();
             // After a stop, this task may run before `notice_stops`.
@@ -73,7 +68,7 @@ pub(crate) async fn collect_garbage(core: Rc<Core>) {
                 if core.attempted(
                     "free the chunks of deleted objects",
                     group,
-                    free(&core, group, term, due, now).await,
+                    free(core, group, term, due, now).await,
                 ) == Some(true)
                 {
                     freeing.insert(group);
@@ -87,20 +82,20 @@ pub(crate) async fn collect_garbage(core: Rc<Core>) {
             let is_next =
                 freeing.contains(&group) && walk.is_under_way(group) && core.partitions.garbage.has_room();
             if (is_retry || is_next)
-                && let (Some(term), Ok(found)) = (core.host.leader_term(group), walk.step(&core, group).await)
+                && let (Some(term), Ok(found)) = (core.host.leader_term(group), walk.step(core, group).await)
             {
                 core.partitions.garbage.add(group, term, found, core.env.now());
             }
             if is_retry {
-                core.attempted("forget abandoned parts", group, delete_old_abandoned(&core, group).await);
-                core.attempted("forget completed uploads", group, forget_completed(&core, group).await);
-                core.attempted(CLEAN_UP, group, clean_up_removed_buckets(&core, group).await);
+                core.attempted("forget abandoned parts", group, delete_old_abandoned(core, group).await);
+                core.attempted("forget completed uploads", group, forget_completed(core, group).await);
+                core.attempted(CLEAN_UP, group, clean_up_removed_buckets(core, group).await);
             }
         }
         if is_retry {
             last_scan = core.env.now();
         }
-    }
+    });
 }
 
 /// Queues existing garbage rows, when this core becomes the leader.
@@ -122,7 +117,7 @@ pub(super) async fn page(
     let mut scan = lead.view.scan(Bound::Included(from), Bound::Excluded(rows::all_garbage().end));
     let (mut parts, mut rows_read) = (Vec::new(), 0);
     while let Some((row, record)) = next_row(core, group, &mut scan).await? {
-        if rows_read == PAGE_ITEMS_MAX || parts.len() >= PAGE_ITEMS_MAX {
+        if rows_read == core.limits.page_rows_max || parts.len() >= core.limits.page_rows_max {
             return Ok((parts, Some(row)));
         }
         rows_read += 1;

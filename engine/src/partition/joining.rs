@@ -44,14 +44,9 @@ const INTERVAL_MAX: Duration = Duration::from_secs(180);
 /// The name of this work where it fails.
 const WORK: &str = "join appended parts";
 
-/// Joins parts in the partitions that this core leads, for at most half of the time. Runs as long as the core.
-pub(crate) async fn join_parts(core: Rc<Core>, interval: Duration) {
-    loop {
-        core.env.sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
-        for group in core.led_groups() {
-            core.attempted(WORK, group, join_in(&core, group).await);
-        }
-    }
+/// Joins parts in the partitions that this core leads, for at most half of the time.
+pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
+    core.work_in_led_groups("join", interval.clamp(INTERVAL_MIN, INTERVAL_MAX), WORK, join_in);
 }
 
 /// Adds the row by which a version is found, if some of its parts are to be joined.
@@ -92,7 +87,7 @@ async fn join_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
             check_may_join(core, group)?;
             // The others do not wait for it.
             if let Err(refusal) = join_version(core, group, &record).await {
-                core.failures.note_failed_part(WORK, &group, &refusal);
+                core.note_failed_part(WORK, &group, &refusal);
             }
         }
         start = Bound::Excluded(last);
@@ -123,7 +118,7 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
             // The version has changed or is gone, and so may the chunks of its other runs be.
             Ok(false) => break,
             // Later runs do not wait for one that cannot be read.
-            Err(refusal) => core.failures.note_failed_part(WORK, &group, &refusal),
+            Err(refusal) => core.note_failed_part(WORK, &group, &refusal),
         }
     }
     let _latches = references::lock(core, group, &owner).await;

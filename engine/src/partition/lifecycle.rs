@@ -13,7 +13,7 @@ use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};
 use super::change::Change;
 use super::events::may_wait_for_copy;
 use super::references::Versions;
-use super::scan::{PROPOSAL_BYTES, decoded, next_row, read_row, read_rows, visit_rows};
+use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
 use super::version::{Key, current_objects};
 use super::{lock, lock_clock, multipart};
 use crate::api::{
@@ -22,6 +22,7 @@ use crate::api::{
 };
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::core::workers::Next;
 use crate::counters::count;
 use crate::lifecycle::{Lifecycle, Subject};
 use crate::manifest::{Manifest, UploadRecord};
@@ -73,14 +74,14 @@ fn check_interval(core: &Core) -> Duration {
     (Duration::from_millis(core.options.day_ms) / CHECKS_PER_DAY).max(CHECK_INTERVAL_MIN)
 }
 
-/// Counts what is due in the partitions that this core leads, and measures how fast it expires, for operators. Runs as long as the core.
-pub(crate) async fn measure_expirations(core: Rc<Core>) {
-    loop {
+/// Counts what is due in the partitions that this core leads, and measures how fast it expires, for operators.
+pub(crate) fn measure_expirations(core: &Rc<Core>) {
+    core.start_worker("lifecycle count", Next::at_once(), async |core| {
         let counting = async {
             let mut due = 0;
             for group in core.led_groups() {
                 // Its next leader counts what this one cannot read.
-                due += count_due(&core, group).await.unwrap_or(0);
+                due += count_due(core, group).await.unwrap_or(0);
             }
             due
         };
@@ -89,8 +90,8 @@ pub(crate) async fn measure_expirations(core: Rc<Core>) {
         let expired =
             counters.objects_expired.get() + counters.versions_expired.get() + counters.uploads_expired.get();
         core.partitions.progress.expiration_rate.note(expired, core.env.now());
-        core.env.sleep(check_interval(&core)).await;
-    }
+        Next::After(check_interval(core))
+    });
 }
 
 async fn count_due(core: &Core, group: GroupId) -> Result<u64, Refusal> {
@@ -115,14 +116,9 @@ async fn count_due(core: &Core, group: GroupId) -> Result<u64, Refusal> {
     }
 }
 
-/// Expires what is due in the partitions that this core leads. Runs as long as the core.
-pub(crate) async fn apply_rules(core: Rc<Core>) {
-    loop {
-        core.env.sleep(check_interval(&core)).await;
-        for group in core.led_groups() {
-            core.attempted(WORK, group, apply_in(&core, group).await);
-        }
-    }
+/// Expires what is due in the partitions that this core leads.
+pub(crate) fn apply_rules(core: &Rc<Core>) {
+    core.work_in_led_groups("lifecycle", check_interval(core), WORK, apply_in);
 }
 
 async fn apply_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
@@ -132,7 +128,7 @@ async fn apply_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         let Some(bucket) = rows::parse_bucket(&row) else { continue };
         let search = schedule_checks(core, group, bucket);
         if let Err(refusal) = core.env.with_share(|| core.background_share(SEARCH_SHARE), search).await {
-            core.failures.note_failed_part(WORK, &group, &refusal);
+            core.note_failed_part(WORK, &group, &refusal);
         }
     }
     check_due_keys(core, group).await
@@ -199,7 +195,7 @@ async fn check_next_keys(
             continue;
         }
         if let Err(refusal) = check_keys(core, &lead, group, bucket, checks).await {
-            core.failures.note_failed_part(WORK, &group, &refusal);
+            core.note_failed_part(WORK, &group, &refusal);
             later.insert(bucket);
         }
     }
@@ -243,7 +239,7 @@ async fn check_keys(
     let runs = stream::iter(&checks).map(async |check| {
         core.env.yield_if_needed().await;
         if let Err(refusal) = check.run().await {
-            core.failures.note_failed_part(WORK, &group, &refusal);
+            core.note_failed_part(WORK, &group, &refusal);
         }
     });
     runs.buffer_unordered(KEYS_AT_ONCE).collect::<()>().await;
@@ -282,7 +278,7 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
         expired += u64::from(check.expire_current(&open, current, &mut change, next).await?);
         check.schedule_next(&mut change, *next);
         // The garbage of many keys may exceed the size of a log entry, and what a leader accepts at once.
-        let is_large = change.bytes() >= PROPOSAL_BYTES;
+        let is_large = change.bytes() >= core.limits.proposal_bytes;
         if is_large || change.batch.len() >= ENTRY_ROWS {
             changes.push((std::mem::take(&mut change), std::mem::take(&mut expired)));
         }

@@ -50,9 +50,11 @@ pub(super) async fn run(
     let mut scan = view.scan(start, end);
     let mut entries = Vec::with_capacity(request.max_keys.min(ENTRIES_RESERVED_MAX));
     let (mut keys, mut header_bytes) = (BytesMut::new(), 0);
+    let header_bytes_max = request.header_bytes_max(core.limits.listed_headers_bytes_max);
     loop {
         let found = scan.find_map(|row, record| {
-            add(request, row, record, &mut entries, &mut keys, &mut header_bytes).transpose()
+            add(request, row, record, &mut entries, &mut keys, &mut header_bytes, header_bytes_max)
+                .transpose()
         });
         let Some(stop) = core.unless_deposed(group, pin!(found)).await? else { break };
         if stop? == Stop::PageFull {
@@ -92,6 +94,7 @@ fn add(
     entries: &mut Vec<ListEntry>,
     keys: &mut BytesMut,
     header_bytes: &mut usize,
+    header_bytes_max: usize,
 ) -> Result<Option<Stop>, Refusal> {
     let Some(key) = rows::parse_object(row) else { return Ok(None) };
     if keys.capacity() < key.len() {
@@ -100,7 +103,7 @@ fn add(
     }
     keys.extend_from_slice(key);
     let Ok(key) = ByteString::try_from(keys.split().freeze()) else { return Ok(None) };
-    if entries.len() == request.max_keys || *header_bytes > request.header_bytes_max() {
+    if entries.len() == request.max_keys || *header_bytes > header_bytes_max {
         return Ok(Some(Stop::PageFull));
     }
     if let Some(prefix) = rolled_up(&key, request) {
@@ -167,7 +170,9 @@ async fn versions(
         if !key.starts_with(&request.prefix) {
             break;
         }
-        if entries.len() == request.max_keys || header_bytes > request.header_bytes_max() {
+        if entries.len() == request.max_keys
+            || header_bytes > request.header_bytes_max(core.limits.listed_headers_bytes_max)
+        {
             return listed(entries, true);
         }
         match rolled_up(&key, request) {

@@ -77,16 +77,19 @@ pub(super) async fn expiry_unix_ms(core: &Core, lead: &Lead, group: GroupId) -> 
     }
 }
 
-/// Stores and adjusts the clocks of the partitions that this core leads. Runs as long as the core.
-pub(crate) async fn maintain_lock_clocks(core: Rc<Core>) {
-    loop {
-        core.env.sleep(Duration::from_millis(core.options.day_ms / STORED_PER_DAY + 1)).await;
-        // Notices a jump back and forth.
-        let _ = is_wall_clock_right(&core);
-        for group in core.led_groups() {
-            core.attempted("store the clock of object locks", group, keep_clock(&core, group).await);
-        }
-    }
+/// Stores and adjusts the clocks of the partitions that this core leads.
+pub(crate) fn maintain_lock_clocks(core: &Rc<Core>) {
+    core.work_every(
+        "lock clocks",
+        Duration::from_millis(core.options.day_ms / STORED_PER_DAY + 1),
+        async move |core| {
+            // Notices a jump back and forth.
+            let _ = is_wall_clock_right(core);
+            for group in core.led_groups() {
+                core.attempted("store the clock of object locks", group, keep_clock(core, group).await);
+            }
+        },
+    );
 }
 
 /// Whether the nodes agree on the time, and the wall clock has not jumped for [`STEADY_DAYS`].

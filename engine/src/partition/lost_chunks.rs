@@ -71,12 +71,11 @@ impl Search {
     }
 }
 
-/// Runs as long as the core.
-pub(crate) async fn find_lost_chunks(core: Rc<Core>) {
+/// Searches the partitions that this core leads for chunks that their disks lack.
+pub(crate) fn find_lost_chunks(core: &Rc<Core>) {
     let Some(every) = core.options.scrub.every else { return };
     let mut searches = Searches::new();
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+    core.work_every("lost chunks", CHECK_INTERVAL, async move |core| {
         // Unfinished searches first, then the oldest. In a fixed order, the first partitions could be due again after each restart, and the last
         // ones would never be searched.
         let mut order = Vec::new();
@@ -84,19 +83,19 @@ pub(crate) async fn find_lost_chunks(core: Rc<Core>) {
             if let Some(search) = core.attempted(
                 "read how far the search for lost chunks is",
                 group,
-                last_search(&core, group, &mut searches).await,
+                last_search(core, group, &mut searches).await,
             ) {
                 order.push((search.next.is_none(), search.began_unix_ms, group));
             }
         }
         order.sort_unstable();
         for (_, _, group) in order {
-            match core.attempted(WORK, group, search_if_due(&core, group, &mut searches, every).await) {
+            match core.attempted(WORK, group, search_if_due(core, group, &mut searches, every).await) {
                 Some(0) | None => {}
                 Some(lost) => tracing::warn!(%group, lost, "chunks were lost and are being rebuilt"),
             }
         }
-    }
+    });
 }
 
 /// The last search of a partition that this core leads; a new one if none is known.
@@ -146,7 +145,7 @@ async fn search_if_due(
         let is_stored_end = search.is_stored && search.next.is_none();
         if is_stored_end || core.env.now().since(stored_at) + pause >= store_interval {
             if let Err(refusal) = store(core, group, search).await {
-                core.failures.note_failed_part(WORK, &group, &refusal);
+                core.note_failed_part(WORK, &group, &refusal);
             }
             (search.is_stored, stored_at) = (true, core.env.now());
         }

@@ -8,7 +8,7 @@ use super::change::repair_work;
 use super::moves;
 use super::references::{self, OnDamage, Page};
 use super::repair::added_bytes;
-use super::scan::{PROPOSAL_BYTES, is_damage, read_page, read_repair};
+use super::scan::{is_damage, read_page, read_repair};
 use crate::chunk::{CHUNKS_MAX, chunk_sizes};
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
@@ -22,9 +22,6 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
-
-/// Maximum number of repair rows in a page. Small in debug builds, so that tests have several pages.
-const PAGE_REPAIRS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 1024 };
 
 /// How long a former disk may take to say which chunks it has.
 const SOURCE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -173,7 +170,7 @@ pub(super) async fn are_repairs_pending(
         return Ok(Reply::Bool(true));
     }
     let rows = from..rows::all_repairs().end;
-    let (repairs, next) = read_page(core, &lead, group, rows, PAGE_REPAIRS_MAX).await?;
+    let (repairs, next) = read_page(core, &lead, group, rows, core.limits.page_rows_max).await?;
     for (row, record) in repairs {
         core.env.yield_if_needed().await;
         let (Some(object), Ok(record)) = (rows::parse_part_of(&row), RepairRecord::decode(&record)) else {
@@ -239,7 +236,7 @@ async fn add_repair_rows(
             bytes += added_bytes(before.as_ref(), Some(work));
         }
         queued.push((object, work));
-        if batch.bytes() >= PROPOSAL_BYTES {
+        if batch.bytes() >= core.limits.proposal_bytes {
             core.propose(group, lead.term, std::mem::take(&mut batch)).await?;
             core.partitions.repairs.count_rows(group, std::mem::take(&mut bytes));
             core.partitions.repairs.add(group, queued.drain(..));

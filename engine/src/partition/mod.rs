@@ -53,7 +53,7 @@ use crate::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use change::Change;
-pub(crate) use damaged_renames::{COPIED_BYTES_MAX, is_always_copied};
+pub(crate) use damaged_renames::is_always_copied;
 pub(crate) use events::{count_events, deliver_events, maintain_events, waiting_events};
 pub(crate) use garbage::{collect_garbage, notice_stops, rescan_garbage};
 pub(crate) use get::get;

@@ -21,9 +21,6 @@ use buckets_ring::topology::PLACES_MAX;
 use bytes::Bytes;
 use std::rc::Rc;
 
-/// Maximum number of repair rows in a page. Small in debug builds, so that tests have several pages.
-const PAGE_ROWS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 1024 };
-
 /// The chunks of the parts with an id in this range that have to stay on the disk, for one page of records.
 pub(super) async fn find_needed(
     core: &Rc<Core>,
@@ -61,7 +58,7 @@ pub(super) async fn find_needed(
         Some(b'r') => {
             let start = from.max(rows::repair(objects.0));
             let end = Bytes::from([&rows::repair(objects.1)[..], &[0]].concat());
-            let (found, next) = read_page(core, &lead, group, start..end, PAGE_ROWS_MAX).await?;
+            let (found, next) = read_page(core, &lead, group, start..end, core.limits.page_rows_max).await?;
             let repaired = found.iter().filter_map(|(row, _)| rows::parse_part_of(row));
             (repaired.flat_map(all_chunks).collect(), next)
         }

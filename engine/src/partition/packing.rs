@@ -24,18 +24,20 @@
 use super::change::{Change, row_bytes};
 use super::references::{Versions, Walked};
 use super::repair::are_holders_there;
-use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_rows};
+use super::scan::{decoded, is_damage, next_row, read_rows};
 use super::version::{FoundVersion, Key};
 use super::{abandoned_parts, moves};
 use crate::api::{BodySource, Filling, ObjectError};
 use crate::block_reader::BlockReader;
 use crate::budget::Reservation;
-use crate::chunk::{PACK_BLOCK_BYTES, PartStream, drop_part, write_part};
+use crate::chunk::{PartStream, drop_part, write_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::latches::KeyLatch;
+use crate::core::workers::Next;
 use crate::counters::count;
 use crate::digest::BodyDigest;
+use crate::limits::Limits;
 use crate::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part, decode_number};
 use crate::message::Refusal;
 use crate::rows;
@@ -52,19 +54,15 @@ use std::time::Duration;
 
 /// Maximum size of the bodies in a pack, in bytes. Their rows must also fit into one proposal.
 const PACK_BYTES_MAX: usize = 4 << 20;
-/// Bodies that take fewer bytes for each disk are not worth a pack, because each of its chunks ends with a page that is not full.
-const CHUNK_BYTES_MIN: usize = if cfg!(debug_assertions) { 0 } else { 32 << 10 };
-/// If the rows of a pack's bodies take more than this, because manifests are long, it is written again with fewer, and the others stay where
+/// If the rows of a pack's bodies take more than so many proposals, because manifests are long, it is written again with fewer, and the others stay where
 /// they are.
-const ROWS_BYTES_MAX: usize = 3 * PROPOSAL_BYTES;
+const ROWS_PROPOSALS_MAX: usize = 3;
 /// Rows with bodies that are read at once.
 const BODY_ROWS_MAX: usize = 32;
-/// Rows with what packs need not keep that are read at once. Small in debug builds, so that tests have packs with more.
-const RELEASED_ROWS_MAX: usize = if cfg!(debug_assertions) { 8 } else { 1024 };
 /// The length of the directory, at the beginning of a pack.
 const LENGTH_BYTES: usize = 4;
 /// See [`Content::lay_out`].
-static PADDING: [u8; PACK_BLOCK_BYTES as usize / 2] = [0; PACK_BLOCK_BYTES as usize / 2];
+static PADDING: &[u8] = &[0; Limits::USUAL.pack_block_bytes as usize / 2];
 /// The padding between the bodies of a pack is at most one part in so many of their size.
 const PADDING_SHARE_MAX: usize = 16;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
@@ -82,22 +80,21 @@ const PACKING: &str = "pack small bodies";
 const CLEANING: &str = "rewrite and remove packs";
 
 /// Packs bodies that are older than `after`, in the partitions that this core leads; `None`: only rewrites and removes packs. Where the disks are
-/// short of space for rows, it packs bodies of any age. Runs as long as the core.
-pub(crate) async fn pack_bodies(core: Rc<Core>, after: Option<Duration>) {
+/// short of space for rows, it packs bodies of any age.
+pub(crate) fn pack_bodies(core: &Rc<Core>, after: Option<Duration>) {
     // A search reads all bodies that are not packed, so it should find most of them old enough.
     let age = after.unwrap_or(CLEAN_INTERVAL);
     let search_every = age.clamp(CHECK_INTERVAL_MIN, HOUR.max(age / SEARCHES));
     let pause = search_every.min(CLEAN_INTERVAL);
     let now = core.env.now();
     let mut rounds = Rounds { after, search_every, pause, waited: Duration::ZERO, last: now..now };
-    loop {
-        core.env.sleep(pause).await;
-        rounds.run(&core).await;
+    core.work_every("pack", pause, async move |core| {
+        rounds.run(core).await;
         for group in core.led_groups() {
-            core.attempted(CLEANING, group, clean_in(&core, group, &mut rounds).await);
-            rounds.run_if_due(&core).await;
+            core.attempted(CLEANING, group, clean_in(core, group, &mut rounds).await);
+            rounds.run_if_due(core).await;
         }
-    }
+    });
 }
 
 /// The rounds in which old bodies are packed, in all partitions that this core leads.
@@ -145,13 +142,20 @@ impl Rounds {
     }
 }
 
-/// Packs new bodies of the partitions that this core leads, when one has many. Runs as long as the core.
-pub(crate) async fn pack_new_bodies(core: Rc<Core>) {
-    loop {
-        let group = core.partitions.unpacked_bodies.next().await;
-        // What is not packed as fast as clients write it has to be compacted.
-        core.attempted("pack new bodies", group, core.env.with_long_slices(pack_new_in(&core, group)).await);
-    }
+/// Packs new bodies of the partitions that this core leads, when one has many.
+pub(crate) fn pack_new_bodies(core: &Rc<Core>) {
+    core.start_worker("pack new bodies", Next::at_once(), async |core| {
+        if let Some(group) = core.partitions.unpacked_bodies.take_next() {
+            // What is not packed as fast as clients write it has to be compacted.
+            core.attempted(
+                "pack new bodies",
+                group,
+                core.env.with_long_slices(pack_new_in(core, group)).await,
+            );
+        }
+        let core = core.clone();
+        Next::When(Box::pin(async move { core.partitions.unpacked_bodies.until_exceeded().await }))
+    });
 }
 
 async fn pack_new_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
@@ -176,7 +180,7 @@ async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(
     }
     let added = packer.add_old(age.as_millis() as u64).await;
     let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
-    if packer.next.is_worth_a_pack(coding, CHUNK_BYTES_MIN) {
+    if packer.next.is_worth_a_pack(coding, core.limits.pack_chunk_bytes_min) {
         packer.write().await?;
     }
     added
@@ -189,7 +193,7 @@ async fn clean_in(core: &Rc<Core>, group: GroupId, rounds: &mut Rounds) -> Resul
         match packer.empty(pack).await {
             // The next pass begins with the packs of which nothing is needed any more.
             Err(refusal) if is_no_space(&refusal) => return Err(refusal),
-            Err(refusal) => core.failures.note_failed_part(CLEANING, &group, &refusal),
+            Err(refusal) => core.note_failed_part(CLEANING, &group, &refusal),
             Ok(()) => {}
         }
         // After each pack: otherwise one pause would be as long as all removals before it, and rounds would wait for it.
@@ -235,8 +239,9 @@ struct Content {
 }
 
 impl Content {
-    fn has_room(&self, key: &str, body_bytes: usize) -> bool {
-        self.body_bytes + body_bytes <= PACK_BYTES_MAX && self.row_bytes + row_bytes(key) <= PROPOSAL_BYTES
+    fn has_room(&self, limits: &Limits, key: &str, body_bytes: usize) -> bool {
+        self.body_bytes + body_bytes <= PACK_BYTES_MAX
+            && self.row_bytes + row_bytes(key) <= limits.proposal_bytes
     }
 
     /// `body`: its bytes, and where the version has them.
@@ -275,8 +280,8 @@ impl Content {
     }
 
     /// The bytes of the pack. Sets the offsets of the entries.
-    fn lay_out(&mut self) -> Pieces {
-        let block = PACK_BLOCK_BYTES as usize;
+    fn lay_out(&mut self, limits: &Limits) -> Pieces {
+        let block = limits.pack_block_bytes as usize;
         let mut at = LENGTH_BYTES + PackEntry::encode_all(&self.entries).len();
         let mut padding_left = self.body_bytes / PADDING_SHARE_MAX;
         for (entry, (body, _)) in self.entries.iter_mut().zip(&self.bodies) {
@@ -391,7 +396,7 @@ impl<'a> Packer<'a> {
             };
             // The others are in chunks of their own, and no compaction writes these again.
             if !inline.is_empty() {
-                if !self.next.has_room(&key, inline.len()) {
+                if !self.next.has_room(&self.core.limits, &key, inline.len()) {
                     return Ok(Some(row));
                 }
                 self.next.add(bucket, key, version, (inline, Body::Inline));
@@ -437,7 +442,7 @@ impl<'a> Packer<'a> {
                     }
                     Ok(_) => {}
                     // The others do not wait for it.
-                    Err(refusal) => core.failures.note_failed_part(PACKING, &group, &refusal),
+                    Err(refusal) => core.note_failed_part(PACKING, &group, &refusal),
                 }
             }
             start = Bound::Excluded(last);
@@ -452,7 +457,7 @@ impl<'a> Packer<'a> {
         version: ObjectId,
         body: (Bytes, Body),
     ) -> Result<(), Refusal> {
-        if !self.next.has_room(&key, body.0.len()) {
+        if !self.next.has_room(&self.core.limits, &key, body.0.len()) {
             self.write().await?;
         }
         self.next.add(bucket, key, version, body);
@@ -493,7 +498,7 @@ impl<'a> Packer<'a> {
         let core = self.core;
         let pack = self.new_id();
         let owner = owner_of(pack);
-        let mut pieces = content.lay_out();
+        let mut pieces = content.lay_out(&self.core.limits);
         let length = Some(pieces.bytes() as u64);
         let part = write_part(core, pack, &owner, length, &mut pieces, &mut BodyDigest::off()).await?;
         // The code may have changed since the write began.
@@ -568,7 +573,7 @@ impl<'a> Packer<'a> {
         moves::check_new_parts(core, &lead, group, slice::from_ref(part)).await?;
         let (mut change, mut bodies, mut size) = (Change::default(), 0, 0);
         for (at, (entry, (_, from))) in content.entries.iter().zip(&content.bodies).enumerate() {
-            if change.batch.bytes() > ROWS_BYTES_MAX {
+            if change.batch.bytes() > ROWS_PROPOSALS_MAX * self.core.limits.proposal_bytes {
                 return Ok(Outcome::TooLarge { bodies_max: at });
             }
             let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
@@ -603,7 +608,8 @@ impl<'a> Packer<'a> {
         let Range { start, end } = rows::all_released();
         let (mut start, mut sparse) = (Bound::Included(start), BTreeMap::new());
         loop {
-            let found = read_rows(core, &self.lead, group, start, &end, RELEASED_ROWS_MAX).await?;
+            let found =
+                read_rows(core, &self.lead, group, start, &end, core.limits.released_rows_max).await?;
             let Some((last, _)) = found.last().cloned() else {
                 let mut sparse: Vec<(ObjectId, u64)> = sparse.into_iter().collect();
                 sparse.sort_by_key(|(_, needed)| *needed);
@@ -886,9 +892,10 @@ mod tests {
     #[test]
     fn a_pack_has_little_padding_whatever_the_size_of_its_bodies() {
         for percent in 1..=120 {
-            let mut content = content_with(|_| PACK_BLOCK_BYTES as usize * percent / 100);
-            let bytes =
-                content.lay_out().bytes() - LENGTH_BYTES - PackEntry::encode_all(&content.entries).len();
+            let mut content = content_with(|_| Limits::SMALL.pack_block_bytes as usize * percent / 100);
+            let bytes = content.lay_out(&Limits::SMALL).bytes()
+                - LENGTH_BYTES
+                - PackEntry::encode_all(&content.entries).len();
             assert!(bytes * 100 <= content.body_bytes * 107, "bodies of {percent} % of a block");
         }
     }
@@ -896,7 +903,7 @@ mod tests {
     #[test]
     fn bodies_are_where_the_directory_says_and_most_in_one_block() {
         let mut content = content_with(|number| if number == 7 { 0 } else { 5000 + 50 * number });
-        let mut pieces = content.lay_out();
+        let mut pieces = content.lay_out(&Limits::SMALL);
         let mut pack = vec![1; pieces.bytes()];
         for part in pack.chunks_mut(1000) {
             assert_eq!(pieces.fill(part).now_or_never().unwrap().unwrap(), part.len());
@@ -908,7 +915,7 @@ mod tests {
         for (entry, (body, _)) in directory.iter().zip(&content.bodies) {
             let range = entry.offset as usize..(entry.offset + entry.len) as usize;
             assert!(range.start >= end && pack[range.clone()] == body[..]);
-            let block = PACK_BLOCK_BYTES as usize;
+            let block = Limits::SMALL.pack_block_bytes as usize;
             let left = block - range.start % block;
             assert!(range.len() <= left || left > padding_left.min(range.len() / 2), "{range:?}");
         }

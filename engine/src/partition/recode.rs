@@ -76,12 +76,11 @@ struct Progress {
     reported: Option<Instant>,
 }
 
-/// Writes parts again in the partitions that this core leads, one partition after the other. Runs as long as the core.
-pub(crate) async fn recode_parts(core: Rc<Core>) {
+/// Writes parts again in the partitions that this core leads, one partition after the other.
+pub(crate) fn recode_parts(core: &Rc<Core>) {
     let mut all: BTreeMap<GroupId, Progress> = BTreeMap::new();
-    let recoding = &core.partitions.progress.recoding;
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+    core.work_every("recode", CHECK_INTERVAL, async move |core| {
+        let recoding = &core.partitions.progress.recoding;
         let code_of = |group: GroupId| {
             let code = core.map.former_code(group.as_partition()?)?;
             // Its voters change first ([`crate::replica_placement`]).
@@ -92,7 +91,7 @@ pub(crate) async fn recode_parts(core: Rc<Core>) {
         recoding.borrow_mut().retain(|group, _| led.iter().any(|(led, _)| led == group));
         for (group, code) in &led {
             if !recoding.borrow().contains_key(group)
-                && let Ok(bytes) = stored_bytes(&core, *group).await
+                && let Ok(bytes) = stored_bytes(core, *group).await
             {
                 recoding.borrow_mut().insert(*group, bytes);
             }
@@ -103,10 +102,10 @@ pub(crate) async fn recode_parts(core: Rc<Core>) {
             core.attempted(
                 "rewrite objects with a new erasure code",
                 group,
-                advance(&core, *group, *code, &mut all).await,
+                advance(core, *group, *code, &mut all).await,
             );
         }
-    }
+    });
 }
 
 /// Makes progress with one phase, and ends it if nothing is left to do.

@@ -42,8 +42,6 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of renames to keys of one partition that are ended at once.
 const ENDED_AT_ONCE: usize = 64;
-/// How long a rename can be repeated, in milliseconds. Short in debug builds, so that tests see the end.
-const REMEMBERED_MS: u64 = if cfg!(debug_assertions) { 600 * 1000 } else { 24 * 3600 * 1000 };
 /// How often old renames are forgotten.
 const FORGET_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of renames that are forgotten at once.
@@ -362,15 +360,14 @@ pub(crate) async fn rescan_renames(core: &Rc<Core>, group: GroupId) -> Result<()
 /// A rename that has not ended, and the partition and the bucket of the object.
 type Unfinished = (GroupId, BucketId, RenameRecord);
 
-/// Ends renames whose nodes have failed, in the partitions that this core leads. Runs as long as the core.
-pub(crate) async fn end_renames(core: Rc<Core>) {
+/// Ends renames whose nodes have failed, in the partitions that this core leads.
+pub(crate) fn end_renames(core: &Rc<Core>) {
     // The partitions of new keys that are being asked. Each has a task of its own, because it may have no leader.
     let asked = Rc::new(RefCell::new(BTreeSet::new()));
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+    core.work_every("unfinished renames", CHECK_INTERVAL, async move |core| {
         let mut old: BTreeMap<GroupId, Vec<Unfinished>> = BTreeMap::new();
-        for (group, row) in take_old_renames(&core) {
-            let found = find_unfinished(&core, group, &row).await;
+        for (group, row) in take_old_renames(core) {
+            let found = find_unfinished(core, group, &row).await;
             if !matches!(found, Ok(None)) {
                 // Until its row is gone.
                 let mut begun = core.partitions.begun_renames.borrow_mut();
@@ -383,14 +380,14 @@ pub(crate) async fn end_renames(core: Rc<Core>) {
         }
         for (of_new_key, renames) in old {
             if asked.borrow_mut().insert(of_new_key) {
-                let (core, asked) = (core.clone(), asked.clone());
-                core.env.clone().spawn(async move {
-                    end_all(&core, renames).await;
+                let (inside, asked) = (core.clone(), asked.clone());
+                core.spawn_part_of_step(async move {
+                    end_all(&inside, renames).await;
                     asked.borrow_mut().remove(&of_new_key);
                 });
             }
         }
-    }
+    });
 }
 
 /// Removes the rows of renames that began some time ago, and those of partitions that this core does not lead any more. Returns the former.
@@ -426,16 +423,15 @@ async fn end_all(core: &Rc<Core>, renames: Vec<Unfinished>) {
     ended.buffer_unordered(ENDED_AT_ONCE).collect::<()>().await;
 }
 
-/// Forgets old renames to keys of the partitions that this core leads. Runs as long as the core.
-pub(crate) async fn forget_renames(core: Rc<Core>) {
-    loop {
-        core.env.sleep(FORGET_INTERVAL).await;
+/// Forgets old renames to keys of the partitions that this core leads.
+pub(crate) fn forget_renames(core: &Rc<Core>) {
+    core.work_every("old renames", FORGET_INTERVAL, async move |core| {
         // Partitions of former keys that do not answer.
         let mut silent = BTreeSet::new();
         for group in core.led_groups() {
-            core.attempted("forget old renames", group, forget_old(&core, group, &mut silent).await);
+            core.attempted("forget old renames", group, forget_old(core, group, &mut silent).await);
         }
-    }
+    });
 }
 
 /// Forgets renames that are too old to be repeated, once the partitions of the former keys know of them. While the clocks differ,
@@ -445,7 +441,8 @@ async fn forget_old(core: &Rc<Core>, group: GroupId, silent: &mut BTreeSet<Group
         return Ok(());
     }
     let lead = core.lead(group)?;
-    let Range { start, end } = rows::renamed_before(core.wall_unix_ms().saturating_sub(REMEMBERED_MS));
+    let Range { start, end } =
+        rows::renamed_before(core.wall_unix_ms().saturating_sub(core.limits.rename_remembered_ms));
     let mut start = Bound::Included(start);
     loop {
         let found = read_rows(core, &lead, group, start, &end, FORGOTTEN_AT_ONCE).await?;

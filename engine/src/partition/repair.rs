@@ -61,8 +61,6 @@ const DOUBLINGS_MAX: u32 = 4;
 const LONG_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// How often to look for rows that are not in the queue.
 const RESCAN: Duration = Duration::from_secs(60);
-/// Number of rows that are read at once. Small in debug builds, so that tests have several pages.
-const PAGE_ROWS_MAX: usize = if cfg!(debug_assertions) { 64 } else { 1024 };
 /// Held moves are tried again after this long at the latest, in milliseconds.
 const HOLD_MS_MAX: u64 = 600_000;
 
@@ -93,21 +91,25 @@ pub(super) async fn report_bad_chunk(
     Ok(Reply::Done)
 }
 
-/// Repairs parts. Runs as long as the core.
-pub(crate) async fn repair_chunks(core: Rc<Core>) {
+/// Repairs and moves the parts that are queued.
+pub(crate) fn repair_chunks(core: &Rc<Core>) {
+    core.work_every("repair", CHECK_INTERVAL, repair_due_parts);
+}
+
+/// Returns when none is under way and none may begin.
+async fn repair_due_parts(core: &Rc<Core>) {
     let mut under_way = FuturesUnordered::new();
     loop {
-        while under_way.len() < AT_ONCE && may_write(&core) {
+        while under_way.len() < AT_ONCE && may_write(core) {
             let now = core.env.now();
             let has_clients = core.current.has_clients(now);
             let yields = has_clients
-                && core.partitions.repairs.next_move(now).is_some_and(|group| has_sources(&core, group));
+                && core.partitions.repairs.next_move(now).is_some_and(|group| has_sources(core, group));
             let is_limited = has_clients || core.map.topology().throttle.bytes_per_second.is_some();
             if is_limited && under_way.len() >= if yields { MOVES_AT_ONCE } else { AT_ONCE_LIMITED } {
                 break;
             }
             let Some(part) = core.partitions.repairs.begin(now) else { break };
-            let core = &core;
             under_way.push(async move {
                 let began = core.env.now();
                 let in_turns = Cell::new(Duration::ZERO);
@@ -120,8 +122,7 @@ pub(crate) async fn repair_chunks(core: Rc<Core>) {
             });
         }
         if under_way.is_empty() {
-            core.env.sleep(CHECK_INTERVAL).await;
-            continue;
+            return;
         }
         // Newly queued parts do not wait for a slow one.
         let Some(Some((part, outcome, took))) = core.env.timeout(CHECK_INTERVAL, under_way.next()).await
@@ -201,7 +202,7 @@ struct Rows {
 /// Queues the parts of one page of rows.
 async fn queue_rows(core: &Rc<Core>, group: GroupId, from: Bytes) -> Result<Rows, Refusal> {
     let (lead, end) = (core.lead(group)?, rows::all_repairs().end);
-    let (found, next) = read_page(core, &lead, group, from..end, PAGE_ROWS_MAX).await?;
+    let (found, next) = read_page(core, &lead, group, from..end, core.limits.queued_page_rows_max).await?;
     let mut bytes = 0;
     for (row, record) in found {
         if let (Some(object), Ok(record)) = (rows::parse_part_of(&row), RepairRecord::decode(&record)) {
@@ -213,13 +214,12 @@ async fn queue_rows(core: &Rc<Core>, group: GroupId, from: Bytes) -> Result<Rows
     Ok(Rows { bytes, next })
 }
 
-/// Queues parts that are missing in the queue, tries held moves again when they may go on, and measures how fast repairs are. Runs as long as the core.
+/// Queues parts that are missing in the queue, tries held moves again when they may go on, and measures how fast repairs are.
 /// Each scan continues where the previous one ended, so that all rows are reached.
-pub(crate) async fn find_repairs(core: Rc<Core>) {
+pub(crate) fn find_repairs(core: &Rc<Core>) {
     let mut next: BTreeMap<GroupId, Bytes> = BTreeMap::new();
     let (mut last_scan, mut held_in) = (core.env.now(), None);
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+    core.work_every("repair queue", CHECK_INTERVAL, async move |core| {
         core.partitions.progress.repair_rate.note(core.counters.bytes_repaired.get(), core.env.now());
         core.partitions.progress.recode_rate.note(core.counters.bytes_recoded.get(), core.env.now());
         core.partitions.repairs.retain_counts(|group| core.host.leader_term(group).is_some());
@@ -232,13 +232,13 @@ pub(crate) async fn find_repairs(core: Rc<Core>) {
         }
         let now = core.env.now();
         if now.since(last_scan) < RESCAN && !core.partitions.repairs.wants_more(now) {
-            continue;
+            return;
         }
         last_scan = now;
         core.partitions.repairs.begin_scan();
         for group in core.led_groups() {
             let from = next.remove(&group).unwrap_or_else(|| rows::all_repairs().start);
-            if let Ok(Rows { next: Some(following), .. }) = queue_rows(&core, group, from).await {
+            if let Ok(Rows { next: Some(following), .. }) = queue_rows(core, group, from).await {
                 next.insert(group, following);
             }
         }
@@ -246,7 +246,7 @@ pub(crate) async fn find_repairs(core: Rc<Core>) {
         if !next.is_empty() {
             core.partitions.repairs.set_incomplete();
         }
-    }
+    });
 }
 
 /// The result of an attempt.

@@ -15,13 +15,6 @@ use std::ops::{Bound, Range};
 use std::pin::pin;
 use std::rc::Rc;
 
-/// Changes of many rows are split into proposals of about this size, in bytes. With the largest single row (10,000
-/// parts) a proposal stays below the maximum size of a log entry. Small in debug builds, so that tests reach the limit.
-pub(super) const PROPOSAL_BYTES: usize = if cfg!(debug_assertions) { 4 << 10 } else { 1 << 20 };
-
-/// Maximum number of parts that one step of a [`Walk`] returns. Small in debug builds, so that tests need several steps.
-const WALKED_PARTS_MAX: usize = if cfg!(debug_assertions) { 64 } else { 1024 };
-
 /// After rows of this size [`visit_rows`] lets other tasks run, in bytes.
 const VISITED_BYTES_PER_SLICE: usize = 2 << 10;
 
@@ -166,7 +159,7 @@ pub(super) async fn forget(
     let lead = core.lead(group)?;
     let mut scan = lead.view.scan(Bound::Included(rows.start), Bound::Excluded(rows.end));
     let mut batch = WriteBatch::new();
-    while batch.bytes() < PROPOSAL_BYTES
+    while batch.bytes() < core.limits.proposal_bytes
         && let Some((row, value)) = next_row(core, group, &mut scan).await?
     {
         if is_old(&value) {
@@ -212,8 +205,9 @@ impl Walk {
     /// The next parts of a partition.
     pub(super) async fn step(&mut self, core: &Rc<Core>, group: GroupId) -> Result<Vec<ObjectId>, Refusal> {
         let from = self.next.remove(&group).map_or(self.rows.start.clone(), self.row);
-        let found = parts_in(core, group, from..self.rows.end.clone(), WALKED_PARTS_MAX).await?;
-        if let Some(last) = found.last().filter(|_| found.len() == WALKED_PARTS_MAX) {
+        let found =
+            parts_in(core, group, from..self.rows.end.clone(), core.limits.queued_page_rows_max).await?;
+        if let Some(last) = found.last().filter(|_| found.len() == core.limits.queued_page_rows_max) {
             self.next.insert(group, *last);
         }
         Ok(found)

@@ -43,24 +43,23 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// The name of [`clean_up_removed_buckets`] where it fails.
 pub(super) const CLEAN_UP: &str = "remove the uploads of removed buckets";
 
-/// Removes uploads older than `age_max`. Runs as long as the core. Uploads may be removed early by one interval.
-pub(crate) async fn expire_uploads(core: Rc<Core>, age_max: Duration) {
+/// Removes uploads older than `age_max`. Uploads may be removed early by one interval.
+pub(crate) fn expire_uploads(core: &Rc<Core>, age_max: Duration) {
     let interval = (age_max / CHECKS_PER_AGE_MAX).min(CHECK_INTERVAL_MAX);
     // The terms of the groups led at the previous check: only a leader that led throughout the interval may add its
     // length to the clock.
     let mut led: BTreeMap<GroupId, u64> = BTreeMap::new();
-    loop {
-        core.env.sleep(interval).await;
+    core.work_every("old uploads", interval, async move |core| {
         let mut leads = BTreeMap::new();
         for group in core.led_groups() {
             let Ok(lead) = core.lead(group) else { continue };
             if led.get(&group) == Some(&lead.term) {
-                core.attempted("remove old uploads", group, expire_in(&core, group, interval, age_max).await);
+                core.attempted("remove old uploads", group, expire_in(core, group, interval, age_max).await);
             }
             leads.insert(group, lead.term);
         }
         led = leads;
-    }
+    });
 }
 
 /// Advances the clock of a partition that has uploads, and removes those that are too old.
@@ -134,7 +133,7 @@ pub(super) async fn clean_up_removed_buckets(core: &Rc<Core>, group: GroupId) ->
                     was_there(multipart::abort(core, group, bucket, &key, upload).await)
                 };
                 if let Err(refusal) = remove_uploads(core, group, uploads, end, abort).await {
-                    core.failures.note_failed_part(CLEAN_UP, &group, &refusal);
+                    core.note_failed_part(CLEAN_UP, &group, &refusal);
                     continue;
                 }
                 let mut batch = WriteBatch::new();

@@ -31,14 +31,9 @@ const DAMAGED_PACKS_MAX: usize = 16_384;
 /// While clients need a core, it computes for one in this many parts of the time to count a bucket.
 const COUNTING_SHARE: u32 = 10;
 
-/// Corrects usages in the partitions that this core leads. Runs as long as the core.
-pub(crate) async fn correct_usages(core: Rc<Core>) {
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
-        for group in core.led_groups() {
-            core.attempted("correct the usage of buckets", group, correct_next(&core, group).await);
-        }
-    }
+/// Corrects usages in the partitions that this core leads.
+pub(crate) fn correct_usages(core: &Rc<Core>) {
+    core.work_in_led_groups("usage", CHECK_INTERVAL, "correct the usage of buckets", correct_next);
 }
 
 /// Corrects the usage of the first bucket that needs it.

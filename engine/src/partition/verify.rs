@@ -42,8 +42,6 @@ use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Maximum numbers of versions in a page, and of their parts and inline bodies. Small in debug builds, so that tests have several pages.
-const PAGE_VERSIONS_MAX: usize = if cfg!(debug_assertions) { 16 } else { 4096 };
 const PAGE_PARTS_MAX: usize = 512;
 /// Number of requests to other partitions in parallel.
 const ASKED_AT_ONCE: usize = 32;
@@ -164,7 +162,8 @@ impl Verify<'_> {
         let (mut parts, mut inline, mut next) = (Vec::new(), Vec::new(), None);
         let (mut packed, mut renamed, mut damaged) = (Vec::new(), Vec::new(), BTreeSet::new());
         while let Some(Walked { row, record, is_current }) = walk.next().await.map_err(failed)? {
-            if self.page.versions == PAGE_VERSIONS_MAX as u64 || parts.len() + inline.len() >= PAGE_PARTS_MAX
+            if self.page.versions == core.limits.long_page_rows_max as u64
+                || parts.len() + inline.len() >= PAGE_PARTS_MAX
             {
                 next = Some(row);
                 break;

@@ -10,7 +10,7 @@
 use super::bucket::OpenBucket;
 use super::change::{Change, row_bytes};
 use super::lock::check_removable;
-use super::scan::{PROPOSAL_BYTES, decoded, is_damage, next_row, read_row, visit_rows};
+use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
     Deleted, Deletion, EventDetails, EventKind, ObjectError, TAGGING, VersionId, Versioning, WriteCondition,
 };
@@ -297,7 +297,7 @@ impl Key<'_> {
         let mut is_current_gone = false;
         let mut results = Vec::with_capacity(removals.len());
         for (id, Deletion { condition, bypasses_governance, .. }) in removals {
-            if !results.is_empty() && change.bytes() >= PROPOSAL_BYTES {
+            if !results.is_empty() && change.bytes() >= self.core.limits.proposal_bytes {
                 break;
             }
             let found = self.version(*id).await?.filter(|found| !gone.contains(&found.manifest.order));

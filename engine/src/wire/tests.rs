@@ -25,7 +25,7 @@ use crate::message::{
 };
 use crate::report::{
     DiskLatency, DiskSpeed, FailingWork, FileSystem, LinkStats, NodeReport, ScrubProgress, ScrubState,
-    WaitingEvents,
+    WaitingEvents, WorkerError, WorkerReport,
 };
 use crate::root_state::{RootQuery, RootUpdate};
 use crate::slow_commits::SlowCommit;
@@ -650,6 +650,16 @@ fn report() -> NodeReport {
         version: "1.2.3".to_owned(),
         machine: None,
         unreadable: vec!["photos/ä: 1 of 2 needed chunks can be read".to_owned()],
+        workers: [(
+            "unfinished renames".to_owned(),
+            WorkerReport {
+                is_busy: true,
+                last_run_seconds: Some(2),
+                errors: 35,
+                last_error: Some(WorkerError { seconds: 2, text: "it is full".to_owned() }),
+            },
+        )]
+        .into(),
         failing: [(
             "end renames".to_owned(),
             FailingWork {

@@ -20,6 +20,7 @@ use crate::s3::error::{Code, S3Result};
 use crate::s3::logging::LogObject;
 use crate::s3::route::{Operation, is_subresource};
 use buckets_engine::api::{BucketDocument, BucketInfo, PutRequest};
+use buckets_engine::core::Next;
 use buckets_engine::timings::Wait;
 use buckets_env::{Instant, Notify};
 use buckets_identity::canonical_id;
@@ -29,7 +30,7 @@ use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,22 +155,21 @@ pub(super) fn add(shared: &Shared, bucket: &BucketInfo, ended: &Ended<'_>) {
     }
 }
 
-/// Writes lines every few minutes, or earlier if there are many. Runs as long as the server.
-pub(super) async fn write_logs(shared: Weak<Shared>) {
-    loop {
-        let Some(server) = shared.upgrade() else { return };
-        let (env, added) = (server.env.clone(), server.access_log.added.clone());
-        let is_empty = server.access_log.since.get().is_none();
-        drop(server);
-        if is_empty {
-            env.timeout(IDLE_INTERVAL, added.notified()).await;
+/// Writes lines every few minutes, or earlier if there are many.
+pub(super) fn write_logs(shared: &Rc<Shared>) {
+    shared.start_worker("access logs", Next::at_once(), async |shared| {
+        if shared.access_log.is_due(shared.env.now(), shared.options.limits.access_log_every) {
+            write_all(shared).await;
         }
-        env.sleep(CHECK_INTERVAL).await;
-        let Some(shared) = shared.upgrade() else { return };
-        if shared.access_log.is_due(env.now(), shared.options.limits.access_log_every) {
-            write_all(&shared).await;
-        }
-    }
+        let (env, added) = (shared.env.clone(), shared.access_log.added.clone());
+        let is_empty = shared.access_log.since.get().is_none();
+        Next::When(Box::pin(async move {
+            if is_empty {
+                env.timeout(IDLE_INTERVAL, added.notified()).await;
+            }
+            env.sleep(CHECK_INTERVAL).await;
+        }))
+    });
 }
 
 /// Writes the last lines of a server that stops.

@@ -3,28 +3,22 @@
 //! What must hold: a request only sets a number in the memory of its core. Each core reports what it has once an hour, and when it stops.
 
 use super::Shared;
+use buckets_engine::core::Next;
 use buckets_identity::access_key_record;
-use std::rc::Weak;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// For the last report of a server that stops: the other nodes may have stopped already.
 const LAST_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Runs as long as the server.
-pub(super) async fn report_last_uses(shared: Weak<Shared>) {
-    let Some((env, every)) =
-        shared.upgrade().map(|shared| (shared.env.clone(), shared.options.limits.last_uses_every))
-    else {
-        return;
-    };
+pub(super) fn report_last_uses(shared: &Rc<Shared>) {
+    let every = shared.options.limits.last_uses_every;
     // Not all cores at the same time.
-    let mut pause = Duration::from_secs(env.random_u64() % every.as_secs().max(1));
-    loop {
-        env.sleep(pause).await;
-        pause = every;
-        let Some(shared) = shared.upgrade() else { return };
-        report(&shared).await;
-    }
+    let first = Duration::from_secs(shared.env.random_u64() % every.as_secs().max(1));
+    shared.start_worker("last uses", Next::After(first), async move |shared| {
+        report(shared).await;
+        Next::After(every)
+    });
 }
 
 /// Reports the last uses of a server that stops.

@@ -82,6 +82,7 @@ use admission::{Admission, Turns};
 use aws_query::ReadingBodies;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use buckets_engine::core::Next;
 use buckets_engine::object::store::Store;
 use buckets_env::panics::{self, Panic};
 use buckets_env::{Env, Listener};
@@ -253,8 +254,8 @@ impl Server {
             shared.store.read_trace_with(Rc::new(move |query| trace.answer(query, &env)));
         }
         if shared.options.serves != Serves::Metrics {
-            shared.env.spawn(access_log::write_logs(Rc::downgrade(&shared)));
-            shared.env.spawn(last_uses::report_last_uses(Rc::downgrade(&shared)));
+            access_log::write_logs(&shared);
+            last_uses::report_last_uses(&shared);
         }
         sweep_deadlines(&shared);
         Server { shared }
@@ -267,7 +268,7 @@ impl Server {
 
     /// Works on batch jobs while this core leads the root group. For one server of each core.
     pub fn work_on_jobs(&self) {
-        self.shared.env.spawn(batch::run_jobs(Rc::downgrade(&self.shared)));
+        batch::run_jobs(&self.shared);
     }
 
     /// Must not be dropped before the server drains (see [`Listener::accept`]).
@@ -355,17 +356,26 @@ impl Server {
     }
 }
 
-/// Checks the deadlines of all connections until the server is dropped.
+impl Shared {
+    /// Starts a worker that ends when the server is dropped.
+    fn start_worker(
+        self: &Rc<Self>,
+        name: &'static str,
+        first: Next,
+        mut step: impl AsyncFnMut(&Rc<Shared>) -> Next + 'static,
+    ) {
+        let shared = Rc::downgrade(self);
+        self.store.start_worker(name, first, async move || match shared.upgrade() {
+            Some(shared) => step(&shared).await,
+            None => Next::End,
+        });
+    }
+}
+
+/// Checks the deadlines of all connections.
 fn sweep_deadlines(shared: &Rc<Shared>) {
-    let env = shared.env.clone();
-    let weak = Rc::downgrade(shared);
-    shared.env.spawn(async move {
-        loop {
-            env.sleep(SWEEP_INTERVAL).await;
-            match weak.upgrade() {
-                Some(shared) => shared.connection_table.sweep(env.now()),
-                None => return,
-            }
-        }
+    shared.start_worker("connection deadlines", Next::After(SWEEP_INTERVAL), async |shared| {
+        shared.connection_table.sweep(shared.env.now());
+        Next::After(SWEEP_INTERVAL)
     });
 }

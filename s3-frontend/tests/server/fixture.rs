@@ -433,6 +433,7 @@ fn start_engine(node: &SimNode, assembly: &Assembly, has_master_key: bool) -> St
         scrub: ScrubOptions { every: None, bytes_per_second_max: 1 },
         lifecycle_day: DAY,
         versions: node::VERSIONS,
+        limits: buckets_engine::limits::Limits::SMALL,
         master_keys: MasterKeys::new(master_keys).map(|keys| Arc::new(keys.into())),
         key_service: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,

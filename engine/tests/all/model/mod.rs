@@ -194,6 +194,7 @@ pub(crate) fn options() -> NodeOptions {
         scrub: ScrubOptions { every: None, bytes_per_second_max: 100 << 20 },
         lifecycle_day: node::DAY,
         versions: node::VERSIONS,
+        limits: buckets_engine::limits::Limits::SMALL,
         key_service: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: false,

@@ -18,12 +18,13 @@ mod turn;
 use super::Shared;
 use buckets_admin_api::BatchState;
 use buckets_engine::api::{JobRecords, ObjectError};
+use buckets_engine::core::Next;
 use job::{Job, is_temporary};
 use progress::{Progress, describe};
 use record::{JobRecord, update};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,17 +37,17 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// After so many failures in a row, an administrator has to look: meanwhile other jobs get their turn.
 const FAILURES_MAX: u32 = 20;
 
-/// Works on jobs while this core leads the root group. Runs as long as the server.
-pub(super) async fn run_jobs(shared: Weak<Shared>) {
+/// Works on jobs while this core leads the root group.
+pub(super) fn run_jobs(shared: &Rc<Shared>) {
     let active: Rc<Active> = Rc::default();
     let mut records: Arc<JobRecords> = Arc::default();
     let mut running: Vec<String> = Vec::new();
-    loop {
-        let Some(env) = shared.upgrade().map(|shared| shared.env.clone()) else { return };
-        env.sleep(CHECK_INTERVAL).await;
-        let Some(shared) = shared.upgrade().filter(|shared| !shared.draining.get()) else { return };
+    shared.start_worker("batch jobs", Next::After(CHECK_INTERVAL), async move |shared| {
+        if shared.draining.get() {
+            return Next::End;
+        }
         if !shared.store.leads_root() {
-            continue;
+            return Next::After(CHECK_INTERVAL);
         }
         let newest = shared.store.jobs();
         if !Arc::ptr_eq(&records, &newest) {
@@ -56,13 +57,14 @@ pub(super) async fn run_jobs(shared: Weak<Shared>) {
             if active.has_place() && !active.progress.borrow().contains_key(id) {
                 let (shared, active, id) = (shared.clone(), active.clone(), id.clone());
                 active.note(&id, true);
-                env.spawn(async move {
+                shared.store.clone().spawn_part_of_step(async move {
                     run(&shared, &id, &active).await;
                     active.progress.borrow_mut().remove(&id);
                 });
             }
         }
-    }
+        Next::After(CHECK_INTERVAL)
+    });
 }
 
 /// The jobs that this core works on.

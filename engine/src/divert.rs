@@ -3,11 +3,11 @@
 //! What must hold: one partition is diverted at a time, and then the moves get time to use the space. Moves that are paused do not count as waiting.
 
 use crate::core::Core;
-use crate::map::{DiskIndex, DiskState, spares_clients};
+use crate::disk_use::{plan_with_sizes, usable_disks};
+use crate::map::{DiskIndex, spares_clients};
 use crate::message::Refusal;
-use crate::rebalance::{bytes_in_partitions, used};
 use buckets_env::Instant;
-use buckets_ring::plan::{Change, Stored};
+use buckets_ring::plan::Change;
 use buckets_ring::topology::{MovePhase, TopologyJson};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -84,15 +84,10 @@ async fn divert(
         report.spaces.get(disk).is_none_or(|space| may_lack_space(&topology, *disk, space.free_bytes))
     });
     let Some(blocking) = topology.blocking_disks(&nearly_full) else { return Ok(false) };
-    let takes_part = |disk: DiskIndex| {
-        topology.disk(disk).is_some_and(|disk| !disk.is_lost)
-            && core.map.disk(disk).state() == DiskState::InService
-    };
-    let spaces = report.spaces.iter().filter(|(disk, _)| takes_part(**disk));
-    let disks = spaces.map(|(disk, space)| (*disk, used(core, *space))).collect();
-    let stored = Stored::estimate(&topology, disks, &bytes_in_partitions(core).await?);
-    let planned = core.env.compute(0, move || topology.diversion(&blocking, &stored)).await;
-    let Some(change) = planned.map_err(|_| Refusal::Overloaded)? else { return Ok(false) };
+    let disks = usable_disks(core, &topology, &report);
+    let planned =
+        plan_with_sizes(core, topology, disks, move |topology, stored| topology.diversion(&blocking, stored));
+    let Some(change) = planned.await? else { return Ok(false) };
     let Change::Divert { partition, set, .. } = change else { return Ok(false) };
     core.change_topology(change).await?;
     match set {

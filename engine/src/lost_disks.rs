@@ -1,5 +1,5 @@
 //! Declares disks lost that have been gone for a long time. Other disks of their sets then take their places and get their
-//! chunks. When the lost ones return, or others were added or replaced, each disk gets its share again.
+//! chunks.
 //!
 //! What must hold:
 //! - A disk is not declared lost if no other disk can take its places, unless it is being removed and only has places of a former erasure code:
@@ -11,24 +11,18 @@
 //! - A disk that fails again soon after each return is declared lost, too: it counts as gone since the first time.
 
 use crate::core::Core;
-use crate::divert::Diverter;
 use crate::map::{DiskIndex, DiskState, MappedNode, NodeIndex, NodeMap, NodeState};
 use crate::message::Refusal;
 use crate::report::HealDelay;
 use crate::reserve::kept_free;
 use buckets_env::{DiskSpace, Instant};
 use buckets_ring::coding::Coding;
-use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
-use buckets_ring::topology::{
-    MemberState, Move, MovePhase, Partition, Place, TopologyDisk, TopologyJson, TopologySet,
-};
+use buckets_ring::topology::{MemberState, Move, MovePhase, Partition, Place, TopologyJson, TopologySet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How often disks are checked.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// If more than one node in three is gone, the network is probably the cause.
 const NODES_PER_MISSING: usize = 3;
 /// With a [`HealDelay`], disks may be gone for so many times as long.
@@ -36,54 +30,68 @@ const DELAY_FACTOR: u32 = 6;
 /// A disk counts as back once it has been there for this part of the time after which it is declared lost.
 const BACK_AFTER_PART: u32 = 10;
 
-/// `after`: how long a disk may be gone; `None`: only an operator declares disks lost.
-pub(crate) fn declare_lost_disks(core: &Rc<Core>, after: Option<Duration>) {
-    // Since when disks are gone, and when they were last seen to be.
-    let mut gone: BTreeMap<DiskIndex, (Instant, Instant)> = BTreeMap::new();
-    let back_after = after.unwrap_or_default() / BACK_AFTER_PART;
-    let mut nodes_up = BTreeSet::new();
-    let mut diverter = Diverter::default();
-    core.work_every("lost disks", after.map_or(CHECK_INTERVAL, |after| CHECK_INTERVAL.min(after)), async move |core| {
-        let now = core.env.now();
-        let up = core.map.nodes().filter(|(_, node)| node.state() == NodeState::Up);
-        let were_up = std::mem::replace(&mut nodes_up, up.map(|(node, _)| node).collect());
-        for (disk, _) in core.map.disks().filter(|(disk, _)| is_gone(&core.map, *disk)) {
-            gone.entry(disk).or_insert((now, now)).1 = now;
+/// Since when disks are gone.
+pub(crate) struct GoneDisks {
+    /// How long a disk may be gone; `None`: only an operator declares disks lost.
+    heal_after: Option<Duration>,
+    /// When each was first and last seen to be gone.
+    gone: BTreeMap<DiskIndex, (Instant, Instant)>,
+    observed_at: Instant,
+    nodes_up: BTreeSet<NodeIndex>,
+    /// Those that were up the time before: a node that was drained may have been stopped since.
+    nodes_up_before: BTreeSet<NodeIndex>,
+}
+
+impl GoneDisks {
+    pub(crate) fn new(heal_after: Option<Duration>) -> GoneDisks {
+        GoneDisks {
+            heal_after,
+            gone: BTreeMap::new(),
+            observed_at: Instant::default(),
+            nodes_up: BTreeSet::new(),
+            nodes_up_before: BTreeSet::new(),
         }
-        gone.retain(|_, (_, seen)| now.since(*seen) <= back_after);
-        if core.host.leader_term(GroupId::ROOT).is_none() {
-            return;
+    }
+
+    pub(crate) fn observe(&mut self, map: &NodeMap, now: Instant) {
+        let up = map.nodes().filter(|(_, node)| node.state() == NodeState::Up);
+        self.nodes_up_before = std::mem::replace(&mut self.nodes_up, up.map(|(node, _)| node).collect());
+        for (disk, _) in map.disks().filter(|(disk, _)| is_gone(map, *disk)) {
+            self.gone.entry(disk).or_insert((now, now)).1 = now;
         }
+        let back_after = self.heal_after.unwrap_or_default() / BACK_AFTER_PART;
+        self.gone.retain(|_, (_, seen)| now.since(*seen) <= back_after);
+        self.observed_at = now;
+    }
+
+    /// Declares those lost that have been gone for too long, and lets others take more places of those that are lost already.
+    pub(crate) async fn declare_lost(&mut self, core: &Rc<Core>) {
         let mut long = core.map.lost_disks();
         // One that is there, but not in use again yet, must not hold up the others.
         long.retain(|disk| !core.map.in_service(*disk));
-        if let Some(after) = after {
-            // A node that was drained may have been stopped since the last check.
-            note_drained(core, &(&were_up | &nodes_up)).await;
+        if let Some(after) = self.heal_after {
+            note_drained(core, &(&self.nodes_up_before | &self.nodes_up)).await;
             let delays = heal_delays(&core.map);
             let is_long = |(disk, (since, seen)): &(&DiskIndex, &(Instant, Instant))| {
                 let is_delayed = delays.contains_key(&core.map.disk(**disk).node);
-                *seen == now && now.since(*since) >= if is_delayed { after * DELAY_FACTOR } else { after }
+                *seen == self.observed_at
+                    && seen.since(*since) >= if is_delayed { after * DELAY_FACTOR } else { after }
             };
-            long.extend(gone.iter().filter(is_long).map(|(disk, _)| *disk));
+            long.extend(self.gone.iter().filter(is_long).map(|(disk, _)| *disk));
         }
         for disks in replaceable(&core.map.topology(), &long) {
             if core.attempted("declare disks lost", "", relieve(core, &disks).await) == Some(true) {
                 // If they return, their time begins again.
-                gone.retain(|disk, _| !disks.contains(disk));
+                self.gone.retain(|disk, _| !disks.contains(disk));
                 let names: Vec<String> = disks.iter().map(|disk| core.map.disk_name(*disk)).collect();
                 tracing::warn!(
                     disks = names.join(", "),
                     "disks were missing for too long and are declared lost: other disks take over their chunks as far as they have \
-                         space"
+                     space"
                 );
             }
         }
-        // Otherwise a partition that has returned from a full disk would move there again.
-        if !diverter.check(core).await {
-            level_sets(core).await;
-        }
-    });
+    }
 }
 
 /// Declares disks lost, and lets others take as many of their places as they have space for. False if nothing changes.
@@ -145,53 +153,6 @@ fn room(
     topology.sets.iter().filter(has_lost).flat_map(of_set).collect()
 }
 
-/// Gives each disk of a set its share after some were added, replaced, or have returned. Once, so that an operator can cancel these moves. While other
-/// data moves, only new sets get some: the disks that it moves to may be full.
-async fn level_sets(core: &Rc<Core>) {
-    let topology = core.map.topology();
-    let is_moving = topology.moves_under_way().next().is_some();
-    // Disks that are away would get data, too, and when a node returns, its disks are found one after the other.
-    let is_settled = |disk: &TopologyDisk| {
-        let state = core.map.disk(disk.number).state();
-        match (disk.state, disk.is_lost) {
-            (MemberState::Active, true) => !is_there(state),
-            (MemberState::Active, false) => state.is_in_service(),
-            _ => true,
-        }
-    };
-    let waiting = topology.waiting_disks();
-    let is_due = |set: &TopologySet| {
-        let is_uneven = set.is_uneven || set.disks.iter().any(|disk| waiting.contains(&disk.number));
-        set.state == MemberState::Active && is_uneven && set.disks.iter().all(is_settled)
-    };
-    let may_begin = |set: u16| !is_moving || topology.can_take_more(set);
-    for (set, _) in (0u16..).zip(&topology.sets).filter(|(set, of_set)| is_due(of_set) && may_begin(*set)) {
-        let change = Change::LevelSet { set };
-        if let Some(disk) = missing_for_return(&core.map, &change) {
-            tracing::debug!(set, disk, "disks cannot get their share while this one is out of service");
-            continue;
-        }
-        match core.change_topology(change).await {
-            Ok(_) => tracing::info!(
-                set,
-                "disks were added or have returned: data moves until each disk has its share"
-            ),
-            // The data of another set moves now, or there is no space for all that lost disks had.
-            Err(refusal) => tracing::debug!(%refusal, set, "disks cannot get their share yet"),
-        }
-    }
-}
-
-/// A disk that would get places back, and is not in service.
-pub(crate) fn missing_for_return(map: &NodeMap, change: &Change) -> Option<DiskIndex> {
-    let next = map.topology().after(change).ok()?;
-    let mut back = next.moves().filter(|(.., moving)| moving.since == next.generation && moving.goes_back);
-    back.find_map(|(partition, place, _)| {
-        let disk = next.partitions[usize::from(partition)].place(place)?.disk;
-        (!map.in_service(disk)).then_some(disk)
-    })
-}
-
 /// Records which of these nodes are drained, so that this is known while they are away. Their next start ends it.
 async fn note_drained(core: &Rc<Core>, nodes: &BTreeSet<NodeIndex>) {
     for node in nodes.iter().map(|node| core.map.node(*node)) {
@@ -213,7 +174,7 @@ fn is_gone(map: &NodeMap, disk: DiskIndex) -> bool {
     !is_there(disk.state()) && !disk.is_removed() && !disk.is_lost()
 }
 
-fn is_there(state: DiskState) -> bool {
+pub(crate) fn is_there(state: DiskState) -> bool {
     state.is_in_service() || state == DiskState::Starting
 }
 

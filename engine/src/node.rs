@@ -9,7 +9,6 @@ use crate::core::caches::{self, Caches};
 use crate::core::keys::Keys;
 use crate::core::workers::Next;
 use crate::core::{Core, CoreOptions, CoreParts};
-use crate::disk_sizes;
 use crate::disk_watch::{
     HangingDisks, Opening, close_unless_it_hangs, open_unless_it_hangs, own_disks, watch_disks,
 };
@@ -19,7 +18,6 @@ use crate::format::DiskSizes;
 use crate::heartbeat;
 use crate::key_service::KeyService;
 use crate::limits::Limits;
-use crate::lost_disks;
 use crate::map::{DiskIndex, DiskState, NodeMap};
 use crate::message::{Leadership, PartitionOp, Refusal, Request};
 use crate::object::store::Store;
@@ -27,7 +25,7 @@ use crate::old_copy;
 use crate::partition;
 use crate::peers::{Network, NetworkSetup, Nodes};
 use crate::reads;
-use crate::rebalance;
+use crate::reconciler;
 use crate::replica_placement;
 use crate::reserve;
 use crate::root;
@@ -282,12 +280,8 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     }
     watch_disks(core, hanging);
     replica_placement::apply_topology(core);
-    disk_sizes::record_sizes(core);
-    lost_disks::declare_lost_disks(core, options.heal_after);
+    reconciler::reconcile(core, options.heal_after, options.rebalance_every);
     reserve::keep_reserve(core);
-    if let Some(every) = options.rebalance_every {
-        rebalance::level_disks(core, every);
-    }
     usage_history::record_usage(core);
 }
 

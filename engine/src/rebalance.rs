@@ -10,14 +10,12 @@
 //!
 //! [`Throttle::rebalance`]: buckets_ring::topology::Throttle::rebalance
 
-use crate::api::{ObjectError, Usage};
+use crate::api::ObjectError;
 use crate::core::Core;
-use crate::core::workers::Next;
-use crate::map::{DiskState, NodeState};
-use crate::message::{PartitionOp, Refusal, Reply, USAGES_MAX};
-use buckets_env::{DiskSpace, Instant};
-use buckets_ring::id::{BucketId, GroupId};
-use buckets_ring::plan::{self, Change, DiskUse, PlaceMove, Rebalancing, Step, Stored};
+use crate::disk_use::{plan_with_sizes, usable_disks};
+use crate::map::NodeState;
+use buckets_env::Instant;
+use buckets_ring::plan::{self, Change, PlaceMove, Rebalancing, Step};
 use buckets_ring::topology::TopologyJson;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -27,42 +25,59 @@ use std::time::Duration;
 const REST: Duration = Duration::from_secs(7 * 86_400);
 /// Where nothing can be done about a difference, the next look is so many times later.
 const IDLE_INTERVALS: u32 = 6;
-/// How often it is checked whether the moves have ended.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after them, in which disks free the space.
 const SETTLE_PAUSE: Duration = Duration::from_secs(5);
 
-/// `every`: how often the leader of the root group compares the disks.
-pub(crate) fn level_disks(core: &Rc<Core>, every: Duration) {
-    let mut moved: BTreeMap<(u16, u8), Instant> = BTreeMap::new();
-    core.start_worker("rebalance", Next::After(every), async move |core| {
-        if core.host.leader_term(GroupId::ROOT).is_none() || !may_begin(core) {
-            return Next::After(every);
-        }
+/// Decides when the leader of the root group compares the disks.
+pub(crate) struct Rebalancer {
+    every: Duration,
+    state: State,
+    /// When places have last moved, by partition and place.
+    moved: BTreeMap<(u16, u8), Instant>,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Waiting { until: Instant },
+    Moving { since: Instant },
+}
+
+impl Rebalancer {
+    pub(crate) fn new(every: Duration, now: Instant) -> Rebalancer {
+        Rebalancer { every, state: State::Waiting { until: now.after(every) }, moved: BTreeMap::new() }
+    }
+
+    /// Begins moves if that is due. `leads`: whether this core leads the root group.
+    pub(crate) async fn check(&mut self, core: &Rc<Core>, leads: bool) {
         let now = core.env.now();
-        moved.retain(|_, at| now.since(*at) < REST);
-        let begun = match begin(core, &moved.keys().copied().collect()).await {
-            // Nothing may move now.
-            Err(ObjectError::Conflict(why)) => {
-                tracing::debug!(why, "disks are not levelled out now");
-                return Next::After(every);
+        let wait = |pause| State::Waiting { until: core.env.now().after(pause) };
+        self.state = match self.state {
+            State::Moving { since } if are_awaited(&core.map.topology(), now.since(since), self.every) => {
+                return;
             }
-            begun => begun,
+            State::Moving { .. } => wait(SETTLE_PAUSE),
+            State::Waiting { until } if now < until => return,
+            State::Waiting { .. } if !leads || !may_begin(core) => wait(self.every),
+            State::Waiting { .. } => match self.begin_moves(core, now).await {
+                Some(0) if !core.map.topology().is_rebalancing() => wait(self.every * IDLE_INTERVALS),
+                Some(_) => State::Moving { since: now },
+                None => wait(self.every),
+            },
         };
-        match core.attempted("rebalance disks", "", begun) {
-            Some(moves) if moves.is_empty() && !core.map.topology().is_rebalancing() => {
-                Next::After(every * IDLE_INTERVALS)
-            }
-            Some(moves) => {
-                moved.extend(moves.iter().map(|moved| ((moved.partition, moved.place), now)));
-                while are_awaited(&core.map.topology(), core.env.now().since(now), every) {
-                    core.env.sleep(CHECK_INTERVAL).await;
-                }
-                Next::After(SETTLE_PAUSE)
-            }
-            None => Next::After(every),
+    }
+
+    /// Returns their number; `None` if nothing may move now.
+    async fn begin_moves(&mut self, core: &Rc<Core>, now: Instant) -> Option<usize> {
+        self.moved.retain(|_, at| now.since(*at) < REST);
+        let begun = begin(core, &self.moved.keys().copied().collect()).await;
+        if let Err(ObjectError::Conflict(why)) = begun {
+            tracing::debug!(why, "disks are not levelled out now");
+            return None;
         }
-    });
+        let moves = core.attempted("rebalance disks", "", begun)?;
+        self.moved.extend(moves.iter().map(|moved| ((moved.partition, moved.place), now)));
+        Some(moves.len())
+    }
 }
 
 /// Whether other moves wait for the last ones, which have taken so long. If these lack space, they may never end without new disks, which wait for that.
@@ -107,22 +122,17 @@ pub(crate) async fn plan(
     if let Err(error) = topology.after(&Change::Rebalance(nothing)) {
         return refused(error.to_string());
     }
-    let report = core.deployment_report().await?;
-    let (mut disks, mut unknown) = (BTreeMap::new(), None);
-    for (.., disk) in topology.disks().filter(|(.., disk)| !disk.is_lost) {
-        match (core.map.disk(disk.number).state(), report.spaces.get(&disk.number)) {
-            (DiskState::InService, Some(space)) => drop(disks.insert(disk.number, used(core, *space))),
-            // Its set is left alone.
-            _ => unknown = Some(core.map.disk_name(disk.number)),
-        }
-    }
+    let disks = usable_disks(core, &topology, &core.deployment_report().await?);
+    // Its set is left alone.
+    let unknown = topology.disks().filter(|(.., disk)| !disk.is_lost && !disks.contains_key(&disk.number));
+    let unknown = unknown.last().map(|(.., disk)| core.map.disk_name(disk.number));
     let mut steps = Vec::new();
     if !topology.is_level(&disks) {
-        let stored = Stored::estimate(&topology, disks, &bytes_in_partitions(core).await?);
         let resting = resting.clone();
-        // With thousands of disks this takes longer than a core may be busy.
-        let planned = core.env.compute(0, move || topology.rebalance(&stored, &resting)).await;
-        steps = planned.map_err(|_| ObjectError::SlowDown)?;
+        steps = plan_with_sizes(core, topology, disks, move |topology, stored| {
+            topology.rebalance(stored, &resting)
+        })
+        .await?;
     }
     match unknown.filter(|_| steps.is_empty()) {
         Some(name) => refused(format!(
@@ -131,43 +141,6 @@ pub(crate) async fn plan(
         )),
         None => Ok((generation, steps)),
     }
-}
-
-/// How full a disk is with objects: what an empty one takes does not count.
-pub(crate) fn used(core: &Core, DiskSpace { free_bytes, total_bytes }: DiskSpace) -> DiskUse {
-    let total_bytes = total_bytes.saturating_sub(core.options.disk_sizes.overhead_bytes(total_bytes));
-    DiskUse { used_bytes: total_bytes.saturating_sub(free_bytes), total_bytes }
-}
-
-/// See [`bytes_in`], for each partition.
-pub(crate) async fn bytes_in_partitions(core: &Rc<Core>) -> Result<Vec<u64>, Refusal> {
-    let mut bytes = Vec::new();
-    for group in core.map.all_partitions() {
-        bytes.push(bytes_in(core, group).await?);
-    }
-    Ok(bytes)
-}
-
-/// The length of all bodies in a partition, also of those that are parts of uploads in progress.
-async fn bytes_in(core: &Rc<Core>, group: GroupId) -> Result<u64, Refusal> {
-    let (mut sum, mut after) = (0, None);
-    loop {
-        let Reply::Usages(page) = core.ask_group(group, PartitionOp::GetUsages { only: None, after }).await?
-        else {
-            return Err(ObjectError::Internal("unexpected reply to GetUsages".into()).into());
-        };
-        sum += length_of_bodies(&page);
-        after = page.last().map(|(bucket, _)| *bucket);
-        if page.len() < USAGES_MAX {
-            return Ok(sum);
-        }
-    }
-}
-
-/// Bodies in packs count in the buckets of their objects, so the packs do not count.
-fn length_of_bodies(usages: &[(BucketId, Usage)]) -> u64 {
-    let of_clients = usages.iter().filter(|(bucket, _)| *bucket != BucketId::PACKS);
-    of_clients.map(|(_, usage)| usage.bytes + usage.upload_bytes).sum()
 }
 
 #[cfg(test)]
@@ -193,12 +166,5 @@ mod tests {
         assert!(are_awaited(&moving, EVERY * 9, EVERY) && !are_awaited(&founded, Duration::ZERO, EVERY));
         let waiting = moving.after(&Change::AddDisks { set: 0, disks: vec![disk(3)] }).unwrap();
         assert!(are_awaited(&waiting, EVERY / 2, EVERY) && !are_awaited(&waiting, EVERY, EVERY));
-    }
-
-    #[test]
-    fn bodies_in_packs_count_once() {
-        let usage = |bytes, upload_bytes| Usage { bytes, upload_bytes, ..Usage::default() };
-        let usages = [(BucketId::PACKS, usage(900, 0)), (BucketId::from_random([1; 16]), usage(1000, 50))];
-        assert_eq!(length_of_bodies(&usages), 1050);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::store::Store;
 use crate::api::ObjectError;
-use crate::lost_disks::missing_for_return;
+use crate::level_sets::missing_for_return;
 use crate::map::{DiskIndex, MappedNode};
 use crate::rebalance;
 use crate::recovery;

@@ -168,8 +168,8 @@ pub struct WorkerError {
 }
 
 impl WorkerReport {
-    /// Adds the worker of the same name on another core.
-    fn add(&mut self, other: WorkerReport) {
+    /// Adds the worker of the same name on another core or node.
+    pub fn add(&mut self, other: WorkerReport) {
         self.is_busy |= other.is_busy;
         self.last_run_seconds = self.last_run_seconds.into_iter().chain(other.last_run_seconds).min();
         self.errors += other.errors;

@@ -201,6 +201,16 @@ impl AdminClient {
         self.ask("GET", ACTIVITY_PATH, &[], b"")
     }
 
+    /// The background workers of one node or of all.
+    pub fn workers(&self, node: Option<&str>) -> Result<buckets_admin_api::Workers, AdminClientError> {
+        self.ask(
+            "GET",
+            buckets_admin_api::WORKERS_PATH,
+            node.map(|node| (NODE_PARAMETER, node)).as_slice(),
+            b"",
+        )
+    }
+
     /// The requests of clients since a position that a filter wants.
     pub fn live_requests(&self, after: &str, filter: &TraceFilter) -> Result<LiveRequests, AdminClientError> {
         let filter = String::from_utf8(to_json(filter)).unwrap_or_default();

@@ -48,5 +48,6 @@ mod topology_change;
 pub mod torture;
 pub mod verdict;
 mod verification;
+mod workers;
 
 pub use buckets_s3::text_file;

@@ -74,6 +74,11 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
         "How long this background work has been failing; absent if it succeeds, or has been failing for less than a minute.",
         own.failing.iter().map(|(work, failing)| (format!("work=\"{}\"", escaped(work)), failing.seconds)),
     );
+    text.counters(
+        "buckets_worker_errors_total",
+        "Errors of a background worker. Some are normal while leaders change; `bucketsctl worker list` shows the last one.",
+        own.workers.iter().map(|(name, worker)| (format!("worker=\"{}\"", escaped(name)), worker.errors)),
+    );
     text.gauge("buckets_uptime_seconds", "Time since the start of this node.", status.uptime.as_secs());
     write_process(&mut text, status);
     text.gauge("buckets_groups_led", "Raft groups that this node leads.", own.leads.unwrap_or(0));

@@ -3,10 +3,10 @@
 use crate::last_answer::{Answer, Asker, LastAnswer};
 use crate::metrics::{certificate_expiry, metrics};
 use crate::server_info::{awaits_only_leaders, disk_usages, server_info};
-use crate::{attention, recode, stop_check, topology_change};
+use crate::{attention, recode, stop_check, topology_change, workers};
 use buckets_admin_api::{
     Activity, LatencyCount, NodeActivity, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
-    TopologyMoves, Verdict,
+    TopologyMoves, Verdict, Workers,
 };
 use buckets_engine::api::ObjectError;
 use buckets_engine::map::DiskState;
@@ -154,6 +154,26 @@ impl NodeAdmin for StoreAdmin {
             let verdict = if is_well { info.verdict } else { info.verdict.max(Verdict::Degraded) };
             let not_ready = self.ready().err();
             Ok(attention::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info }))
+        }
+        .boxed_local()
+    }
+
+    fn workers<'a>(
+        &'a self,
+        node: Option<&'a str>,
+        age_max: Duration,
+    ) -> LocalBoxFuture<'a, Result<Workers, ObjectError>> {
+        async move {
+            let answer = self.status(age_max).await?;
+            let nodes =
+                answer.content.nodes.iter().filter(|known| node.is_none_or(|name| name == known.name));
+            let nodes: Vec<_> = nodes.map(|node| (node.name.as_str(), node.report.as_ref())).collect();
+            match node {
+                Some(name) if nodes.is_empty() => Err(ObjectError::Conflict(format!(
+                    "there is no node `{name}`; `bucketsctl node list` shows the names"
+                ))),
+                _ => Ok(workers::of_nodes(nodes)),
+            }
         }
         .boxed_local()
     }

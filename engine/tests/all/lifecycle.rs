@@ -512,6 +512,15 @@ fn a_damaged_record_keeps_no_other_object_from_expiring() {
         let failing = store.status().await.unwrap().own.failing;
         assert_eq!(failing.keys().collect::<Vec<_>>(), ["apply lifecycle rules"]);
         assert!(failing["apply lifecycle rules"].error.contains("damaged"), "{failing:?}");
+        let workers = store.status().await.unwrap().own.workers;
+        let error = workers["lifecycle"].last_error.as_ref().unwrap();
+        assert!(error.text.starts_with("cannot apply lifecycle rules (partition"), "{error:?}");
+        assert!(error.text.contains("damaged") && error.seconds < 100, "{error:?}");
+        assert!(
+            workers["lifecycle"].errors > 1 && workers["usage"].last_run_seconds.is_some(),
+            "{workers:?}"
+        );
+        assert_eq!(workers["open reads"].last_error, None);
         // Clients can remove it, and write the key again.
         store.delete(BUCKET, &key(7), None, WriteCondition::Always).await.unwrap();
         assert_eq!(store.head(BUCKET, &key(7), None).await.map(drop), Err(ObjectError::NoSuchKey));

@@ -1,7 +1,7 @@
 //! What operators see and change of the node and its deployment. The front end only passes it on.
 
 use buckets_admin_api::{
-    Activity, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange, TopologyMoves,
+    Activity, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange, TopologyMoves, Workers,
 };
 use buckets_engine::api::ObjectError;
 use futures::future::LocalBoxFuture;
@@ -15,6 +15,12 @@ pub trait NodeAdmin {
     fn info(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<ServerInfo, ObjectError>>;
     /// What clients ask all nodes for; `age_max` as above.
     fn activity(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<Activity, ObjectError>>;
+    /// The background workers of one node or of all; `age_max` as above. Errors: `Conflict` where there is no such node.
+    fn workers<'a>(
+        &'a self,
+        node: Option<&'a str>,
+        age_max: Duration,
+    ) -> LocalBoxFuture<'a, Result<Workers, ObjectError>>;
     /// Makes the node of this name lead nothing, so that it can be stopped; or (false) lead again what it should. Errors:
     /// `Conflict` where there is no such node.
     fn drain<'a>(&'a self, node: &'a str, draining: bool) -> LocalBoxFuture<'a, Result<(), ObjectError>>;

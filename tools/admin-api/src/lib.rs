@@ -51,6 +51,7 @@ mod measurements;
 mod placements;
 mod requests;
 mod verify;
+mod workers;
 
 pub use advice::{Concern, DrainState, FailingWork, Severity, StopCheck};
 pub use batch::{
@@ -78,6 +79,7 @@ pub use verify::{
     BadObject, ChunkId, ListedChunks, ListedDisk, PlacedPart, VERIFIED_GROUPS_MAX, VERIFY_PATH,
     VerifiedRecords, VerifyPlan, VerifyPosition, VerifyRequest, VersionSums, WrongUsage,
 };
+pub use workers::{WORKERS_PATH, Worker, WorkerError, WorkerState, Workers};
 
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::{FailureDomain, NodeLabels, Throttle};

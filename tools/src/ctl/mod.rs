@@ -45,6 +45,7 @@ mod verify;
 mod version;
 mod watch;
 mod why;
+mod worker;
 
 use crate::escape::{self, tell};
 use crate::format::FormatDisksError;
@@ -123,6 +124,9 @@ enum Command {
     /// Show, pause, limit and cancel work in the background
     #[command(subcommand)]
     Job(job::JobCommand),
+    /// Show what the nodes do by themselves, and what has failed
+    #[command(subcommand)]
+    Worker(worker::WorkerCommand),
     /// Move data from fuller disks to emptier ones, now or at night
     #[command(subcommand)]
     Rebalance(rebalance::RebalanceCommand),
@@ -311,6 +315,7 @@ impl Cli {
             Command::Disk(command) => disk::run(command, out),
             Command::Set(command) => set::run(command, out),
             Command::Job(command) => job::run(command, out),
+            Command::Worker(command) => worker::run(command, out),
             Command::Rebalance(command) => rebalance::run(command, out),
             Command::Scrub(command) => scrub::run(command, out),
             Command::Upgrade(args) => upgrade::run(args, out),

@@ -17,7 +17,19 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ),
     (
         "Disks and nodes",
-        &["disk", "node", "set", "job", "rebalance", "scrub", "upgrade", "recover", "master-key", "secret"],
+        &[
+            "disk",
+            "node",
+            "set",
+            "job",
+            "worker",
+            "rebalance",
+            "scrub",
+            "upgrade",
+            "recover",
+            "master-key",
+            "secret",
+        ],
     ),
     ("Set up", &["local", "topology", "format", "tls", "completions"]),
 ];

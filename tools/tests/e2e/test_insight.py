@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from bodies import KIB, MIB, body
-from bucketsd import BINARIES, clean_environment
+from bucketsd import BINARIES, clean_environment, wait_until
 from deployment import Deployment
 from wire import Wire
 
@@ -49,6 +49,21 @@ def delay(server, disks):
     new.rename(server.deployment.directory / "faults.json")
     while server.log().count("injected disk faults have changed") == before:
         time.sleep(0.02)
+
+
+def test_workers_are_listed_with_their_last_run(node):
+    def workers(*arguments):
+        listed = json.loads(node.control("worker", "list", "--json", *arguments).stdout)
+        assert listed["unreported"] == []
+        return {worker["name"]: worker for worker in listed["workers"]}
+
+    wait_until(lambda: workers()["garbage"]["lastRunSeconds"] == 0, 30, workers)
+    assert {"repair", "reconciler", "lifecycle", "access logs", "batch jobs"} <= workers().keys()
+    assert workers("--node", node.info()["nodes"][0]["name"]).keys() == workers().keys()
+    assert re.search(r"^old uploads +idle +not yet +0 +-$", node.control("worker", "list").stdout, re.M)
+    unknown = node.control("worker", "list", "--node", "nowhere:1")
+    assert unknown.returncode == 1 and "there is no node `nowhere:1`" in unknown.stderr
+    assert 'worker="garbage"' in node.metrics()["buckets_worker_errors_total"]
 
 
 def test_those_who_ask_often_share_an_answer(node):

@@ -30,7 +30,7 @@ use buckets_admin_api::{
     NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH, PRESIGN_PATH, PROFILE_PATH, RENEW_SECRETS_PATH,
     REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH, SCRUB_PATH, SECONDS_PARAMETER, SLOW_REQUESTS_PATH,
     TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest,
-    WARNINGS_PATH,
+    WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
@@ -151,6 +151,10 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             check(Action::ServerInfo)?;
             to_json(&call.node_admin.activity(age_max(call)).await?)
         }
+        (Method::Get, WORKERS_PATH) => {
+            check(Action::ServerInfo)?;
+            to_json(&call.node_admin.workers(call.query(NODE_PARAMETER), age_max(call)).await?)
+        }
         (Method::Get, REQUESTS_PATH) => {
             check(Action::ServerTrace)?;
             to_json(&requests::live_requests(call).await?)
@@ -230,6 +234,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             _,
             INFO_PATH
             | ACTIVITY_PATH
+            | WORKERS_PATH
             | REQUESTS_PATH
             | SLOW_REQUESTS_PATH
             | WARNINGS_PATH

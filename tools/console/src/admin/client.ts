@@ -20,6 +20,7 @@ import type {
   TopologyMoves,
   TraceFilter,
   UsageSample,
+  Workers,
 } from "./types";
 
 const ADMIN_PATH = "/buckets/admin/v1/";
@@ -42,6 +43,7 @@ export const getInfo = (isNew: boolean) =>
   call<ServerInfo>("info", { query: { maxAgeMs: isNew ? undefined : SHARED_MS } });
 
 export const getActivity = () => call<Activity>("activity", { query: { maxAgeMs: SHARED_MS } });
+export const getWorkers = () => call<Workers>("workers", { query: { maxAgeMs: SHARED_MS } });
 /** Of all buckets, which may be thousands. */
 export const getAllUsage = () => call<BucketUsage[]>("buckets");
 

@@ -668,3 +668,24 @@ export interface LatencyInfo {
   writeMicros: number | null;
   flushMicros: number | null;
 }
+
+export interface Workers {
+  workers: Worker[];
+  unreported: string[];
+}
+
+export interface Worker {
+  name: string;
+  state: WorkerState;
+  lastRunSeconds: number | null;
+  errors: number;
+  lastError: WorkerError | null;
+}
+
+export type WorkerState = "busy" | "idle";
+
+export interface WorkerError {
+  node: string;
+  seconds: number;
+  text: string;
+}

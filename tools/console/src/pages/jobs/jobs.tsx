@@ -31,6 +31,7 @@ import { Moves, type PlannedChange, TopologyDialog } from "../../ui/topology_dia
 import { useDraft } from "../../ui/use_draft";
 import { BatchSection } from "./batch_jobs";
 import { ScrubSection } from "./scrubs";
+import { WorkerSection } from "./workers";
 
 export default function Jobs() {
   const info = useInfo();
@@ -59,6 +60,7 @@ export default function Jobs() {
           <ThrottleSection throttle={info.data.throttle} />
         </Allowed>
       )}
+      {info.data && <WorkerSection />}
     </Page>
   );
 }

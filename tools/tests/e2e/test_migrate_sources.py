@@ -13,7 +13,7 @@ import pytest
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, Bucketsd, run
 from other_stores import run_minio, run_seaweedfs
-from programs import Service
+from programs import Service, program
 from test_migrate import command, migrate, upload_in_parts
 
 
@@ -49,7 +49,7 @@ def destination(hook):
 
 @pytest.fixture(scope="module")
 def seaweedfs(tmp_path_factory):
-    with run_seaweedfs(tmp_path_factory.mktemp("weed")) as url:
+    with run_seaweedfs(program("weed"), tmp_path_factory.mktemp("weed")) as (url, _):
         yield url
 
 
@@ -200,7 +200,7 @@ def minio(tmp_path_factory, hook):
     settings = {"MINIO_SITE_REGION": "eu-west-1"}
     for name in ("orders", "logs"):
         settings |= {f"MINIO_NOTIFY_WEBHOOK_ENABLE_{name}": "on", f"MINIO_NOTIFY_WEBHOOK_ENDPOINT_{name}": hook}
-    with run_minio(tmp_path_factory.mktemp("minio"), **settings) as url:
+    with run_minio(program("minio"), tmp_path_factory.mktemp("minio"), **settings) as (url, _):
         keys = {"aws_access_key_id": ACCESS_KEY, "aws_secret_access_key": SECRET_KEY}
         yield url, lambda service: boto3.client(service, endpoint_url=url, region_name="eu-west-1", **keys)
 

@@ -9,13 +9,14 @@ import pytest
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, Bucketsd, wait_until
 from other_stores import run_minio
+from programs import program
 from test_replication import BUCKET, rules, statuses, wait_until_copied
 from wire import Wire
 
 
 @pytest.fixture(scope="module")
 def sides(tmp_path_factory):
-    with run_minio(tmp_path_factory.mktemp("minio")) as url, Bucketsd() as node:
+    with run_minio(program("minio"), tmp_path_factory.mktemp("minio")) as (url, _), Bucketsd() as node:
         keys = f"{ACCESS_KEY}:{urllib.parse.quote(SECRET_KEY, safe='')}"
         node.configure(f'[replication.targets]\nother = "{url.replace("//", f"//{keys}@")}/{BUCKET}"\n').format().start()
         source, target = node.client(request_checksum_calculation="when_required"), node.client(endpoint=url)

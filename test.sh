@@ -142,15 +142,15 @@ install_kafka() {
 }
 
 # Helm, Docker Compose, actionlint and mdBook check the deployment files and the documentation, MinIO and SeaweedFS have objects to migrate, and Vault keeps
-# keys. Debian has none of them, or old ones.
+# keys. Garage is in the comparison of servers. Debian has none of them, or old ones.
 install_from_conda_forge() {
-    if [ -x "$target/conda-forge/bin/weed" ] && [ -x "$target/conda-forge/bin/actionlint" ]; then return 0; fi
+    if [ -x "$target/conda-forge/bin/garage" ] && [ -x "$target/conda-forge/bin/actionlint" ]; then return 0; fi
     if command -v micromamba >/dev/null 2>&1 &&
         micromamba create --quiet --yes --root-prefix "$target/micromamba" --prefix "$target/conda-forge" --override-channels \
-            --channel conda-forge kubernetes-helm docker-compose actionlint mdbook minio-server minio-client seaweedfs vault; then
+            --channel conda-forge kubernetes-helm docker-compose actionlint mdbook minio-server minio-client seaweedfs garage vault; then
         rm -rf "$target/micromamba"
     else
-        say "micromamba cannot install Helm, Docker Compose, actionlint, mdBook, MinIO, SeaweedFS and Vault: their tests are left out"
+        say "micromamba cannot install Helm, Docker Compose, actionlint, mdBook, MinIO, SeaweedFS, Garage and Vault: their tests are left out"
     fi
 }
 

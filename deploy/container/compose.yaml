@@ -9,8 +9,8 @@
 # All of it is on one machine: this is for trying it out and for tests. In production each node is a machine of its own, and each volume a disk of its own:
 # replace the named volumes by bind mounts (/mnt/disk1:/disks/disk1, owned by user 9000).
 #
-# tools/tests/e2e/test_image.py runs the nodes of this file with Docker Compose and Podman. HAProxy was tried by hand; the images of
-# Prometheus and Grafana were not.
+# tools/tests/e2e/test_image.py runs the nodes of this file with Docker Compose and Podman. test_deploy.py runs HAProxy with
+# deploy/haproxy.cfg, but outside of a container. The images of HAProxy, Prometheus and Grafana are not tested.
 
 name: buckets
 

@@ -26,11 +26,11 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditSection {
-    /// Required with `file` or `webhook`.
+    /// `off`, `changes` (all except reads) or `all`; required with `file` or `webhook`. Example: `"changes"`.
     pub log: Option<AuditedRequests>,
-    /// The file, to which lines are appended.
+    /// The file to which lines are appended. Example: `"/var/log/buckets/audit.log"`.
     pub file: Option<PathBuf>,
-    /// The URL that gets the lines instead of a file.
+    /// The URL that gets the lines instead of a file. Example: `"https://logs.example.com/buckets"`.
     pub webhook: Option<String>,
 }
 

@@ -38,10 +38,11 @@ impl fmt::Debug for Credentials {
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CredentialsSection {
-    /// The root access key, together with `secret_key`.
+    /// 3 to 128 letters, digits, `-`, `_` or `.`. Example: `"..."`.
     pub access_key: Option<String>,
+    /// 8 to 128 printable ASCII characters without spaces. Example: `"..."`.
     pub secret_key: Option<String>,
-    /// The file that contains both instead; created at the first start.
+    /// The file that contains both instead; created at the first start. Example: `"credentials.toml"`.
     pub file: Option<PathBuf>,
 }
 

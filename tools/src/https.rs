@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CertificateFiles {
-    /// PEM file of a certificate, followed by its intermediate certificates.
+    /// As `--https-certificate`. Example: `"fullchain.pem"`.
     pub certificate: PathBuf,
-    /// PEM file of its private key.
+    /// As `--https-key`. Example: `"privkey.pem"`.
     pub key: PathBuf,
 }
 

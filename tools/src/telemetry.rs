@@ -18,9 +18,9 @@ const ONE_IN_DEFAULT: u32 = 100;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TelemetrySection {
-    /// The URL for traces, such as `http://collector:4318/v1/traces`.
+    /// The collector's URL for OTLP over HTTP. Example: `"http://collector:4318/v1/traces"`.
     pub traces: String,
-    /// One in so many requests is traced.
+    /// One in so many requests is traced. For a signed request with a `traceparent` header, its client decides. Default: `100`.
     pub one_in: Option<u32>,
 }
 

@@ -15,10 +15,11 @@ const MODE_OTHERS: u32 = 0o007;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsSection {
-    /// Certificates of the CA that signed the certificates of all nodes.
+    /// As `--tls-ca`. Example: `"ca.pem"`.
     pub ca: Option<PathBuf>,
-    /// This node's certificate, followed by its intermediate certificates.
+    /// As `--tls-certificate`. Example: `"node1.pem"`.
     pub certificate: Option<PathBuf>,
+    /// As `--tls-key`. Example: `"node1.key"`.
     pub key: Option<PathBuf>,
 }
 

@@ -30,12 +30,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct EventsSection {
+    /// If 100,000 events of a partition wait for a target: `refuse` writes, or `drop` new events. Default: `"refuse"`.
     pub when_full: WhenFull,
     /// URLs of webhooks and message brokers by the names that notification rules use.
+    /// Example: `{ orders = "https://orders.example.com/hook" }`.
     pub targets: BTreeMap<String, String>,
-    /// For the `Authorization` header of webhooks, by their names.
+    /// For the `Authorization` header of webhooks, by their names. Example: `{ orders = "..." }`.
     pub tokens: BTreeMap<String, String>,
-    /// The targets that buckets of other accounts than the default one may use, too.
+    /// The targets that buckets of other accounts than the default one may use, too. Example: `["orders"]`.
     pub shared: BTreeSet<String>,
 }
 

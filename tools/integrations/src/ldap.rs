@@ -28,32 +28,32 @@ const GROUPS_PER_SEARCH: usize = 50;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LdapSection {
-    /// `ldaps://HOST[:PORT]`, or `ldap://` with `start_tls` or on a network where nobody else listens.
+    /// `ldaps://`, or `ldap://` with `start_tls` or on a network where nobody else listens. Example: `"ldaps://ldap.example.com"`.
     pub url: String,
-    /// Whether a connection to `ldap://` changes to TLS before anything else is sent.
+    /// Whether a connection to `ldap://` changes to TLS before anything else is sent. Default: `false`.
     #[serde(default)]
     pub start_tls: bool,
-    /// CAs to trust besides those of the machine.
+    /// CAs to trust besides those of the machine. Example: `"ldap-ca.pem"`.
     pub ca_file: Option<PathBuf>,
-    /// Who looks up users and groups. Left out: anybody may.
+    /// Who looks up users and groups; without it, lookups are anonymous. Example: `"cn=buckets,dc=example,dc=com"`.
     pub bind_dn: Option<String>,
-    /// The file with their password.
+    /// Required with `bind_dn`. Example: `"ldap.password"`.
     pub bind_password_file: Option<PathBuf>,
-    /// Where users are.
+    /// Where users are. Example: `"ou=people,dc=example,dc=com"`.
     pub users: String,
-    /// The attribute with the name that they sign in with.
+    /// The attribute with the sign-in name; `sAMAccountName` in Active Directory. Default: `"uid"`.
     #[serde(default = "user_name_default")]
     pub user_name: String,
-    /// Finds a user, instead of `(USER_NAME=%s)`. `%s` is the name that they sign in with.
+    /// Finds a user, instead of `user_name`. `%s` is the sign-in name. Example: `"(mail=%s)"`.
     pub user_filter: Option<String>,
-    /// Where groups are. Their `cn` is the name of a group of this deployment.
+    /// Where groups are. Their `cn` is the name of a group of this deployment. Example: `"ou=groups,dc=example,dc=com"`.
     pub groups: String,
-    /// The attribute with the DNs of their members, or `memberUid`, which has their names.
+    /// The attribute with the DNs of their members, or `memberUid`, which has their names. Default: `"member"`.
     #[serde(default = "group_member_default")]
     pub group_member: String,
-    /// Finds the groups of a user, instead of `group_member`. `%d` is their DN, and `%s` their name.
+    /// Finds the groups of a user, instead of `group_member`. `%d` is their DN, and `%s` their name. Example: `"(uniqueMember=%d)"`.
     pub group_filter: Option<String>,
-    /// Whether the members of a group also belong to the groups of which it is a member.
+    /// Whether the groups of a user's groups count, too. Default: `false`.
     #[serde(default)]
     pub nested_groups: bool,
 }

@@ -31,34 +31,34 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OpenIdSection {
-    /// What the console calls the provider. Each has another name; one may have none.
+    /// What the console calls the provider. Each has another name; one may have none. Example: `"Example Ltd"`.
     #[serde(default)]
     pub name: String,
-    /// The provider's URL, as in its tokens.
+    /// The provider's URL, as in its tokens. Example: `"https://id.example.com/realms/main"`.
     pub issuer: String,
-    /// Whom tokens must be for: the id of a client, usually.
+    /// Whom tokens must be for: usually the ID of a client. Example: `"buckets"`.
     pub audience: String,
-    /// The claim with the names of policies; empty: none.
+    /// The claim with the names of policies; empty: none. Default: `"policy"`.
     #[serde(default = "policy_claim_default")]
     pub policy_claim: String,
-    /// The claim with the names of groups; empty: none.
+    /// The claim with the names of groups; empty: none. Default: `"groups"`.
     #[serde(default = "group_claim_default")]
     pub group_claim: String,
-    /// What the console asks the provider for, separated by spaces.
+    /// What the console asks for, separated by spaces. Some providers send groups only with another scope. Default: `"openid"`.
     #[serde(default = "scopes_default")]
     pub scopes: String,
-    /// The file with the client's secret, if the provider wants one from the console.
+    /// The client's secret, if the provider wants one from the console. Example: `"openid.secret"`.
     pub client_secret_file: Option<PathBuf>,
-    /// Whether the console offers to sign in with it. Some providers, such as Kubernetes, give tokens only to programs.
+    /// Whether the console offers this provider. Default: `true`.
     #[serde(default = "console_default")]
     pub console: bool,
-    /// Where the discovery document is, if nodes cannot read it below `issuer`.
+    /// Where the discovery document is, if nodes cannot read it below `issuer`. Example: `"https://..."`.
     pub discovery_url: Option<String>,
-    /// Where the keys are, if nodes cannot read them where that document says.
+    /// Where the keys are, if nodes cannot read them where that document says. Example: `"https://..."`.
     pub keys_url: Option<String>,
-    /// CAs to trust besides those of the machine.
+    /// CAs to trust besides those of the machine. Example: `"openid-ca.pem"`.
     pub ca_file: Option<PathBuf>,
-    /// The file with a bearer token, if the provider shows both only to those who have one.
+    /// A bearer token, if the provider shows the document and the keys only with one. Example: `"openid.token"`.
     pub token_file: Option<PathBuf>,
 }
 

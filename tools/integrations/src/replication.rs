@@ -30,6 +30,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 10;
 #[serde(deny_unknown_fields, default)]
 pub struct ReplicationSection {
     /// URLs of buckets, with their keys, by the names that replication rules use.
+    /// Example: `{ backup = "https://ACCESS_KEY:SECRET_KEY@backup.example.com/photos" }`.
     pub targets: BTreeMap<String, String>,
 }
 

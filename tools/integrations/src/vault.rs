@@ -35,15 +35,17 @@ const PROBE_KEY: &str = "buckets-probe";
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KmsSection {
+    /// The URL of HashiCorp Vault or OpenBao. Example: `"https://vault.example.com:8200"`.
     pub vault: String,
-    /// The path at which its Transit engine is mounted.
+    /// The path of its Transit engine. Default: `"transit"`.
     #[serde(default = "mount_default")]
     pub mount: String,
-    /// CAs to trust besides those of the machine.
+    /// CAs to trust besides those of the machine. Example: `"vault-ca.pem"`.
     pub ca_file: Option<PathBuf>,
-    /// The file with a token. It is read for each request, so it may be replaced.
+    /// The file with a token. It is read for each request, so it may be replaced. Example: `"vault.token"`.
     pub token_file: Option<PathBuf>,
     pub approle: Option<AppRoleSection>,
+    /// With the Helm chart, also set `serviceAccountName`.
     pub kubernetes: Option<KubernetesSection>,
 }
 

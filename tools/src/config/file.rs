@@ -1,4 +1,6 @@
 //! The configuration file, `node.toml`.
+//!
+//! `tools/reference.py` writes the settings in docs/configuration.md from the comments of these fields, and says which form they need.
 
 use super::disks::DiskSettings;
 use super::error::ConfigError;
@@ -32,65 +34,76 @@ pub enum LogFormat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ConfigFile {
-    /// Address and port for S3 clients.
+    /// As `--listen`. Example: `":9000"`.
     pub listen: Option<String>,
-    /// Address and port for S3 clients that use HTTPS.
+    /// As `--https-listen`. Example: `":9443"`.
     pub https_listen: Option<String>,
-    /// `[[https]]`: the certificates for HTTPS.
+    /// One section for each certificate for HTTPS: see docs/tls.md.
     pub https: Vec<CertificateFiles>,
-    /// Address and port for `/metrics` only.
+    /// As `--metrics-listen`. Example: `":9001"`.
     pub metrics_listen: Option<String>,
+    /// As `--cores`. Example: `4`.
     pub cores: Option<usize>,
-    /// The I/O back end.
+    /// As `--io`. Example: `"auto"`.
     pub io: Option<IoSetting>,
-    /// Directories of the disks, as patterns.
+    /// As `--disks`. Example: `["/mnt/disk{1...4}"]`.
     pub disks: Vec<String>,
     /// The file that names `disks`; `None` if flags do.
     #[serde(skip)]
     pub disks_named_in: Option<PathBuf>,
-    /// The cluster file, instead of `disks`.
+    /// As `--cluster`. Example: `"cluster.toml"`.
     pub cluster: Option<PathBuf>,
-    /// Which node of the cluster file this is.
+    /// As `--node`. Example: `"node1:9100"`.
     pub node: Option<String>,
-    /// Serve S3 without disks, and without being a node of the cluster file.
+    /// As `--gateway`.
     pub gateway: bool,
-    /// Memory for the caches of all cores together.
+    /// As `--cache`. Example: `"1GiB"`.
     pub cache_bytes: Option<ByteSize>,
-    /// Region that signatures must name; any if it is not set.
+    /// As `--region`. Example: `"us-east-1"`.
     pub region: Option<String>,
-    /// Domains whose subdomains are buckets.
+    /// As `--domains`. Example: `["s3.example.com"]`.
     pub domains: Vec<String>,
+    /// Whether the node serves the web console. Default: `true`.
     pub console: Option<bool>,
-    /// Address that serves the web console, so that `listen` does not.
+    /// Serves the web console only at this address, over HTTPS if `https_listen` is set. Example: `"10.0.0.5:9002"`.
     pub console_listen: Option<String>,
-    /// Whether requests may have the older signature version 2 in a header.
+    /// Accepts signature version 2 of old tools, which uses HMAC-SHA1 and does not cover the body. Default: `true`.
     pub signature_v2: Option<bool>,
-    /// Whether requests may have bearer tokens or simple HMACs.
+    /// Accepts bearer tokens and simple HMACs, for programs without an S3 client. Default: `false`.
     pub simple_signatures: bool,
-    /// Whether new buckets have access control lists if the client does not choose.
+    /// Gives new buckets access control lists if the client does not choose. Default: `false`.
     pub access_control_lists: bool,
-    /// Addresses of proxies whose headers name the client.
+    /// Load balancers whose headers name the client. Example: `["10.0.0.5", "10.0.1.0/24"]`.
     pub trusted_proxies: Vec<String>,
-    /// File with the master keys for server-side encryption.
+    /// As `--master-keys`. Example: `"master.keys"`.
     pub master_keys: Option<PathBuf>,
-    /// Command that prints the master keys.
+    /// As `--master-keys-command`. Example: `"..."`.
     pub master_keys_command: Option<String>,
-    /// Whether clients may send encryption keys over plain HTTP.
+    /// As `--sse-c-over-http`.
     pub sse_c_over_http: bool,
-    /// Whose behaviour the node has where AWS and MinIO differ.
+    /// As `--compatibility`.
     pub compatibility: Option<Compatibility>,
+    /// The log goes to stderr. While nobody reads it, lines are left out.
     pub log: LogSection,
+    /// Who did what: see "Audit log" in docs/monitoring.md.
     pub audit: AuditSection,
+    /// Notifications of buckets: see docs/notifications.md.
     pub events: EventsSection,
     pub replication: ReplicationSection,
+    /// Traces for OpenTelemetry.
     pub telemetry: Option<TelemetrySection>,
+    /// Buckets as websites: see docs/websites.md.
     pub websites: Option<WebsitesSection>,
-    /// `[openid]`, or several times `[[openid]]`
+    /// Sign-in with OpenID Connect: see docs/sso.md. For a single provider, `[openid]` works, too.
     #[serde(deserialize_with = "toml_file::one_or_more")]
     pub openid: Vec<OpenIdSection>,
+    /// Keys for SSE-KMS: see docs/encryption.md. Nodes sign in with one of `token_file`, `approle` and `kubernetes`.
     pub kms: Option<KmsSection>,
+    /// Sign-in with an LDAP directory: see docs/sso.md.
     pub ldap: Option<LdapSection>,
+    /// Root's keys, or the file that has them.
     pub credentials: CredentialsSection,
+    /// For connections between nodes.
     pub tls: TlsSection,
     pub limits: LimitsSection,
 }
@@ -98,18 +111,18 @@ pub struct ConfigFile {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogSection {
-    /// `human` or `json`.
+    /// As `--log-format`.
     pub format: Option<LogFormat>,
-    /// A level or a filter.
+    /// As `--log-level`.
     pub level: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WebsitesSection {
-    /// Address and port for browsers.
+    /// Address and port for browsers. Example: `":9080"`.
     pub listen: String,
-    /// Domains whose subdomains are the websites of buckets.
+    /// Domains whose subdomains are the websites of buckets. Example: `["web.example.com"]`.
     #[serde(default)]
     pub domains: Vec<String>,
 }
@@ -118,29 +131,31 @@ pub struct WebsitesSection {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsSection {
-    /// Client connections per core. With more, the one that has gone longest without a signed request is closed.
+    /// Beyond this, the connection that has gone longest without a signed request is closed. A low `LimitNOFILE` lowers it.
+    /// Default: `8192`.
     pub connections_per_core_max: Option<u32>,
-    /// Requests in progress per core; further ones get 503 `SlowDown`.
+    /// Requests in progress; further ones get 503 `SlowDown`. Default: `1024`.
     pub requests_per_core_max: Option<u32>,
     /// Has no effect. Older files may have it.
     pub body_bytes_per_core_max: Option<ByteSize>,
-    /// The part of a core that busy callers keep while quiet ones have priority.
+    /// The part of a core that busy callers keep: see "Fair shares" in docs/quotas.md. Default: `10`.
     pub busy_caller_percent_min: Option<u32>,
-    /// Longest body that is stored beside its manifest instead of in chunks.
+    /// Objects up to this size, at most 1 MiB, are stored with their metadata. A lower value saves disk writes, but costs CPU time.
+    /// Default: `"8KiB"`.
     pub inline_bytes_max: Option<ByteSize>,
-    /// Seconds that requests in progress may take to finish after SIGTERM.
+    /// How long open requests may take after SIGTERM; less than `TimeoutStopSec` of the systemd unit. Default: `300`.
     pub shutdown_seconds_max: Option<u32>,
-    /// Age at which incomplete multipart uploads are removed.
+    /// As `--upload-age-max`. Neither a wrong clock nor a week without power removes uploads.
     pub upload_age_max: Option<AgeLimit>,
-    /// How long a disk may be missing before its data is rebuilt on other disks.
+    /// As `--heal-after`.
     pub heal_after: Option<AgeLimit>,
-    /// Age at which small bodies move from their manifests to erasure-coded packs.
+    /// As `--pack-after`.
     pub pack_after: Option<AgeLimit>,
-    /// In which time all data of a disk is verified.
+    /// As `--scrub-every`.
     pub scrub_every: Option<AgeLimit>,
-    /// How many bytes of a disk are verified per second at most.
+    /// As `--scrub-rate-max`.
     pub scrub_rate_max: Option<ByteSize>,
-    /// How often the logs of buckets are written.
+    /// How often the access logs of buckets are written. Default: `"5min"`.
     pub access_log_every: Option<AgeLimit>,
 }
 

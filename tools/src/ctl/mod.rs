@@ -221,7 +221,7 @@ enum CtlError {
     #[error(transparent)]
     Cluster(#[from] crate::cluster::ClusterError),
     #[error(
-        "the deployment has nodes already, and a cluster file; to add another one, see \"Growing and shrinking\" in docs/configuration.md"
+        "the deployment has nodes already, and a cluster file; to add another one, see \"Add nodes\" in docs/scaling.md"
     )]
     HasNodes,
     #[error(

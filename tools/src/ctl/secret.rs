@@ -7,7 +7,7 @@ use crate::verdict::Exit;
 pub(super) enum SecretCommand {
     /// Re-encrypt the stored secret keys of users with the current secret of the cluster file
     ///
-    /// Run it when all nodes use the new secret, before you remove the old one: see "Replacing the secret" in docs/configuration.md.
+    /// Run it when all nodes use the new secret, before you remove the old one: see "Replace the secret" in docs/credentials.md.
     Renew(ServerArgs),
 }
 

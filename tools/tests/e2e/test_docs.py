@@ -2,13 +2,14 @@
 
 import functools
 import re
+import runpy
 import shlex
 import subprocess
 
 import pytest
 import yaml
 
-from bucketsd import REPOSITORY, run
+from bucketsd import BINARIES, REPOSITORY, run
 from programs import program
 
 FILES = subprocess.run(["git", "ls-files"], cwd=REPOSITORY, capture_output=True, text=True, check=True).stdout.splitlines()
@@ -51,8 +52,30 @@ def test_headings_that_messages_name_exist():
     for file in FILES:
         if file.startswith(("deploy/", "docs/", "s3-frontend/src/", "tools/src/")) and file.endswith((".md", ".rs", ".toml", ".yml")):
             text = re.sub(r"\\\n *", "", text_of(file))
-            for heading, page in re.findall(r'"([^"\\]+)\\?" in (?:docs/)?(\w+\.md)', text):
+            for heading, page in re.findall(r'"([^"\\]+)\\?" in (?:docs/)?([\w-]+\.md)', text):
                 assert heading.lower().replace(" ", "-") in anchors(f"docs/{page}"), f"{file} names {heading!r} in {page}"
+
+
+def test_headings_that_released_versions_name_exist():
+    named = {
+        "docs/configuration.md": {
+            "encryption-of-objects",
+            "growing-and-shrinking",
+            "replacing-the-deployment-key",
+            "replacing-the-secret",
+            "tls-between-nodes",
+        },
+        "docs/runbooks.md": {"add-disks-or-nodes"},
+    }
+    for page, headings in named.items():
+        assert headings <= anchors(page), page
+
+
+def test_the_reference_of_commands_and_settings_is_up_to_date():
+    pages = runpy.run_path(str(REPOSITORY / "tools/reference.py"))["pages"](BINARIES)
+    assert len(pages) == 2
+    for page, text in pages.items():
+        assert page.read_text() == text, f"{page.name} is out of date: run tools/reference.py {BINARIES}"
 
 
 def test_the_site_has_all_pages():

@@ -15,7 +15,8 @@ import pytest
 
 from bucketsd import BINARIES, REPOSITORY, TARGET, clean_environment, free_port, run, scratch
 
-PAGES = ["docs/operations.md", "docs/runbooks.md", "docs/start.md"]
+TASKS = ["backup", "monitoring", "operations", "quotas", "runbooks", "scaling", "start", "upgrading", "verifying"]
+PAGES = [f"docs/{name}.md" for name in TASKS]
 # Shell commands: in a fence, indented after an empty line, or the first one in a row of a table.
 COMMANDS = re.compile(
     r"^( *)```sh\n(?P<fenced>.*?)^\1```$"
@@ -35,10 +36,8 @@ LEFT_OUT = {
     "node*.disks": "needs another machine",
     "node remove node2:9100": "needs more than three machines",
     "tools/migrate-from-30c5c399.sh": "needs the disks of that commit; test_first_release.py has them",
-    "jq -c": "reads an audit log",
     "verify --offline": "needs stopped nodes; test_verify.py has them",
-    "bucketsctl set add": "the page only names the command",
-    "bucketsctl recover": "the page only names the command",
+    "node name node1": "needs a node without a cluster file; test_growing.py has one",
 }
 # What only the long run has time for.
 LONG = ["bucketsctl speedtest", "bucketsctl profile", "disk replace '/mnt/disk{1...4}'", "disk add /mnt/disk5"]
@@ -52,15 +51,13 @@ BEFORE = {
 }
 # From machines to processes and directories.
 SUBSTITUTIONS = {
-    # Left out: packages, disks and logs of the machine, and five minutes of faults, of which test_torture.py has less.
-    r"(?m)^(apt|blkid|chown|dmesg|journalctl|mkfs\.xfs|systemctl daemon-reload|umount|bucketsctl local torture)\b": r"# \g<0>",
+    # Left out: packages, disks and logs of the machine.
+    r"(?m)^(apt|blkid|chown|dmesg|journalctl|mkfs\.xfs|systemctl daemon-reload|umount)\b": r"# \g<0>",
     r"systemctl enable --now bucketsd": "bucketsctl local start",
     r"systemctl restart bucketsd": "bucketsctl local restart 2",
     r"sleep 5": "true",
     # Twelve disks in memory would take a gigabyte each.
     r"bucketsctl speedtest": r"\g<0> --disk-size 16MiB",
-    # "Stop it, start it."
-    r"node drain node2$": r"\g<0> && bucketsctl local restart 2",
     # With sudo, bucketsctl finds the node in this file.
     r"sudo (?:-u buckets )?(bucketsctl [^#|\n]*)": r"\1 --config /etc/buckets/node.toml ",
     r"/etc/buckets/node.toml": "node.toml",

@@ -24,9 +24,11 @@ const USELESS_TOKEN_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AppRoleSection {
+    /// Example: `"2f6c1e0a-..."`.
     pub role_id: String,
+    /// Example: `"vault.secret-id"`.
     pub secret_id_file: PathBuf,
-    /// The path at which the method is enabled, if not `approle`.
+    /// The path at which the method is enabled. Default: `"approle"`.
     pub mount: Option<String>,
 }
 
@@ -34,11 +36,12 @@ pub struct AppRoleSection {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KubernetesSection {
+    /// Example: `"buckets"`.
     pub role: String,
-    /// The file with the token of the service account.
+    /// The token of the service account. Default: `"/var/run/secrets/kubernetes.io/serviceaccount/token"`.
     #[serde(default = "service_account_token")]
     pub token_file: PathBuf,
-    /// The path at which the method is enabled, if not `kubernetes`.
+    /// The path at which the method is enabled. Default: `"kubernetes"`.
     pub mount: Option<String>,
 }
 

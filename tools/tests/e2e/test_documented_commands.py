@@ -15,8 +15,9 @@ import pytest
 
 from bucketsd import BINARIES, REPOSITORY, TARGET, clean_environment, free_port, run, scratch
 
-TASKS = ["backup", "monitoring", "operations", "quotas", "runbooks", "scaling", "start", "upgrading", "verifying"]
-PAGES = [f"docs/{name}.md" for name in TASKS]
+# The quick start is last, because it removes the cluster.
+NAMES = ["backup", "monitoring", "operations", "quotas", "runbooks", "scaling", "upgrading", "verifying", "start"]
+PAGES = [f"docs/{name}.md" for name in NAMES]
 # Shell commands: in a fence, indented after an empty line, or the first one in a row of a table.
 COMMANDS = re.compile(
     r"^( *)```sh\n(?P<fenced>.*?)^\1```$"

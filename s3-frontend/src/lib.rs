@@ -17,9 +17,11 @@ pub mod fuzz;
 mod http;
 mod json;
 mod limits;
+pub mod pem_file;
 mod s3;
 pub mod server;
 pub mod text_file;
 
 pub use buckets_policy::Network;
+pub use s3::auth::outgoing;
 pub use server::op::bucket_lifecycle::{parse_lifecycle_xml, write_lifecycle_xml};

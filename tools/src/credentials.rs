@@ -3,12 +3,15 @@
 //! Invariants: `Debug` never prints a secret. Secrets are neither written to nor read from files that others can read. If only one of
 //! access key and secret key is set, that is an error; nothing is generated then.
 
-use crate::random;
-use serde::{Deserialize, Serialize};
+use hmac::{Hmac, Mac};
+use serde::Deserialize;
+use sha2::Sha256;
 use std::fmt;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+pub use buckets_client::Credentials;
 
 pub const ACCESS_KEY_VARIABLE: &str = "BUCKETS_ROOT_ACCESS_KEY";
 pub const SECRET_KEY_VARIABLE: &str = "BUCKETS_ROOT_SECRET_KEY";
@@ -19,21 +22,6 @@ pub const CREDENTIALS_FILE: &str = "credentials.toml";
 
 const ACCESS_KEY_BYTES: std::ops::RangeInclusive<usize> = 3..=128;
 const SECRET_KEY_BYTES: std::ops::RangeInclusive<usize> = 8..=128;
-
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Credentials {
-    /// 3 to 128 letters, digits, `-`, `_` or `.`.
-    pub access_key: String,
-    /// 8 to 128 printable ASCII characters without spaces.
-    pub secret_key: String,
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("access_key", &self.access_key).finish_non_exhaustive()
-    }
-}
 
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -144,7 +132,7 @@ pub fn find(
     for (access_key, secret_key, access_name, secret_name, origin) in given {
         match (access_key.filter(|key| !key.is_empty()), secret_key.filter(|key| !key.is_empty())) {
             (Some(access_key), Some(secret_key)) => {
-                return Ok((Credentials { access_key, secret_key }.checked()?, origin));
+                return Ok((checked(Credentials { access_key, secret_key })?, origin));
             }
             (Some(_), None) => {
                 return Err(CredentialsError::Half { present: access_name, missing: secret_name });
@@ -203,40 +191,29 @@ pub fn find_or_generate(
     }
 }
 
-impl Credentials {
-    /// Generates random credentials: an access key of 20 and a secret key of 40 characters.
-    pub fn generate() -> Credentials {
-        Credentials {
-            access_key: random_text::<20>(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"),
-            secret_key: random_text::<40>(
-                b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_",
-            ),
-        }
+fn checked(credentials: Credentials) -> Result<Credentials, CredentialsError> {
+    let Credentials { access_key, secret_key } = &credentials;
+    let is_valid = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
+    if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(is_valid) {
+        return Err(CredentialsError::AccessKey);
     }
-
-    fn checked(self) -> Result<Credentials, CredentialsError> {
-        let is_valid = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
-        if !ACCESS_KEY_BYTES.contains(&self.access_key.len()) || !self.access_key.bytes().all(is_valid) {
-            return Err(CredentialsError::AccessKey);
-        }
-        let printable = self.secret_key.bytes().all(|b| b.is_ascii_graphic());
-        if !SECRET_KEY_BYTES.contains(&self.secret_key.len()) || !printable {
-            return Err(CredentialsError::SecretKey);
-        }
-        Ok(self)
+    if !SECRET_KEY_BYTES.contains(&secret_key.len()) || !secret_key.bytes().all(|b| b.is_ascii_graphic()) {
+        return Err(CredentialsError::SecretKey);
     }
+    Ok(credentials)
 }
 
-/// Random characters. The size of the alphabet must divide 256, so that all are equally likely.
-fn random_text<const LEN: usize>(alphabet: &[u8]) -> String {
-    assert!(256 % alphabet.len() == 0);
-    let character = |byte: u8| char::from(alphabet[usize::from(byte) % alphabet.len()]);
-    random::bytes::<LEN>().into_iter().map(character).collect()
+/// The HMAC-SHA256 of `data`: it proves that its sender knows the secret.
+pub(crate) fn hmac(secret: &[u8], data: &[u8]) -> [u8; 32] {
+    let Ok(mac) = Hmac::<Sha256>::new_from_slice(secret) else {
+        unreachable!("HMAC takes keys of every length")
+    };
+    mac.chain_update(data).finalize().into_bytes().into()
 }
 
 /// The credentials in a file.
 pub(crate) fn load(path: &Path) -> Result<Credentials, CredentialsError> {
-    read_private::<Credentials>(path)?.checked()
+    checked(read_private(path)?)
 }
 
 /// The credentials for another server in a file, with their session token if they are temporary. That server decides which keys are valid.
@@ -413,14 +390,14 @@ mod tests {
     #[test]
     fn invalid_keys_are_refused() {
         let check = |access: &str, secret: &str| {
-            Credentials { access_key: access.to_owned(), secret_key: secret.to_owned() }.checked()
+            checked(Credentials { access_key: access.to_owned(), secret_key: secret.to_owned() })
         };
         assert!(check("abc", "12345678").is_ok());
         assert!(matches!(check("ab", "12345678"), Err(CredentialsError::AccessKey)));
         assert!(matches!(check("a/b/c", "12345678"), Err(CredentialsError::AccessKey)));
         assert!(matches!(check("abc", "1234567"), Err(CredentialsError::SecretKey)));
         assert!(matches!(check("abc", "1234 5678"), Err(CredentialsError::SecretKey)));
-        assert!(Credentials::generate().checked().is_ok());
+        assert!(checked(Credentials::generate()).is_ok());
     }
 
     #[test]

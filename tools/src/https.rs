@@ -2,6 +2,7 @@
 //!
 //! Invariant: an error names the file, what was expected and what to do.
 
+use buckets_s3::pem_file;
 use buckets_tls::{BadPem, ServedCertificates};
 use serde::Deserialize;
 use std::io;
@@ -37,7 +38,7 @@ impl CertificateFiles {
 /// Reads and checks all files. Panics if there are none.
 pub fn load(files: &[CertificateFiles]) -> Result<ServedCertificates, HttpsFilesError> {
     let read = |path: &PathBuf| {
-        crate::pem_file::read(path).map_err(|error| HttpsFilesError::Read { path: path.clone(), error })
+        pem_file::read(path).map_err(|error| HttpsFilesError::Read { path: path.clone(), error })
     };
     let mut texts = Vec::with_capacity(files.len());
     for CertificateFiles { certificate, key } in files {

@@ -5,11 +5,9 @@
 
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
-pub mod admin_client;
 pub mod age;
 mod attention;
 pub mod audit;
-pub mod client_stream;
 pub mod cluster;
 pub mod config;
 pub mod content;
@@ -21,7 +19,6 @@ pub mod escape;
 #[cfg(test)]
 mod fixture;
 pub mod format;
-mod http_response;
 pub mod https;
 mod last_answer;
 pub mod local;
@@ -31,14 +28,11 @@ mod metrics;
 mod node_admin;
 pub mod node_loss;
 pub mod offline;
-mod pem_file;
 mod random;
 mod recode;
 mod resolve;
-mod s3_connection;
 pub mod server;
 mod server_info;
-pub mod sigv4;
 pub mod size;
 mod stop_check;
 pub mod telemetry;
@@ -50,4 +44,6 @@ pub mod verdict;
 mod verification;
 mod workers;
 
+pub use buckets_client as admin_client;
+pub use buckets_client::{sigv4, stream as client_stream};
 pub use buckets_s3::text_file;

@@ -3,6 +3,7 @@
 //! Invariant: an error is one sentence with the setting, the file, what was expected and what to do. No error contains the key.
 
 use buckets_peer::{Pem, Tls, TlsError, TlsFile};
+use buckets_s3::pem_file;
 use serde::Deserialize;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -86,8 +87,8 @@ impl TlsFiles {
         let read = |file: TlsFile| {
             let path = self.path(file).to_owned();
             let pem = match file {
-                TlsFile::Ca => crate::pem_file::read_file_or_folder(&path),
-                TlsFile::Certificate | TlsFile::Key => crate::pem_file::read(&path),
+                TlsFile::Ca => pem_file::read_file_or_folder(&path),
+                TlsFile::Certificate | TlsFile::Key => pem_file::read(&path),
             };
             pem.map_err(|error| TlsFilesError::Read { file, path, error })
         };

@@ -3,11 +3,11 @@
 //! Invariants: whoever answers keeps nothing between two requests, so that a verification can end at any time. Memory is bounded: of a large
 //! deployment, only a sample of the chunks is searched for those that nothing refers to. What could not be looked at is part of the report.
 
-use crate::admin_client::{AdminClient, AdminClientError};
 use buckets_admin_api::{
     BadObject, ChunkId, ListedChunks, ListedDisk, PlacedPart, ServerInfo, Verdict, VerifiedRecords,
     VerifyPlan, VerifyPosition, VerifyRequest, WrongUsage,
 };
+use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::id::{GroupId, ObjectId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

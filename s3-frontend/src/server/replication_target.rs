@@ -3,7 +3,7 @@
 use super::Shared;
 use super::replication_failure::{Failure, FailureKind};
 use super::replication_response::HttpResponse;
-use crate::s3::auth::outgoing::{Credentials, UnsignedRequest};
+use crate::s3::auth::outgoing::{SignedParts, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path};
 use crate::s3::object_headers::{REPLICA, REPLICATION_STATUS};
 use crate::s3::xml::reader::{self, MalformedXml};
 use buckets_engine::object::get::BodyStream;
@@ -229,25 +229,18 @@ impl<'a> RemoteObject<'a> {
         &self,
         method: &'static str,
         parameters: Vec<(&str, &str)>,
-        headers: Vec<(String, String)>,
+        mut headers: Vec<(String, String)>,
         body: Body,
     ) -> Result<HttpResponse, String> {
-        let RemoteObject { env, target, .. } = *self;
-        let path = format!("/{}/{}", target.bucket, self.key);
-        let request = UnsignedRequest { method, host: &target.host, path: &path, parameters, headers };
-        let credentials = Credentials {
-            access_key: &target.access_key,
-            secret_key: &target.secret_key,
-            region: &target.region,
-        };
-        let (path, headers) = request.sign(credentials, i64::try_from(env.unix_millis() / 1000).unwrap_or(0));
+        let env = self.env;
+        let url = self.sign(method, &parameters, &mut headers);
         let (blocks, received) = unbounded();
         let (takes, taken) = env.queue(BLOCKS_AHEAD + 1);
         // Dropped with this function.
         let (_waits, awaited) = oneshot::channel();
         let request = HttpRequest {
             method,
-            url: format!("{}{}{path}", target.scheme, target.host),
+            url,
             headers,
             length: match &body {
                 Body::Empty => 0,
@@ -271,6 +264,25 @@ impl<'a> RemoteObject<'a> {
             }
         };
         answer.unwrap_or_else(|| Err("it does not answer".to_owned()))
+    }
+
+    /// Adds the signature to the headers of a request, and returns its URL.
+    fn sign(&self, method: &str, parameters: &[(&str, &str)], headers: &mut Vec<(String, String)>) -> String {
+        let ReplicationTarget { scheme, host, bucket, access_key, secret_key, region } = self.target;
+        let request = SignedParts {
+            method,
+            host,
+            path: &escape_path(&format!("/{bucket}/{}", self.key)),
+            query: &canonical_query(parameters),
+            headers: &headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect::<Vec<_>>(),
+            payload: UNSIGNED_PAYLOAD,
+        };
+        let now = i64::try_from(self.env.unix_millis() / 1000).unwrap_or(0);
+        let mut signer = Signer::new(access_key, secret_key, region, now);
+        let added = signer.sign(&request).map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let url = format!("{scheme}{host}{}", request.target());
+        headers.extend(added);
+        url
     }
 }
 

@@ -7,7 +7,7 @@
 use crate::exchange::{Endpoint, Exchange, Requests, Server};
 use crate::measure::{Account, Live, Tally, Verdict};
 use crate::workload::{Picker, Window};
-use buckets_tools::client_stream::ClientStream;
+use buckets_client::stream::ClientStream;
 use buckets_tools::content::Slices;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
@@ -264,7 +264,7 @@ impl Thread<'_> {
                     return Wait::Event;
                 }
             };
-            if connection.exchange.reader.done() && matches!(connection.phase, Phase::Busy { .. }) {
+            if connection.exchange.parser.done() && matches!(connection.phase, Phase::Busy { .. }) {
                 self.end(index, connection);
                 // There is nothing to read, because the next request has just been sent. If it did not fit into one write, the socket may accept more.
                 return if connection.has_unsent() { Wait::Turn } else { Wait::Event };
@@ -309,7 +309,7 @@ impl Thread<'_> {
             };
         }
         let read = match stream.read(&mut self.scratch) {
-            Ok(0) if exchange.reader.closed() => return Ok(true),
+            Ok(0) if exchange.parser.closed() => return Ok(true),
             Ok(0) => return Err("connection closed".to_owned()),
             Ok(read) => read,
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
@@ -320,7 +320,9 @@ impl Thread<'_> {
         // TLS may have taken more from the socket already, for which no event will follow.
         let may_have_more = read == READ_BYTES_MAX || matches!(stream, ClientStream::Tls(_));
         let verify = self.given.endpoint.verify.then_some(&self.given.picker.workload.content);
-        exchange.feed(&self.scratch[..read], verify).map_err(|error| error.to_string())?;
+        exchange
+            .feed(&self.scratch[..read], verify)
+            .map_err(|error| format!("malformed response: {error}"))?;
         Ok(may_have_more || to_the_end)
     }
 
@@ -363,7 +365,7 @@ impl Thread<'_> {
             }
             verdict => verdict,
         };
-        let close = exchange.reader.head().is_some_and(|head| head.close) || !whole;
+        let close = exchange.parser.head().is_some_and(|head| head.close) || !whole;
         let ending = self.account.ended(exchange.operation.action, began, verdict);
         self.given.picker.ended(index, &exchange.operation, ending);
         if close {
@@ -422,11 +424,11 @@ fn send(
 ) -> io::Result<usize> {
     let head_len = exchange.head.len() as u64;
     let Some(body) = exchange.body.filter(|body| body.size > 0) else {
-        return stream.write(&exchange.head[sent as usize..]);
+        return stream.write(&exchange.head.as_bytes()[sent as usize..]);
     };
     let mut slices = Slices::default();
     if sent < head_len {
-        slices.push(&exchange.head[sent as usize..]);
+        slices.push(&exchange.head.as_bytes()[sent as usize..]);
     }
     let from = sent.saturating_sub(head_len);
     given.picker.workload.content.slices(body, from, body.size, &mut slices);

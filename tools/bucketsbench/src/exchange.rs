@@ -4,16 +4,14 @@
 //! errors.
 
 use crate::measure::Verdict;
-use crate::response::{Head, Malformed, ResponseReader};
-use crate::signer::{self, EMPTY_PAYLOAD, Signer, UNSIGNED_PAYLOAD};
 use crate::workload::{ABSENT, Action, Operation, Workload};
-use buckets_tools::client_stream::TlsConfig;
+use buckets_client::parser::{Head, Malformed, ResponseParser};
+use buckets_client::sigv4::{EMPTY_PAYLOAD, SignedParts, Signer, UNSIGNED_PAYLOAD, escape, escape_path};
+use buckets_client::stream::TlsConfig;
 use buckets_tools::content::{Body, Content};
 use buckets_tools::credentials::Credentials;
-use buckets_tools::sigv4::{escape, escape_path};
 use memchr::memmem;
-use std::fmt;
-use std::io::Write;
+use std::fmt::{self, Write};
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -70,24 +68,21 @@ pub(crate) struct Endpoint {
 pub(crate) struct Requests<'a> {
     endpoint: &'a Endpoint,
     workload: &'a Workload,
-    /// One for each server; none if nothing is signed.
-    signers: Vec<Signer>,
+    /// `None` if nothing is signed.
+    signer: Option<Signer<'a>>,
     /// `/bucket/stem`, escaped.
-    stem_path: Vec<u8>,
-    path: Vec<u8>,
-    query: Vec<u8>,
+    stem_path: String,
+    path: String,
+    query: String,
 }
 
 impl<'a> Requests<'a> {
     pub(crate) fn new(endpoint: &'a Endpoint, workload: &'a Workload) -> Requests<'a> {
         let credentials = endpoint.credentials.as_ref().filter(|_| endpoint.signing != Signing::None);
-        let signer = |server: &Server| {
-            let credentials = credentials?.clone();
-            Some(Signer::new(credentials, &endpoint.region, &server.authority))
-        };
-        let signers = endpoint.servers.iter().filter_map(signer).collect();
-        let stem_path = escape_path(&format!("/{}/{}", endpoint.bucket, workload.stem)).into_bytes();
-        Requests { endpoint, workload, signers, stem_path, path: Vec::new(), query: Vec::new() }
+        let signer =
+            credentials.map(|keys| Signer::new(&keys.access_key, &keys.secret_key, &endpoint.region, 0));
+        let stem_path = escape_path(&format!("/{}/{}", endpoint.bucket, workload.stem));
+        Requests { endpoint, workload, signer, stem_path, path: String::new(), query: String::new() }
     }
 
     /// Writes the head of a request to a server, which is given by its number, and returns the body.
@@ -96,9 +91,9 @@ impl<'a> Requests<'a> {
         server: usize,
         operation: &Operation,
         token: Option<&str>,
-        head: &mut Vec<u8>,
+        head: &mut String,
     ) -> Option<Body> {
-        let Requests { endpoint, workload, signers, stem_path, path, query } = self;
+        let Requests { endpoint, workload, signer, stem_path, path, query } = self;
         let (path, query) = (&mut *path, &mut *query);
         path.clear();
         query.clear();
@@ -112,7 +107,7 @@ impl<'a> Requests<'a> {
         match operation.action {
             Action::CreateBucket | Action::List => append(path, format_args!("/{}", endpoint.bucket)),
             _ => {
-                path.extend_from_slice(stem_path);
+                path.push_str(stem_path);
                 append(path, format_args!("{:010}", workload.number_in_key(operation.number)));
             }
         }
@@ -122,45 +117,47 @@ impl<'a> Requests<'a> {
         let body = (operation.action == Action::Put)
             .then(|| workload.content.body(operation.number, operation.version));
 
-        head.extend_from_slice(method.as_bytes());
-        head.push(b' ');
-        head.extend_from_slice(path);
+        head.push_str(method);
+        head.push(' ');
+        head.push_str(path);
         if !query.is_empty() {
-            head.push(b'?');
-            head.extend_from_slice(query);
+            head.push('?');
+            head.push_str(query);
         }
-        append(head, format_args!(" HTTP/1.1\r\nhost: {}\r\n", endpoint.servers[server].authority));
-        if let Some(signer) = signers.get_mut(server) {
+        let host = &endpoint.servers[server].authority;
+        append(head, format_args!(" HTTP/1.1\r\nhost: {host}\r\n"));
+        if let Some(signer) = signer {
             let hash;
             let payload = match (endpoint.signing, body) {
                 (Signing::Payload, Some(body)) => {
                     hash = workload.content.sha256(body);
-                    &hash
+                    str::from_utf8(&hash).unwrap_or_default()
                 }
                 (Signing::Payload, None) => EMPTY_PAYLOAD,
                 _ => UNSIGNED_PAYLOAD,
             };
             let unix_seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-            signer.sign(
-                &signer::Request { method: method.as_bytes(), path, query, payload },
-                unix_seconds,
-                head,
-            );
+            signer.set_time(i64::try_from(unix_seconds).unwrap_or(i64::MAX));
+            for (name, value) in
+                signer.sign(&SignedParts { method, host, path, query, headers: &[], payload })
+            {
+                head.extend([name, ": ", value, "\r\n"]);
+            }
         }
         match (body, operation.action) {
             (Some(body), _) => append(head, format_args!("content-length: {}\r\n", body.size)),
-            (None, Action::CreateBucket) => head.extend_from_slice(b"content-length: 0\r\n"),
+            (None, Action::CreateBucket) => head.push_str("content-length: 0\r\n"),
             _ => {}
         }
         if let Some((offset, len)) = operation.range.filter(|(_, len)| *len > 0) {
             append(head, format_args!("range: bytes={offset}-{}\r\n", offset + len - 1));
         }
-        head.extend_from_slice(b"\r\n");
+        head.push_str("\r\n");
         body
     }
 }
 
-fn write_list_query(query: &mut Vec<u8>, workload: &Workload, operation: &Operation, token: Option<&str>) {
+fn write_list_query(query: &mut String, workload: &Workload, operation: &Operation, token: Option<&str>) {
     let token = token.filter(|_| operation.continues);
     if let Some(token) = token {
         append(query, format_args!("continuation-token={}&", escape(token)));
@@ -172,8 +169,8 @@ fn write_list_query(query: &mut Vec<u8>, workload: &Workload, operation: &Operat
     }
 }
 
-fn append(text: &mut Vec<u8>, arguments: fmt::Arguments<'_>) {
-    let Ok(()) = text.write_fmt(arguments) else { unreachable!("writing to a vector cannot fail") };
+fn append(text: &mut String, arguments: fmt::Arguments<'_>) {
+    let Ok(()) = text.write_fmt(arguments) else { unreachable!("writing to a string cannot fail") };
 }
 
 /// The present request of a connection. It is reused for the next request to keep its buffers.
@@ -181,9 +178,9 @@ pub(crate) struct Exchange {
     /// The number of its server.
     pub(crate) server: usize,
     pub(crate) operation: Operation,
-    pub(crate) head: Vec<u8>,
+    pub(crate) head: String,
     pub(crate) body: Option<Body>,
-    pub(crate) reader: ResponseReader,
+    pub(crate) parser: ResponseParser,
     /// Received bytes of the answer's body.
     received: u64,
     /// Whether all bytes so far were correct.
@@ -201,9 +198,9 @@ impl Exchange {
         Exchange {
             server,
             operation,
-            head: Vec::with_capacity(1024),
+            head: String::with_capacity(1024),
             body: None,
-            reader: ResponseReader::new(),
+            parser: ResponseParser::default(),
             received: 0,
             matches: true,
             document: Vec::new(),
@@ -214,7 +211,7 @@ impl Exchange {
     pub(crate) fn begin(&mut self, operation: Operation, requests: &mut Requests<'_>) {
         self.operation = operation;
         self.body = requests.write(self.server, &operation, self.token.as_deref(), &mut self.head);
-        self.reader.begin(operation.action == Action::Head);
+        self.parser.begin(operation.action == Action::Head);
         self.received = 0;
         self.matches = true;
         self.document.clear();
@@ -227,10 +224,10 @@ impl Exchange {
 
     /// Processes received bytes of the answer. `verify`: the contents to compare them with.
     pub(crate) fn feed(&mut self, data: &[u8], verify: Option<&Content>) -> Result<(), Malformed> {
-        let Exchange { operation, reader, received, matches, document, .. } = self;
+        let Exchange { operation, parser, received, matches, document, .. } = self;
         let expected = verify.map(|content| (content, content.body(operation.number, operation.version)));
         let first = operation.range.map_or(0, |(offset, _)| offset);
-        reader.feed(data, |head: Head, bytes| {
+        parser.feed(data, |head: Head, bytes| {
             if operation.action == Action::Get && is_success(head.status) {
                 if let Some((content, body)) = expected {
                     *matches &= content.matches(body, first + *received, bytes);
@@ -244,19 +241,19 @@ impl Exchange {
 
     /// Missing bytes in the body of a successful GET, which may be discarded.
     pub(crate) fn unread(&self) -> Option<u64> {
-        let head = self.reader.head().filter(|head| is_success(head.status));
-        self.reader.body_left().filter(|_| head.is_some() && self.operation.action == Action::Get)
+        let head = self.parser.head().filter(|head| is_success(head.status));
+        self.parser.body_left().filter(|_| head.is_some() && self.operation.action == Action::Get)
     }
 
     /// Counts discarded bytes of the body.
     pub(crate) fn skip(&mut self, len: u64) {
-        self.reader.skip(len);
+        self.parser.skip(len);
         self.received += len;
     }
 
     /// Checks a complete answer.
     pub(crate) fn verdict(&mut self, workload: &Workload, verify: bool) -> Verdict {
-        let Some(head) = self.reader.head() else { unreachable!("the answer is complete") };
+        let Some(head) = self.parser.head() else { unreachable!("the answer is complete") };
         let Operation { action, number, version, range, .. } = self.operation;
         let good = Verdict::Good { bytes: self.received, keys: 0, more: false };
         let name = || format!("{action} {}", workload.key(number));
@@ -393,7 +390,7 @@ mod tests {
         let (endpoint, workload) = (endpoint(signing), workload(10));
         let mut exchange = Exchange::new(0);
         exchange.begin(operation, &mut Requests::new(&endpoint, &workload));
-        String::from_utf8(exchange.head).unwrap()
+        exchange.head
     }
 
     /// The verdict on an answer that arrives in pieces.
@@ -404,7 +401,7 @@ mod tests {
         for piece in answer.chunks(7) {
             exchange.feed(piece, Some(&workload.content)).unwrap();
         }
-        assert!(exchange.reader.done());
+        assert!(exchange.parser.done());
         exchange.verdict(&workload, true)
     }
 
@@ -457,7 +454,7 @@ mod tests {
         let [first, other] = [0, 1].map(|server| {
             let mut exchange = Exchange::new(server);
             exchange.begin(operation(Action::Put), &mut requests);
-            String::from_utf8(exchange.head).unwrap()
+            exchange.head
         });
         assert!(first.contains("host: localhost:9000\r\n") && other.contains("host: other:9000\r\n"));
         let signature = |head: &str| head.split_once("Signature=").unwrap().1[..64].to_owned();

@@ -4,7 +4,7 @@
 
 use crate::exchange::{Server, Signing};
 use crate::workload::{Access, Action, Flow, Mix};
-use buckets_tools::client_stream::{self, TlsConfig};
+use buckets_client::stream::{self, TlsConfig};
 use buckets_tools::config::REGION_DEFAULT;
 use buckets_tools::content::SizeRange;
 use buckets_tools::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
@@ -518,7 +518,7 @@ impl JobArgs {
 /// The servers of URLs that are separated by commas.
 fn servers(endpoints: &str, ca: Option<&Path>) -> Result<Vec<Server>, String> {
     let is_https = |endpoint: &str| endpoint.starts_with("https://");
-    let tls = endpoints.split(',').any(is_https).then(|| client_stream::tls_config(ca)).transpose()?;
+    let tls = endpoints.split(',').any(is_https).then(|| stream::tls_config(ca)).transpose()?;
     endpoints
         .split(',')
         .map(|endpoint| server(endpoint, tls.as_ref().filter(|_| is_https(endpoint))))

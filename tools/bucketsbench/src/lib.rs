@@ -12,8 +12,6 @@ mod null_server;
 mod phase;
 mod process_usage;
 mod report;
-mod response;
-mod signer;
 #[cfg(test)]
 mod tests;
 mod workload;

@@ -213,8 +213,9 @@ impl Model {
         let date = header("x-amz-date").unwrap();
         let format = time::macros::format_description!("[year][month][day]T[hour][minute][second]Z");
         let now = time::PrimitiveDateTime::parse(&date, format).unwrap().assume_utc();
-        let request = buckets_tools::sigv4::Request { method, host, path, query: &pairs, headers: &[], body };
-        let signed = buckets_tools::sigv4::sign(&request, &self.credentials, "us-east-1", now);
+        let request =
+            buckets_client::sigv4::Request { method, host, path, query: &pairs, headers: &[], body };
+        let signed = buckets_client::sigv4::sign(&request, &self.credentials, "us-east-1", now);
         assert_eq!(*authorization, signed.headers[2].1);
     }
 

@@ -1,8 +1,7 @@
 //! The headers that give copies of objects what the originals have.
 
-use crate::admin_client::{AdminClient, AdminClientError, element};
-use crate::s3_connection::S3Answer;
-use crate::sigv4::escape;
+use buckets_client::sigv4::escape;
+use buckets_client::{AdminClient, AdminClientError, Response, element};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -26,7 +25,7 @@ pub(super) fn is_metadata(name: &str) -> bool {
 }
 
 /// When the retention of an object ends.
-pub(super) fn retained_until(found: &S3Answer) -> Option<OffsetDateTime> {
+pub(super) fn retained_until(found: &Response) -> Option<OffsetDateTime> {
     OffsetDateTime::parse(found.header(RETENTION[1])?, &Rfc3339).ok()
 }
 
@@ -39,7 +38,7 @@ pub(super) fn tagging(
     client: &AdminClient,
     path: &str,
     query: &[(&str, &str)],
-    found: &S3Answer,
+    found: &Response,
 ) -> Result<Option<(String, String)>, AdminClientError> {
     if found.header("x-amz-tagging-count").is_none_or(|count| count == "0") {
         return Ok(None);

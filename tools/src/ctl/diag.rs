@@ -4,10 +4,10 @@
 //! this machine knows is replaced. What cannot be had is missing with its reason, and the rest is there.
 
 use super::{CtlError, Output, ServerArgs, endpoint_of, installed_config};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::config::ConfigFile;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
+use buckets_client::{AdminClient, AdminClientError};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -7,9 +7,9 @@ use super::describe::{self, DiskRow};
 use super::new_disks::{self, AddArgs, PrepareArgs};
 use super::watch::ViewArgs;
 use super::{CtlError, Output, ServerArgs};
-use crate::admin_client::AdminClient;
 use crate::verdict::Exit;
 use buckets_admin_api::{AddedDisk, DiskInfo, ServerInfo, TopologyChange};
+use buckets_client::AdminClient;
 use buckets_ring::MemberState;
 use serde::Serialize;
 

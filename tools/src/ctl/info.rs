@@ -3,11 +3,11 @@
 use super::terminal::{self, Look};
 use super::watch::{RepairRate, View};
 use super::{CtlError, Output, ServerArgs, describe};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::age::duration;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{AfterLoss, Concern, MachineInfo, ServerInfo, SetInfo, Severity, Verdict};
+use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::MemberState;
 use std::collections::BTreeMap;
 use std::io::{self, Write};

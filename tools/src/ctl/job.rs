@@ -8,7 +8,6 @@ use super::scrub::{self, ScrubSummary};
 use super::table::Table;
 use super::watch::{RepairRate, ViewArgs};
 use super::{CtlError, Output, ServerArgs, describe, or_unknown};
-use crate::admin_client::AdminClient;
 use crate::age::unix_ms;
 use crate::size::{ByteSize, ByteSizeError};
 use crate::verdict::Exit;
@@ -16,6 +15,7 @@ use buckets_admin_api::{
     BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ExpirationInfo, RecodedSet, ScrubState,
     ServerInfo, SetInfo, ThrottleChange, TopologyChange,
 };
+use buckets_client::AdminClient;
 use buckets_ring::topology::Throttle;
 use serde::Serialize;
 use std::io::{self, Write};

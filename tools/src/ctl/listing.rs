@@ -1,7 +1,7 @@
 //! The objects of a bucket with their versions, page by page.
 
-use crate::admin_client::{AdminClient, AdminClientError};
-use crate::sigv4::escape_path;
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError};
 use percent_encoding::percent_decode_str;
 use quick_xml::Reader;
 use quick_xml::events::Event;

@@ -2,7 +2,6 @@
 
 use super::change::ChangeArgs;
 use super::{AccessArgs, CtlError, Output, OwnDisksArgs, own_disks, start_command};
-use crate::admin_client::AdminClient;
 use crate::cluster::ClusterFile;
 use crate::config;
 use crate::escape::tell;
@@ -10,6 +9,7 @@ use crate::format::{self, FormatPlan};
 use crate::local_disks;
 use crate::verdict::Exit;
 use buckets_admin_api::{AddedDisk, NodeCondition, NodeInfo, TopologyChange};
+use buckets_client::AdminClient;
 use buckets_ring::Endpoint;
 use buckets_ring::id::DiskUuid;
 use std::collections::BTreeSet;

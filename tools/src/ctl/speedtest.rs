@@ -9,13 +9,13 @@ use super::describe::millis;
 use super::progress::{interruption, show_progress};
 use super::table::Table;
 use super::{CtlError, Output, ServerArgs};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::random;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{Activity, DiskSpeed, NetworkSpeed, NodeActivity};
+use buckets_client::{AdminClient, AdminClientError, retry};
 use limits::{Hardware, Limits};
 use load::{Load, Measured};
 use serde::Serialize;
@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::atomic::Ordering;
-use std::thread;
 use std::time::{Duration, Instant};
 
 /// Size of the small objects.
@@ -35,7 +34,7 @@ const DELETED_AT_ONCE: usize = 1000;
 /// A part of the CPU time, or of what disks or network can do, that counts as all of it.
 const NEARLY_ALL: f64 = 0.8;
 /// How often the removal of the bucket is tried, if the server is busy.
-const REMOVALS_MAX: u32 = 10;
+const REMOVALS_MAX: usize = 10;
 const REMOVAL_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
@@ -311,17 +310,13 @@ fn remove(load: &Load<'_>, sizes: [usize; 2]) -> Result<(), AdminClientError> {
             let headers = [("x-amz-checksum-sha256", checksum.as_str())];
             load.client.send_with("POST", &path, &[("delete", "")], &headers, document.as_bytes())?;
         }
-        load.client.send("DELETE", &path, &[], b"")
+        load.client.send("DELETE", &path, &[], b"").map(drop)
     };
-    let mut attempts = 1;
-    loop {
-        match once() {
-            // Also where it was never created.
-            Ok(_) | Err(AdminClientError::Refused { status: 404, .. }) => return Ok(()),
-            Err(error) if attempts == REMOVALS_MAX => return Err(error),
-            Err(_) => thread::sleep(REMOVAL_PAUSE),
-        }
-        attempts += 1;
+    // Also where it was never created.
+    let is_gone = |error: &_| matches!(error, AdminClientError::Refused { status: 404, .. });
+    match retry([REMOVAL_PAUSE; REMOVALS_MAX - 1], |error| !is_gone(error), once) {
+        Err(error) if is_gone(&error) => Ok(()),
+        removed => removed,
     }
 }
 

@@ -1,11 +1,11 @@
 //! What a command is for: a running server, or the disks of this machine.
 
 use super::CtlError;
-use crate::admin_client::AdminClient;
 use crate::cluster::ClusterFile;
 use crate::config::{ConfigFile, DiskSettings, NodeCluster};
 use crate::credentials::{self, ACCESS_KEY_VARIABLE, CredentialsError, CredentialsSection, Origin};
 use crate::server::{self, Environment};
+use buckets_client::AdminClient;
 use buckets_ring::Endpoint;
 use buckets_ring::endpoint::NodeAddress;
 use std::path::{Path, PathBuf};

@@ -5,11 +5,11 @@
 use super::table::Table;
 use super::terminal::alert;
 use super::{CtlError, Output, ServerArgs};
-use crate::admin_client::AdminClientError;
 use crate::escape::tell;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{Activity, LatencyCount, NodeActivity};
+use buckets_client::AdminClientError;
 use serde::Serialize;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};

@@ -3,11 +3,11 @@
 use super::describe::{millis, subject};
 use super::terminal::Look;
 use super::{CtlError, Output, ServerArgs, watch};
-use crate::admin_client::AdminClientError;
 use crate::escape::tell;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{LIVE_REQUESTS_MAX, LiveRequest, TraceFilter};
+use buckets_client::AdminClientError;
 use serde_json::Value;
 use std::io::{self, IsTerminal, Write};
 use std::mem;

@@ -5,10 +5,10 @@ mod restore;
 use super::listing::{Listing, Page, Version};
 use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs, bucket_name};
-use crate::admin_client::{AdminClient, AdminClientError, element};
-use crate::sigv4::escape_path;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, element};
 use buckets_engine::lifecycle::{Expiration, Lifecycle, LifecycleRule, NoncurrentExpiration};
 use serde::Serialize;
 

@@ -4,9 +4,9 @@
 
 use super::progress::seconds_left;
 use super::{CtlError, Output, ServerArgs};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::verdict::Exit;
 use buckets_admin_api::{RepairInfo, ServerInfo};
+use buckets_client::{AdminClient, AdminClientError};
 use serde::Serialize;
 use std::collections::VecDeque;
 use std::io::{self, Write};

@@ -1,43 +1,36 @@
 //! Asks a node whether it is ready.
 
-use crate::admin_client;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use buckets_client::{Connection, stream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Time limit for an answer. The kernel accepts connections for a paused node, which never answers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest answer, in bytes.
-const ANSWER_BYTES_MAX: u64 = 64 << 10;
+const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// Requests `/ready`. Errors: why the node is not ready.
 pub fn ask(node: SocketAddr) -> Result<(), String> {
-    let answer = exchange(node).map_err(|error| match error.kind() {
+    let request = format!("GET /ready HTTP/1.1\r\nhost: {node}\r\nconnection: close\r\n\r\n");
+    let answer = stream::connect(node, ANSWER_TIMEOUT, ANSWER_TIMEOUT)
+        .and_then(|socket| Connection::new(socket).exchange(request.as_bytes(), ANSWER_BYTES_MAX));
+    let answer = answer.map_err(|error| match error.kind() {
         io::ErrorKind::ConnectionRefused => "it does not listen yet".to_owned(),
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "it does not answer".to_owned(),
         _ => error.to_string(),
     })?;
-    match admin_client::read_answer(&answer)? {
-        (200, _) => Ok(()),
-        (503, why) => Err(String::from_utf8_lossy(&why).trim().to_owned()),
-        (status, _) => Err(format!("another program answers there, with status {status}")),
+    match answer.status {
+        200 => Ok(()),
+        503 => Err(String::from_utf8_lossy(&answer.body).trim().to_owned()),
+        status => Err(format!("another program answers there, with status {status}")),
     }
-}
-
-fn exchange(node: SocketAddr) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect_timeout(&node, ANSWER_TIMEOUT)?;
-    stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-    stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
-    stream
-        .write_all(format!("GET /ready HTTP/1.1\r\nhost: {node}\r\nconnection: close\r\n\r\n").as_bytes())?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer)?;
-    Ok(answer)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{Read, Write};
     use std::net::TcpListener;
 
     fn answered(answer: &'static str) -> Result<(), String> {

@@ -3,6 +3,7 @@
 use super::error::ServerError;
 use crate::https::CertificateFiles;
 use crate::tls::TlsSection;
+use buckets_s3::pem_file;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,7 @@ const CA_DIR: &str = "CAs";
 pub(super) fn find(folder: &Path) -> Result<Vec<CertificateFiles>, ServerError> {
     let invalid = |what: String| ServerError::setting("--certs-dir", what);
     let unreadable = |error: io::Error| invalid(format!("{} cannot be read: {error}", folder.display()));
-    let mut folders: Vec<PathBuf> = match crate::pem_file::entries(folder) {
+    let mut folders: Vec<PathBuf> = match pem_file::entries(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(unreadable)?,
     };
@@ -41,7 +42,7 @@ pub(super) fn find(folder: &Path) -> Result<Vec<CertificateFiles>, ServerError> 
 
 /// The files for TLS between nodes. Without CAs, all nodes must have the same self-signed certificate.
 pub(super) fn between_nodes(folder: &Path, own: &CertificateFiles) -> TlsSection {
-    let has_files = |cas: &PathBuf| crate::pem_file::entries(cas).is_ok_and(|files| !files.is_empty());
+    let has_files = |cas: &PathBuf| pem_file::entries(cas).is_ok_and(|files| !files.is_empty());
     let ca = Some(folder.join(CA_DIR)).filter(has_files).unwrap_or_else(|| own.certificate.clone());
     TlsSection { ca: Some(ca), certificate: Some(own.certificate.clone()), key: Some(own.key.clone()) }
 }

@@ -15,15 +15,16 @@
 //! A running node closes the connection, because the question is not a handshake.
 
 use super::error::ServerError;
+use crate::credentials;
 use crate::random;
-use crate::sigv4;
+use buckets_client::stream::connect;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::DeploymentId;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{TcpListener, TcpStream};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -166,12 +167,12 @@ impl Rendezvous<'_> {
     }
 
     fn ask(&self, node: &NodeAddress) -> Stage {
-        let mut addresses = node.name().to_socket_addrs().into_iter().flatten();
-        let connect = |address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).ok();
-        let Some(mut stream) = addresses.find_map(connect) else { return Stage::Unreachable };
+        let Ok(mut stream) = connect(node.name(), CONNECT_TIMEOUT, ANSWER_TIMEOUT) else {
+            return Stage::Unreachable;
+        };
         let mut question = [&MAGIC[..], &random::bytes::<16>()].concat();
-        question.extend(sigv4::hmac(self.secret, &question));
-        let answer = match stream.write_all(&question).and_then(|()| receive(&mut stream, ANSWER_TIMEOUT)) {
+        question.extend(credentials::hmac(self.secret, &question));
+        let answer = match stream.write_all(&question).and_then(|()| receive(&mut stream)) {
             Ok(answer) if answer.starts_with(MAGIC) => answer,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 return Stage::Unreachable;
@@ -187,11 +188,12 @@ impl Rendezvous<'_> {
     }
 
     fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
-        let question = receive(&mut stream, CONNECT_TIMEOUT)?;
+        stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+        let question = receive(&mut stream)?;
         let id = self.recorded.get().map_or([0; 16], |id| *id.as_bytes());
         // Strangers get nothing with which they could test passwords.
         let tag = match self.is_tag_of(&question[TAG_OFFSET..], &question[..TAG_OFFSET]) {
-            true => sigv4::hmac(self.secret, &[&question[..], &id].concat()),
+            true => credentials::hmac(self.secret, &[&question[..], &id].concat()),
             false if question.starts_with(MAGIC) => [0; 32],
             false => return Ok(()),
         };
@@ -204,9 +206,8 @@ impl Rendezvous<'_> {
     }
 }
 
-fn receive(stream: &mut TcpStream, timeout: Duration) -> io::Result<[u8; MESSAGE_BYTES]> {
+fn receive(stream: &mut TcpStream) -> io::Result<[u8; MESSAGE_BYTES]> {
     let mut message = [0; MESSAGE_BYTES];
-    stream.set_read_timeout(Some(timeout))?;
     stream.read_exact(&mut message)?;
     Ok(message)
 }

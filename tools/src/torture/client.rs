@@ -5,9 +5,8 @@
 
 use super::history::{History, Page, Seen, Value, check_page};
 use super::meter::{Action, Meter};
-use crate::admin_client::{AdminClient, AdminClientError, element};
 use crate::content::{Body, Content, Random, SizeRange};
-use crate::s3_connection::{S3Answer, S3Connection, S3Request};
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element, retry};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -84,21 +83,9 @@ impl Workload {
 
     /// Creates the bucket, and waits until each node takes writes.
     pub(super) fn prepare(&self, until: Instant) -> Result<(), AdminClientError> {
-        loop {
-            match self.nodes[0].send("PUT", &format!("/{BUCKET}"), &[], b"") {
-                Ok(_) => break,
-                Err(error) if Instant::now() >= until => return Err(error),
-                // Leaders may not be elected yet.
-                Err(_) => thread::sleep(ERROR_PAUSE),
-            }
-        }
-        while let Err(error) = self.write_through_all() {
-            if Instant::now() >= until {
-                return Err(error);
-            }
-            thread::sleep(ERROR_PAUSE);
-        }
-        Ok(())
+        // Leaders may not be elected yet.
+        retry_until(until, || self.nodes[0].send("PUT", &format!("/{BUCKET}"), &[], b""))?;
+        retry_until(until, || self.write_through_all())
     }
 
     /// Writes an object through each node.
@@ -112,12 +99,7 @@ impl Workload {
     pub(super) fn read_and_delete_through_all(&self, until: Instant) -> Result<(), AdminClientError> {
         for (node, client) in self.nodes.iter().enumerate() {
             for method in ["GET", "DELETE"] {
-                while let Err(error) = client.send(method, &probe(node), &[], b"") {
-                    if Instant::now() >= until {
-                        return Err(error);
-                    }
-                    thread::sleep(ERROR_PAUSE);
-                }
+                retry_until(until, || client.send(method, &probe(node), &[], b""))?;
             }
         }
         Ok(())
@@ -183,6 +165,13 @@ impl Workload {
     }
 }
 
+fn retry_until<T>(
+    until: Instant,
+    request: impl FnMut() -> Result<T, AdminClientError>,
+) -> Result<T, AdminClientError> {
+    retry(std::iter::repeat(ERROR_PAUSE), |_| Instant::now() < until, request)
+}
+
 fn probe(node: usize) -> String {
     format!("/{BUCKET}/probe/{node}")
 }
@@ -201,7 +190,7 @@ struct Client<'a> {
     number: usize,
     random: Random,
     /// One to each node.
-    connections: Vec<Option<S3Connection<'a>>>,
+    connections: Vec<S3Connection<'a>>,
     avoided_until: Vec<Instant>,
     /// The only node to use.
     only: Option<usize>,
@@ -218,7 +207,7 @@ impl<'a> Client<'a> {
             workload,
             number,
             random: Random::new(workload.seed ^ ((number as u64 + 1) << 40)),
-            connections: workload.nodes.iter().map(|_| None).collect(),
+            connections: workload.nodes.iter().map(S3Connection::new).collect(),
             avoided_until: vec![Instant::now(); workload.nodes.len()],
             only: None,
             asked: 0,
@@ -472,20 +461,13 @@ impl<'a> Client<'a> {
         action: Action,
         bytes: u64,
         request: &S3Request<'_>,
-    ) -> Result<S3Answer, AdminClientError> {
+    ) -> Result<Response, AdminClientError> {
         let node = self.choose_node();
         let began = Instant::now();
-        let open = match self.connections[node].take() {
-            Some(open) => Ok(open),
-            None => S3Connection::open(&self.workload.nodes[node]),
-        };
-        let result = open.and_then(|mut open| {
-            let answer = open.exchange(request);
-            if answer.is_ok() || matches!(answer, Err(AdminClientError::Refused { status: 404 | 416, .. })) {
-                self.connections[node] = Some(open);
-            }
-            answer
-        });
+        let result = self.connections[node].exchange(request);
+        if !matches!(result, Ok(_) | Err(AdminClientError::Refused { status: 404 | 416, .. })) {
+            self.connections[node].close();
+        }
         match &result {
             Err(error) if error.is_temporary() => self.note_error(node, error),
             result => {

@@ -3,7 +3,6 @@
 //! Invariant: what a fault has changed is undone by [`Injector::end`], except for data that the cluster itself has to repair.
 
 use super::plan::{Fault, FaultKind};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::age::unix_ms;
 use crate::config;
 use crate::content::Random;
@@ -15,6 +14,7 @@ use crate::local::process::{self, Found};
 use buckets_admin_api::{
     AddedDisk, DiskCondition, DiskInfo, NodeCondition, ScrubChange, ServerInfo, TopologyChange,
 };
+use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_ring::endpoint::EndpointError;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::{Endpoint, MemberState};
@@ -320,14 +320,12 @@ impl<'a> Injector<'a> {
         request: impl Fn(&AdminClient) -> Result<T, AdminClientError>,
     ) -> Result<T, InjectError> {
         let mut attempts = 0;
-        loop {
-            match request(&self.nodes[attempts % self.nodes.len()]) {
-                Ok(answer) => return Ok(answer),
-                Err(error) if attempts >= REQUESTS_MAX => return Err(error.into()),
-                Err(_) => std::thread::sleep(REQUEST_PAUSE),
-            }
+        let ask_next = || {
+            let node = &self.nodes[attempts % self.nodes.len()];
             attempts += 1;
-        }
+            request(node)
+        };
+        Ok(retry([REQUEST_PAUSE; REQUESTS_MAX], |_| true, ask_next)?)
     }
 }
 

@@ -21,7 +21,6 @@ pub use inject::InjectError;
 pub use meter::{Period, Totals};
 pub use plan::FaultKind;
 
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::config::REGION_DEFAULT;
 use crate::credentials::{self, CredentialsError};
 use crate::local::directory::{LocalCluster, Wanted};
@@ -30,6 +29,7 @@ use crate::node_loss;
 use crate::verdict::Exit;
 use crate::verification::verify;
 use buckets_admin_api::Verdict;
+use buckets_client::{AdminClient, AdminClientError};
 use client::{ReadBack, Workload};
 use inject::Injector;
 use meter::millis;

@@ -9,7 +9,7 @@
 mod authorization;
 mod canonical;
 pub(crate) mod metrics_token;
-pub(crate) mod outgoing;
+pub mod outgoing;
 pub(crate) mod presign;
 pub(crate) mod query_headers;
 pub(crate) mod signing;
@@ -195,14 +195,13 @@ fn verify(
 /// The signature of a canonical request, if it is the one that the client sent.
 fn matching_signature(authorization: &Authorization<'_>, key: &SigningKey, canonical: &[u8]) -> Option<Hex> {
     let hash = signing::hex(signing::sha256(canonical).as_ref());
-    let computed = key.sign(&string_to_sign(authorization, &hash));
+    let computed = key.sign(&string_to_sign(authorization.date.as_bytes(), authorization.scope, &hash));
     is_same(&computed, authorization.signature.as_bytes()).then_some(computed)
 }
 
 /// In parts. `hash`: that of the canonical request.
-fn string_to_sign<'p>(authorization: &'p Authorization<'_>, hash: &'p Hex) -> [&'p [u8]; 6] {
-    let (date, scope) = (authorization.date.as_bytes(), authorization.scope.as_bytes());
-    [b"AWS4-HMAC-SHA256\n", date, b"\n", scope, b"\n", hash]
+fn string_to_sign<'p>(date: &'p [u8], scope: &'p str, hash: &'p Hex) -> [&'p [u8]; 6] {
+    [b"AWS4-HMAC-SHA256\n", date, b"\n", scope.as_bytes(), b"\n", hash]
 }
 
 /// How a body is sent that no signature covers. A hash in the header is still compared with it: the client relies on that.
@@ -354,7 +353,7 @@ fn payload_of(signed: &str) -> S3Result<PayloadKind> {
 /// contains nothing that the sender does not know.
 fn mismatch(authorization: &Authorization<'_>, canonical: &[u8]) -> S3Error {
     let hash = signing::hex(signing::sha256(canonical).as_ref());
-    let string_to_sign = string_to_sign(authorization, &hash).concat();
+    let string_to_sign = string_to_sign(authorization.date.as_bytes(), authorization.scope, &hash).concat();
     Code::SignatureDoesNotMatch
         .with_detail("AWSAccessKeyId", authorization.access_key)
         .with_detail("StringToSign", String::from_utf8_lossy(&string_to_sign))

@@ -1,79 +1,152 @@
-//! Signs requests that this server sends to another one.
+//! Signs requests to S3 servers with AWS Signature Version 4: those of this server, of its clients and of the load generator.
+//!
+//! What must hold: the signing key is derived once a day. A [`Signer`] that is used again allocates nothing for a request without
+//! further headers.
 
 use super::authorization::ALGORITHM;
-use super::signing::{SigningKey, hex, sha256};
-use crate::date;
+use super::signing::{Hex, SigningKey, hex, sha256};
+use crate::date::{self, DateText};
 use crate::http::target::{Slash, encode};
 
-/// The keys for another server.
+/// Replaces the hash of a body that is not signed.
+pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+/// The SHA-256 of an empty body.
+pub const EMPTY_PAYLOAD: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+
+/// What a signature covers, besides its time.
 #[derive(Clone, Copy)]
-pub(crate) struct Credentials<'a> {
-    pub(crate) access_key: &'a str,
-    pub(crate) secret_key: &'a str,
-    pub(crate) region: &'a str,
+pub struct SignedParts<'a> {
+    /// In upper case.
+    pub method: &'a str,
+    /// The Host header.
+    pub host: &'a str,
+    /// As from [`escape_path`].
+    pub path: &'a str,
+    /// As from [`canonical_query`].
+    pub query: &'a str,
+    /// Further headers, with names in lower case. The caller sends them.
+    pub headers: &'a [(&'a str, &'a str)],
+    /// The SHA-256 of the body in hex, or [`UNSIGNED_PAYLOAD`].
+    pub payload: &'a str,
 }
 
-/// A request without its body, which is not signed.
-pub(crate) struct UnsignedRequest<'a> {
-    pub(crate) method: &'a str,
-    /// The host, with its port unless that is the usual one.
-    pub(crate) host: &'a str,
-    /// Not encoded.
-    pub(crate) path: &'a str,
-    /// Not encoded.
-    pub(crate) parameters: Vec<(&'a str, &'a str)>,
-    /// Names in lower case, without `host`.
-    pub(crate) headers: Vec<(String, String)>,
-}
-
-impl UnsignedRequest<'_> {
-    /// The target of the request and all its headers but `host`.
-    pub(crate) fn sign(self, with: Credentials<'_>, unix_seconds: i64) -> (String, Vec<(String, String)>) {
-        let date = date::amz_date(unix_seconds);
-        let mut headers = self.headers;
-        headers.push(("x-amz-content-sha256".to_owned(), "UNSIGNED-PAYLOAD".to_owned()));
-        headers.push(("x-amz-date".to_owned(), date.as_str().to_owned()));
-        let mut signed: Vec<(&str, String)> = headers
-            .iter()
-            .map(|(name, value)| {
-                let words: Vec<&str> = value.split(' ').filter(|word| !word.is_empty()).collect();
-                (name.as_str(), words.join(" "))
-            })
-            .chain([("host", self.host.to_owned())])
-            .collect();
-        signed.sort();
-        let names = signed.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
-        let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-
-        let (path, query) = (encode(self.path, Slash::Keep), canonical_query(&self.parameters));
-        let canonical = format!("{}\n{path}\n{query}\n{lines}\n{names}\nUNSIGNED-PAYLOAD", self.method);
-
-        let scope = format!("{}/{}/s3/aws4_request", &date.as_str()[..8], with.region);
-        let signature = signature(&canonical, date.as_str(), &scope, with.secret_key);
-        let authorization = format!(
-            "{ALGORITHM} Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-            with.access_key
-        );
-        headers.push(("authorization".to_owned(), authorization));
-        let target = if query.is_empty() { path } else { format!("{path}?{query}") };
-        (target, headers)
+impl SignedParts<'_> {
+    /// The path with the query.
+    pub fn target(&self) -> String {
+        let SignedParts { path, query, .. } = *self;
+        if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
     }
 }
 
-/// Parameters as they are signed and sent.
-pub(super) fn canonical_query(parameters: &[(&str, &str)]) -> String {
-    let encoded = |(name, value): &(&str, &str)| (encode(name, Slash::Encode), encode(value, Slash::Encode));
-    let mut pairs: Vec<_> = parameters.iter().map(encoded).collect();
+/// The keys for one server, and the time at which they sign.
+pub struct Signer<'k> {
+    access_key: &'k str,
+    secret_key: &'k str,
+    region: &'k str,
+    unix_seconds: i64,
+    pub(super) date: DateText<16>,
+    /// `20130524/us-east-1/s3/aws4_request`
+    pub(super) scope: String,
+    key: SigningKey,
+    /// Holds the canonical request, and then the Authorization header.
+    text: String,
+    /// The names of the signed headers.
+    names: String,
+}
+
+impl<'k> Signer<'k> {
+    /// A signer at this time.
+    pub fn new(access_key: &'k str, secret_key: &'k str, region: &'k str, unix_seconds: i64) -> Signer<'k> {
+        let date = date::amz_date(unix_seconds);
+        let scope = format!("{}/{region}/s3/aws4_request", &date.as_str()[..8]);
+        let key = SigningKey::derive(secret_key, &scope);
+        let (text, names) = (String::with_capacity(1024), String::new());
+        Signer { access_key, secret_key, region, unix_seconds, date, scope, key, text, names }
+    }
+
+    /// Sets the time of the next signatures.
+    pub fn set_time(&mut self, unix_seconds: i64) {
+        if self.unix_seconds == unix_seconds {
+            return;
+        }
+        (self.unix_seconds, self.date) = (unix_seconds, date::amz_date(unix_seconds));
+        if !self.scope.starts_with(&self.date.as_str()[..8]) {
+            *self = Signer::new(self.access_key, self.secret_key, self.region, unix_seconds);
+        }
+    }
+
+    /// The headers that the signature adds to a request: `x-amz-content-sha256`, `x-amz-date` and `authorization`.
+    pub fn sign<'s>(&'s mut self, request: &SignedParts<'s>) -> [(&'static str, &'s str); 3] {
+        let date = self.date;
+        let own = [
+            ("host", request.host),
+            ("x-amz-content-sha256", request.payload),
+            ("x-amz-date", date.as_str()),
+        ];
+        let signature = self.signature(request, &own);
+        let Signer { access_key, scope, text, names, .. } = self;
+        text.clear();
+        append(text, &[ALGORITHM, " Credential=", access_key, "/", scope, ", SignedHeaders=", names]);
+        append(text, &[", Signature=", str::from_utf8(&signature).unwrap_or_default()]);
+        [
+            ("x-amz-content-sha256", request.payload),
+            ("x-amz-date", self.date.as_str()),
+            ("authorization", &self.text),
+        ]
+    }
+
+    /// `own`: the headers that are signed besides those of the request, sorted.
+    pub(super) fn signature(&mut self, request: &SignedParts<'_>, own: &[(&str, &str)]) -> Hex {
+        let Signer { date, scope, key, text, names, .. } = self;
+        text.clear();
+        names.clear();
+        append(text, &[request.method, "\n", request.path, "\n", request.query, "\n"]);
+        let mut add = |name: &str, value: &str| {
+            append(text, &[name, ":", value, "\n"]);
+            append(names, &[name, ";"]);
+        };
+        if request.headers.is_empty() {
+            own.iter().for_each(|(name, value)| add(name, value));
+        } else {
+            let mut all = [own, request.headers].concat();
+            all.sort_unstable();
+            all.iter().for_each(|(name, value)| add(name, &with_single_spaces(value)));
+        }
+        names.pop();
+        append(text, &["\n", names, "\n", request.payload]);
+        let hash = hex(sha256(text.as_bytes()).as_ref());
+        key.sign(&super::string_to_sign(date.as_bytes(), scope, &hash))
+    }
+}
+
+fn append(text: &mut String, parts: &[&str]) {
+    parts.iter().for_each(|part| text.push_str(part));
+}
+
+fn with_single_spaces(value: &str) -> String {
+    value.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+/// Parameters as they are signed and sent: escaped and sorted.
+pub fn canonical_query(parameters: &[(&str, &str)]) -> String {
+    let mut pairs: Vec<_> = parameters.iter().map(|(name, value)| (escape(name), escape(value))).collect();
     pairs.sort();
     pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
 }
 
-/// The signature of a request in its canonical form.
-pub(super) fn signature(canonical: &str, date: &str, scope: &str, secret_key: &str) -> String {
-    let text = format!("{ALGORITHM}\n{date}\n{scope}\n");
-    let hash = hex(sha256(canonical.as_bytes()).as_ref());
-    let signature = SigningKey::derive(secret_key, scope).sign(&[text.as_bytes(), &hash]);
-    String::from_utf8_lossy(&signature).into_owned()
+/// Escapes a name or a value of a query.
+pub fn escape(text: &str) -> String {
+    encode(text, Slash::Encode)
+}
+
+/// Escapes a path, except for its slashes.
+pub fn escape_path(path: &str) -> String {
+    encode(path, Slash::Keep)
+}
+
+/// The SHA-256 of a body, for [`SignedParts::payload`].
+pub fn payload_hash(body: &[u8]) -> String {
+    String::from_utf8_lossy(&hex(sha256(body).as_ref())).into_owned()
 }
 
 #[cfg(test)]
@@ -85,23 +158,23 @@ mod tests {
 
     #[test]
     fn a_server_accepts_what_was_signed() {
-        let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        let request = UnsignedRequest {
+        let request = SignedParts {
             method: "PUT",
             host: "h:9000",
-            path: "/bucket/a b/ü+%",
-            parameters: vec![("uploadId", "a/b="), ("partNumber", "7"), ("tagging", "")],
-            headers: vec![
-                header("x-amz-meta-name", "two  spaces, one\u{202f}narrow and a\ttab"),
-                header("content-type", "text/plain; charset=utf-8"),
-                header("if-none-match", "*"),
+            path: &escape_path("/bucket/a b/ü+%"),
+            query: &canonical_query(&[("uploadId", "a/b="), ("partNumber", "7"), ("tagging", "")]),
+            headers: &[
+                ("x-amz-meta-name", "two  spaces, one\u{202f}narrow and a\ttab"),
+                ("content-type", "text/plain; charset=utf-8"),
+                ("if-none-match", "*"),
             ],
+            payload: UNSIGNED_PAYLOAD,
         };
-        let credentials =
-            Credentials { access_key: "KEY", secret_key: "secret/with+signs", region: "eu-west-1" };
         let now = 1_700_000_000;
-        let (target, headers) = request.sign(credentials, now);
-        let lines: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let mut signer = Signer::new("KEY", "secret/with+signs", "eu-west-1", now);
+        let (target, added) = (request.target(), signer.sign(&request));
+        let headers = request.headers.iter().chain(&added);
+        let lines: String = headers.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let mut head = Head::default();
         let text = format!("PUT {target} HTTP/1.1\r\nhost: h:9000\r\n{lines}\r\n");
         head.parse(text.as_bytes()).unwrap().unwrap();
@@ -112,5 +185,25 @@ mod tests {
         let look_up = |_: &str, scope: &str| Ok(((), SigningKey::derive("secret/with+signs", scope)));
         let accepted = authenticate(&head, &target, expected, look_up);
         assert!(accepted.is_ok(), "{:?}", accepted.err());
+    }
+
+    #[test]
+    fn a_signer_that_is_used_again_signs_like_a_new_one() {
+        let new = |seconds| Signer::new("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG", "eu-west-1", seconds);
+        let (mut used, first, day) = (new(0), 1_369_353_600, 86_400);
+        for seconds in [first, first, first + 1, first + day, first + day - 1, 4_102_444_800] {
+            for (method, query) in [("GET", ""), ("PUT", "list-type=2&prefix=a%2Fb%20c")] {
+                let (host, payload) = ("localhost:9000", EMPTY_PAYLOAD);
+                let request = SignedParts { method, host, path: "/b/k", query, headers: &[], payload };
+                used.set_time(seconds);
+                assert_eq!(used.sign(&request), new(seconds).sign(&request));
+            }
+        }
+        assert_eq!(payload_hash(b""), EMPTY_PAYLOAD);
+    }
+
+    #[test]
+    fn all_reserved_characters_are_escaped() {
+        assert_eq!(canonical_query(&[("k", "a/b c+~é")]), "k=a%2Fb%20c%2B~%C3%A9");
     }
 }

@@ -1,9 +1,7 @@
 //! Makes URLs for clients that cannot sign themselves.
 
 use super::authorization::ALGORITHM;
-use super::outgoing::{canonical_query, signature};
-use crate::date;
-use crate::http::target::{Slash, encode};
+use super::outgoing::{SignedParts, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path};
 
 /// One request that whoever has the URL may send.
 pub(crate) struct PresignedRequest<'a> {
@@ -27,9 +25,8 @@ impl PresignedRequest<'_> {
         session_token: Option<&str>,
         unix_seconds: i64,
     ) -> String {
-        let date = date::amz_date(unix_seconds);
-        let scope = format!("{}/{}/s3/aws4_request", &date.as_str()[..8], self.region);
-        let credential = format!("{access_key}/{scope}");
+        let mut signer = Signer::new(access_key, secret_key, self.region, unix_seconds);
+        let (credential, date) = (format!("{access_key}/{}", signer.scope), signer.date);
         let expires = self.expires_seconds.to_string();
         let mut parameters = self.parameters;
         parameters.extend([
@@ -40,10 +37,10 @@ impl PresignedRequest<'_> {
             ("X-Amz-SignedHeaders", "host"),
         ]);
         parameters.extend(session_token.map(|token| ("X-Amz-Security-Token", token)));
-        let (path, query) = (encode(self.path, Slash::Keep), canonical_query(&parameters));
-        let canonical =
-            format!("{}\n{path}\n{query}\nhost:{}\n\nhost\nUNSIGNED-PAYLOAD", self.method, self.host);
-        let signature = signature(&canonical, date.as_str(), &scope, secret_key);
-        format!("{path}?{query}&X-Amz-Signature={signature}")
+        let (method, host) = (self.method, self.host);
+        let (path, query) = (&escape_path(self.path), &canonical_query(&parameters));
+        let request = SignedParts { method, host, path, query, headers: &[], payload: UNSIGNED_PAYLOAD };
+        let signature = signer.signature(&request, &[("host", host)]);
+        format!("{}&X-Amz-Signature={}", request.target(), String::from_utf8_lossy(&signature))
     }
 }

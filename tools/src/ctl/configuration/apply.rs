@@ -2,14 +2,14 @@
 
 use super::export::{accounts, note, read, read_buckets, with_identities};
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::ctl::{CtlError, Output, ServerArgs, bucket_name, read_text, write_json};
-use crate::sigv4::escape_path;
 use crate::verdict::Exit;
 use buckets_admin_api::{
     Compression, CreatedKey, Definition, ETags, IdentityRequest, LimitHolder, PublicAccessBlock, Quota,
     RateLimits,
 };
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

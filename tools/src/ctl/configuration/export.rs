@@ -2,11 +2,11 @@
 
 use super::minio_policy::translate_bucket_policy;
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::ctl::{CtlError, Output, ServerArgs, write_json};
-use crate::sigv4::escape_path;
 use crate::verdict::Exit;
 use buckets_admin_api::{AccountInfo, Identities, IdentityRequest, LimitHolder};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, retry};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -204,17 +204,13 @@ fn allowed<T>(answer: Result<T, AdminClientError>) -> Result<Option<T>, CtlError
 
 /// Reads a document, also from a server that is busy for a moment.
 fn get(client: &AdminClient, path: &str, query: &[(&str, &str)]) -> Result<Vec<u8>, AdminClientError> {
-    for pause in PAUSES_MS {
-        match client.send_with("GET", path, query, super::STORED_FORM, b"") {
-            Err(error @ (AdminClientError::Refused { .. } | AdminClientError::Answer { .. }))
-                if error.is_temporary() =>
-            {
-                std::thread::sleep(Duration::from_millis(pause));
-            }
-            answer => return answer,
-        }
-    }
-    client.send_with("GET", path, query, super::STORED_FORM, b"")
+    let is_busy = |error: &AdminClientError| {
+        matches!(error, AdminClientError::Refused { .. } | AdminClientError::Answer { .. })
+            && error.is_temporary()
+    };
+    retry(PAUSES_MS.map(Duration::from_millis), is_busy, || {
+        client.send_with("GET", path, query, super::STORED_FORM, b"")
+    })
 }
 
 /// The first page of ListBuckets.

@@ -10,9 +10,9 @@ use super::export::{
 };
 use super::minio_users::Export;
 use super::notification_targets::{SourceTargets, arns};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::ctl::CtlError;
 use buckets_admin_api::{IdentityRequest, KeyInfo};
+use buckets_client::{AdminClient, AdminClientError};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

@@ -2,7 +2,6 @@
 
 use super::super::change::{write_course, write_moves};
 use super::super::{AccessArgs, CtlError, Output, OwnDisksArgs, or_unknown};
-use crate::admin_client::AdminClient;
 use crate::config;
 use crate::escape::tell;
 use crate::format::replace::{self, ReplaceError};
@@ -13,6 +12,7 @@ use crate::size::ByteSize;
 use crate::topology_change::{check_readable, moves_to_replacements};
 use crate::verdict::Exit;
 use buckets_admin_api::{DiskCondition, DiskInfo, ServerInfo, TopologyMoves};
+use buckets_client::AdminClient;
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::NewDisk;
 use buckets_ring::{Endpoint, TopologyJson};

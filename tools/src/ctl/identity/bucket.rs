@@ -5,13 +5,13 @@ mod history;
 use super::limit::{self, LimitArgs};
 use super::quota::{NewQuota, describe};
 use super::{ServerArgs, date};
-use crate::admin_client::{AdminClient, AdminClientError, element};
 use crate::ctl::table::Table;
 use crate::ctl::{Confirmation, CtlError, Output, Switch, bucket_name};
-use crate::sigv4::escape_path;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, element};
 use serde::Serialize;
 use std::io::Write;
 

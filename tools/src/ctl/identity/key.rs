@@ -2,10 +2,9 @@
 
 use super::{IdentityArgs, change, create_key, date, read_policy, read_secret, remove};
 use crate::age::{AgeLimit, unix_ms};
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, hmac};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
-use crate::sigv4;
 use crate::verdict::Exit;
 use buckets_admin_api::{IdentityRequest, KeyInfo, UserInfo};
 use serde::Serialize;
@@ -125,7 +124,7 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
         KeyCommand::Token(server) => {
             let client = server.connect()?;
             let Credentials { access_key, secret_key } = client.credentials();
-            let token = hex::encode(sigv4::hmac(secret_key.as_bytes(), b"buckets-bearer-token"));
+            let token = hex::encode(hmac(secret_key.as_bytes(), b"buckets-bearer-token"));
             let shown = BearerToken { token: format!("{access_key}:{token}") };
             out.show(&shown, |out| writeln!(out, "{}", shown.token))
         }

@@ -10,9 +10,9 @@ mod quota;
 pub(super) mod user;
 
 use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown, read_text};
-use crate::admin_client::AdminClient;
 use crate::verdict::Exit;
 use buckets_admin_api::{CreatedKey, IdentityRequest};
+use buckets_client::AdminClient;
 use buckets_s3::text_file;
 use std::io::{self, BufRead};
 use std::path::Path;

@@ -6,12 +6,11 @@
 //! - No body is held in memory.
 
 use super::Migration;
-use crate::admin_client::{AdminClientError, element};
 use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until, tagging};
 use crate::ctl::listing::Version;
-use crate::s3_connection::{S3Answer, S3Connection, S3Request};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use buckets_client::{AdminClientError, Response, S3Connection, S3Request, element};
 use buckets_engine::api::ChecksumAlgorithm;
 use buckets_engine::digest::ChecksumHasher;
 use time::OffsetDateTime;
@@ -53,10 +52,15 @@ pub(super) struct Original<'o> {
 }
 
 impl<'a> Migration<'a> {
+    /// Connections that open with their first request.
+    pub(super) fn links(&self) -> Links<'a> {
+        Links { source: S3Connection::new(self.source), destination: S3Connection::new(self.destination) }
+    }
+
     /// Deletes the object with this ETag, if the source really does not have it. In a bucket with versions, this adds a delete marker.
     pub(super) fn delete(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         path: &str,
         etag: &str,
     ) -> Result<(), AdminClientError> {
@@ -75,11 +79,7 @@ impl<'a> Migration<'a> {
 
     /// Whether the source has a current object with this key. Only `NoSuchKey` says that it has none: a missing bucket, or a proxy, also
     /// answers with status 404.
-    pub(super) fn is_at_source(
-        &self,
-        links: &mut Option<Links<'a>>,
-        path: &str,
-    ) -> Result<bool, AdminClientError> {
+    pub(super) fn is_at_source(&self, links: &mut Links<'a>, path: &str) -> Result<bool, AdminClientError> {
         let ask = |links: &mut Links<'a>, method| match links.source.begin(&S3Request {
             method,
             path,
@@ -100,27 +100,16 @@ impl<'a> Migration<'a> {
     /// Does something with the connections until it succeeds, or fails for good. After an error, they are opened again.
     fn attempt<T>(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         request: impl Fn(&mut Links<'a>) -> Result<T, AdminClientError>,
     ) -> Result<T, AdminClientError> {
-        self.retry(|| {
-            let mut open = match links.take() {
-                Some(open) => open,
-                None => Links {
-                    source: S3Connection::open(self.source)?,
-                    destination: S3Connection::open(self.destination)?,
-                },
-            };
-            let done = request(&mut open)?;
-            *links = Some(open);
-            Ok(done)
-        })
+        self.retry(|| request(links).inspect_err(|_| *links = self.links()))
     }
 
     /// Copies a version if the destination still has the same object, or none. Returns the ETag of the copy.
     pub(super) fn copy(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         original: &Original<'_>,
     ) -> Result<String, AdminClientError> {
         let bytes = original.version.size.unwrap_or_default();
@@ -163,7 +152,7 @@ impl<'a> Migration<'a> {
     /// Copies a body in the parts that it was uploaded in, so that its ETag stays the same.
     fn copy_in_parts(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         original: &Original<'_>,
     ) -> Result<String, AdminClientError> {
         let query = original.query();
@@ -184,9 +173,9 @@ impl<'a> Migration<'a> {
     /// The sizes of the parts that an object was uploaded in, or of new ones if the source does not know them, or if no upload can have them.
     fn parts(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         original: &Original<'_>,
-        found: &S3Answer,
+        found: &Response,
     ) -> Result<Vec<u64>, AdminClientError> {
         let count = etag_of(found).rsplit_once('-').and_then(|(_, count)| count.parse::<u64>().ok());
         let count = count.filter(|count| *count <= PARTS_MAX).unwrap_or(0);
@@ -215,9 +204,9 @@ impl<'a> Migration<'a> {
     /// Uploads an object in parts. Returns the ETag of the copy, or if the parts do not have the `expected` one, theirs.
     fn upload(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         original: &Original<'_>,
-        found: &S3Answer,
+        found: &Response,
         parts: &[u64],
         expected: &str,
     ) -> Result<Result<String, String>, AdminClientError> {
@@ -246,9 +235,9 @@ impl<'a> Migration<'a> {
     /// Returns the ETags of the parts.
     fn upload_parts(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         original: &Original<'_>,
-        found: &S3Answer,
+        found: &Response,
         parts: &[u64],
         id: &str,
     ) -> Result<Vec<String>, AdminClientError> {
@@ -300,7 +289,7 @@ impl<'a> Migration<'a> {
     }
 
     /// The headers of a copy: those of the original, its tags and locks, and its name.
-    fn describe(&self, original: &Original<'_>, found: &S3Answer) -> Result<Headers, AdminClientError> {
+    fn describe(&self, original: &Original<'_>, found: &Response) -> Result<Headers, AdminClientError> {
         let is_kept =
             |(name, _): &&(String, String)| KEPT_HEADERS.contains(&name.as_str()) || is_metadata(name);
         let mut headers: Headers = found.headers.iter().filter(is_kept).cloned().collect();
@@ -322,13 +311,13 @@ impl Original<'_> {
     }
 
     /// The size of the body that was found. An answer in chunks does not say it.
-    fn length(&self, found: &S3Answer) -> u64 {
+    fn length(&self, found: &Response) -> u64 {
         found.stated_length().or(self.version.size).unwrap_or_default()
     }
 
     /// The name with the size of the body that was found: without versions, the object may have been replaced since it was listed. With another
     /// size, its copy would look as if somebody had appended to it.
-    fn name_for_copy(&self, found: &S3Answer) -> String {
+    fn name_for_copy(&self, found: &Response) -> String {
         Version { size: Some(self.length(found)), ..self.version.clone() }.name()
     }
 
@@ -347,7 +336,7 @@ fn new_parts(bytes: u64) -> Vec<u64> {
 }
 
 /// Without quotes.
-fn etag_of(answer: &S3Answer) -> &str {
+fn etag_of(answer: &Response) -> &str {
     answer.header("etag").unwrap_or_default().trim_matches('"')
 }
 
@@ -362,12 +351,12 @@ fn etag_of_parts(etags: &[String]) -> String {
 }
 
 /// Whether ETags depend on a key, and not only on the body.
-fn has_kms_key(found: &S3Answer) -> bool {
+fn has_kms_key(found: &Response) -> bool {
     found.header(ENCRYPTION).is_some_and(|method| method.starts_with("aws:kms"))
 }
 
 /// What the source says about the bytes of a whole body, as headers of an upload.
-fn checksums(found: &S3Answer) -> Headers {
+fn checksums(found: &Response) -> Headers {
     let is_checksum = |(name, value): &&(String, String)| {
         name.starts_with("x-amz-checksum-") && name != "x-amz-checksum-type" && !value.contains('-')
     };
@@ -394,7 +383,7 @@ mod tests {
         let version = Version { size: Some(7), etag: "e".to_owned(), ..Version::default() };
         let original = Original { path: "/b/a", version: &version, current: None };
         let headers = vec![("content-length".to_owned(), "9".to_owned())];
-        let found = S3Answer { status: 200, length: 9, headers, body: Vec::new() };
+        let found = Response { status: 200, length: 9, headers, body: Vec::new() };
         assert_eq!(original.name_for_copy(&found), "9///e");
     }
 

@@ -14,12 +14,12 @@ mod survey;
 use super::configuration::{Outcome, SourceBucket, copy_users, source_buckets};
 use super::progress::{interruption, pace, show_progress};
 use super::{CtlError, Output, ServerArgs, bucket_name};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::age::duration;
 use crate::credentials::{self, CredentialsError};
-use crate::sigv4::escape_path;
 use crate::size::ByteSize;
 use crate::verdict::Exit;
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, retry};
 use compare::Key;
 use copy::{Links, Original};
 use serde::Serialize;
@@ -227,7 +227,7 @@ impl<'a> Migration<'a> {
         let queue = Mutex::new(queue);
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
         let work = &|| {
-            let mut links = None;
+            let mut links = self.links();
             while let Some(job) = next() {
                 self.work(&mut links, job);
             }
@@ -259,7 +259,7 @@ impl<'a> Migration<'a> {
     }
 
     /// Does what has to be done with a key, or reports why not.
-    fn work(&self, links: &mut Option<Links<'a>>, job: Job<'_>) {
+    fn work(&self, links: &mut Links<'a>, job: Job<'_>) {
         let (bucket, name) = (job.bucket, format!("{}/{}", job.bucket.name, job.key));
         let Err((version, why)) = self.bring_up_to_date(links, job, &escape_path(&format!("/{name}"))) else {
             return;
@@ -279,7 +279,7 @@ impl<'a> Migration<'a> {
     /// An error is the id of the version that has failed, if any, and the reason.
     fn bring_up_to_date(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         job: Job<'_>,
         path: &str,
     ) -> Result<(), (String, String)> {
@@ -318,20 +318,10 @@ impl<'a> Migration<'a> {
     }
 
     /// Sends a request until it succeeds, or fails for good.
-    fn retry<T>(
-        &self,
-        mut request: impl FnMut() -> Result<T, AdminClientError>,
-    ) -> Result<T, AdminClientError> {
-        let mut pause = Duration::ZERO;
-        loop {
-            match request() {
-                Err(error) if error.is_temporary() && pause <= PAUSE_MAX && !self.is_stopped() => {
-                    thread::sleep(pause);
-                    pause = (2 * pause).max(PAUSE_MIN);
-                }
-                result => return result,
-            }
-        }
+    fn retry<T>(&self, request: impl FnMut() -> Result<T, AdminClientError>) -> Result<T, AdminClientError> {
+        let longer = |pause: &Duration| Some((2 * *pause).max(PAUSE_MIN)).filter(|pause| *pause <= PAUSE_MAX);
+        let pauses = std::iter::successors(Some(Duration::ZERO), longer);
+        retry(pauses, |error| error.is_temporary() && !self.is_stopped(), request)
     }
 
     /// Counts bytes that are copied. Fails if the command was interrupted.

@@ -6,9 +6,9 @@ use super::compare::{Key, Step, plan};
 use super::copy::Links;
 use super::keys::{Keys, Pair, Pairs};
 use super::{Job, Migration};
-use crate::admin_client::{AdminClient, AdminClientError};
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::{Listing, Page};
+use buckets_client::{AdminClient, AdminClientError};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
@@ -74,7 +74,7 @@ impl<'a> Migration<'a> {
     /// What has to be done with the key of a job, and the ETag of the object that the destination has; `None`: nothing.
     pub(super) fn examine(
         &self,
-        links: &mut Option<Links<'a>>,
+        links: &mut Links<'a>,
         Job { bucket, pass, key, mut there, is_whole, here }: Job<'_>,
         path: &str,
     ) -> Result<Option<(Step, Option<String>)>, String> {

@@ -2,9 +2,9 @@
 
 use super::super::new_disks::{self, DeploymentArgs};
 use super::super::{CtlError, Output, disk};
-use crate::admin_client::AdminClientError;
 use crate::verdict::Exit;
 use buckets_admin_api::TopologyChange;
+use buckets_client::AdminClientError;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct AddArgs {

@@ -6,9 +6,9 @@
 use super::super::progress::show_progress;
 use super::super::{CtlError, Output, ServerArgs, describe, write_json};
 use super::find;
-use crate::admin_client::AdminClient;
 use crate::verdict::Exit;
 use buckets_admin_api::{DrainState, NodeCondition, StopCheck};
+use buckets_client::AdminClient;
 use serde::Serialize;
 use std::io::Write;
 use std::time::{Duration, Instant};

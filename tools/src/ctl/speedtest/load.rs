@@ -3,9 +3,8 @@
 //! Invariants: only successful requests count. Objects are overwritten, so that few have to be deleted.
 
 use super::super::progress::{pace, show_progress};
-use crate::admin_client::{AdminClient, AdminClientError};
-use crate::s3_connection::S3Connection;
 use crate::size::ByteSize;
+use buckets_client::{AdminClient, AdminClientError, S3Connection};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -91,19 +90,10 @@ impl Load<'_> {
         let is_over = &is_over;
         let connection = |index| {
             let mut measured = Measured::default();
-            let (mut open, mut count) = (None, 0);
+            let (mut connection, mut count) = (S3Connection::new(self.client), 0);
             while !is_over() {
                 let began = Instant::now();
-                let answer = match open.take() {
-                    Some(open) => Ok(open),
-                    None => S3Connection::open(self.client),
-                };
-                let answer = answer.and_then(|mut connection| {
-                    let answer = request(&mut connection, index, count);
-                    open = answer.is_ok().then_some(connection);
-                    answer
-                });
-                match answer {
+                match request(&mut connection, index, count) {
                     Ok(answered) => {
                         measured.latencies.push(began.elapsed());
                         measured.bytes += answered;
@@ -112,6 +102,7 @@ impl Load<'_> {
                         count += 1;
                     }
                     Err(error) => {
+                        connection.close();
                         measured.errors += 1;
                         measured.first_error.get_or_insert(error);
                         thread::sleep(ERROR_PAUSE);

@@ -1,9 +1,8 @@
 //! Makes an old version of an object the current one, by copying it on the server.
 
-use crate::admin_client::{AdminClient, AdminClientError, element};
 use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until, tagging};
-use crate::s3_connection::{S3Answer, S3Connection, S3Request};
-use crate::sigv4::escape_path;
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element};
 use time::{Duration, OffsetDateTime};
 
 /// More is not copied by one request, as in AWS.
@@ -42,7 +41,7 @@ pub(super) fn restore(
     let source = format!("{path}?versionId={}", escape_path(version));
     let query = [("versionId", version)];
     let head = S3Request { method: "HEAD", path: &path, query: &query, ..S3Request::default() };
-    let mut headers = match S3Connection::open(client)?.exchange(&head) {
+    let mut headers = match S3Connection::new(client).exchange(&head) {
         // The copy is refused, too, and that answer says why.
         Err(AdminClientError::Refused { status: 400..=404, .. }) => Headers::new(),
         found => {
@@ -59,7 +58,7 @@ pub(super) fn restore(
 }
 
 /// The headers with which the copy of a version is encrypted and protected like that version.
-fn kept_headers(client: &AdminClient, bucket: &str, found: &S3Answer) -> Result<Headers, AdminClientError> {
+fn kept_headers(client: &AdminClient, bucket: &str, found: &Response) -> Result<Headers, AdminClientError> {
     let keeps_retention = match retained_until(found) {
         Some(until) => until > protected_by_default(client, bucket)?,
         None => false,
@@ -85,7 +84,7 @@ fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<OffsetDate
 fn copy_in_parts(
     client: &AdminClient,
     original: &Original<'_>,
-    found: &S3Answer,
+    found: &Response,
     mut headers: Headers,
 ) -> Result<(), AdminClientError> {
     let Original { path, version, .. } = *original;
@@ -94,7 +93,7 @@ fn copy_in_parts(
     headers.extend(tagging(client, path, &[("versionId", version)], found)?);
     let (query, headers) = ([("uploads", "")], borrowed(&headers));
     let create = S3Request { method: "POST", path, query: &query, headers: &headers, ..S3Request::default() };
-    let created = S3Connection::open(client)?.exchange(&create)?;
+    let created = S3Connection::new(client).exchange(&create)?;
     let id = element(&created.body, "UploadId");
     let id = id.ok_or_else(|| client.answer("it does not name the new upload".to_owned()))?;
     let query = [("uploadId", id.as_str())];
@@ -113,7 +112,7 @@ fn copy_in_parts(
 fn copy_parts(
     client: &AdminClient,
     original: &Original<'_>,
-    found: &S3Answer,
+    found: &Response,
     id: &str,
 ) -> Result<String, AdminClientError> {
     let part_bytes = PART_BYTES.max(found.length.div_ceil(PARTS_MAX));

@@ -6,9 +6,10 @@ use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, Stream, StreamOwned};
 use std::io::{self, IoSlice, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Whom a client trusts.
 pub type TlsConfig = Arc<ClientConfig>;
@@ -80,13 +81,34 @@ impl Write for ClientStream {
     }
 }
 
+/// A blocking socket to the first of the addresses that takes a connection. `timeout` is that of each read and write.
+pub fn connect(
+    addresses: impl ToSocketAddrs,
+    connect_timeout: Duration,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
+    for address in addresses.to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, connect_timeout) {
+            Ok(socket) => {
+                socket.set_nodelay(true)?;
+                socket.set_read_timeout(Some(timeout))?;
+                socket.set_write_timeout(Some(timeout))?;
+                return Ok(socket);
+            }
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
 /// Trusts the CAs in the PEM file `ca`, or else those that this machine trusts, which SSL_CERT_FILE replaces. Errors are sentences.
 pub fn tls_config(ca: Option<&Path>) -> Result<TlsConfig, String> {
     let mut roots = RootCertStore::empty();
     match ca {
         Some(path) => {
             let unusable = |error: &dyn std::fmt::Display| format!("--ca {}: {error}", path.display());
-            let pem = crate::pem_file::read(path).map_err(|error| unusable(&error))?;
+            let pem = buckets_s3::pem_file::read(path).map_err(|error| unusable(&error))?;
             for certificate in buckets_tls::certificates(&pem).map_err(|error| unusable(&error))? {
                 roots.add(certificate).map_err(|error| unusable(&error))?;
             }

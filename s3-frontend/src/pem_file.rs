@@ -1,6 +1,6 @@
 //! Reads files with certificates and private keys.
 
-use buckets_s3::text_file;
+use crate::text_file;
 use std::io;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 const BEGIN: &[u8] = b"-----BEGIN ";
 
 /// The content, for a parser of PEM. What is no text stays as it is: the comments around the blocks may be in any encoding.
-pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+pub fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let bytes = Zeroizing::new(std::fs::read(path)?);
     match text_file::decode(&bytes) {
         Ok(text) => Ok(Zeroizing::new(text.into_bytes())),
@@ -23,7 +23,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
 }
 
 /// As [`read`], but for a folder the content of all its files.
-pub(crate) fn read_file_or_folder(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+pub fn read_file_or_folder(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     if !path.is_dir() {
         return read(path);
     }
@@ -35,7 +35,7 @@ pub(crate) fn read_file_or_folder(path: &Path) -> io::Result<Zeroizing<Vec<u8>>>
 }
 
 /// What is in a folder, sorted. Hidden entries are left out: Kubernetes keeps a second copy of a mounted secret in them.
-pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let all = std::fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
     let visible = all.iter().filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
     let mut paths: Vec<PathBuf> = visible.map(|entry| entry.path()).collect();

@@ -6,9 +6,10 @@
 //! - A request over HTTPS is never repeated over HTTP.
 //! - Temporary redirects are not remembered.
 
-use super::{AdminClient, AdminClientError, HTTPS_PORT, element};
-use crate::client_stream::tls_config;
-use crate::http_response::Response;
+use super::{AdminClient, HTTPS_PORT};
+use crate::connection::Response;
+use crate::error::{AdminClientError, element};
+use crate::stream::tls_config;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,7 +37,7 @@ struct Place {
 
 impl AdminClient {
     /// The same client, which follows redirects.
-    pub(crate) fn following_redirects(self, ca: Option<&Path>) -> AdminClient {
+    pub fn following_redirects(self, ca: Option<&Path>) -> AdminClient {
         let redirects = Redirects { ca: ca.map(Path::to_owned), by_bucket: Mutex::default() };
         AdminClient { redirects: Some(Arc::new(redirects)), ..self }
     }

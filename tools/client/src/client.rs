@@ -1,0 +1,450 @@
+//! One server, the credentials for it, and signed requests that each have a connection of their own.
+
+mod admin;
+mod redirect;
+
+use crate::connection::{Connection, Response};
+use crate::credentials::Credentials;
+use crate::error::{AdminClientError, s3_error};
+use crate::sigv4;
+use crate::stream::{self, ClientStream, TlsConfig};
+use buckets_admin_api::AdminError;
+use redirect::Redirects;
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use time::OffsetDateTime;
+
+/// The port of `https://host`.
+const HTTPS_PORT: u16 = 443;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// For server-side copies, which may be large: the server sends something every ten seconds, the first time after twenty.
+const COPY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest body of an answer, in bytes.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// One server and the credentials for it.
+#[derive(Clone, Debug)]
+pub struct AdminClient {
+    /// `host:port`, or `host` with the default port of HTTPS, for the signature.
+    authority: String,
+    /// `host:port`, for the connection.
+    address: String,
+    /// Set for HTTPS.
+    tls: Option<TlsConfig>,
+    credentials: Credentials,
+    /// Set for temporary credentials.
+    session_token: Option<String>,
+    /// Where the credentials come from, for the error if they are refused.
+    origin: Option<String>,
+    region: String,
+    answer_timeout: Duration,
+    /// Set if redirects are followed.
+    redirects: Option<Arc<Redirects>>,
+}
+
+/// A request, which will be signed.
+#[derive(Clone, Copy, Default)]
+pub struct S3Request<'a> {
+    pub method: &'a str,
+    /// Escaped already.
+    pub path: &'a str,
+    /// Names and values, unescaped.
+    pub query: &'a [(&'a str, &'a str)],
+    /// Further headers, with lower-case names.
+    pub headers: &'a [(&'a str, &'a str)],
+    pub body: &'a [u8],
+}
+
+/// How the body of a request is sent.
+#[derive(Clone, Copy)]
+pub(crate) enum Payload {
+    /// [`S3Request::body`] is signed, and the connection ends with the response.
+    Signed,
+    /// So many bytes follow, on a connection for many requests.
+    Unsigned(u64),
+}
+
+impl AdminClient {
+    /// A client for `http://host:port`, `host:port`, or `https://host` with the CAs that this machine trusts.
+    pub fn new(
+        endpoint: &str,
+        credentials: Credentials,
+        region: &str,
+    ) -> Result<AdminClient, AdminClientError> {
+        AdminClient::with_ca(endpoint, credentials, region, None)
+    }
+
+    /// The same, but HTTPS trusts only the CAs in this PEM file, if there is one.
+    pub fn with_ca(
+        endpoint: &str,
+        credentials: Credentials,
+        region: &str,
+        ca: Option<&Path>,
+    ) -> Result<AdminClient, AdminClientError> {
+        let invalid = || AdminClientError::Endpoint(endpoint.to_owned());
+        let (is_https, rest) = match endpoint.split_once("://") {
+            Some(("http", rest)) => (false, rest),
+            Some(("https", rest)) => (true, rest),
+            Some(_) => return Err(invalid()),
+            None => (false, endpoint),
+        };
+        let authority = rest.strip_suffix('/').unwrap_or(rest);
+        let address = address(authority, is_https.then_some(HTTPS_PORT)).ok_or_else(invalid)?;
+        let tls = is_https.then(|| stream::tls_config(ca)).transpose().map_err(AdminClientError::Ca)?;
+        let (authority, region) = (authority.to_owned(), region.to_owned());
+        Ok(AdminClient {
+            authority,
+            address,
+            tls,
+            credentials,
+            session_token: None,
+            origin: None,
+            region,
+            answer_timeout: ANSWER_TIMEOUT,
+            redirects: None,
+        })
+    }
+
+    /// The credentials that sign the requests.
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    /// `host:port`
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// The same client, whose credentials are temporary if there is a token.
+    pub fn with_session_token(self, session_token: Option<String>) -> AdminClient {
+        AdminClient { session_token, ..self }
+    }
+
+    /// The same client, whose errors say where the credentials come from.
+    pub fn with_origin(self, origin: &impl Display) -> AdminClient {
+        AdminClient { origin: Some(origin.to_string()), ..self }
+    }
+
+    /// The same client, which waits for this long for each part of an answer.
+    pub fn with_answer_timeout(self, answer_timeout: Duration) -> AdminClient {
+        AdminClient { answer_timeout, ..self }
+    }
+
+    /// The error for an answer that is not as expected.
+    pub fn answer(&self, what: String) -> AdminClientError {
+        AdminClientError::Answer { authority: self.authority.clone(), what }
+    }
+
+    /// Sends a signed request, which may also be an S3 request, and returns the body of a 2xx answer. `path` is escaped already.
+    pub fn send(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Vec<u8>, AdminClientError> {
+        self.send_with(method, path, query, &[], body)
+    }
+
+    /// The same with further headers.
+    pub fn send_with(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Vec<u8>, AdminClientError> {
+        let sent = self.follow(path, |client, path| {
+            let head = client.head(&S3Request { method, path, query, headers, body }, Payload::Signed);
+            client.exchange(&[&head[..], body].concat())
+        });
+        sent.map(|response| response.body)
+    }
+
+    /// The same for requests that copy or complete objects, which can take long.
+    pub fn send_long(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Vec<u8>, AdminClientError> {
+        let client = AdminClient { answer_timeout: COPY_TIMEOUT, ..self.clone() };
+        let answer = client.send_with(method, path, query, headers, body)?;
+        // The server sends status 200 before it has finished, so that an error may follow.
+        match answer.windows(7).any(|bytes| bytes == b"<Error>") {
+            true => Err(self.refusal(200, &answer)),
+            false => Ok(answer),
+        }
+    }
+
+    /// The head of a request, with its signature.
+    pub(crate) fn head(&self, request: &S3Request<'_>, payload: Payload) -> Vec<u8> {
+        let S3Request { method, path, query, headers, body } = *request;
+        let AdminClient { authority: host, credentials, region, .. } = self;
+        let token = self.session_token.as_deref().map(|token| ("x-amz-security-token", token));
+        let mut headers: Vec<_> = headers.iter().copied().chain(token).collect();
+        let request = sigv4::Request { method, host, path, query, headers: &headers, body };
+        let now = OffsetDateTime::now_utc();
+        let (signed, length) = match payload {
+            Payload::Signed => (sigv4::sign(&request, credentials, region, now), body.len() as u64),
+            Payload::Unsigned(length) => (sigv4::sign_head(&request, credentials, region, now), length),
+        };
+        if let Payload::Signed = payload {
+            headers.extend([("content-type", "application/json"), ("connection", "close")]);
+        }
+        let mut head =
+            format!("{method} {} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n", signed.target);
+        let added = signed.headers.iter().map(|(name, value)| (*name, value.as_str()));
+        for (name, value) in added.chain(headers) {
+            head.push_str(&format!("{name}: {value}\r\n"));
+        }
+        head.push_str("\r\n");
+        head.into_bytes()
+    }
+
+    /// A connection with timeouts.
+    pub(crate) fn connect(&self) -> Result<Connection<ClientStream>, AdminClientError> {
+        let stream = stream::connect(&self.address, CONNECT_TIMEOUT, self.answer_timeout)
+            .map_err(|error| AdminClientError::Connect { authority: self.authority.clone(), error })?;
+        let Some(config) = &self.tls else { return Ok(Connection::new(ClientStream::Plain(stream))) };
+        let host = self.address.rsplit_once(':').map_or(self.address.as_str(), |(host, _)| host);
+        let secured = ClientStream::with_tls(stream, host.trim_matches(['[', ']']), config);
+        secured.and_then(|mut stream| stream.handshake().map(|()| Connection::new(stream))).map_err(|error| {
+            AdminClientError::Tls { authority: self.authority.clone(), error: self.explained(error) }
+        })
+    }
+
+    pub(crate) fn broken(&self, error: io::Error) -> AdminClientError {
+        AdminClientError::Exchange { authority: self.authority.clone(), error: self.explained(error) }
+    }
+
+    /// After a timeout, the system says that a resource is temporarily unavailable.
+    fn explained(&self, error: io::Error) -> io::Error {
+        match error.kind() {
+            io::ErrorKind::WouldBlock => {
+                let waited = format!("nothing was received for {} s", self.answer_timeout.as_secs());
+                io::Error::new(io::ErrorKind::TimedOut, waited)
+            }
+            _ => error,
+        }
+    }
+
+    /// The error for a response with this status and body.
+    pub fn refusal(&self, status: u16, body: &[u8]) -> AdminClientError {
+        let AdminError { code, mut message } =
+            serde_json::from_slice(body).unwrap_or_else(|_| s3_error(body));
+        if let Some(origin) = &self.origin
+            && matches!(code.as_str(), "InvalidAccessKeyId" | "SignatureDoesNotMatch")
+        {
+            message.push_str(&format!(" (the credentials were taken from {origin})"));
+        }
+        AdminClientError::Refused { authority: self.authority.clone(), status, code, message }
+    }
+
+    /// Sends a request on a new connection, and returns the response whatever its status is.
+    fn exchange(&self, request: &[u8]) -> Result<Response, AdminClientError> {
+        self.connect()?.exchange(request, ANSWER_BYTES_MAX).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => self.answer(error.to_string()),
+            _ => self.broken(error),
+        })
+    }
+}
+
+/// `host:port`; `None` if `authority` is not valid, or if it has no port and there is no default.
+fn address(authority: &str, default_port: Option<u16>) -> Option<String> {
+    let is_valid = |b: u8| b.is_ascii_alphanumeric() || b".-_:[]".contains(&b);
+    let port = authority.rsplit_once(':').filter(|_| !authority.ends_with(']'));
+    match port.map(|(_, port)| port.parse::<u16>()) {
+        _ if authority.is_empty() || !authority.bytes().all(is_valid) => None,
+        Some(Ok(1..)) => Some(authority.to_owned()),
+        Some(_) => None,
+        None => default_port.map(|port| format!("{authority}:{port}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::IdentityRequest;
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+    use std::sync::mpsc::{Receiver, channel};
+
+    fn credentials() -> Credentials {
+        Credentials { access_key: "root".to_owned(), secret_key: "root-secret".to_owned() }
+    }
+
+    /// A client of a server that gives these answers, each on a connection of its own, and the requests to it.
+    fn serve(answers: &[&str]) -> (AdminClient, Receiver<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string();
+        let (answers, (sender, requests)) =
+            (answers.iter().map(ToString::to_string).collect::<Vec<_>>(), channel());
+        std::thread::spawn(move || {
+            for answer in answers {
+                let (mut stream, mut request) = (listener.accept().unwrap().0, [0; 4096]);
+                let bytes = stream.read(&mut request).unwrap();
+                // Not every test looks at it.
+                let _ = sender.send(String::from_utf8_lossy(&request[..bytes]).into_owned());
+                stream.write_all(answer.as_bytes()).unwrap();
+            }
+        });
+        (AdminClient::new(&endpoint, credentials(), "us-east-1").unwrap(), requests)
+    }
+
+    fn users(client: &AdminClient) -> Result<serde_json::Value, AdminClientError> {
+        client.identities(&IdentityRequest::ListUsers { account: None })
+    }
+
+    #[test]
+    fn a_signed_request_gets_its_answer() {
+        let (client, request) = serve(&["HTTP/1.1 200 OK\r\ncontent-length: 63\r\n\r\n\
+             {\"users\":[{\"accessKey\":\"alice\",\"createdUnixMs\":1700000000000}]}"]);
+        let result = users(&client);
+        let request = request.recv().unwrap();
+        assert!(
+            request.starts_with("POST /buckets/admin/v1/identities HTTP/1.1\r\nhost: 127.0.0.1:"),
+            "{request}"
+        );
+        assert!(request.contains("authorization: AWS4-HMAC-SHA256 Credential=root/"), "{request}");
+        assert!(!request.contains("root-secret"));
+        assert_eq!(result.unwrap()["users"][0]["accessKey"], "alice");
+    }
+
+    #[test]
+    fn a_change_of_identities_is_only_repeated_after_slow_down() {
+        for (code, is_repeated) in [("SlowDown", true), ("ServiceUnavailable", false)] {
+            let error = serde_json::json!({ "code": code, "message": "" });
+            let refusal = format!("HTTP/1.1 503 Service Unavailable\r\n\r\n{error}");
+            let (client, _) = serve(&[&refusal, "HTTP/1.1 204 No Content\r\n\r\n"]);
+            let request = IdentityRequest::RemoveKey { access_key: "key".to_owned() };
+            assert_eq!(client.change_identities(&request).is_ok(), is_repeated, "{code}");
+        }
+    }
+
+    #[test]
+    fn bodies_end_by_length_by_chunks_or_with_the_connection() {
+        for answer in [
+            "HTTP/1.1 200 OK\r\ncontent-length: 12\r\n\r\n{\"users\":[]}",
+            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{\"use\r\n7\r\nrs\":[]}\r\n0\r\n\r\n",
+            "HTTP/1.1 200 OK\r\n\r\n{\"users\":[]}",
+        ] {
+            let (client, _) = serve(&[answer]);
+            assert_eq!(users(&client).unwrap(), serde_json::json!({ "users": [] }));
+        }
+    }
+
+    #[test]
+    fn a_truncated_answer_is_an_error() {
+        for answer in [
+            "",
+            "HTTP/1.1 200",
+            "HTTP/1.1 200 OK\r\ncontent-length: 13\r\n\r\n{\"users\":[]}",
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\n{\"use\r\n7\r\nrs\":[]}\r\n",
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nc\r\n{\"users\":[",
+        ] {
+            let (client, _) = serve(&[answer]);
+            assert!(matches!(users(&client), Err(AdminClientError::Answer { .. })), "{answer}");
+        }
+    }
+
+    /// A server that closes its TLS connection without saying so, as some do.
+    #[test]
+    fn an_answer_over_tls_is_complete_if_it_says_its_length() {
+        let [made, other] =
+            [(); 2].map(|()| rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let (ca, other_ca) = (directory.path().join("ca.pem"), directory.path().join("other.pem"));
+        std::fs::write(&ca, made.cert.pem()).unwrap();
+        std::fs::write(&other_ca, other.cert.pem()).unwrap();
+        let certificate = (made.cert.pem(), made.signing_key.serialize_pem());
+        let served =
+            buckets_tls::ServedCertificates::new(&[(certificate.0.as_bytes(), certificate.1.as_bytes())]);
+        let config = served.unwrap().config();
+        let ask = |answer: &'static str, ca: &Path| {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let endpoint = format!("https://localhost:{}", listener.local_addr().unwrap().port());
+            let connection = rustls::ServerConnection::new(config.clone()).unwrap();
+            let server = std::thread::spawn(move || {
+                let mut stream = rustls::StreamOwned::new(connection, listener.accept().unwrap().0);
+                // Fails if the client does not trust the certificate.
+                if stream.read(&mut [0; 4096]).is_ok_and(|bytes| bytes > 0) {
+                    stream.write_all(answer.as_bytes()).unwrap();
+                }
+            });
+            let client = AdminClient::with_ca(&endpoint, credentials(), "us-east-1", Some(ca)).unwrap();
+            let result = client.metrics();
+            server.join().unwrap();
+            result
+        };
+        let complete = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nup";
+        assert_eq!(ask(complete, &ca).unwrap(), "up");
+        assert!(matches!(ask("HTTP/1.1 200 OK\r\n\r\nup", &ca), Err(AdminClientError::Exchange { .. })));
+        let refused = ask(complete, &other_ca).unwrap_err();
+        assert!(refused.to_string().contains("--ca"), "{refused}");
+    }
+
+    #[test]
+    fn errors_are_parsed_from_json_and_xml() {
+        for answer in [
+            "HTTP/1.1 403 Forbidden\r\ncontent-length: 44\r\n\r\n{\"code\":\"AccessDenied\",\"message\":\"not root\"}",
+            "HTTP/1.1 403 Forbidden\r\n\r\n<Error><Code>AccessDenied</Code><Message>not root</Message></Error>",
+            // MinIO's admin protocol.
+            "HTTP/1.1 403 Forbidden\r\n\r\n{\"Code\":\"AccessDenied\",\"Message\":\"not root\",\"RequestId\":\"1\"}",
+        ] {
+            let (client, _) = serve(&[answer]);
+            let error = client.info().unwrap_err();
+            assert!(error.to_string().starts_with("not root (403 AccessDenied from 127.0.0.1:"), "{error}");
+        }
+        let (client, _) = serve(&["HTTP/1.1 404 Not Found\r\n\r\n<html>nginx</html>"]);
+        let error = client.info().unwrap_err().to_string();
+        assert!(
+            error.starts_with("this is not the answer of an S3 server; check the address (404 "),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn a_refused_connection_has_a_hint() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string();
+        drop(listener);
+        let client = AdminClient::new(&endpoint, credentials(), "us-east-1").unwrap();
+        assert!(client.info().unwrap_err().to_string().contains("is this its port?"));
+    }
+
+    #[test]
+    fn a_server_that_does_not_answer_is_no_unavailable_resource() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string();
+        let client = AdminClient::new(&endpoint, credentials(), "us-east-1").unwrap();
+        let error = client.with_answer_timeout(Duration::from_millis(50)).info().unwrap_err().to_string();
+        assert!(error.ends_with(": nothing was received for 0 s"), "{error}");
+    }
+
+    #[test]
+    fn endpoints_are_urls_with_a_port_or_https() {
+        for (good, address) in [
+            ("http://node1:9000", "node1:9000"),
+            ("http://node1:9000/", "node1:9000"),
+            ("127.0.0.1:9000", "127.0.0.1:9000"),
+            ("http://[::1]:9000", "[::1]:9000"),
+            ("https://node1:9443", "node1:9443"),
+            ("https://minio.example.com/", "minio.example.com:443"),
+            ("https://[::1]", "[::1]:443"),
+        ] {
+            assert_eq!(AdminClient::new(good, credentials(), "r").unwrap().address, address);
+        }
+        for bad in ["http://node1", "node1:0", "http://node1:9000/path", "", "https://", "ftp://a:1", "a b:1"]
+        {
+            assert!(AdminClient::new(bad, credentials(), "r").is_err(), "{bad}");
+        }
+    }
+}

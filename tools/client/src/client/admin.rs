@@ -1,0 +1,249 @@
+//! The requests of the admin API.
+
+use super::AdminClient;
+use crate::connection::Response;
+use crate::credentials::Credentials;
+use crate::error::AdminClientError;
+use crate::retry::retry;
+use buckets_admin_api::{
+    ACTIVITY_PATH, AFTER_PARAMETER, Activity, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER, BatchJob,
+    BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEFAULT_ENCRYPTION_PATH,
+    DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags, EVENT_TARGETS_PATH,
+    EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, INFO_PATH, IdentityRequest,
+    LiveRequests, LogWarning, NETWORK_SPEED_PATH, NODE_PARAMETER, NetworkSpeed, PROFILE_PATH, Quota,
+    RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER, REQUESTS_PATH, RenewedSecrets,
+    ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER, SLOW_REQUESTS_PATH, ScrubChange, ScrubChanged,
+    ServerInfo, SessionCredentials, SlowRequest, StopCheck, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
+    TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest,
+    WARNINGS_PATH, WORKERS_PATH, Workers,
+};
+use buckets_ring::TopologyJson;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+
+/// Before each repetition of a request about identities.
+const SLOW_DOWN_PAUSES: [Duration; 3] =
+    [Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(1)];
+
+impl AdminClient {
+    /// A client for the same server, whose requests are those of the root user of another account.
+    pub fn as_root_of(&self, account: &str) -> Result<AdminClient, AdminClientError> {
+        let request = IdentityRequest::AssumeRoot { account: account.to_owned() };
+        let SessionCredentials { access_key, secret_key, session_token } = self.identities(&request)?;
+        let credentials = Credentials { access_key, secret_key };
+        Ok(AdminClient { credentials, session_token: Some(session_token), ..self.clone() })
+    }
+
+    /// The state of the deployment.
+    pub fn info(&self) -> Result<ServerInfo, AdminClientError> {
+        self.ask("GET", INFO_PATH, &[], b"")
+    }
+
+    /// What clients ask for.
+    pub fn activity(&self) -> Result<Activity, AdminClientError> {
+        self.ask("GET", ACTIVITY_PATH, &[], b"")
+    }
+
+    /// The background workers of one node or of all.
+    pub fn workers(&self, node: Option<&str>) -> Result<Workers, AdminClientError> {
+        self.ask("GET", WORKERS_PATH, node.map(|node| (NODE_PARAMETER, node)).as_slice(), b"")
+    }
+
+    /// The requests of clients since a position that a filter wants.
+    pub fn live_requests(&self, after: &str, filter: &TraceFilter) -> Result<LiveRequests, AdminClientError> {
+        let filter = String::from_utf8(to_json(filter)).unwrap_or_default();
+        let query = [(AFTER_PARAMETER, after), (FILTER_PARAMETER, filter.as_str())];
+        self.ask("GET", REQUESTS_PATH, &query, b"")
+    }
+
+    /// All batch jobs, the oldest one first.
+    pub fn batch_jobs(&self) -> Result<Vec<BatchJob>, AdminClientError> {
+        self.ask("GET", BATCH_JOBS_PATH, &[], b"")
+    }
+
+    /// Starts, pauses, resumes or cancels a batch job.
+    pub fn change_batch_job(&self, request: &BatchRequest) -> Result<BatchJob, AdminClientError> {
+        self.ask("POST", BATCH_JOBS_PATH, &[], &to_json(request))
+    }
+
+    /// Starts, pauses or resumes the scrubs of all disks.
+    pub fn change_scrubs(&self, change: ScrubChange) -> Result<ScrubChanged, AdminClientError> {
+        self.ask("POST", SCRUB_PATH, &[], &to_json(&change))
+    }
+
+    /// The slow requests that the nodes remember, or the one with this id.
+    pub fn slow_requests(&self, id: Option<&str>) -> Result<Vec<SlowRequest>, AdminClientError> {
+        let query = id.map(|id| (REQUEST_PARAMETER, id));
+        self.ask("GET", SLOW_REQUESTS_PATH, query.as_slice(), b"")
+    }
+
+    /// The newest warnings in the logs of all nodes.
+    pub fn warnings(&self) -> Result<Vec<LogWarning>, AdminClientError> {
+        self.ask("GET", WARNINGS_PATH, &[], b"")
+    }
+
+    /// The targets that notification rules can name.
+    pub fn event_targets(&self) -> Result<Vec<EventTarget>, AdminClientError> {
+        self.ask("GET", EVENT_TARGETS_PATH, &[], b"")
+    }
+
+    /// Measures all disks, each of which writes at most so many bytes.
+    pub fn measure_disks(&self, bytes: u64) -> Result<Vec<DiskSpeed>, AdminClientError> {
+        let bytes = bytes.to_string();
+        self.ask("POST", DISK_SPEED_PATH, &[(BYTES_PARAMETER, &bytes)], b"")
+    }
+
+    /// Measures the network between the nodes; empty if there is only one.
+    pub fn measure_network(&self) -> Result<Vec<NetworkSpeed>, AdminClientError> {
+        self.ask("POST", NETWORK_SPEED_PATH, &[], b"")
+    }
+
+    /// Samples for some seconds what the CPUs of a node do. `None`: the node that answers.
+    pub fn profile(&self, node: Option<&str>, seconds: u64) -> Result<CpuProfile, AdminClientError> {
+        // Naming the functions can take a minute on a busy node.
+        let answer_timeout = 2 * self.answer_timeout + Duration::from_secs(seconds);
+        let (client, seconds) = (AdminClient { answer_timeout, ..self.clone() }, seconds.to_string());
+        let mut query = vec![(SECONDS_PARAMETER, seconds.as_str())];
+        query.extend(node.map(|node| (NODE_PARAMETER, node)));
+        client.ask("POST", PROFILE_PATH, &query, b"")
+    }
+
+    /// The metrics of the node, which it shows to everybody.
+    pub fn metrics(&self) -> Result<String, AdminClientError> {
+        let head = format!("GET /metrics HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n", self.authority);
+        let Response { status, body, .. } = self.exchange(head.as_bytes())?;
+        match status {
+            200 => Ok(String::from_utf8_lossy(&body).into_owned()),
+            _ => Err(self.refusal(status, &body)),
+        }
+    }
+
+    /// One step of a verification. The answer depends on the request.
+    pub fn verify<T: DeserializeOwned>(&self, request: &VerifyRequest) -> Result<T, AdminClientError> {
+        self.ask("POST", VERIFY_PATH, &[], &to_json(request))
+    }
+
+    /// The buckets, with what they hold.
+    pub fn buckets(&self) -> Result<Vec<BucketUsage>, AdminClientError> {
+        self.ask("GET", BUCKETS_PATH, &[], b"")
+    }
+
+    /// What a bucket held in the past; `None`: all buckets together.
+    pub fn usage_history(&self, bucket: Option<&str>) -> Result<Vec<UsageSample>, AdminClientError> {
+        let query: Vec<(&str, &str)> = bucket.map(|bucket| ("bucket", bucket)).into_iter().collect();
+        self.ask("GET", USAGE_HISTORY_PATH, &query, b"")
+    }
+
+    /// Replaces the quota of a bucket.
+    pub fn set_quota(&self, bucket: &str, quota: &Quota) -> Result<(), AdminClientError> {
+        self.send("POST", BUCKETS_PATH, &[("bucket", bucket)], &to_json(quota)).map(drop)
+    }
+
+    /// Says which new objects of a bucket are compressed.
+    pub fn set_compression(&self, bucket: &str, compression: &Compression) -> Result<(), AdminClientError> {
+        self.send("POST", COMPRESSION_PATH, &[("bucket", bucket)], &to_json(compression)).map(drop)
+    }
+
+    /// Says what the ETags of new objects of a bucket are made of.
+    pub fn set_etags(&self, bucket: &str, etags: ETags) -> Result<(), AdminClientError> {
+        self.send("POST", ETAGS_PATH, &[("bucket", bucket)], &to_json(&etags)).map(drop)
+    }
+
+    /// Whether new objects are also encrypted in buckets without a default encryption.
+    pub fn encrypts_by_default(&self) -> Result<bool, AdminClientError> {
+        self.ask("GET", DEFAULT_ENCRYPTION_PATH, &[], b"")
+    }
+
+    /// Says whether new objects are also encrypted in buckets without a default encryption.
+    pub fn encrypt_by_default(&self, is_on: bool) -> Result<(), AdminClientError> {
+        self.send(if is_on { "POST" } else { "DELETE" }, DEFAULT_ENCRYPTION_PATH, &[], b"").map(drop)
+    }
+
+    /// Sends a request about identities.
+    pub fn identities<T: DeserializeOwned>(&self, request: &IdentityRequest) -> Result<T, AdminClientError> {
+        let answer = self.send_identity_request(request)?;
+        serde_json::from_slice(&answer).map_err(|error| self.answer(error.to_string()))
+    }
+
+    /// The same for requests without an answer.
+    pub fn change_identities(&self, request: &IdentityRequest) -> Result<(), AdminClientError> {
+        self.send_identity_request(request).map(drop)
+    }
+
+    /// Repeats the request after `SlowDown`, which changes nothing: the server also answers so if the sender's own record has changed
+    /// meanwhile. After other errors, nobody knows whether the change was made.
+    fn send_identity_request(&self, request: &IdentityRequest) -> Result<Vec<u8>, AdminClientError> {
+        let body = to_json(request);
+        let is_slow_down =
+            |error: &_| matches!(error, AdminClientError::Refused { code, .. } if code == "SlowDown");
+        retry(SLOW_DOWN_PAUSES, is_slow_down, || self.send("POST", IDENTITIES_PATH, &[], &body))
+    }
+
+    /// Whether a node may be stopped.
+    pub fn stop_check(&self, node: &str) -> Result<StopCheck, AdminClientError> {
+        self.ask("GET", DRAIN_PATH, &[(NODE_PARAMETER, node)], b"")
+    }
+
+    /// Makes a node hand over its partitions. It leads nothing until [`AdminClient::undrain`] or its next start.
+    pub fn drain(&self, node: &str) -> Result<(), AdminClientError> {
+        self.send("POST", DRAIN_PATH, &[(NODE_PARAMETER, node)], b"").map(drop)
+    }
+
+    /// Ends the draining of a node.
+    pub fn undrain(&self, node: &str) -> Result<(), AdminClientError> {
+        self.send("DELETE", DRAIN_PATH, &[(NODE_PARAMETER, node)], b"").map(drop)
+    }
+
+    /// What has yet to move between disks.
+    pub fn moves(&self) -> Result<TopologyMoves, AdminClientError> {
+        self.ask("GET", TOPOLOGY_PATH, &[], b"")
+    }
+
+    pub fn topology(&self) -> Result<TopologyJson, AdminClientError> {
+        let file = self.send("GET", TOPOLOGY_FILE_PATH, &[], b"")?;
+        TopologyJson::parse(&file).map_err(|error| self.answer(error.to_string()))
+    }
+
+    /// Changes the topology, or with `is_dry_run` only returns what that would move.
+    pub fn change_topology(
+        &self,
+        change: &TopologyChange,
+        is_dry_run: bool,
+    ) -> Result<TopologyMoves, AdminClientError> {
+        let dry_run = [(DRY_RUN_PARAMETER, "true")];
+        self.ask("POST", TOPOLOGY_PATH, if is_dry_run { &dry_run } else { &[] }, &to_json(change))
+    }
+
+    /// Encrypts what is stored with the current secret of the cluster file.
+    pub fn renew_secrets(&self) -> Result<RenewedSecrets, AdminClientError> {
+        self.ask("POST", RENEW_SECRETS_PATH, &[], b"")
+    }
+
+    /// Replaces the key that encrypts the data keys of new objects.
+    pub fn replace_deployment_key(&self) -> Result<ReplacedDeploymentKey, AdminClientError> {
+        self.ask("POST", REPLACE_DEPLOYMENT_KEY_PATH, &[], b"")
+    }
+
+    /// Removes the master keys that were replaced.
+    pub fn drop_former_master_keys(&self) -> Result<(), AdminClientError> {
+        self.send("DELETE", FORMER_MASTER_KEYS_PATH, &[], b"").map(drop)
+    }
+
+    /// Sends a request like [`Self::send`], and reads its answer as JSON.
+    fn ask<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<T, AdminClientError> {
+        let answer = self.send(method, path, query, body)?;
+        serde_json::from_slice(&answer).map_err(|error| self.answer(error.to_string()))
+    }
+}
+
+fn to_json(request: &impl Serialize) -> Vec<u8> {
+    let Ok(json) = serde_json::to_vec(request) else { unreachable!("every request can be written as JSON") };
+    json
+}

@@ -1,0 +1,29 @@
+//! The client of S3 servers and of the admin API, for `bucketsctl` and `bucketsbench`.
+//!
+//! From the bottom: [`sigv4`] signs requests and [`parser`] reads responses, both without I/O. [`stream`] is a socket with or without
+//! TLS, and [`Connection`] blocks on it. [`AdminClient`] signs for one server and follows its redirects. [`S3Connection`] sends many
+//! requests on one connection, and streams their bodies.
+//!
+//! What must hold:
+//! - A truncated response is an error.
+//! - Every step has a timeout.
+//! - The secret key is never sent.
+
+#![allow(missing_docs, reason = "names that say everything need no comment")]
+
+mod client;
+mod connection;
+mod credentials;
+mod error;
+pub mod parser;
+mod retry;
+mod s3_connection;
+pub mod sigv4;
+pub mod stream;
+
+pub use client::{AdminClient, S3Request};
+pub use connection::{Connection, Response};
+pub use credentials::Credentials;
+pub use error::{AdminClientError, element};
+pub use retry::retry;
+pub use s3_connection::S3Connection;

@@ -1,0 +1,145 @@
+//! One connection to an S3 server for many requests, for measurements, tests and migrations.
+//!
+//! What must hold:
+//! - Bodies are not part of the signature, so that the client spends little on them.
+//! - A request is only sent on a connection whose last response was read to its end. Otherwise, or if the server closes the connection
+//!   or sends a request elsewhere, the next request opens a new one.
+
+use crate::client::{AdminClient, Payload, S3Request};
+use crate::connection::{Connection, Response};
+use crate::error::AdminClientError;
+use crate::stream::ClientStream;
+use std::io;
+
+/// Shorter bodies are sent together with the head.
+const SHORT_BODY_BYTES_MAX: usize = 256 << 10;
+const ERROR_BYTES_MAX: usize = 1 << 20;
+
+pub struct S3Connection<'a> {
+    client: &'a AdminClient,
+    /// With the address that it leads to.
+    open: Option<(String, Connection<ClientStream>)>,
+}
+
+impl<'a> S3Connection<'a> {
+    /// The first request connects.
+    pub fn new(client: &'a AdminClient) -> S3Connection<'a> {
+        S3Connection { client, open: None }
+    }
+
+    /// Makes the next request connect again.
+    pub fn close(&mut self) {
+        self.open = None;
+    }
+
+    /// Sends a signed request. Returns the size of the answer's body, which is not kept. `path` is escaped already.
+    pub fn send(&mut self, method: &str, path: &str, body: &[u8]) -> Result<u64, AdminClientError> {
+        let answer = self.begin(&S3Request { method, path, body, ..S3Request::default() })?;
+        while !self.next_block()?.is_empty() {}
+        Ok(answer.length)
+    }
+
+    /// Sends a signed request and returns the answer with its body.
+    pub fn exchange(&mut self, request: &S3Request<'_>) -> Result<Response, AdminClientError> {
+        let (client, answer) = (self.client, self.begin(request)?);
+        let body = self.reading().body(usize::MAX).map_err(|error| client.broken(error))?;
+        Ok(Response { body, ..answer })
+    }
+
+    /// Sends a signed request and returns the answer without its body, which [`S3Connection::forward`] can pass on.
+    pub fn begin(&mut self, request: &S3Request<'_>) -> Result<Response, AdminClientError> {
+        let S3Request { path, body, .. } = *request;
+        self.client.follow(path, |client, path| {
+            let head = client.head(&S3Request { path, ..*request }, Payload::Unsigned(body.len() as u64));
+            self.with_connection(client, |connection| {
+                send_and_begin(connection, head, body).map_err(|error| client.broken(error))
+            })
+        })
+    }
+
+    /// Sends a signed request whose body is the one that `source` has begun to read. The request is only completed if that has `length` bytes.
+    /// `pass` gets the length of each block before that is sent; an error ends the request.
+    pub fn forward(
+        &mut self,
+        request: &S3Request<'_>,
+        source: &mut S3Connection<'_>,
+        length: u64,
+        pass: impl Fn(usize) -> io::Result<()>,
+    ) -> Result<Response, AdminClientError> {
+        let (client, reader) = (self.client, source.client);
+        self.with_connection(client, |connection| {
+            // The end of the request waits for the end of the source's body.
+            let mut end = client.head(request, Payload::Unsigned(length));
+            let mut sent = if length > 0 { connection.send(&std::mem::take(&mut end)) } else { Ok(()) };
+            let mut left = length;
+            while sent.is_ok() {
+                let block = source.next_block()?;
+                if block.is_empty() && left == 0 {
+                    sent = connection.send(&end);
+                    break;
+                }
+                let rest = left.checked_sub(block.len() as u64).filter(|_| !block.is_empty());
+                left = rest.ok_or_else(|| reader.answer(format!("its body does not have {length} bytes")))?;
+                pass(block.len()).map_err(|error| reader.broken(error))?;
+                match left {
+                    0 => end = block.to_vec(),
+                    _ => sent = connection.send(block),
+                }
+            }
+            // A server that refuses a request may say so before it has the whole body, and close the connection.
+            match (connection.response(false, ERROR_BYTES_MAX), sent) {
+                (Ok(answer), _) if answer.status >= 300 => Err(client.refusal(answer.status, &answer.body)),
+                (_, Err(error)) | (Err(error), Ok(())) => Err(client.broken(error)),
+                (Ok(answer), Ok(())) => Ok(answer),
+            }
+        })
+    }
+
+    /// Sends a request on a connection to the server of `client`. After an error it is closed: a part of the request may be missing.
+    fn with_connection(
+        &mut self,
+        client: &AdminClient,
+        send: impl FnOnce(&mut Connection<ClientStream>) -> Result<Response, AdminClientError>,
+    ) -> Result<Response, AdminClientError> {
+        let usable =
+            self.open.take().filter(|(address, open)| address == client.address() && open.is_ready());
+        let (address, mut connection) = match usable {
+            Some(usable) => usable,
+            None => (client.address().to_owned(), client.connect()?),
+        };
+        let answer = send(&mut connection)?;
+        self.open = Some((address, connection));
+        Ok(answer)
+    }
+
+    /// The connection of the response that [`S3Connection::begin`] has returned.
+    fn reading(&mut self) -> &mut Connection<ClientStream> {
+        let Some((_, connection)) = &mut self.open else { unreachable!("a body is read after its head") };
+        connection
+    }
+
+    /// The next bytes of a body; none at its end.
+    fn next_block(&mut self) -> Result<&[u8], AdminClientError> {
+        let client = self.client;
+        self.reading().block().map_err(|error| client.broken(error))
+    }
+}
+
+/// Sends a request, and reads the head of its response. A refusal is read with its body.
+fn send_and_begin(
+    connection: &mut Connection<ClientStream>,
+    mut head: Vec<u8>,
+    body: &[u8],
+) -> io::Result<Response> {
+    if body.len() < SHORT_BODY_BYTES_MAX {
+        head.extend_from_slice(body);
+        connection.send(&head)?;
+    } else {
+        connection.send(&head)?;
+        connection.send(body)?;
+    }
+    match connection.head(head.starts_with(b"HEAD "))? {
+        answer if answer.status < 300 => Ok(answer),
+        refusal => Ok(Response { body: connection.body(ERROR_BYTES_MAX)?, ..refusal }),
+    }
+}

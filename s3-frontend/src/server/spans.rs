@@ -1,7 +1,7 @@
 //! The spans of a request, as JSON of OTLP.
 
 use super::audit::{Ended, cut};
-use super::slow_requests::waits;
+use super::slow_requests::{micros, waits};
 use super::span_queue::{Spans, parent};
 use crate::http::head::Method;
 use buckets_engine::timings::GroupTime;
@@ -107,8 +107,4 @@ fn text(name: &str, value: &str) -> Value {
 /// Integers are texts in the JSON of OTLP.
 fn number(name: &str, value: u64) -> Value {
     json!({ "key": name, "value": { "intValue": value.to_string() } })
-}
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

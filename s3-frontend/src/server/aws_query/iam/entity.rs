@@ -83,6 +83,12 @@ impl<'a> Iam<'a> {
         find_policy(&self.records, self.account, arn).ok_or_else(missing)
     }
 
+    /// The name of the permissions boundary of a new user or role, if it gets one.
+    pub(super) fn boundary(&self) -> QueryResult<Option<&'a str>> {
+        let named = self.parameters.text("PermissionsBoundary");
+        named.map(|_| Ok(self.policy("PermissionsBoundary")?.0)).transpose()
+    }
+
     /// Who has or gets policies.
     pub(super) fn holder(&self, kind: Kind) -> QueryResult<Holder<'a>> {
         match kind {
@@ -135,6 +141,14 @@ pub(super) fn list_tags(iam: &Iam<'_>, kind: Kind, xml: &mut XmlWriter) -> Query
         Tagged::Role(name) => iam.role(name)?.tags,
         Tagged::Policy(_) => iam.policy("PolicyArn")?.1.tags,
     };
+    write_page_of_tags(iam, xml, &tags)
+}
+
+pub(super) fn write_page_of_tags(
+    iam: &Iam<'_>,
+    xml: &mut XmlWriter,
+    tags: &BTreeMap<String, String>,
+) -> QueryResult<()> {
     let tags = tags.iter().map(|(key, value)| (key.as_str(), value));
     Page::read(iam.parameters)?.write(xml, "Tags", tags, |xml, key, value| {
         xml.lossy_text("Key", key);

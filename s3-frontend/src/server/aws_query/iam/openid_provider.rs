@@ -1,7 +1,7 @@
 //! OpenID Connect providers whose people can assume roles. They are the deployment's, so people of the default account manage them.
 
 use super::Iam;
-use super::page::Page;
+use super::entity::write_page_of_tags;
 use crate::s3::xml::writer::XmlWriter;
 use crate::server::aws_query::answer;
 use crate::server::aws_query::error::{QueryError, QueryResult};
@@ -80,12 +80,7 @@ pub(super) async fn remove_tags(iam: &Iam<'_>) -> QueryResult<()> {
 
 pub(super) fn list_tags(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
     let (_, provider) = named(iam)?;
-    let tags = provider.tags.iter().map(|(key, value)| (key.as_str(), value));
-    Page::read(iam.parameters)?.write(xml, "Tags", tags, |xml, key, value| {
-        xml.lossy_text("Key", key);
-        xml.lossy_text("Value", value);
-    });
-    Ok(())
+    write_page_of_tags(iam, xml, &provider.tags)
 }
 
 pub(super) async fn delete(iam: &Iam<'_>) -> QueryResult<()> {

@@ -11,10 +11,7 @@ use buckets_identity::{Holder, Role, list_of_account_from, role_arn};
 pub(super) async fn create(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
     let parameters = iam.parameters;
     let (name, trust) = (iam.required("RoleName")?, iam.required("AssumeRolePolicyDocument")?);
-    let boundary = match parameters.text("PermissionsBoundary") {
-        Some(_) => Some(iam.policy("PermissionsBoundary")?.0),
-        None => None,
-    };
+    let boundary = iam.boundary()?;
     let new = Role {
         path: iam.path().to_owned(),
         description: parameters.text("Description").unwrap_or_default().to_owned(),

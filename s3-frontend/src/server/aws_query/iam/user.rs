@@ -11,10 +11,7 @@ use buckets_identity::{
 
 pub(super) async fn create(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
     let (name, tags) = (iam.required("UserName")?, iam.parameters.tags()?);
-    let boundary = match iam.parameters.text("PermissionsBoundary") {
-        Some(_) => Some(iam.policy("PermissionsBoundary")?.0),
-        None => None,
-    };
+    let boundary = iam.boundary()?;
     let mut user = iam
         .change(|edit| {
             let user = edit.create_user(iam.account, name, iam.path(), tags.clone())?;

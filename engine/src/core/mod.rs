@@ -26,6 +26,7 @@ pub(crate) mod latches;
 pub(crate) mod led_partitions;
 pub(crate) mod lock_clocks;
 pub(crate) mod open_reads;
+pub(crate) mod pace;
 pub(crate) mod recent_rate;
 pub(crate) mod repair_queue;
 pub(crate) mod root_view;

@@ -12,8 +12,8 @@ mod chunk_disks;
 mod disk;
 mod node;
 mod places;
+mod throttle;
 mod voters;
-mod write_limit;
 
 use arc_swap::ArcSwap;
 use buckets_peer::NodeId;
@@ -31,9 +31,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
+pub(crate) use throttle::TokenBucket;
 pub use voters::Voters;
 pub(crate) use voters::founding_voters;
-use write_limit::WriteLimit;
 use xxhash_rust::xxh3::Xxh3;
 
 /// Default maximum size of a body stored inline with its manifest, in bytes. Measured (benches/README.md): below this a
@@ -85,11 +85,11 @@ pub struct NodeMap {
     /// Its format level, which handshakes check.
     pub(crate) level: Arc<AtomicU16>,
     /// For moves and repairs: when the next part may begin.
-    pub(crate) write_limit: WriteLimit,
+    pub(crate) write_limit: TokenBucket,
     /// When the next block of these parts may be written.
-    pub(crate) block_limit: WriteLimit,
+    pub(crate) block_limit: TokenBucket,
     /// For the rows among that, which new voters copy.
-    rows_limit: WriteLimit,
+    rows_limit: TokenBucket,
     /// Held while a newer topology is applied.
     update_lock: Mutex<()>,
 }
@@ -123,9 +123,9 @@ impl NodeMap {
             partitions_by_disk: ArcSwap::from_pointee(partitions_by_disk(topology)),
             topology: ArcSwap::from_pointee(topology.clone()),
             level: Arc::new(topology.level.into()),
-            write_limit: WriteLimit::default(),
-            block_limit: WriteLimit::default(),
-            rows_limit: WriteLimit::default(),
+            write_limit: TokenBucket::default(),
+            block_limit: TokenBucket::default(),
+            rows_limit: TokenBucket::default(),
             update_lock: Mutex::default(),
         };
         if own.is_none() {
@@ -513,6 +513,21 @@ mod tests {
     }
 
     #[test]
+    fn parts_keep_to_a_tiny_throttle_but_their_blocks_do_not_wait_long() {
+        let (map, now) = (map_of(Coding::new(2, 1).unwrap(), 4, Some(1)), Instant(1 << 40));
+        let throttle = Throttle { bytes_per_second: Some(1000), ..Throttle::default() };
+        map.apply_topology(&Arc::new(map.topology().after(&Change::SetThrottle(throttle)).unwrap()));
+        let pause = || map.pause_before_block(1 << 20, now);
+        assert_eq!([pause(), pause()], [Duration::ZERO, Duration::from_secs(1)]);
+        assert!(map.may_write(now));
+        // Short waits would leave most of the time unused.
+        map.write_limit.take(400);
+        assert!(map.may_write(now));
+        map.write_limit.take(1000);
+        assert!(!map.may_write(now) && map.may_write(now.after(Duration::from_secs(1))));
+    }
+
+    #[test]
     fn rows_are_copied_slowly_unless_the_group_lacks_a_voter_or_space() {
         let map = map_of(Coding::new(2, 1).unwrap(), 4, Some(1));
         map.disks().for_each(|(_, disk)| disk.set_state(DiskState::InService, ""));
@@ -522,7 +537,7 @@ mod tests {
             map.apply_topology(&Arc::new(map.topology().after(&change).unwrap()));
         }
         let now = Instant(1 << 40);
-        let may_write = || map.write_limit.may_write(Some(1000), now);
+        let may_write = || map.may_write(now);
         let pause = || map.pause_after_rows(GroupId::ROOT, 2000, now);
         assert!(may_write());
         assert_eq!([pause(), pause()], [Some(Duration::ZERO), Some(Duration::from_secs(4))]);

@@ -13,9 +13,10 @@
 //!   partitions are asked which chunks should be there. The table says for which objects that is left to do, also after a crash.
 //! - After each pass, chunks that nothing refers to are removed.
 
-use crate::core::scrubs::{DiskScrub, END, Pace, position_of};
+use crate::core::pace::Pace;
+use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
 use crate::core::{Core, UNREADABLE_FOR};
-use crate::map::DiskIndex;
+use crate::map::{DiskIndex, TokenBucket};
 use crate::message::{Answer, PartitionOp, Refusal, Reply, ScrubChange};
 use crate::partition;
 use crate::report::ScrubState;
@@ -31,16 +32,12 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the position is stored. After a crash, what was verified since is verified again.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
-/// A read and the pause after it take this many times as long as the read. So a busy disk is read less.
-const PAUSE_FACTOR: u32 = 4;
 /// Shorter pauses are added up.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// A read that begins up to this much late does not delay the next one: an idle core ends long sleeps up to 50 ms late.
 const LATE_MAX: Duration = Duration::from_millis(60);
 /// Pause between two pages of a search for owners, so that other requests come first.
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
-/// The pause after a search takes this many times as long as the search: damage that trickles in must not keep the partitions busy.
-const SEARCH_PAUSE_FACTOR: u32 = 9;
 /// After a search that has failed, the pause is no longer than this, or than the search. It may have taken long only because partitions had no leader:
 /// after a power failure, for example.
 const SEARCH_RETRY: Duration = Duration::from_secs(60);
@@ -129,7 +126,7 @@ struct Pass<'a> {
     scrub: &'a Rc<DiskScrub>,
     /// [`DiskScrub::changes`] at its begin.
     changes: u64,
-    pace: Pace,
+    schedule: Schedule,
     chunks: Scrub,
     /// When the next read may begin.
     next_read: Instant,
@@ -148,7 +145,7 @@ impl Pass<'_> {
             disk,
             scrub,
             changes: scrub.changes(),
-            pace: scrub.pace(&core.options.scrub, now, core.env.unix_millis()),
+            schedule: scrub.schedule(&core.options.scrub, now, core.env.unix_millis()),
             chunks: disk.chunks().scrub_from(first),
             next_read: now,
             stored_at: now,
@@ -206,7 +203,7 @@ impl Pass<'_> {
                 self.stored_at = env.now();
             }
             let now = env.now();
-            let pause = self.pace.due(self.scrub.position()).max(self.next_read).since(now);
+            let pause = self.schedule.due(self.scrub.position()).max(self.next_read).since(now);
             match self.scrub.has_room() {
                 true if pause < PAUSE_MIN => return true,
                 true => env.sleep(pause.min(CHECK_INTERVAL)).await,
@@ -219,11 +216,11 @@ impl Pass<'_> {
     fn note_read(&mut self, began: Instant, bytes: u64) {
         let core = self.core;
         let disks = core.map.disks_of(core.map.own).count().max(1) as u64;
-        let throttle =
-            core.map.topology().throttle.bytes_per_second.map_or(u64::MAX, |of_node| of_node / disks);
-        let rate = core.options.scrub.bytes_per_second_max.min(throttle).max(1);
-        let for_rate = Duration::from_secs_f64(bytes as f64 / rate as f64);
-        self.next_read = plan_next_read(self.next_read, began, core.env.now().since(began), for_rate);
+        let throttle = core.map.throttle().map_or(u64::MAX, |of_node| of_node / disks);
+        let rate = core.options.scrub.bytes_per_second_max.min(throttle);
+        let took = core.env.now().since(began);
+        let after_pause = self.next_read.max(began).after(took + Pace::SCRUB.pause_after(took));
+        self.next_read = after_pause.max(count_read(&self.scrub.read_limit, rate, began, bytes));
     }
 
     fn advance(&self, position: u64) {
@@ -350,11 +347,11 @@ impl Pass<'_> {
     }
 }
 
-/// When the read may begin that follows one which was planned for `planned`. `for_rate`: the time in which the rate permits its bytes.
-fn plan_next_read(planned: Instant, began: Instant, took: Duration, for_rate: Duration) -> Instant {
-    let within_rate = planned.max(began.before(LATE_MAX)).after(for_rate);
-    let after_others = planned.max(began).after(took * PAUSE_FACTOR);
-    within_rate.max(after_others)
+/// Counts a read, and returns when the rate permits the next one.
+fn count_read(limit: &TokenBucket, bytes_per_second: u64, began: Instant, bytes: u64) -> Instant {
+    limit.refill(Some(bytes_per_second), began);
+    limit.take(bytes);
+    began.after(limit.refill(Some(bytes_per_second), began)).before(LATE_MAX)
 }
 
 /// What a scrub has found in the tables of an index.
@@ -414,7 +411,7 @@ async fn repair_table(core: Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<Di
 
 /// The pause after a search that took this long.
 fn pause_after_search(took: Duration, is_done: bool) -> Duration {
-    let pause = took * SEARCH_PAUSE_FACTOR;
+    let pause = Pace::DAMAGE_SEARCH.pause_after(took);
     // It may fail for days, if disks are full. Then it must not go on all the time.
     if is_done { pause } else { pause.min(took.max(SEARCH_RETRY)) }
 }
@@ -554,12 +551,14 @@ mod tests {
 
     #[test]
     fn a_late_timer_does_not_lower_the_rate() {
-        let millis = Duration::from_millis;
-        let at = |time| Instant(0).after(millis(time));
-        let next = |began, took| plan_next_read(at(1000), at(began), millis(took), millis(120));
-        assert_eq!([next(1000, 1), next(1050, 1)], [at(1120); 2]);
-        // Neither is a long interruption made up for, nor does a busy disk get a shorter pause.
-        assert_eq!([next(5000, 1), next(1050, 30)], [at(5060), at(1170)]);
+        let (limit, at) = (TokenBucket::default(), |ms| Instant(0).after(Duration::from_millis(ms)));
+        // Each read takes what the rate permits in half a second.
+        let next = |began_ms| count_read(&limit, 1000, at(began_ms), 500).since(at(0)).as_secs_f64();
+        let next_ms = |began_ms| (next(began_ms) * 1000.0).round() as u64;
+        // The third read begins 50 ms late.
+        assert_eq!([1000, 1440, 1990].map(next_ms), [1440, 1940, 2440]);
+        // A long interruption is not made up for.
+        assert_eq!(next_ms(5000), 5440);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Erasure-coded bodies: split into chunks on the disks of a set, and read from any K of them.
 
 mod inventory;
-mod pace;
 mod read;
 mod reconstruct;
 pub(crate) mod serve;

@@ -1,24 +1,25 @@
 //! Reconstructs chunks of a part from its other chunks.
 //!
-//! What must hold: chunks are reconstructed only from verified blocks; a chunk is reported as written only after it is
-//! flushed and recorded; until then an older chunk with the same name stays readable.
+//! What must hold:
+//! - Chunks are reconstructed only from verified blocks. A chunk is reported as written only after it is flushed and recorded; until then an older
+//!   chunk with the same name stays readable.
+//! - While a core serves clients, the large parts that it only moves take turns: one stripe at a time, each followed by a pause. A request waits for
+//!   its disks several times in a row, each time behind whatever a move has queued or left unflushed there.
 
 use super::inventory::chunk_sizes;
-use super::pace::{Turn, wait_to_write};
 use super::read::{PartReader, WINDOW_BYTES};
 use crate::api::ObjectError;
 use crate::core::Core;
+use crate::core::pace::{Class, Pace, Pacer};
 use crate::manifest::{Part, Placement};
 use crate::map::DiskIndex;
 use crate::message::{Block, ChunkId, Refusal, Reply, Request};
 use buckets_env::{AlignedBuf, AlignedBytes};
 use bytes::Bytes;
 use futures::future::join_all;
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// A block received from another node has no padding.
 fn for_disk(data: AlignedBytes) -> AlignedBytes {
@@ -26,14 +27,14 @@ fn for_disk(data: AlignedBytes) -> AlignedBytes {
 }
 
 /// Reconstructs `chunks` of a part without reading those in `unread` (bit `i` is chunk `i`). Returns the numbers of the
-/// chunks that are durable. `in_turns` is for a part that only moves, and sums up the time that its [`Turn`]s took.
+/// chunks that are durable. `moving` is the pacer of a part that only moves, for which the turns of its stripes do not count.
 pub(crate) async fn reconstruct(
     core: &Rc<Core>,
     part: &Part,
     unread: u32,
     chunks: &[(u8, DiskIndex)],
     owner: Bytes,
-    in_turns: Option<&Cell<Duration>>,
+    moving: Option<&Pacer<'_>>,
 ) -> Result<Vec<u8>, Refusal> {
     let mut readable = part.clone();
     readable.placement.missing |= unread;
@@ -45,9 +46,12 @@ pub(crate) async fn reconstruct(
     while start < stripes.end && !left.is_empty() {
         // The disk that it moves from may have failed since the last stripe.
         let lacks_chunks = (0..part.placement.disks.len() as u8).any(|number| reader.may_be_missing(number));
-        let takes_turns = in_turns.is_some() && stripes.len() > 1 && !lacks_chunks;
-        let turn = if takes_turns { Turn::take(core).await } else { None };
-        let at_once = if turn.is_some() { 1 } else { per_window };
+        let (class, requested) = (Class::Maintenance(Pace::MOVE_STRIPE), core.env.now());
+        let takes_turn =
+            moving.is_some() && stripes.len() > 1 && !lacks_chunks && core.pace_of(class).is_some();
+        let turn = if takes_turn { Some(core.wait_for(&core.budgets.moving_stripes, 1).await) } else { None };
+        let pacer = Pacer::begin(core, if takes_turn { class } else { Class::Repair });
+        let at_once = if takes_turn { 1 } else { per_window };
         let window = start..stripes.end.min(start + at_once);
         start = window.end;
         // For the blocks that are read, and those that are reconstructed.
@@ -55,11 +59,10 @@ pub(crate) async fn reconstruct(
         let held = core.repair_memory(bytes).await;
         let wanted: BTreeSet<u8> = left.iter().map(|(chunk, _)| *chunk).collect();
         let blocks = reader.read_chunks(window.clone(), &wanted).await?;
-        let mut throttled = Duration::ZERO;
         for stripe in window {
             let bytes_of = |chunk: u8| blocks.get(&(chunk, stripe)).map_or(0, |block| u64::from(block.len));
             let bytes_to_write: u64 = left.iter().map(|(chunk, _)| bytes_of(*chunk)).sum();
-            throttled += wait_to_write(core, bytes_to_write).await;
+            pacer.wait_to_write(bytes_to_write).await;
             let appends = left.iter().map(|(chunk, disk)| {
                 let block = blocks.get(&(*chunk, stripe)).cloned();
                 let (disk, owner) = (*disk, owner.clone());
@@ -82,7 +85,7 @@ pub(crate) async fn reconstruct(
             left.retain(|(chunk, disk)| match answers.next() {
                 Some(Ok(_)) => true,
                 Some(Err(refusal)) => {
-                    core.map.block_limit.note_unwritten(bytes_of(*chunk));
+                    core.map.block_limit.give_back(bytes_of(*chunk));
                     if refusal == Refusal::NoSpace {
                         core.partitions.repairs.note_full(*disk, core.env.now());
                     }
@@ -94,9 +97,9 @@ pub(crate) async fn reconstruct(
         }
         // Parts that lack chunks need this memory during the pause.
         drop((blocks, held));
-        if let (Some(turn), Some(in_turns)) = (turn, in_turns) {
-            let took = turn.end(throttled).await;
-            in_turns.set(in_turns.get() + took);
+        if let (Some(_turn), Some(moving)) = (turn, moving) {
+            pacer.pause().await;
+            moving.leave_out(requested);
         }
     }
     Ok(left.into_iter().map(|(chunk, _)| chunk).collect())
@@ -122,7 +125,7 @@ pub(crate) async fn copy_chunk(
             return Ok(false);
         }
         let Some(Block { data, len }) = blocks.pop() else { return Ok(false) };
-        wait_to_write(core, len.into()).await;
+        Pacer::begin(core, Class::Repair).wait_to_write(len.into()).await;
         let finish = (block + 1 == stripes.end).then(|| owner.clone());
         let append = Request::ChunkAppend { disk: to, chunk, block, len, data: for_disk(data), finish };
         core.ask_disk(to, append).await?;

@@ -17,13 +17,13 @@
 //! - A copy that replaces a stored part leaves out no disk and lacks no chunk, because that part may have all of its own. The copy is narrow like
 //!   any other small body. It has all its data chunks and all M parity chunks, or it is given up.
 
-use super::pace::PacedStream;
 use super::read::PartStream;
 use super::stripes::{EncodedStripe, Stripe, fill_stripe};
-use crate::api::{BodyError, BodySource, ObjectError};
-use crate::block_reader::BlockReader;
+use crate::api::{BodyBlock, BodyError, BodySource, ObjectError};
+use crate::block_reader::{BlockReader, BlockStream};
 use crate::budget::Reservation;
 use crate::core::Core;
+use crate::core::pace::{Class, Pacer};
 use crate::counters::count;
 use crate::digest::BodyDigest;
 use crate::manifest::{ChunkOwner, Part, Placement};
@@ -98,7 +98,8 @@ pub(crate) async fn write_part(
             let lost = writer.lost();
             let degraded = writer.into_part(size);
             count(&core.counters.parts_copied, 1);
-            let copied = copy_part(core, &degraded, owner, &lost, Wanted::Enough, None).await;
+            let pacer = Pacer::begin(core, Class::Clients);
+            let copied = copy_part(core, &degraded, owner, &lost, Wanted::Enough, &pacer).await;
             // In the background, because some of its disks may hang.
             let core = core.clone();
             core.env.clone().spawn(async move {
@@ -113,25 +114,24 @@ pub(crate) async fn write_part(
     }
 }
 
-/// Writes a part again under a new id, with the present erasure code of its partition. Fails unless the copy has all its
-/// chunks. Adds to `waited` how long it has waited for the throttle.
+/// Writes a part again under a new id, with the present erasure code of its partition. Fails unless the copy has all its chunks.
 pub(crate) async fn recode_part(
     core: &Rc<Core>,
     part: &Part,
     owner: &ChunkOwner,
-    waited: &Cell<Duration>,
+    pacer: &Pacer<'_>,
 ) -> Result<Part, ObjectError> {
-    copy_part(core, part, owner, &[], Wanted::All, Some(waited)).await
+    copy_part(core, part, owner, &[], Wanted::All, pacer).await
 }
 
-/// Writes a part again under a new id, but not to the disks in `lost`. For `waited` see [`PacedStream`].
+/// Writes a part again under a new id, but not to the disks in `lost`.
 async fn copy_part(
     core: &Rc<Core>,
     part: &Part,
     owner: &ChunkOwner,
     lost: &[DiskIndex],
     wanted: Wanted,
-    waited: Option<&Cell<Duration>>,
+    pacer: &Pacer<'_>,
 ) -> Result<Part, ObjectError> {
     let _turn = core.wait_to_copy_part(part.size).await;
     let object = ObjectId::from_random(core.env.random_id());
@@ -139,7 +139,7 @@ async fn copy_part(
     let mut writer = place()?;
     let stream = PartStream::new(core, part, 0..part.size, &Rc::new(owner.clone()))?;
     let (k, n) = (writer.codec.k() as u64, writer.disks.len() as u64);
-    let mut body = BlockReader::new(PacedStream { core, stream, k, n, waited });
+    let mut body = BlockReader::new(PacedStream { pacer, stream, k, n });
     let mut digest = BodyDigest::off();
     match writer.run(place, Some(part.size), &mut body, &mut digest).await {
         Ok(size) if writer.is_safe() => {
@@ -154,6 +154,22 @@ async fn copy_part(
                 Ok(_) => too_few(),
             })
         }
+    }
+}
+
+/// The body of a part, as fast as the throttle permits to write a copy with `k` data chunks, and `n` in all.
+struct PacedStream<'a> {
+    pacer: &'a Pacer<'a>,
+    stream: PartStream,
+    k: u64,
+    n: u64,
+}
+
+impl BlockStream for PacedStream<'_> {
+    async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
+        let Some(block) = self.stream.next().await? else { return Ok(None) };
+        self.pacer.wait_to_write((block.len() as u64 * self.n).div_ceil(self.k)).await;
+        Ok(Some(block))
     }
 }
 

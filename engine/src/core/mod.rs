@@ -225,12 +225,6 @@ impl Core {
         self.env.unix_millis().saturating_add_signed(-self.map.own_node().clock_error_ms())
     }
 
-    /// In how many parts of the time background work computes for one ([`Env::with_share`]): in `share` while clients need this core, and
-    /// without pauses otherwise.
-    pub(crate) fn background_share(&self, share: u32) -> u32 {
-        if self.current.is_idle(self.env.now()) { 1 } else { share }
-    }
-
     /// Notes the result of background work that is tried again if it fails: see [`Failures::end_attempt`].
     pub(crate) fn attempted<T>(
         &self,

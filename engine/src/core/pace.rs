@@ -10,6 +10,10 @@ use buckets_env::Instant;
 use std::cell::Cell;
 use std::time::Duration;
 
+/// A node may write ahead what the throttle permits in this time, because timers are not exact.
+const BURST: Duration = Duration::from_millis(100);
+/// How often a waiting block checks whether the throttle has changed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Other parts wait for the pauses of a move, with unfinished chunks.
 const MOVE_PART_PAUSE_MAX: Duration = Duration::from_secs(1);
 const MOVE_STRIPE_PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -129,6 +133,20 @@ impl Pacer<'_> {
     /// The time from `since` until now does not count as work.
     pub(crate) fn leave_out(&self, since: Instant) {
         self.began.set(self.began.get().after(self.core.env.now().since(since)));
+    }
+
+    /// Waits until the throttle permits to write a block of so many bytes, if its class has to.
+    pub(crate) async fn wait_to_write(&self, bytes: u64) {
+        if matches!(self.class, Class::Clients) {
+            return;
+        }
+        let Core { env, map, .. } = self.core;
+        let (limit, began) = (map.throttle(), env.now());
+        let until = began.after(map.pause_before_block(bytes, began).saturating_sub(BURST));
+        while env.now() < until && map.throttle() == limit {
+            env.sleep(until.since(env.now()).min(CHECK_INTERVAL)).await;
+        }
+        self.leave_out(began);
     }
 
     /// Pauses for the work since the last pause, if its class has to.

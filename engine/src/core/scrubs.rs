@@ -10,7 +10,7 @@
 use super::Core;
 use crate::counters::count;
 use crate::manifest::ChunkOwner;
-use crate::map::DiskIndex;
+use crate::map::{DiskIndex, TokenBucket};
 use crate::message::{ChunkId, ScrubChange};
 use crate::report::{ScrubProgress, ScrubState};
 use buckets_env::{FairLock, Instant};
@@ -50,6 +50,8 @@ pub(crate) struct DiskScrub {
     pub(crate) store_lock: FairLock,
     /// The number of requests of operators so far. A pass ends with the next one.
     changes: Cell<u64>,
+    /// Limits the rate of its reads.
+    pub(crate) read_limit: TokenBucket,
     damage: RefCell<Damage>,
     /// The number of damaged chunks that were repaired.
     repaired: Cell<u64>,
@@ -101,6 +103,7 @@ impl DiskScrub {
             stored: Cell::new(stored.unwrap_or_default()),
             store_lock: FairLock::default(),
             changes: Cell::new(0),
+            read_limit: TokenBucket::default(),
             damage: RefCell::default(),
             repaired: Cell::new(0),
             errors: Cell::new(0),
@@ -173,13 +176,13 @@ impl DiskScrub {
         }
     }
 
-    /// The pace from the present position on.
-    pub(crate) fn pace(&self, options: &ScrubOptions, now: Instant, unix_ms: u64) -> Pace {
+    /// The schedule from the present position on.
+    pub(crate) fn schedule(&self, options: &ScrubOptions, now: Instant, unix_ms: u64) -> Schedule {
         let ScrubJson { position, began_unix_ms, is_requested, .. } = self.record.get();
         let every = options.every.filter(|_| !is_requested).unwrap_or_default();
         // The wall clock may have been set back since.
         let elapsed = Duration::from_millis(unix_ms.saturating_sub(began_unix_ms));
-        Pace { from: part_of(position), since: now, left: every.saturating_sub(elapsed) }
+        Schedule { from: part_of(position), since: now, left: every.saturating_sub(elapsed) }
     }
 
     /// The disk has had errors today. True if these are the first. Days count, not errors: a damaged block is an error at each read, and counters
@@ -285,13 +288,13 @@ fn part_of(position: u64) -> f64 {
 
 /// How fast a pass advances: evenly to its end.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct Schedule {
     from: f64,
     since: Instant,
     left: Duration,
 }
 
-impl Pace {
+impl Schedule {
     /// When the scrub may go on from a position.
     pub(crate) fn due(&self, position: u64) -> Instant {
         let done = (part_of(position) - self.from) / (1.0 - self.from).max(f64::EPSILON);
@@ -313,9 +316,9 @@ mod tests {
     }
 
     /// Hours since the start at which positions are due, given in tenths of the pass.
-    fn due(pace: Pace, tenths: [u64; 3]) -> [u64; 3] {
+    fn due(schedule: Schedule, tenths: [u64; 3]) -> [u64; 3] {
         tenths.map(|tenths| {
-            let due = pace.due(END / 10 * tenths).since(at(0));
+            let due = schedule.due(END / 10 * tenths).since(at(0));
             (due.as_secs_f64() / 3600.0).round() as u64
         })
     }
@@ -323,18 +326,18 @@ mod tests {
     #[test]
     fn a_pass_is_spread_over_its_time_and_the_rest_over_the_rest() {
         let scrub = DiskScrub::new(None, 50 * HOUR_MS);
-        assert_eq!(due(scrub.pace(&OPTIONS, at(0), 50 * HOUR_MS), [0, 5, 10]), [0, 5, 10]);
+        assert_eq!(due(scrub.schedule(&OPTIONS, at(0), 50 * HOUR_MS), [0, 5, 10]), [0, 5, 10]);
         scrub.advance(END / 10 * 2);
         // After four hours without power at 2/10: the rest in four hours.
-        assert_eq!(due(scrub.pace(&OPTIONS, at(0), 56 * HOUR_MS), [2, 6, 10]), [0, 2, 4]);
+        assert_eq!(due(scrub.schedule(&OPTIONS, at(0), 56 * HOUR_MS), [2, 6, 10]), [0, 2, 4]);
         // It is late, or was requested: at once.
-        assert_eq!(due(scrub.pace(&OPTIONS, at(1), 90 * HOUR_MS), [2, 6, 10]), [1, 1, 1]);
+        assert_eq!(due(scrub.schedule(&OPTIONS, at(1), 90 * HOUR_MS), [2, 6, 10]), [1, 1, 1]);
         scrub.change(ScrubChange::Start, 50 * HOUR_MS);
         assert_eq!(scrub.position(), 0);
-        assert_eq!(due(scrub.pace(&OPTIONS, at(1), 50 * HOUR_MS), [0, 6, 10]), [1, 1, 1]);
+        assert_eq!(due(scrub.schedule(&OPTIONS, at(1), 50 * HOUR_MS), [0, 6, 10]), [1, 1, 1]);
         // The clock was set back.
         scrub.complete(90 * HOUR_MS);
-        assert_eq!(due(scrub.pace(&OPTIONS, at(0), HOUR_MS), [0, 5, 10]), [0, 5, 10]);
+        assert_eq!(due(scrub.schedule(&OPTIONS, at(0), HOUR_MS), [0, 5, 10]), [0, 5, 10]);
     }
 
     #[test]

@@ -98,13 +98,12 @@ impl NodeMap {
     /// How long a new voter of a group waits after it has copied so many bytes of rows. Rows get half of what the throttle permits, so that
     /// chunks are written, too. `None`: there is no limit, or the group cannot wait.
     pub(crate) fn pause_after_rows(&self, group: GroupId, bytes: u64, now: Instant) -> Option<Duration> {
-        let limit =
-            self.topology.load().throttle.bytes_per_second.filter(|_| self.can_wait_for_voter(group))?;
-        let pause = self.rows_limit.pause(Some(limit / 2), now);
-        self.rows_limit.note_written(bytes);
-        self.write_limit.note_written(bytes);
+        let limit = self.throttle().filter(|_| self.can_wait_for_voter(group))?;
+        let pause = self.rows_limit.refill(Some(limit / 2), now);
+        self.rows_limit.take(bytes);
+        self.write_limit.take(bytes);
         // Blocks wait for them, too.
-        self.block_limit.pause_before_block(Some(limit), bytes, now);
+        self.pause_before_block(bytes, now);
         Some(pause)
     }
 

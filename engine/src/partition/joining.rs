@@ -19,6 +19,7 @@ use crate::block_reader::BlockReader;
 use crate::chunk::{PartStream, drop_part, write_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace, Pacer};
 use crate::digest::BodyDigest;
 use crate::manifest::{Body, ChunkOwner, Part};
 use crate::message::Refusal;
@@ -44,7 +45,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(180);
 /// The name of this work where it fails.
 const WORK: &str = "join appended parts";
 
-/// Joins parts in the partitions that this core leads, for at most half of the time.
+/// Joins parts in the partitions that this core leads.
 pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
     core.work_in_led_groups("join", interval.clamp(INTERVAL_MIN, INTERVAL_MAX), WORK, join_in);
 }
@@ -110,9 +111,9 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     for run in runs(&parts) {
         // An object may have thousands of runs.
         check_may_join(core, group)?;
-        let began = core.env.now();
+        let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
         let joined = join(core, group, &owner, &parts[run]).await;
-        core.env.sleep(core.env.now().since(began)).await;
+        pacer.pause().await;
         match joined {
             Ok(true) => {}
             // The version has changed or is gone, and so may the chunks of its other runs be.

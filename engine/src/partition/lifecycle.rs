@@ -22,6 +22,7 @@ use crate::api::{
 };
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace};
 use crate::core::workers::Next;
 use crate::counters::count;
 use crate::lifecycle::{Lifecycle, Subject};
@@ -57,14 +58,6 @@ const VERSIONS_IN_A_ROW: usize = 10_000;
 const CHECKS_PER_DAY: u32 = 1440;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Of this many parts of the time, a core computes for one to count what is due.
-const COUNTING_SHARE: u32 = 100;
-/// While clients need a core, it computes for one in this many parts of the time to find the keys that new rules apply to. The logs
-/// and indexes of all replicas then take several times as much to schedule their checks.
-const SEARCH_SHARE: u32 = 16;
-/// While clients need a core, it computes for one in this many parts of the time to prepare expirations. The logs and indexes of all
-/// replicas then take several times as much for them.
-const EXPIRY_SHARE: u32 = 22;
 /// What is late by more than this is expired without pauses: otherwise more might become due than is removed.
 const LATE_MS_MAX: u64 = 3_600_000;
 /// The name of this work where it fails.
@@ -85,7 +78,8 @@ pub(crate) fn measure_expirations(core: &Rc<Core>) {
             }
             due
         };
-        core.partitions.progress.objects_due.set(core.env.with_share(|| COUNTING_SHARE, counting).await);
+        let due = core.compute_as(Class::Maintenance(Pace::EXPIRY_COUNT), counting).await;
+        core.partitions.progress.objects_due.set(due);
         let counters = &core.counters;
         let expired =
             counters.objects_expired.get() + counters.versions_expired.get() + counters.uploads_expired.get();
@@ -127,7 +121,7 @@ async fn apply_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     for (row, _) in read_rows(core, &lead, group, Bound::Included(start), &end, ROUND_ROWS_MAX).await? {
         let Some(bucket) = rows::parse_bucket(&row) else { continue };
         let search = schedule_checks(core, group, bucket);
-        if let Err(refusal) = core.env.with_share(|| core.background_share(SEARCH_SHARE), search).await {
+        if let Err(refusal) = core.compute_as(Class::Maintenance(Pace::RULES_SEARCH), search).await {
             core.note_failed_part(WORK, &group, &refusal);
         }
     }
@@ -157,8 +151,8 @@ async fn check_due_keys(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> 
     let mut later = BTreeSet::new();
     let mut is_late = false;
     loop {
-        let share = || if is_late { 1 } else { core.background_share(EXPIRY_SHARE) };
-        let checked = core.env.with_share(share, check_next_keys(core, group, start, &end, &mut later));
+        let class = if is_late { Class::Clients } else { Class::Maintenance(Pace::EXPIRY) };
+        let checked = core.compute_as(class, check_next_keys(core, group, start, &end, &mut later));
         let Some(last) = checked.await? else { return Ok(()) };
         is_late = rows::time_of_expiry_check(&last).is_some_and(|due| due + LATE_MS_MAX < now);
         start = Bound::Excluded(last);

@@ -34,6 +34,7 @@ use crate::chunk::{PartStream, drop_part, write_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::latches::KeyLatch;
+use crate::core::pace::{Class, Pace, Pacer};
 use crate::core::workers::Next;
 use crate::counters::count;
 use crate::digest::BodyDigest;
@@ -66,8 +67,6 @@ static PADDING: &[u8] = &[0; Limits::USUAL.pack_block_bytes as usize / 2];
 /// The padding between the bodies of a pack is at most one part in so many of their size.
 const PADDING_SHARE_MAX: usize = 16;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
-/// While clients need a core, it computes for one in this many parts of the time to find out which bodies of sparse packs are needed.
-const LOOK_UP_SHARE: u32 = 4;
 /// New bodies are packed if they fill one part in so many of what a partition may have of them. Then most still exist.
 const NEW_SHARE_MIN: usize = 3;
 /// How often packs are rewritten and removed, at least.
@@ -75,6 +74,8 @@ const CLEAN_INTERVAL: Duration = Duration::from_secs(180);
 /// Bodies to pack are looked for every hour, or so many times until one is old enough: a node may be restarted more often than that.
 const SEARCHES: u32 = 24;
 const HOUR: Duration = Duration::from_secs(3600);
+/// The class of this work, except for new bodies.
+const CLASS: Class = Class::Maintenance(Pace::PACK_OR_JOIN);
 /// The names of this work where it fails.
 const PACKING: &str = "pack small bodies";
 const CLEANING: &str = "rewrite and remove packs";
@@ -161,7 +162,7 @@ pub(crate) fn pack_new_bodies(core: &Rc<Core>) {
 async fn pack_new_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     // If the partition is being packed, the next bodies are early enough for these.
     let Some(_latch) = packing_latch(core, group).now_or_never() else { return Ok(()) };
-    let Some(mut packer) = Packer::begin(core, group, None)? else { return Ok(()) };
+    let Some(mut packer) = Packer::begin(core, group, Class::Clients)? else { return Ok(()) };
     packer.pack_new(core.partitions.unpacked_bodies.bytes_max() / NEW_SHARE_MIN).await
 }
 
@@ -172,7 +173,7 @@ async fn packing_latch(core: &Core, group: GroupId) -> KeyLatch {
 
 async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(), Refusal> {
     let _latch = packing_latch(core, group).await;
-    let Some(mut packer) = Packer::begin(core, group, Some(core.env.now()))? else { return Ok(()) };
+    let Some(mut packer) = Packer::begin(core, group, CLASS)? else { return Ok(()) };
     // Waiting for a disk is no failure. It would still be reported when the disk is back, and another core leads the partition again.
     // Space is not checked: where rows have none left, packs are what frees some.
     if packer.check_disks().is_err() {
@@ -188,7 +189,7 @@ async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(
 
 /// Rewrites and removes the sparse packs of a partition. Needs no [`packing_latch`], because it copies only bodies that are in packs already.
 async fn clean_in(core: &Rc<Core>, group: GroupId, rounds: &mut Rounds) -> Result<(), Refusal> {
-    let Some(mut packer) = Packer::begin(core, group, Some(core.env.now()))? else { return Ok(()) };
+    let Some(mut packer) = Packer::begin(core, group, CLASS)? else { return Ok(()) };
     for pack in packer.subtract_released().await? {
         match packer.empty(pack).await {
             // The next pass begins with the packs of which nothing is needed any more.
@@ -197,10 +198,10 @@ async fn clean_in(core: &Rc<Core>, group: GroupId, rounds: &mut Rounds) -> Resul
             Ok(()) => {}
         }
         // After each pack: otherwise one pause would be as long as all removals before it, and rounds would wait for it.
-        packer.pause().await;
+        packer.pacer.pause().await;
         rounds.run_if_due(core).await;
         // A round makes its own pauses.
-        packer.began = Some(core.env.now());
+        packer.pacer = Pacer::begin(core, CLASS);
     }
     // However few bodies it has: their former packs can be removed only after this.
     packer.write().await
@@ -351,21 +352,16 @@ struct Packer<'a> {
     group: GroupId,
     lead: Lead,
     next: Content,
-    /// When the work since the last pause began. `None`: without pauses.
-    began: Option<Instant>,
+    pacer: Pacer<'a>,
     _memory: Reservation,
 }
 
 impl<'a> Packer<'a> {
     /// `None`: too little memory is free.
-    fn begin(
-        core: &'a Rc<Core>,
-        group: GroupId,
-        began: Option<Instant>,
-    ) -> Result<Option<Packer<'a>>, Refusal> {
+    fn begin(core: &'a Rc<Core>, group: GroupId, class: Class) -> Result<Option<Packer<'a>>, Refusal> {
         let Some(memory) = core.budgets.body_bytes.try_take(PACK_BYTES_MAX) else { return Ok(None) };
         let (lead, next) = (core.lead(group)?, Content::default());
-        Ok(Some(Packer { core, group, lead, next, began, _memory: memory }))
+        Ok(Some(Packer { core, group, lead, next, pacer: Pacer::begin(core, class), _memory: memory }))
     }
 
     /// Packs the inline bodies among the newest rows, if those of each pack take at least `bytes_min` with their rows.
@@ -464,7 +460,7 @@ impl<'a> Packer<'a> {
         Ok(())
     }
 
-    /// Writes the pack, then pauses as long as that and the work before it took.
+    /// Writes the pack, then pauses for that and the work before it.
     async fn write(&mut self) -> Result<(), Refusal> {
         let mut content = std::mem::take(&mut self.next);
         if content.entries.is_empty() {
@@ -481,16 +477,8 @@ impl<'a> Packer<'a> {
         if written.as_ref().is_err_and(is_no_space) || is_unavailable && self.check_disks().is_ok() {
             written = self.unpack(&content).await.and(Err(Refusal::NoSpace));
         }
-        self.pause().await;
+        self.pacer.pause().await;
         written
-    }
-
-    /// Pauses as long as the work since the last pause took.
-    async fn pause(&mut self) {
-        if let Some(began) = self.began {
-            self.core.env.sleep(self.core.env.now().since(began)).await;
-            self.began = Some(self.core.env.now());
-        }
     }
 
     /// Writes a pack, and lets the versions refer to it.
@@ -707,7 +695,7 @@ impl<'a> Packer<'a> {
             }
             Ok::<_, Refusal>(needed)
         };
-        let needed = core.env.with_share(|| core.background_share(LOOK_UP_SHARE), look_up).await?;
+        let needed = core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), look_up).await?;
         if needed.is_empty() {
             return self.remove(&owner).await;
         }
@@ -743,7 +731,7 @@ impl<'a> Packer<'a> {
     async fn remove_damaged(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
         let (core, group) = (self.core, self.group);
         let search = self.may_be_needed(owner.version);
-        if core.env.with_share(|| core.background_share(LOOK_UP_SHARE), search).await? {
+        if core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), search).await? {
             return Ok(());
         }
         let row = rows::object(owner.bucket, owner.key.as_bytes());

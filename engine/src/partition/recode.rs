@@ -14,7 +14,6 @@
 
 use super::change::Change;
 use super::references::{self, Found, OnDamage, Page};
-use super::repair::may_write;
 use super::scan::{decoded, next_row};
 use super::version::Key;
 use super::{abandoned_parts, moves};
@@ -22,6 +21,7 @@ use crate::api::{ObjectError, Usage};
 use crate::chunk::{drop_part, recode_part};
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
+use crate::core::pace::{Class, Pace, Pacer};
 use crate::counters::count;
 use crate::manifest::{ChunkOwner, GarbageRecord, Part};
 use crate::map::FormerCode;
@@ -33,7 +33,6 @@ use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use buckets_ring::topology::RecodePhase;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::pin::pin;
@@ -50,13 +49,8 @@ const PARTS_AT_ONCE: usize = 8;
 const BATCH_BYTES: u64 = 64 << 20;
 /// For the same reason, it has no more than the throttle permits in so many seconds.
 const BATCH_SECONDS: u64 = 30;
-/// After a batch, clients have the disks for so many times as long as it took, without its waits for the throttle.
-const PAUSE_FACTOR: u32 = 8;
 /// How often to check whether the next part may be copied.
 const TURN_INTERVAL: Duration = Duration::from_millis(100);
-/// Pause after a pass that could not write all parts again: longer after a longer pass.
-const RETRY: Duration = Duration::from_secs(5);
-const RETRY_MAX: Duration = Duration::from_secs(600);
 /// Passes are repeated until all objects can be written. What prevents that is logged no more often than this.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3600);
 /// All nodes that can be reached know a new topology after this time.
@@ -138,8 +132,9 @@ async fn advance(
         }
         let began = core.env.now();
         let pass = write_again(core, group, code).await;
-        if matches!(pass, Err(Refusal::NoSpace)) {
-            progress.next_pass = core.env.now().after(pause_after_pass(core, began));
+        // A pass reads all records of the partition, so one that could not write all is not repeated at once.
+        if matches!(pass, Err(Refusal::NoSpace) | Ok(Pass { failed: 1.., .. })) {
+            progress.next_pass = core.env.now().after(Pace::REPEAT.pause_after(core.env.now().since(began)));
         }
         let Pass { found, failed, why } = pass?;
         if let Some(refusal) = why
@@ -149,10 +144,6 @@ async fn advance(
             tracing::warn!(%group, objects = failed, %refusal, "some objects cannot get the new erasure code yet");
         }
         progress.is_written = if is_ending { found == 0 } else { failed == 0 };
-        progress.next_pass = core.env.now().after(match failed {
-            0 => Duration::ZERO,
-            _ => pause_after_pass(core, began),
-        });
         if !progress.is_written {
             return Ok(());
         }
@@ -172,11 +163,6 @@ async fn advance(
         core.ask_root(RootOp::EndPhases(vec![ended])).await?;
     }
     Ok(())
-}
-
-/// A pass reads all records of the partition, so that one which could not write all is not repeated at once.
-fn pause_after_pass(core: &Core, began: Instant) -> Duration {
-    (PAUSE_FACTOR * core.env.now().since(began)).clamp(RETRY, RETRY_MAX)
 }
 
 /// What a pass over all records has found.
@@ -213,9 +199,9 @@ async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
         }
         let written = stream::iter(of_records).map(async |(owner, parts)| {
             wait_for_turn(core, group, code).await?;
-            let (began, waited) = (core.env.now(), Cell::new(Duration::ZERO));
-            let written = write_parts(core, group, &owner, &parts, &waited).await;
-            core.env.sleep(PAUSE_FACTOR * core.env.now().since(began).saturating_sub(waited.get())).await;
+            let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
+            let written = write_parts(core, group, &owner, &parts, &pacer).await;
+            pacer.pause().await;
             written
         });
         let mut written = pin!(written.buffer_unordered(AT_ONCE));
@@ -240,7 +226,7 @@ async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
 
 /// Whether the batch takes another part.
 fn has_room(core: &Core, parts: &[Part], next: &Part) -> bool {
-    let limit = core.map.topology().throttle.bytes_per_second.unwrap_or(u64::MAX);
+    let limit = core.map.throttle().unwrap_or(u64::MAX);
     let bytes: u64 = parts.iter().chain([next]).map(|part| part.size).sum();
     parts.len() < PARTS_AT_ONCE && bytes <= BATCH_BYTES.min(limit.saturating_mul(BATCH_SECONDS))
 }
@@ -257,23 +243,23 @@ pub(super) fn check_disks(core: &Core, group: GroupId) -> Result<(), Refusal> {
     }
 }
 
-/// Writes parts of one record again. Adds to `waited` how long it has waited for the throttle.
+/// Writes parts of one record again.
 async fn write_parts(
     core: &Rc<Core>,
     group: GroupId,
     owner: &ChunkOwner,
     parts: &[Part],
-    waited: &Cell<Duration>,
+    pacer: &Pacer<'_>,
 ) -> Result<(), Refusal> {
     let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
     let bytes_of = |part: &Part| part.size.div_ceil(u64::from(coding.k())) * u64::from(coding.n());
     // Before the first wait, so that no other record takes the same turn.
     let bytes_to_write: u64 = parts.iter().map(bytes_of).sum();
-    core.map.write_limit.note_written(bytes_to_write);
+    core.map.write_limit.take(bytes_to_write);
     let mut copies: Vec<Copied> = Vec::with_capacity(parts.len());
-    let copied = copy_parts(core, group, owner, parts, &mut copies, waited).await;
+    let copied = copy_parts(core, group, owner, parts, &mut copies, pacer).await;
     let bytes_written: u64 = copies.iter().map(|copy| bytes_of(&copy.part)).sum();
-    core.map.write_limit.note_unwritten(bytes_to_write - bytes_written);
+    core.map.write_limit.give_back(bytes_to_write - bytes_written);
     let used = match copied {
         Ok(()) => replace(core, group, owner, &copies).await,
         Err(refusal) => Err(refusal),
@@ -305,13 +291,13 @@ async fn copy_parts(
     owner: &ChunkOwner,
     parts: &[Part],
     copies: &mut Vec<Copied>,
-    waited: &Cell<Duration>,
+    pacer: &Pacer<'_>,
 ) -> Result<(), Refusal> {
     for part in parts {
         let lead = core.lead(group)?;
         // Since the page was read, it may have been removed.
         if references::find(core, &lead.view, group, owner, part.object).await?.is_some() {
-            let copy = recode_part(core, part, owner, waited).await?;
+            let copy = recode_part(core, part, owner, pacer).await?;
             copies.push(Copied { former: part.object, part: copy });
         }
     }
@@ -327,7 +313,7 @@ async fn wait_for_turn(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Res
         }
         check_disks(core, group)?;
         core.check_space(group)?;
-        if !core.map.topology().throttle.paused && may_write(core) {
+        if !core.map.topology().throttle.paused && core.map.may_write(core.env.now()) {
             return Ok(());
         }
         core.env.sleep(TURN_INTERVAL).await;

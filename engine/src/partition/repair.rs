@@ -23,6 +23,7 @@ use super::version::Key;
 use crate::api::ObjectError;
 use crate::chunk::{chunk_sizes, copy_chunk, find_unrepairable, is_intact, reconstruct};
 use crate::core::Core;
+use crate::core::pace::{Class, Pace, Pacer};
 use crate::counters::count;
 use crate::manifest::{ChunkOwner, Part, Placement, RepairRecord, RepairWork};
 use crate::map::DiskIndex;
@@ -34,7 +35,6 @@ use buckets_ring::topology::Place;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -45,10 +45,6 @@ const AT_ONCE: usize = 32;
 const AT_ONCE_LIMITED: usize = 8;
 /// While a core serves clients, a part that only moves begins if fewer than this are in progress.
 const MOVES_AT_ONCE: usize = 2;
-/// It is then followed by a pause that is so many times as long as it took, up to the maximum. Stripes of large parts have pauses of their own,
-/// and do not count.
-const MOVE_PAUSE_FACTOR: u32 = 2;
-const MOVE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often an empty queue is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause before a part is tried again that cannot be repaired now; longer by `RETRY_EACH` for each part in the queue.
@@ -57,8 +53,6 @@ const RETRY_EACH: Duration = Duration::from_millis(1);
 /// If too few chunks are left although all disks are in service, only an operator can help. The pause is then doubled
 /// after each attempt, up to this many times.
 const DOUBLINGS_MAX: u32 = 4;
-/// It is also longer after attempts that took long, up to this.
-const LONG_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// How often to look for rows that are not in the queue.
 const RESCAN: Duration = Duration::from_secs(60);
 /// Held moves are tried again after this long at the latest, in milliseconds.
@@ -100,23 +94,23 @@ pub(crate) fn repair_chunks(core: &Rc<Core>) {
 async fn repair_due_parts(core: &Rc<Core>) {
     let mut under_way = FuturesUnordered::new();
     loop {
-        while under_way.len() < AT_ONCE && may_write(core) {
+        while under_way.len() < AT_ONCE && core.map.may_write(core.env.now()) {
             let now = core.env.now();
             let has_clients = core.current.has_clients(now);
             let yields = has_clients
                 && core.partitions.repairs.next_move(now).is_some_and(|group| has_sources(core, group));
-            let is_limited = has_clients || core.map.topology().throttle.bytes_per_second.is_some();
+            let is_limited = has_clients || core.map.throttle().is_some();
             if is_limited && under_way.len() >= if yields { MOVES_AT_ONCE } else { AT_ONCE_LIMITED } {
                 break;
             }
             let Some(part) = core.partitions.repairs.begin(now) else { break };
             under_way.push(async move {
-                let began = core.env.now();
-                let in_turns = Cell::new(Duration::ZERO);
-                let outcome = repair(core, part.0, part.1, &in_turns).await;
-                let took = core.env.now().since(began).saturating_sub(in_turns.get());
-                if yields && matches!(outcome, Ok(Outcome::Done)) {
-                    core.env.sleep((took * MOVE_PAUSE_FACTOR).min(MOVE_PAUSE_MAX)).await;
+                let class = if yields { Class::Maintenance(Pace::MOVE_PART) } else { Class::Repair };
+                let pacer = Pacer::begin(core, class);
+                let outcome = repair(core, part.0, part.1, &pacer).await;
+                let took = pacer.took();
+                if matches!(outcome, Ok(Outcome::Done)) {
+                    pacer.pause().await;
                 }
                 (part, outcome, took)
             });
@@ -149,8 +143,7 @@ async fn repair_due_parts(core: &Rc<Core>) {
             }
             Ok(Outcome::Lost) => {
                 let lost = core.partitions.repairs.unreadable_attempts(part);
-                // Long attempts must not keep parts waiting that can be repaired.
-                let pause = (pause * (1 << lost.min(DOUBLINGS_MAX))).max((took * 8).min(LONG_PAUSE_MAX));
+                let pause = (pause * (1 << lost.min(DOUBLINGS_MAX))).max(Pace::REPEAT.pause_after(took));
                 core.partitions.repairs.end_unreadable(part, core.env.now().after(pause));
                 continue;
             }
@@ -166,11 +159,6 @@ fn has_sources(core: &Core, group: GroupId) -> bool {
     let topology = core.map.topology();
     let is_missing = |(place, _): (u8, &Place)| core.map.may_be_missing(partition, place, 0);
     !topology.partitions[usize::from(partition)].numbered_places().any(is_missing)
-}
-
-/// Whether the throttle permits to write more.
-pub(super) fn may_write(core: &Core) -> bool {
-    core.map.write_limit.may_write(core.map.topology().throttle.bytes_per_second, core.env.now())
 }
 
 /// Queues the parts of all existing rows, when this core becomes the leader in this term. If they are too many, the queue keeps the most urgent
@@ -263,12 +251,11 @@ enum Outcome {
     Lost,
 }
 
-/// `in_turns`: see [`reconstruct`].
 async fn repair(
     core: &Rc<Core>,
     group: GroupId,
     object: ObjectId,
-    in_turns: &Cell<Duration>,
+    pacer: &Pacer<'_>,
 ) -> Result<Outcome, Refusal> {
     let lead = core.lead(group)?;
     let Some(record) = read_repair(core, &lead, group, object).await? else { return Ok(Outcome::Done) };
@@ -319,26 +306,26 @@ async fn repair(
     }
     let bytes_to_write = bytes_of(part, bits_of(lacking.iter().map(|(chunk, _)| *chunk)));
     // Several parts may have begun when the throttle permitted one.
-    while bytes_to_write > 0 && !may_write(core) {
+    while bytes_to_write > 0 && !core.map.may_write(core.env.now()) {
         if core.partitions.repairs.has_more_urgent(work.lost_chunks) {
             return Ok(Outcome::GaveWay);
         }
         core.env.sleep(CHECK_INTERVAL).await;
     }
-    core.map.write_limit.note_written(bytes_to_write);
+    core.map.write_limit.take(bytes_to_write);
     let owner = record.owner.encode();
-    let in_turns = (work.lost_chunks == 0).then_some(in_turns);
-    let reconstructed =
-        match reconstruct(core, part, wanted & !moving, &lacking, owner.clone(), in_turns).await {
-            // The reported chunks may be intact, so read them, too; blocks are verified in any case.
-            Err(_) if record.bad_chunks != 0 => {
-                reconstruct(core, part, part.placement.missing, &lacking, owner, None).await
-            }
-            reconstructed => reconstructed,
-        };
+    let pacer = (work.lost_chunks == 0).then_some(pacer);
+    let reconstructed = match reconstruct(core, part, wanted & !moving, &lacking, owner.clone(), pacer).await
+    {
+        // The reported chunks may be intact, so read them, too; blocks are verified in any case.
+        Err(_) if record.bad_chunks != 0 => {
+            reconstruct(core, part, part.placement.missing, &lacking, owner, None).await
+        }
+        reconstructed => reconstructed,
+    };
     let bytes_written =
         reconstructed.as_ref().map_or(0, |chunks| bytes_of(part, bits_of(chunks.iter().copied())));
-    core.map.write_limit.note_unwritten(bytes_to_write - bytes_written);
+    core.map.write_limit.give_back(bytes_to_write - bytes_written);
     let reconstructed = match reconstructed {
         Ok(reconstructed) => {
             if !reconstructed.is_empty() {

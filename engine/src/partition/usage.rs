@@ -11,6 +11,7 @@ use super::scan::read_rows;
 use crate::api::{ObjectError, Usage};
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace};
 use crate::manifest::{Manifest, ManifestSummary};
 use crate::message::Refusal;
 use crate::rows;
@@ -28,8 +29,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const DELETIONS_MAX: usize = 256;
 /// Maximum number of packs with damaged records that one correction finds. The removal of one of them causes another correction.
 const DAMAGED_PACKS_MAX: usize = 16_384;
-/// While clients need a core, it computes for one in this many parts of the time to count a bucket.
-const COUNTING_SHARE: u32 = 10;
 
 /// Corrects usages in the partitions that this core leads.
 pub(crate) fn correct_usages(core: &Rc<Core>) {
@@ -48,9 +47,9 @@ async fn correct_next(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     barrier.put(first.clone(), value.clone());
     core.propose(group, lead.term, barrier).await?;
     let counting = compare_with_count(core, &lead, group, bucket);
-    let wrong = core.env.with_share(|| core.background_share(COUNTING_SHARE), counting).await?;
+    let wrong = core.compute_as(Class::Maintenance(Pace::USAGE_COUNT), counting).await?;
     let search = damaged_packs(core, &lead, group);
-    let packs = core.env.with_share(|| core.background_share(COUNTING_SHARE), search).await?;
+    let packs = core.compute_as(Class::Maintenance(Pace::USAGE_COUNT), search).await?;
     let open = match open_bucket(core, &lead, group, bucket).await {
         // Its usage is removed with it.
         Err(Refusal::Object(ObjectError::NoSuchBucket)) => None,

@@ -2,33 +2,30 @@
 //!
 //! What must hold:
 //! - Clients see the same parts as before, because the new part has their sizes ([`Part::joined_sizes`]).
-//! - The new part has M parity chunks, and all its chunks are durable. Then one batch replaces the parts under the key's latch, if the record
-//!   still has exactly these, and makes their chunks garbage. Readers can keep those like the chunks of a replaced version.
+//! - It replaces the parts only if the record still has exactly these ([`rewrite_parts`]).
 //! - An append that leaves something to join writes a row `A` in its own batch. The row is removed only here, under the key's latch, when nothing
 //!   is left to join. So nothing else needs to know of it, and it still leads to the parts after the object was renamed.
 //! - Encrypted and compressed parts are never joined: each has its own key, or its own index of blocks.
 
 use super::change::Change;
-use super::recode::check_disks;
-use super::references::{self, Found};
+use super::references;
+use super::rewrite::{check_disks, rewrite_parts};
 use super::scan::{decoded, read_rows};
 use super::version::Key;
-use super::{abandoned_parts, moves};
 use crate::api::ObjectError;
 use crate::block_reader::BlockReader;
-use crate::chunk::{PartStream, drop_part, write_part};
+use crate::chunk::{PartStream, write_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::digest::BodyDigest;
-use crate::manifest::{Body, ChunkOwner, Part};
+use crate::manifest::{ChunkOwner, Part};
 use crate::message::Refusal;
 use crate::{reads, rows};
 use buckets_ring::id::{GroupId, ObjectId};
 use futures::future::join_all;
 use std::ops::{Bound, Range};
 use std::rc::Rc;
-use std::slice;
 use std::time::Duration;
 
 /// A part of this size is not joined any more. So a joined part is less than twice as long.
@@ -98,7 +95,6 @@ async fn join_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
 /// Fails if nothing is to be joined in this partition now.
 fn check_may_join(core: &Core, group: GroupId) -> Result<(), Refusal> {
     core.lead(group)?;
-    // Without one of the disks, the new part would have fewer data chunks, and take more space for good.
     check_disks(core, group)?;
     core.check_space(group)
 }
@@ -112,12 +108,13 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
         // An object may have thousands of runs.
         check_may_join(core, group)?;
         let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
-        let joined = join(core, group, &owner, &parts[run]).await;
+        let write = async |run: &[Part]| write(core, group, &owner, run).await;
+        let joined = rewrite_parts(core, group, &owner, [&parts[run]], write).await;
         pacer.pause().await;
         match joined {
-            Ok(true) => {}
             // The version has changed or is gone, and so may the chunks of its other runs be.
-            Ok(false) => break,
+            Ok(joined) if joined.is_empty() => break,
+            Ok(_) => {}
             // Later runs do not wait for one that cannot be read.
             Err(refusal) => core.note_failed_part(WORK, &group, &refusal),
         }
@@ -144,29 +141,6 @@ async fn parts_of(
         None => key.kept(owner.version).await?,
     };
     Ok(manifest.map(|manifest| manifest.parts().to_vec()).unwrap_or_default())
-}
-
-/// Writes a run as one part, and lets its record refer to that. Returns false if the record does not have the run any more.
-async fn join(
-    core: &Rc<Core>,
-    group: GroupId,
-    owner: &Rc<ChunkOwner>,
-    run: &[Part],
-) -> Result<bool, Refusal> {
-    let part = write(core, group, owner, run).await?;
-    // The code may have changed since the write began.
-    let planned = core.map.disks_for(part.placement.partition).coding;
-    let is_used = match part.placement.missing == 0 && part.placement.m >= planned.m() {
-        true => replace(core, group, owner, run, &part).await,
-        false => Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into()),
-    };
-    match &is_used {
-        Ok(true) => core.confirm_chunks(&part, owner),
-        // If the batch may be committed, the chunks stay; `pending_chunks` decides about them later.
-        Err(refusal) if !refusal.is_definite() => {}
-        _ => drop(drop_part(core, &part).await),
-    }
-    is_used
 }
 
 /// Reads all parts before it writes the new one: thousands take long, and chunks that wait too long for their record are removed as abandoned.
@@ -196,42 +170,6 @@ async fn write(
 
 async fn read(core: &Rc<Core>, owner: &Rc<ChunkOwner>, part: &Part) -> Result<Vec<u8>, ObjectError> {
     BlockReader::new(PartStream::new(core, part, 0..part.size, owner)?).read_exact(part.size as usize).await
-}
-
-/// Replaces the run in its record. Returns false if that does not have it.
-async fn replace(
-    core: &Rc<Core>,
-    group: GroupId,
-    owner: &ChunkOwner,
-    run: &[Part],
-    joined: &Part,
-) -> Result<bool, Refusal> {
-    let lead = core.lead(group)?;
-    let _latches = references::lock(core, group, owner).await;
-    let Some(mut found) = references::find(core, &lead.view, group, owner, run[0].object).await? else {
-        return Ok(false);
-    };
-    // An append has removed the checksums of the parts, so only the body changes.
-    let (body, at) = match &mut found {
-        Found::OfVersion(version, at) => (&mut version.manifest.body, *at),
-        Found::Kept(kept, at) => (&mut kept.body, *at),
-        Found::OfUpload(_) => return Ok(false),
-    };
-    let Body::Chunked(parts) = body else { return Ok(false) };
-    if !parts[at..].starts_with(run) {
-        return Ok(false);
-    }
-    let former: Vec<Part> = parts.splice(at..at + run.len(), [joined.clone()]).collect();
-    let new = slice::from_ref(joined);
-    abandoned_parts::check_not_abandoned(core, group, &lead, new).await?;
-    moves::check_new_parts(core, &lead, group, new).await?;
-    let mut change = Change::default();
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-    found.rewrite(&mut change, &key, owner);
-    change.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
-    change.add_parts(new, || owner.clone());
-    change.commit(core, group, lead.term).await?;
-    Ok(true)
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ mod references;
 mod rename;
 mod repair;
 mod replicas;
+mod rewrite;
 mod scan;
 mod stale_uploads;
 mod upload_clock;

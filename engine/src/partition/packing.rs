@@ -6,8 +6,7 @@
 //!
 //! What must hold:
 //! - A version that is to be packed has a row `i`. One batch removes the row and changes the manifest, under the key's latch, and only
-//!   if the version still is what was copied. A copy has the bytes as they were stored, also if they are compressed or encrypted.
-//! - Packing never lowers the redundancy of a body: only a pack with M parity chunks is used, of which no chunk is missing.
+//!   if the version still is what was copied ([`commit_copies`]). A copy has the bytes as they were stored, also if they are compressed or encrypted.
 //! - The size in the manifest of a pack, less its rows `y`, is what versions still need of it. Whatever removes or moves a packed
 //!   body adds such a row in its own batch. So does the batch that adds a pack, for versions that have changed since they were copied.
 //! - A version begins to refer to a pack only in the batch that adds the pack. So a pack can be removed once each of the bodies in
@@ -24,13 +23,13 @@
 use super::change::{Change, row_bytes};
 use super::references::{Versions, Walked};
 use super::repair::are_holders_there;
+use super::rewrite::{check_disks, commit_copies};
 use super::scan::{decoded, is_damage, next_row, read_rows};
 use super::version::{FoundVersion, Key};
-use super::{abandoned_parts, moves};
 use crate::api::{BodySource, Filling, ObjectError};
 use crate::block_reader::BlockReader;
 use crate::budget::Reservation;
-use crate::chunk::{PartStream, drop_part, write_part};
+use crate::chunk::{PartStream, write_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::latches::KeyLatch;
@@ -176,7 +175,7 @@ async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(
     let Some(mut packer) = Packer::begin(core, group, CLASS)? else { return Ok(()) };
     // Waiting for a disk is no failure. It would still be reported when the disk is back, and another core leads the partition again.
     // Space is not checked: where rows have none left, packs are what frees some.
-    if packer.check_disks().is_err() {
+    if check_disks(core, group).is_err() {
         return Ok(());
     }
     let added = packer.add_old(age.as_millis() as u64).await;
@@ -336,16 +335,6 @@ impl BodySource for Pieces {
     }
 }
 
-/// What has become of a pack that was written.
-enum Outcome {
-    /// Versions refer to it.
-    Used,
-    /// All versions have changed since they were copied.
-    Unused,
-    /// It is not used, because only the rows of so many bodies fit into one proposal. The others would take space in it for good.
-    TooLarge { bodies_max: usize },
-}
-
 /// Packs the bodies of one partition.
 struct Packer<'a> {
     core: &'a Rc<Core>,
@@ -366,7 +355,7 @@ impl<'a> Packer<'a> {
 
     /// Packs the inline bodies among the newest rows, if those of each pack take at least `bytes_min` with their rows.
     async fn pack_new(&mut self, bytes_min: usize) -> Result<(), Refusal> {
-        self.check_disks()?;
+        check_disks(self.core, self.group)?;
         let Range { start, end } = rows::all_small_bodies();
         let mut start = Some(start);
         while let Some(from) = start {
@@ -468,42 +457,73 @@ impl<'a> Packer<'a> {
         }
         let mut written = loop {
             match self.write_pack(&mut content).await {
-                Ok(Outcome::TooLarge { bodies_max }) => content.truncate(bodies_max),
-                outcome => break outcome.map(drop),
+                Ok(Some(bodies_max)) => content.truncate(bodies_max),
+                written => break written.map(drop),
             }
         };
         // If all disks are in service and some chunks could not be written, some disks are probably full.
         let is_unavailable = matches!(&written, Err(Refusal::Object(ObjectError::Unavailable(_))));
-        if written.as_ref().is_err_and(is_no_space) || is_unavailable && self.check_disks().is_ok() {
+        if written.as_ref().is_err_and(is_no_space)
+            || is_unavailable && check_disks(self.core, self.group).is_ok()
+        {
             written = self.unpack(&content).await.and(Err(Refusal::NoSpace));
         }
         self.pacer.pause().await;
         written
     }
 
-    /// Writes a pack, and lets the versions refer to it.
-    async fn write_pack(&self, content: &mut Content) -> Result<Outcome, Refusal> {
-        let core = self.core;
-        let pack = self.new_id();
+    /// Writes a pack, and points the versions to it that are still what was copied. `Some`: it is not used, because only the rows of so many bodies
+    /// fit into one proposal. The others would take space in it for good.
+    async fn write_pack(&self, content: &mut Content) -> Result<Option<usize>, Refusal> {
+        let (core, group, pack) = (self.core, self.group, self.new_id());
         let owner = owner_of(pack);
-        let mut pieces = content.lay_out(&self.core.limits);
+        let mut pieces = content.lay_out(&core.limits);
         let length = Some(pieces.bytes() as u64);
         let part = write_part(core, pack, &owner, length, &mut pieces, &mut BodyDigest::off()).await?;
-        // The code may have changed since the write began.
-        let planned = core.map.disks_for(part.placement.partition).coding;
-        let keeps_parity = part.placement.missing == 0 && part.placement.m >= planned.m();
-        let outcome = match keeps_parity {
-            // Clients wait for the latches that it holds.
-            true => core.env.with_long_slices(self.commit(&owner, &part, content)).await,
-            false => Err(unavailable()),
+        let pack_row = rows::object(owner.bucket, owner.key.as_bytes());
+        let (mut bodies, mut bodies_max) = (0, None);
+        let refer = async |lead: &Lead, change: &mut Change| {
+            let mut size = 0;
+            for (at, (entry, (_, from))) in content.entries.iter().zip(&content.bodies).enumerate() {
+                if change.batch.bytes() > ROWS_PROPOSALS_MAX * core.limits.proposal_bytes {
+                    (bodies, bodies_max) = (0, Some(at));
+                    break;
+                }
+                let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
+                let bytes = u64::from(entry.len) + PackEntry::bytes(&entry.key) as u64;
+                size += bytes;
+                match key.move_body(change, entry, from, PackedAt { pack, offset: entry.offset }).await? {
+                    true => bodies += 1,
+                    // Cleaning looks only at packs with a row `y`, and this one may be sparse already.
+                    false => change.release(pack, entry.version, bytes),
+                }
+                core.env.yield_if_needed().await;
+            }
+            if bodies == 0 {
+                return Ok(Vec::new());
+            }
+            let usage = change.usage(BucketId::PACKS);
+            (usage.objects, usage.bytes) = (1, size as i64);
+            let manifest = Manifest::of_pack(pack, size, &part, core.env.unix_millis());
+            change.batch.put(pack_row.clone(), manifest.encode());
+            Ok(vec![part.clone()])
         };
-        match &outcome {
-            Ok(Outcome::Used) => core.confirm_chunks(&part, &owner),
-            // If the batch may be committed, the chunks stay; `pending_chunks` decides about them later.
-            Err(refusal) if !refusal.is_definite() => {}
-            _ => drop(drop_part(core, &part).await),
+        let lock = self.lock(pack_row.clone(), &content.entries);
+        commit_copies(core, group, &owner, slice::from_ref(&part), lock, refer).await?;
+        count(&core.counters.bodies_packed, bodies);
+        Ok(bodies_max)
+    }
+
+    /// Takes the latches of a pack and its bodies, in ascending order, as always when several are held. Also of keys that are just being changed: the
+    /// versions of one that always is could never be packed otherwise.
+    async fn lock(&self, pack_row: Bytes, entries: &[PackEntry]) -> Vec<KeyLatch> {
+        let keys = entries.iter().map(|entry| rows::object(entry.bucket, entry.key.as_bytes()));
+        let mut latches = Vec::with_capacity(entries.len() + 1);
+        for key in keys.chain([pack_row]).collect::<BTreeSet<Bytes>>() {
+            latches.push(self.core.partitions.latches.lock(self.group, key).await);
+            self.core.env.yield_if_needed().await;
         }
-        outcome
+        latches
     }
 
     /// Moves bodies from packs back to the index.
@@ -526,13 +546,6 @@ impl<'a> Packer<'a> {
         Ok(())
     }
 
-    /// Fails if a disk of the partition is not in service.
-    fn check_disks(&self) -> Result<(), Refusal> {
-        let disks = self.core.map.disks_for(self.group.as_partition().unwrap_or_default()).disks;
-        let are_there = disks.into_iter().all(|disk| self.core.map.in_service(disk));
-        if are_there { Ok(()) } else { Err(unavailable()) }
-    }
-
     /// An id whose text belongs to this partition.
     fn new_id(&self) -> ObjectId {
         loop {
@@ -541,52 +554,6 @@ impl<'a> Packer<'a> {
                 return id;
             }
         }
-    }
-
-    /// Adds the pack, and points the versions to it that are still what was copied.
-    async fn commit(&self, owner: &ChunkOwner, part: &Part, content: &Content) -> Result<Outcome, Refusal> {
-        let (core, group) = (self.core, self.group);
-        let pack_row = rows::object(owner.bucket, owner.key.as_bytes());
-        let keys = content.entries.iter().map(|entry| rows::object(entry.bucket, entry.key.as_bytes()));
-        let keys: BTreeSet<Bytes> = keys.chain([pack_row.clone()]).collect();
-        // Also of keys that are just being changed: the versions of one that always is could never be packed otherwise. In ascending order, as always when
-        // several latches are held.
-        let mut latches = Vec::with_capacity(keys.len());
-        for key in keys {
-            latches.push(core.partitions.latches.lock(group, key).await);
-            core.env.yield_if_needed().await;
-        }
-        let lead = core.lead(group)?;
-        abandoned_parts::check_not_abandoned(core, group, &lead, slice::from_ref(part)).await?;
-        moves::check_new_parts(core, &lead, group, slice::from_ref(part)).await?;
-        let (mut change, mut bodies, mut size) = (Change::default(), 0, 0);
-        for (at, (entry, (_, from))) in content.entries.iter().zip(&content.bodies).enumerate() {
-            if change.batch.bytes() > ROWS_PROPOSALS_MAX * self.core.limits.proposal_bytes {
-                return Ok(Outcome::TooLarge { bodies_max: at });
-            }
-            let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
-            let to = PackedAt { pack: owner.version, offset: entry.offset };
-            let bytes = u64::from(entry.len) + PackEntry::bytes(&entry.key) as u64;
-            size += bytes;
-            match key.move_body(&mut change, entry, from, to).await? {
-                true => bodies += 1,
-                // Cleaning looks only at packs with a row `y`, and this one may be sparse already.
-                false => change.release(owner.version, entry.version, bytes),
-            }
-            core.env.yield_if_needed().await;
-        }
-        if bodies == 0 {
-            return Ok(Outcome::Unused);
-        }
-        change.add_parts(slice::from_ref(part), || owner.clone());
-        let usage = change.usage(BucketId::PACKS);
-        (usage.objects, usage.bytes) = (1, size as i64);
-        change
-            .batch
-            .put(pack_row, Manifest::of_pack(owner.version, size, part, core.env.unix_millis()).encode());
-        change.commit(core, group, lead.term).await?;
-        count(&core.counters.bodies_packed, bodies);
-        Ok(Outcome::Used)
     }
 
     /// Subtracts from the packs what is not needed of them any more. Returns the packs of which less than half is needed, those
@@ -775,10 +742,6 @@ impl<'a> Packer<'a> {
 
 fn is_no_space(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::NoSpace | Refusal::Object(ObjectError::NoSpace))
-}
-
-fn unavailable() -> Refusal {
-    ObjectError::Unavailable("a disk of the partition is not available".into()).into()
 }
 
 fn owner_of(pack: ObjectId) -> ChunkOwner {

@@ -1,8 +1,7 @@
 //! Writes parts again whose partition has another erasure code now.
 //!
 //! What must hold:
-//! - A version stays what it is; only the placement of its parts changes. The new chunks are durable before one batch replaces the parts in the
-//!   record and makes the former chunks garbage. Readers can keep these like those of a replaced version.
+//! - A version stays what it is; only the placement of its parts changes ([`rewrite_parts`]).
 //! - A copy has all its chunks, because the part that it replaces may have all of its own. So nothing is written again in a partition while one of
 //!   its disks is out of service.
 //! - A small part is narrow, as if a client had written it. Its places say that it has the new code, not the number of its chunks.
@@ -12,13 +11,12 @@
 //!   finds no part. So none can be left, whatever crashed meanwhile.
 //! - No progress is recorded, because a part says itself how it is stored. Any leader goes on with what is left.
 
-use super::change::Change;
-use super::references::{self, Found, OnDamage, Page};
+use super::moves;
+use super::references::{self, OnDamage, Page};
+use super::rewrite::{check_disks, rewrite_parts};
 use super::scan::{decoded, next_row};
-use super::version::Key;
-use super::{abandoned_parts, moves};
-use crate::api::{ObjectError, Usage};
-use crate::chunk::{drop_part, recode_part};
+use crate::api::Usage;
+use crate::chunk::recode_part;
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
 use crate::core::pace::{Class, Pace, Pacer};
@@ -29,7 +27,7 @@ use crate::message::{EndedPhase, Refusal, RootOp};
 use crate::rows;
 use buckets_env::Instant;
 use buckets_meta::parse_sums;
-use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use buckets_ring::id::GroupId;
 use buckets_ring::topology::RecodePhase;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -231,18 +229,6 @@ fn has_room(core: &Core, parts: &[Part], next: &Part) -> bool {
     parts.len() < PARTS_AT_ONCE && bytes <= BATCH_BYTES.min(limit.saturating_mul(BATCH_SECONDS))
 }
 
-/// Fails while a disk that gets chunks with the present code is out of service.
-pub(super) fn check_disks(core: &Core, group: GroupId) -> Result<(), Refusal> {
-    let disks = core.map.disks_for(group.as_partition().unwrap_or_default()).disks;
-    match disks.into_iter().find(|disk| !core.map.in_service(*disk)) {
-        Some(disk) => {
-            let why = format!("{} is not in service", core.map.disk_name(disk));
-            Err(ObjectError::Unavailable(why).into())
-        }
-        None => Ok(()),
-    }
-}
-
 /// Writes parts of one record again.
 async fn write_parts(
     core: &Rc<Core>,
@@ -254,53 +240,14 @@ async fn write_parts(
     let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
     let bytes_of = |part: &Part| part.size.div_ceil(u64::from(coding.k())) * u64::from(coding.n());
     // Before the first wait, so that no other record takes the same turn.
-    let bytes_to_write: u64 = parts.iter().map(bytes_of).sum();
-    core.map.write_limit.take(bytes_to_write);
-    let mut copies: Vec<Copied> = Vec::with_capacity(parts.len());
-    let copied = copy_parts(core, group, owner, parts, &mut copies, pacer).await;
-    let bytes_written: u64 = copies.iter().map(|copy| bytes_of(&copy.part)).sum();
-    core.map.write_limit.give_back(bytes_to_write - bytes_written);
-    let used = match copied {
-        Ok(()) => replace(core, group, owner, &copies).await,
-        Err(refusal) => Err(refusal),
+    let mut unwritten: u64 = parts.iter().map(bytes_of).sum();
+    core.map.write_limit.take(unwritten);
+    let write = async |run: &[Part]| {
+        recode_part(core, &run[0], owner, pacer).await.inspect(|copy| unwritten -= bytes_of(copy))
     };
-    for Copied { part, .. } in &copies {
-        match &used {
-            Ok(used) if used.contains(&part.object) => {
-                count(&core.counters.bytes_recoded, part.size);
-                core.confirm_chunks(part, owner);
-            }
-            // `pending_chunks` decides about them.
-            Err(Refusal::Unknown) => {}
-            _ => drop(drop_part(core, part).await),
-        }
-    }
-    used.map(drop)
-}
-
-/// A part that was written again.
-struct Copied {
-    /// The id that it has in the record.
-    former: ObjectId,
-    part: Part,
-}
-
-async fn copy_parts(
-    core: &Rc<Core>,
-    group: GroupId,
-    owner: &ChunkOwner,
-    parts: &[Part],
-    copies: &mut Vec<Copied>,
-    pacer: &Pacer<'_>,
-) -> Result<(), Refusal> {
-    for part in parts {
-        let lead = core.lead(group)?;
-        // Since the page was read, it may have been removed.
-        if references::find(core, &lead.view, group, owner, part.object).await?.is_some() {
-            let copy = recode_part(core, part, owner, pacer).await?;
-            copies.push(Copied { former: part.object, part: copy });
-        }
-    }
+    let used = rewrite_parts(core, group, owner, parts.chunks(1), write).await;
+    core.map.write_limit.give_back(unwritten);
+    count(&core.counters.bytes_recoded, used?.iter().map(|part| part.size).sum());
     Ok(())
 }
 
@@ -318,44 +265,6 @@ async fn wait_for_turn(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Res
         }
         core.env.sleep(TURN_INTERVAL).await;
     }
-}
-
-/// Replaces the parts in their record, whose former chunks become garbage. Returns which copies it refers to now.
-async fn replace(
-    core: &Rc<Core>,
-    group: GroupId,
-    owner: &ChunkOwner,
-    copies: &[Copied],
-) -> Result<Vec<ObjectId>, Refusal> {
-    let Some(first) = copies.first() else { return Ok(Vec::new()) };
-    let lead = core.lead(group)?;
-    let _latches = references::lock(core, group, owner).await;
-    let Some(mut found) = references::find(core, &lead.view, group, owner, first.former).await? else {
-        return Ok(Vec::new());
-    };
-    let was_to_be_packed =
-        matches!(&found, Found::OfVersion(version, _) if version.manifest.is_to_be_packed());
-    let (mut former, mut new) = (Vec::new(), Vec::new());
-    for Copied { former: object, part } in copies {
-        if let Some(replaced) = found.replace_part(*object, part) {
-            former.push(replaced);
-            new.push(part.clone());
-        }
-    }
-    abandoned_parts::check_not_abandoned(core, group, &lead, &new).await?;
-    moves::check_new_parts(core, &lead, group, &new).await?;
-    let mut change = Change::default();
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-    found.rewrite(&mut change, &key, owner);
-    if let Found::OfVersion(version, _) = &found
-        && owner.bucket != BucketId::PACKS
-    {
-        key.update_small_body(&mut change, was_to_be_packed, &version.manifest);
-    }
-    change.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
-    change.add_parts(&new, || owner.clone());
-    change.commit(core, group, lead.term).await?;
-    Ok(new.into_iter().map(|part| part.object).collect())
 }
 
 /// Whether chunks with the former code still have to be removed.

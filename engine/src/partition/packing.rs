@@ -7,29 +7,22 @@
 //! What must hold:
 //! - A version that is to be packed has a row `i`. One batch removes the row and changes the manifest, under the key's latch, and only
 //!   if the version still is what was copied ([`commit_copies`]). A copy has the bytes as they were stored, also if they are compressed or encrypted.
-//! - The size in the manifest of a pack, less its rows `y`, is what versions still need of it. Whatever removes or moves a packed
-//!   body adds such a row in its own batch. So does the batch that adds a pack, for versions that have changed since they were copied.
-//! - A version begins to refer to a pack only in the batch that adds the pack. So a pack can be removed once each of the bodies in
-//!   its directory was looked up under its key's latch and none was needed. If its directory is lost, the size decides. If its record is
-//!   damaged, a search of all versions does.
 //! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
 //! - Only new bodies do not wait, where there are many: before the first compaction, packing them costs less than all the compactions that they
 //!   would need. They are found among the newest rows of the index, so nothing is kept for each of them.
-//! - Bodies do not wait until all sparse packs are emptied, which takes hours after many deletes: they are packed between two of these. Cleaning
-//!   still gets as much time as they take, so it frees space however many bodies clients write.
 //! - Deletes free space, also where all of it is taken: without room for another pack, what is left of one goes back to the index, which has
 //!   room of its own.
 
-use super::change::{Change, row_bytes};
-use super::references::{Versions, Walked};
-use super::repair::are_holders_there;
+mod cleaning;
+mod content;
+
+use super::change::Change;
 use super::rewrite::{check_disks, commit_copies};
-use super::scan::{decoded, is_damage, next_row, read_rows};
-use super::version::{FoundVersion, Key};
-use crate::api::{BodySource, Filling, ObjectError};
-use crate::block_reader::BlockReader;
+use super::scan::{is_damage, next_row, read_rows};
+use super::version::Key;
+use crate::api::ObjectError;
 use crate::budget::Reservation;
-use crate::chunk::{PartStream, write_part};
+use crate::chunk::write_part;
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::latches::KeyLatch;
@@ -37,34 +30,25 @@ use crate::core::pace::{Class, Pace, Pacer};
 use crate::core::workers::Next;
 use crate::counters::count;
 use crate::digest::BodyDigest;
-use crate::limits::Limits;
-use crate::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part, decode_number};
+use crate::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt};
 use crate::message::Refusal;
 use crate::rows;
-use buckets_env::{ALIGNMENT, Instant};
-use buckets_ring::coding::Coding;
+use buckets_env::Instant;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
+use content::{Content, PACK_BYTES_MAX, read};
 use futures::FutureExt;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::rc::Rc;
 use std::slice;
 use std::time::Duration;
 
-/// Maximum size of the bodies in a pack, in bytes. Their rows must also fit into one proposal.
-const PACK_BYTES_MAX: usize = 4 << 20;
 /// If the rows of a pack's bodies take more than so many proposals, because manifests are long, it is written again with fewer, and the others stay where
 /// they are.
 const ROWS_PROPOSALS_MAX: usize = 3;
 /// Rows with bodies that are read at once.
 const BODY_ROWS_MAX: usize = 32;
-/// The length of the directory, at the beginning of a pack.
-const LENGTH_BYTES: usize = 4;
-/// See [`Content::lay_out`].
-static PADDING: &[u8] = &[0; Limits::USUAL.pack_block_bytes as usize / 2];
-/// The padding between the bodies of a pack is at most one part in so many of their size.
-const PADDING_SHARE_MAX: usize = 16;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// New bodies are packed if they fill one part in so many of what a partition may have of them. Then most still exist.
 const NEW_SHARE_MIN: usize = 3;
@@ -91,7 +75,7 @@ pub(crate) fn pack_bodies(core: &Rc<Core>, after: Option<Duration>) {
     core.work_every("pack", pause, async move |core| {
         rounds.run(core).await;
         for group in core.led_groups() {
-            core.attempted(CLEANING, group, clean_in(core, group, &mut rounds).await);
+            core.attempted(CLEANING, group, cleaning::clean_in(core, group, &mut rounds).await);
             rounds.run_if_due(core).await;
         }
     });
@@ -186,26 +170,6 @@ async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(
     added
 }
 
-/// Rewrites and removes the sparse packs of a partition. Needs no [`packing_latch`], because it copies only bodies that are in packs already.
-async fn clean_in(core: &Rc<Core>, group: GroupId, rounds: &mut Rounds) -> Result<(), Refusal> {
-    let Some(mut packer) = Packer::begin(core, group, CLASS)? else { return Ok(()) };
-    for pack in packer.subtract_released().await? {
-        match packer.empty(pack).await {
-            // The next pass begins with the packs of which nothing is needed any more.
-            Err(refusal) if is_no_space(&refusal) => return Err(refusal),
-            Err(refusal) => core.note_failed_part(CLEANING, &group, &refusal),
-            Ok(()) => {}
-        }
-        // After each pack: otherwise one pause would be as long as all removals before it, and rounds would wait for it.
-        packer.pacer.pause().await;
-        rounds.run_if_due(core).await;
-        // A round makes its own pauses.
-        packer.pacer = Pacer::begin(core, CLASS);
-    }
-    // However few bodies it has: their former packs can be removed only after this.
-    packer.write().await
-}
-
 /// A row of a body that is to be packed.
 struct BodyRow {
     bucket: BucketId,
@@ -223,114 +187,6 @@ impl BodyRow {
             key: String::from_utf8(rows::parse_version(row)?.0).ok()?,
             version: ObjectId::from_bytes(*version),
             inline: value.slice(16..),
-        })
-    }
-}
-
-/// What a pack will contain.
-#[derive(Default)]
-struct Content {
-    entries: Vec<PackEntry>,
-    /// For each entry its bytes, and where its version has them.
-    bodies: Vec<(Bytes, Body)>,
-    body_bytes: usize,
-    /// Size of the rows that change with it.
-    row_bytes: usize,
-}
-
-impl Content {
-    fn has_room(&self, limits: &Limits, key: &str, body_bytes: usize) -> bool {
-        self.body_bytes + body_bytes <= PACK_BYTES_MAX
-            && self.row_bytes + row_bytes(key) <= limits.proposal_bytes
-    }
-
-    /// `body`: its bytes, and where the version has them.
-    fn add(&mut self, bucket: BucketId, key: String, version: ObjectId, body: (Bytes, Body)) {
-        let len = body.0.len();
-        self.body_bytes += len;
-        self.row_bytes += row_bytes(&key);
-        self.entries.push(PackEntry { bucket, key, version, offset: 0, len: len as u32 });
-        self.bodies.push(body);
-    }
-
-    /// Keeps only so many of the first bodies.
-    fn truncate(&mut self, bodies: usize) {
-        for (entry, (body, _)) in self.entries.drain(bodies..).zip(self.bodies.drain(bodies..)) {
-            self.body_bytes -= body.len();
-            self.row_bytes -= row_bytes(&entry.key);
-        }
-    }
-
-    /// Whether the bodies take at least `bytes_min` for each disk. One in chunks counts with all their pages, because it may be compressed to a
-    /// few bytes. An inline one counts with what it would take in a pack.
-    fn is_worth_a_pack(&self, coding: Coding, bytes_min: usize) -> bool {
-        let (k, n) = (usize::from(coding.k()), usize::from(coding.n()));
-        let in_chunks = |Part { size, placement, .. }: &Part| {
-            let chunk_bytes = (*size as usize).div_ceil(usize::from(placement.k));
-            chunk_bytes.next_multiple_of(ALIGNMENT) * placement.disks.len()
-        };
-        let mut bytes = 0;
-        for (body, from) in &self.bodies {
-            bytes += match from {
-                Body::Chunked(parts) => parts.iter().map(in_chunks).sum::<usize>(),
-                _ => (body.len() * n).div_ceil(k),
-            };
-        }
-        bytes >= n * bytes_min
-    }
-
-    /// The bytes of the pack. Sets the offsets of the entries.
-    fn lay_out(&mut self, limits: &Limits) -> Pieces {
-        let block = limits.pack_block_bytes as usize;
-        let mut at = LENGTH_BYTES + PackEntry::encode_all(&self.entries).len();
-        let mut padding_left = self.body_bytes / PADDING_SHARE_MAX;
-        for (entry, (body, _)) in self.entries.iter_mut().zip(&self.bodies) {
-            // So that most reads need one block. (Those of the last stripe are shorter.)
-            let left = block - at % block;
-            if left <= padding_left.min(body.len() / 2) && body.len() <= block {
-                at += left;
-                padding_left -= left;
-            }
-            entry.offset = at as u32;
-            at += body.len();
-        }
-        let directory = PackEntry::encode_all(&self.entries);
-        let mut end = LENGTH_BYTES + directory.len();
-        let length = Bytes::copy_from_slice(&(directory.len() as u32).to_le_bytes());
-        let mut pieces = VecDeque::from([length, directory]);
-        for (entry, (body, _)) in self.entries.iter().zip(&self.bodies) {
-            pieces.push_back(Bytes::from_static(&PADDING[..entry.offset as usize - end]));
-            pieces.push_back(body.clone());
-            end = entry.offset as usize + body.len();
-        }
-        Pieces(pieces)
-    }
-}
-
-/// The bytes of a pack, in the memory of its bodies.
-struct Pieces(VecDeque<Bytes>);
-
-impl Pieces {
-    fn bytes(&self) -> usize {
-        self.0.iter().map(Bytes::len).sum()
-    }
-}
-
-impl BodySource for Pieces {
-    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
-        Box::pin(async move {
-            let mut filled = 0;
-            while filled < buf.len()
-                && let Some(piece) = self.0.front_mut()
-            {
-                let end = buf.len().min(filled + piece.len());
-                piece.copy_to_slice(&mut buf[filled..end]);
-                filled = end;
-                if piece.is_empty() {
-                    self.0.pop_front();
-                }
-            }
-            Ok(filled)
         })
     }
 }
@@ -555,189 +411,6 @@ impl<'a> Packer<'a> {
             }
         }
     }
-
-    /// Subtracts from the packs what is not needed of them any more. Returns the packs of which less than half is needed, those
-    /// of which least is needed first, and then those with a damaged record; they keep their rows.
-    async fn subtract_released(&self) -> Result<Vec<ObjectId>, Refusal> {
-        let (core, group) = (self.core, self.group);
-        let Range { start, end } = rows::all_released();
-        let (mut start, mut sparse) = (Bound::Included(start), BTreeMap::new());
-        loop {
-            let found =
-                read_rows(core, &self.lead, group, start, &end, core.limits.released_rows_max).await?;
-            let Some((last, _)) = found.last().cloned() else {
-                let mut sparse: Vec<(ObjectId, u64)> = sparse.into_iter().collect();
-                sparse.sort_by_key(|(_, needed)| *needed);
-                return Ok(sparse.into_iter().map(|(pack, _)| pack).collect());
-            };
-            // One proposal for all of them: among many packs, nearly each deleted body was in another one.
-            let (mut change, mut latches) = (Change::default(), Vec::new());
-            for of_pack in
-                found.chunk_by(|(one, _), (next, _)| rows::parse_released(one) == rows::parse_released(next))
-            {
-                let Some(pack) = rows::parse_released(&of_pack[0].0) else { continue };
-                // Its first rows were on an earlier page, and have made it sparse already.
-                if let Some(needed) = sparse.get_mut(&pack) {
-                    *needed = u64::saturating_sub(*needed, sum(of_pack).unwrap_or(0));
-                    continue;
-                }
-                // In ascending order, as always when several latches are held.
-                let row = rows::object(BucketId::PACKS, pack.to_string().as_bytes());
-                latches.push(core.partitions.latches.lock(group, row).await);
-                match self.subtract(&mut change, pack, of_pack).await {
-                    Err(refusal) if is_damage(&refusal) => drop(sparse.insert(pack, u64::MAX)),
-                    needed => sparse.extend(needed?.map(|needed| (pack, needed))),
-                }
-                core.env.yield_if_needed().await;
-            }
-            if !change.batch.is_empty() {
-                change.commit(core, group, self.lead.term).await?;
-            }
-            start = Bound::Excluded(last);
-        }
-    }
-
-    /// Adds the new size of a pack to `change`, under the pack's latch. Returns how much of it is needed if that is less than half. Then nothing is
-    /// added, nor after an error.
-    async fn subtract(
-        &self,
-        change: &mut Change,
-        pack: ObjectId,
-        released: &[(Bytes, Bytes)],
-    ) -> Result<Option<u64>, Refusal> {
-        let (core, group, name) = (self.core, self.group, pack.to_string());
-        let key = Key { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
-        // A row without a pack is of a body that was removed together with it.
-        if let Some(mut manifest) = key.current().await? {
-            // If a row is damaged, the directory says what is needed.
-            let needed = sum(released).map_or(0, |released| manifest.size.saturating_sub(released));
-            if needed * 2 < manifest.parts().iter().map(|part| part.size).sum::<u64>() {
-                return Ok(Some(needed));
-            }
-            change.usage(BucketId::PACKS).bytes += needed as i64 - manifest.size as i64;
-            manifest.size = needed;
-            key.rewrite(change, &FoundVersion { manifest, is_current: true });
-        }
-        released.iter().for_each(|(row, _)| change.batch.delete(row.clone()));
-        Ok(None)
-    }
-
-    /// Adds what is needed of a pack to the next one. Removes the pack if that is nothing.
-    async fn empty(&mut self, pack: ObjectId) -> Result<(), Refusal> {
-        let (core, group, view) = (self.core, self.group, self.lead.view.clone());
-        let owner = Rc::new(owner_of(pack));
-        let key = Key { core, group, view: &view, bucket: owner.bucket, key: &owner.key };
-        let manifest = match key.current().await {
-            Err(refusal) if is_damage(&refusal) => return self.remove_damaged(&owner).await,
-            manifest => manifest?,
-        };
-        let Some(manifest) = manifest else { return Ok(()) };
-        let [part] = manifest.parts() else {
-            return Err(ObjectError::Internal("a pack does not have one part".into()).into());
-        };
-        let directory = match read_directory(core, part, &owner).await {
-            Err(refusal) => {
-                let released = sum(&self.released_of(pack).await?)?;
-                if released < manifest.size || !are_holders_there(core, part) {
-                    return Err(refusal);
-                }
-                tracing::info!(%group, %pack, "the chunks of a pack are lost, but no object needs them any more");
-                Vec::new()
-            }
-            directory => directory?,
-        };
-        let look_up = async {
-            let mut needed = Vec::new();
-            for entry in directory {
-                let PackEntry { bucket, key, version, offset, .. } = &entry;
-                let versions = Key { core, group, view: &view, bucket: *bucket, key };
-                let latch = core.partitions.latches.lock(group, rows::object(*bucket, key.as_bytes())).await;
-                let version = versions.version_of_write(*version).await?;
-                drop(latch);
-                let is_here = Body::Packed(PackedAt { pack, offset: *offset });
-                if version.is_some_and(|version| version.manifest.body == is_here) {
-                    needed.push(entry);
-                }
-                core.env.yield_if_needed().await;
-            }
-            Ok::<_, Refusal>(needed)
-        };
-        let needed = core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), look_up).await?;
-        if needed.is_empty() {
-            return self.remove(&owner).await;
-        }
-        // It is removed in a later round, once the next pack has these bodies.
-        for PackEntry { bucket, key, version, offset, len } in needed {
-            let range = u64::from(offset)..u64::from(offset) + u64::from(len);
-            let body = read(core, part, range, &owner).await?;
-            self.add(bucket, key, version, (body.into(), Body::Packed(PackedAt { pack, offset }))).await?;
-        }
-        Ok(())
-    }
-
-    async fn remove(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
-        let (core, group) = (self.core, self.group);
-        let row = rows::object(owner.bucket, owner.key.as_bytes());
-        let _latch = core.partitions.latches.lock(group, row.clone()).await;
-        let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
-        let Some(manifest) = key.current().await? else { return Ok(()) };
-        let mut change = Change::default();
-        change.batch.delete(row);
-        change.add_garbage(manifest.object, manifest.parts());
-        let usage = change.usage(owner.bucket);
-        (usage.objects, usage.bytes) = (-1, -(manifest.size as i64));
-        for (row, _) in self.released_of(owner.version).await? {
-            change.batch.delete(row);
-        }
-        change.commit(core, group, self.lead.term).await?;
-        count(&core.counters.packs_removed, 1);
-        Ok(())
-    }
-
-    /// Removes the damaged record of a pack, unless a version may need it. Its chunks are removed like others that nothing refers to.
-    async fn remove_damaged(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
-        let (core, group) = (self.core, self.group);
-        let search = self.may_be_needed(owner.version);
-        if core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), search).await? {
-            return Ok(());
-        }
-        let row = rows::object(owner.bucket, owner.key.as_bytes());
-        let _latch = core.partitions.latches.lock(group, row.clone()).await;
-        let mut change = Change::default();
-        change.batch.delete(row);
-        change.batch.put(rows::deleted_damage(owner.bucket, owner.key.as_bytes()), Bytes::new());
-        change.removes_damage = true;
-        for (row, _) in self.released_of(owner.version).await? {
-            change.batch.delete(row);
-        }
-        change.commit(core, group, self.lead.term).await?;
-        count(&core.counters.packs_removed, 1);
-        Ok(())
-    }
-
-    /// Whether a version of the partition has its body in this pack. One with a damaged record may have, unless it is a pack itself.
-    async fn may_be_needed(&self, pack: ObjectId) -> Result<bool, Refusal> {
-        let (core, group) = (self.core, self.group);
-        let failed = |error| core.index_refusal(group, &error);
-        let mut versions = Versions::of_partition(&self.lead.view, Bytes::from_static(b"v"));
-        while let Some(Walked { row, record, .. }) = versions.next().await.map_err(failed)? {
-            let may_refer = match Manifest::decode(&record) {
-                Ok(manifest) => matches!(manifest.body, Body::Packed(at) if at.pack == pack),
-                Err(_) => rows::parse_bucket(&row) != Some(BucketId::PACKS),
-            };
-            if may_refer {
-                return Ok(true);
-            }
-            core.env.yield_if_needed().await;
-        }
-        Ok(false)
-    }
-
-    /// The rows with what is not needed of a pack any more.
-    async fn released_of(&self, pack: ObjectId) -> Result<Vec<(Bytes, Bytes)>, Refusal> {
-        let [first, last] = [[0; 16], [0xff; 16]].map(|id| rows::released(pack, ObjectId::from_bytes(id)));
-        read_rows(self.core, &self.lead, self.group, Bound::Included(first), &last, usize::MAX).await
-    }
 }
 
 fn is_no_space(refusal: &Refusal) -> bool {
@@ -748,50 +421,9 @@ fn owner_of(pack: ObjectId) -> ChunkOwner {
     ChunkOwner { bucket: BucketId::PACKS, key: pack.to_string(), version: pack, upload: None }
 }
 
-fn sum(released: &[(Bytes, Bytes)]) -> Result<u64, Refusal> {
-    released.iter().map(|(_, bytes)| decoded(decode_number("released body", bytes))).sum()
-}
-
-async fn read(
-    core: &Rc<Core>,
-    part: &Part,
-    range: Range<u64>,
-    owner: &Rc<ChunkOwner>,
-) -> Result<Vec<u8>, Refusal> {
-    if range.end > part.size {
-        return Err(ObjectError::Internal("a pack is shorter than its directory says".into()).into());
-    }
-    let bytes = (range.end - range.start) as usize;
-    Ok(BlockReader::new(PartStream::new(core, part, range, owner)?).read_exact(bytes).await?)
-}
-
-async fn read_directory(
-    core: &Rc<Core>,
-    part: &Part,
-    owner: &Rc<ChunkOwner>,
-) -> Result<Vec<PackEntry>, Refusal> {
-    let start = LENGTH_BYTES as u64;
-    let mut length = [0; LENGTH_BYTES];
-    length.copy_from_slice(&read(core, part, 0..start, owner).await?);
-    let end = start + u64::from(u32::from_le_bytes(length));
-    decoded(PackEntry::decode_all(&read(core, part, start..end, owner).await?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Placement;
-
-    /// Sixty bodies, each of the length for its number.
-    fn content_with(len: impl Fn(usize) -> usize) -> Content {
-        let mut content = Content::default();
-        for number in 0..60u8 {
-            let (bucket, version) = (BucketId::from_bytes([1; 16]), ObjectId::from_bytes([number; 16]));
-            let body = Bytes::from(vec![number; len(usize::from(number))]);
-            content.add(bucket, format!("key-{number}"), version, (body, Body::Inline));
-        }
-        content
-    }
 
     #[test]
     fn cleaning_gets_as_much_time_as_a_long_round_of_packing_took() {
@@ -802,73 +434,5 @@ mod tests {
         let (short, long) = (rounds(at(0)..at(10)), rounds(at(0)..at(3600)));
         assert!(!short.is_due(at(189)) && short.is_due(at(190)));
         assert!(!long.is_due(at(7199)) && long.is_due(at(7200)));
-    }
-
-    /// In chunks of their own, sixty bodies of a hundred bytes take more than a mebibyte.
-    #[test]
-    fn tiny_bodies_are_worth_a_pack_only_if_they_are_in_chunks() {
-        let is_worth = |content: &Content| content.is_worth_a_pack(Coding::new(8, 4).unwrap(), 32 << 10);
-        assert!(!is_worth(&content_with(|_| 4300)) && is_worth(&content_with(|_| 4400)));
-        let mut content = content_with(|_| 100);
-        assert!(!is_worth(&content));
-        let placement = Placement {
-            partition: 0,
-            generation: 1,
-            k: 1,
-            m: 4,
-            narrowed_by: 7,
-            block_bytes: 4096,
-            disks: (0..5).collect(),
-            missing: 0,
-        };
-        let (object, uncompressed_len) = (ObjectId::from_bytes([1; 16]), Some(20_000));
-        let part = Part {
-            object,
-            number: 0,
-            size: 100,
-            encrypted_as: None,
-            uncompressed_len,
-            joined_sizes: Vec::new(),
-            placement,
-        };
-        for (_, from) in &mut content.bodies {
-            *from = Body::Chunked(vec![part.clone()]);
-        }
-        assert!(is_worth(&content));
-        content.bodies.truncate(19);
-        assert!(!is_worth(&content));
-    }
-
-    /// A body of two thirds of a block would get a whole one.
-    #[test]
-    fn a_pack_has_little_padding_whatever_the_size_of_its_bodies() {
-        for percent in 1..=120 {
-            let mut content = content_with(|_| Limits::SMALL.pack_block_bytes as usize * percent / 100);
-            let bytes = content.lay_out(&Limits::SMALL).bytes()
-                - LENGTH_BYTES
-                - PackEntry::encode_all(&content.entries).len();
-            assert!(bytes * 100 <= content.body_bytes * 107, "bodies of {percent} % of a block");
-        }
-    }
-
-    #[test]
-    fn bodies_are_where_the_directory_says_and_most_in_one_block() {
-        let mut content = content_with(|number| if number == 7 { 0 } else { 5000 + 50 * number });
-        let mut pieces = content.lay_out(&Limits::SMALL);
-        let mut pack = vec![1; pieces.bytes()];
-        for part in pack.chunks_mut(1000) {
-            assert_eq!(pieces.fill(part).now_or_never().unwrap().unwrap(), part.len());
-        }
-        let end = LENGTH_BYTES + u32::from_le_bytes(pack[..4].try_into().unwrap()) as usize;
-        let directory = PackEntry::decode_all(&pack[LENGTH_BYTES..end]).unwrap();
-        assert_eq!(directory, content.entries);
-        let padding_left = content.body_bytes / PADDING_SHARE_MAX - (pack.len() - end - content.body_bytes);
-        for (entry, (body, _)) in directory.iter().zip(&content.bodies) {
-            let range = entry.offset as usize..(entry.offset + entry.len) as usize;
-            assert!(range.start >= end && pack[range.clone()] == body[..]);
-            let block = Limits::SMALL.pack_block_bytes as usize;
-            let left = block - range.start % block;
-            assert!(range.len() <= left || left > padding_left.min(range.len() / 2), "{range:?}");
-        }
     }
 }

@@ -15,7 +15,7 @@
 
 use crate::core::pace::Pace;
 use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
-use crate::core::{Core, UNREADABLE_FOR};
+use crate::core::{Core, Next, UNREADABLE_FOR};
 use crate::map::{DiskIndex, TokenBucket};
 use crate::message::{Answer, PartitionOp, Refusal, Reply, ScrubChange};
 use crate::partition;
@@ -25,6 +25,7 @@ use buckets_disk::{ChunkId, ChunkReadError, Disk, Scrub, UNIT_BYTES};
 use buckets_env::Instant;
 use buckets_index::{Index, IndexError};
 use buckets_ring::id::{GroupId, ObjectId};
+use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -50,38 +51,45 @@ const READ_RETRY: Duration = Duration::from_secs(10);
 /// Maximum number of bytes that are read at once to find the damage of a chunk.
 const READ_BYTES_MAX: u32 = 1 << 20;
 
-/// Verifies the data of a disk again and again, as long as it is open. `was_fenced`: it has failed to write, and was opened again.
+/// Starts the workers that verify a disk and repair it, as long as it is open. `was_fenced`: it has failed to write, and was opened again.
 pub(crate) async fn scrub_disk(core: Rc<Core>, index: DiskIndex, disk: Disk, was_fenced: bool) {
     let scrub = Rc::new(DiskScrub::new(disk.read_scrub().await, core.env.unix_millis()));
     scrub.errors.set(was_fenced.into());
     core.scrubs.borrow_mut().insert(index, scrub.clone());
-    core.env.spawn(repair_table(core.clone(), index, disk.clone(), scrub.clone()));
-    core.env.spawn(note_errors(core.clone(), index, disk.clone(), scrub.clone()));
+    repair_table(&core, index, disk.clone(), scrub.clone());
+    note_errors(&core, index, disk.clone(), scrub.clone());
     // A disk that was lost still has the chunks of what was deleted meanwhile. A restart has ended the search for them.
     if core.map.incoming_moves(index).iter().any(|place| place.moving.goes_back) {
         search_unreferenced(&core, index);
     }
-    while core.is_open(index, &disk) {
+    core.start_worker("scrub", Next::at_once(), async move |core| {
+        if !core.is_open(index, &disk) {
+            core.scrubs.borrow_mut().retain(|_, there| !Rc::ptr_eq(there, &scrub));
+            return Next::End;
+        }
         match scrub.state(&core.options.scrub) {
             ScrubState::Scheduled | ScrubState::Requested => {
-                Pass::new(&core, index, &disk, &scrub).run().await
+                Pass::new(core, index, &disk, &scrub).run().await
             }
-            ScrubState::Paused | ScrubState::Off => core.env.sleep(CHECK_INTERVAL).await,
+            ScrubState::Paused | ScrubState::Off => return Next::After(CHECK_INTERVAL),
         }
-    }
-    core.scrubs.borrow_mut().retain(|_, there| !Rc::ptr_eq(there, &scrub));
+        Next::at_once()
+    });
 }
 
-/// Notes on which days a disk has errors, as long as it is open.
-async fn note_errors(core: Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
+/// Notes on which days a disk has errors.
+fn note_errors(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
     let mut known = 0;
-    while core.is_open(index, &disk) {
+    core.start_worker("disk errors", Next::at_once(), async move |core| {
+        if !core.is_open(index, &disk) {
+            return Next::End;
+        }
         let errors = disk.counters().errors() + scrub.errors.get();
         if std::mem::replace(&mut known, errors) < errors && scrub.note_errors(core.env.unix_millis()) {
-            store(&core, &scrub, &disk).await;
+            store(core, &scrub, &disk).await;
         }
-        core.env.sleep(CHECK_INTERVAL).await;
-    }
+        Next::After(CHECK_INTERVAL)
+    });
 }
 
 /// Applies the request of an operator to a disk of this core, durably.
@@ -110,10 +118,8 @@ async fn store(core: &Core, scrub: &DiskScrub, disk: &Disk) {
     let _one_at_a_time = scrub.store_lock.lock().await;
     let Some(record) = scrub.unstored() else { return };
     // The disk may be full. A restart then verifies some data again.
-    if core
-        .attempted("store the progress of a scrub", disk.path().display(), disk.write_scrub(&record).await)
-        .is_some()
-    {
+    let written = disk.write_scrub(&record).await;
+    if core.attempted("store the progress of a scrub", disk.path().display(), written).is_some() {
         scrub.set_stored(record);
     }
 }
@@ -257,13 +263,9 @@ impl Pass<'_> {
     /// Verifies what belongs to the whole disk. False if the pass must end.
     async fn verify_metadata(&mut self) -> bool {
         let (core, disk) = (self.core, self.disk);
-        if let Err(error) = disk.rewrite_identity().await {
-            tracing::warn!(disk = %disk.path().display(), %error, "cannot rewrite the identity of a disk");
-        }
-        if !Disk::has_topology(&core.env, disk.path()).await
-            && let Err(error) = disk.write_topology(&core.map.topology()).await
-        {
-            tracing::warn!(disk = %disk.path().display(), %error, "cannot write the topology to a disk");
+        self.attempted("rewrite the identity of a disk", disk.rewrite_identity().await);
+        if !Disk::has_topology(&core.env, disk.path()).await {
+            self.attempted("write the topology to a disk", disk.write_topology(&core.map.topology()).await);
         }
         let mut log = disk.scrub_log();
         loop {
@@ -309,9 +311,7 @@ impl Pass<'_> {
 
     /// Verifies tables of an index until one is damaged.
     async fn verify_tables(&mut self, index: &Index, tables: &mut buckets_index::Scrub) -> Tables {
-        if let Err(error) = index.rewrite_root().await {
-            tracing::warn!(disk = %self.disk.path().display(), %error, "cannot rewrite the root of an index");
-        }
+        self.attempted("rewrite the root of an index", index.rewrite_root().await);
         let mut failed_reads = 0;
         loop {
             let began = self.core.env.now();
@@ -333,6 +333,13 @@ impl Pass<'_> {
         }
     }
 
+    /// Notes the result of work that only the next pass repeats. So already its first failure is logged.
+    fn attempted(&self, work: &'static str, result: Result<(), impl Display>) {
+        let disk = self.disk.path().display();
+        let result = result.inspect_err(|error| tracing::warn!(%disk, %error, "cannot {work}"));
+        self.core.attempted(work, disk, result);
+    }
+
     /// Lets the partitions know of damaged chunks of a range of objects.
     fn note_damage(&self, first: ObjectId, last: ObjectId) {
         if self.scrub.note_damage(first, last) {
@@ -342,7 +349,7 @@ impl Pass<'_> {
                 "a disk has damaged chunks, which are being repaired: `bucketsctl scrub status` counts them"
             );
             let (core, disk, scrub) = (self.core.clone(), self.disk.clone(), self.scrub.clone());
-            self.core.env.spawn(repair_damage(core, self.index, disk, scrub));
+            self.core.spawn_part_of_step(repair_damage(core, self.index, disk, scrub));
         }
     }
 }
@@ -364,49 +371,44 @@ enum Tables {
     Interrupted,
 }
 
-/// Repairs the chunk table where it is damaged: lets it go on without the rows that are lost, and then reports their chunks. Runs as long as the
-/// disk is open.
-async fn repair_table(core: Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
-    let chunks = disk.chunks();
+/// Repairs the chunk table where it is damaged: lets it go on without the rows that are lost, and then reports their chunks.
+fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
     // Since when the disk fails to read the table.
     let mut fails_since = None;
     let (mut pause, mut next_attempt, mut next_search) = (CHECK_INTERVAL, core.env.now(), core.env.now());
-    loop {
-        core.env.sleep(CHECK_INTERVAL).await;
+    // No pause is longer, so that a closed disk is let go at once.
+    let soon = || Next::After(CHECK_INTERVAL);
+    core.start_worker("chunk table", soon(), async move |core| {
         if !core.is_open(index, &disk) {
-            return;
+            return Next::End;
+        } else if core.env.now() < next_attempt {
+            return soon();
         }
-        if core.env.now() < next_attempt {
-            continue;
-        }
-        if let Err(error) = chunks.drop_damaged_rows().await {
-            tracing::warn!(disk = %disk.path().display(), %error, "cannot repair the damaged chunk table yet");
-            let now = core.env.now();
+        let (chunks, path) = (disk.chunks(), disk.path().display());
+        let dropped = chunks.drop_damaged_rows().await;
+        core.attempted("repair a damaged chunk table", &path, dropped.as_ref());
+        let now = core.env.now();
+        if let Err(error) = dropped {
             let since = fails_since.filter(|_| error.is_unreadable()).unwrap_or(now);
             fails_since = Some(since);
             if now.since(since) >= UNREADABLE_FOR && core.is_open(index, &disk) {
                 core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
             }
-            next_attempt = now.after(pause);
-            pause = (pause * 2).min(REPAIR_CHECK_MAX);
-            continue;
+            (next_attempt, pause) = (now.after(pause), (pause * 2).min(REPAIR_CHECK_MAX));
+            return soon();
         }
         (fails_since, pause) = (None, CHECK_INTERVAL);
-        let (lost, began) = (chunks.lost_objects(), core.env.now());
-        if lost.is_empty() || began < next_search {
-            continue;
+        let lost = chunks.lost_objects();
+        if !lost.is_empty() && now >= next_search {
+            let found = find_owners(core, index, &disk, &scrub, &lost).await;
+            next_search = core.env.now().after(pause_after_search(core.env.now().since(now), found.is_ok()));
+            if core.attempted("find the objects of lost chunks", &path, found).is_some() {
+                let forgotten = chunks.forget_lost_objects(&lost).await;
+                core.attempted("record that lost chunks were reported", &path, forgotten);
+            }
         }
-        let found = find_owners(&core, index, &disk, &scrub, &lost).await;
-        let now = core.env.now();
-        next_search = now.after(pause_after_search(now.since(began), found.is_ok()));
-        if core.attempted("find the objects of lost chunks", disk.path().display(), found).is_some() {
-            core.attempted(
-                "record that lost chunks were reported",
-                disk.path().display(),
-                chunks.forget_lost_objects(&lost).await,
-            );
-        }
-    }
+        soon()
+    });
 }
 
 /// The pause after a search that took this long.

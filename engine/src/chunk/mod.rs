@@ -10,4 +10,4 @@ mod write;
 pub(crate) use inventory::{CHUNKS_MAX, chunk_sizes};
 pub(crate) use read::{PartStream, find_cached};
 pub(crate) use reconstruct::{copy_chunk, find_unrepairable, is_intact, reconstruct};
-pub(crate) use write::{drop_part, recode_part, write_part};
+pub(crate) use write::{Wanted, copy_part, drop_part, write_part};

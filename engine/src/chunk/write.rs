@@ -73,7 +73,7 @@ const PAIRED_FROM: u32 = 8;
 
 /// How many chunks a new part must have.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+pub(crate) enum Wanted {
     /// Enough for some redundancy, because a client is waiting.
     Enough,
     /// All its data chunks and M parity chunks, however long that takes.
@@ -114,18 +114,8 @@ pub(crate) async fn write_part(
     }
 }
 
-/// Writes a part again under a new id, with the present erasure code of its partition. Fails unless the copy has all its chunks.
-pub(crate) async fn recode_part(
-    core: &Rc<Core>,
-    part: &Part,
-    owner: &ChunkOwner,
-    pacer: &Pacer<'_>,
-) -> Result<Part, ObjectError> {
-    copy_part(core, part, owner, &[], Wanted::All, pacer).await
-}
-
-/// Writes a part again under a new id, but not to the disks in `lost`.
-async fn copy_part(
+/// Writes a part again under a new id, with the present erasure code of its partition, but not to the disks in `lost`.
+pub(crate) async fn copy_part(
     core: &Rc<Core>,
     part: &Part,
     owner: &ChunkOwner,

@@ -9,12 +9,11 @@
 
 use super::change::Change;
 use super::references;
-use super::rewrite::{check_disks, rewrite_parts};
+use super::rewrite::{check_may_rewrite, read, rewrite_parts};
 use super::scan::{decoded, read_rows};
 use super::version::Key;
 use crate::api::ObjectError;
-use crate::block_reader::BlockReader;
-use crate::chunk::{PartStream, write_part};
+use crate::chunk::write_part;
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
@@ -82,7 +81,7 @@ async fn join_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         let found = read_rows(core, &core.lead(group)?, group, start, &end, ROWS_AT_ONCE).await?;
         let Some((last, _)) = found.last().cloned() else { return Ok(()) };
         for (_, record) in found {
-            check_may_join(core, group)?;
+            check_may_rewrite(core, group)?;
             // The others do not wait for it.
             if let Err(refusal) = join_version(core, group, &record).await {
                 core.note_failed_part(WORK, &group, &refusal);
@@ -92,13 +91,6 @@ async fn join_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     }
 }
 
-/// Fails if nothing is to be joined in this partition now.
-fn check_may_join(core: &Core, group: GroupId) -> Result<(), Refusal> {
-    core.lead(group)?;
-    check_disks(core, group)?;
-    core.check_space(group)
-}
-
 /// Joins the parts that the version in a row `A` has now. Those that are added meanwhile wait for the next round.
 async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<(), Refusal> {
     let owner = Rc::new(decoded(ChunkOwner::decode(record))?);
@@ -106,7 +98,7 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     let parts = parts_of(core, &lead, group, &owner).await?;
     for run in runs(&parts) {
         // An object may have thousands of runs.
-        check_may_join(core, group)?;
+        check_may_rewrite(core, group)?;
         let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
         let write = async |run: &[Part]| write(core, group, &owner, run).await;
         let joined = rewrite_parts(core, group, &owner, [&parts[run]], write).await;
@@ -155,7 +147,7 @@ async fn write(
     let _reading = reads::begin(core, group, owner.version);
     let mut body = Vec::with_capacity(size as usize);
     for some in run.chunks(READS_AT_ONCE) {
-        for bytes in join_all(some.iter().map(|part| read(core, owner, part))).await {
+        for bytes in join_all(some.iter().map(|part| read(core, part, 0..part.size, owner))).await {
             body.extend_from_slice(&bytes?);
         }
         core.env.yield_if_needed().await;
@@ -166,10 +158,6 @@ async fn write(
     // Each is shorter than `FULL_BYTES`.
     let joined_sizes = run.iter().flat_map(Part::shown_sizes).map(|size| size as u32).collect();
     Ok(Part { number: run[0].number, joined_sizes, ..part })
-}
-
-async fn read(core: &Rc<Core>, owner: &Rc<ChunkOwner>, part: &Part) -> Result<Vec<u8>, ObjectError> {
-    BlockReader::new(PartStream::new(core, part, 0..part.size, owner)?).read_exact(part.size as usize).await
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ mod cleaning;
 mod content;
 
 use super::change::Change;
-use super::rewrite::{check_disks, commit_copies};
+use super::rewrite::{check_disks, commit_copies, read};
 use super::scan::{is_damage, next_row, read_rows};
 use super::version::Key;
 use crate::api::ObjectError;
@@ -36,7 +36,7 @@ use crate::rows;
 use buckets_env::Instant;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
-use content::{Content, PACK_BYTES_MAX, read};
+use content::{Content, PACK_BYTES_MAX};
 use futures::FutureExt;
 use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
@@ -131,11 +131,8 @@ pub(crate) fn pack_new_bodies(core: &Rc<Core>) {
     core.start_worker("pack new bodies", Next::at_once(), async |core| {
         if let Some(group) = core.partitions.unpacked_bodies.take_next() {
             // What is not packed as fast as clients write it has to be compacted.
-            core.attempted(
-                "pack new bodies",
-                group,
-                core.env.with_long_slices(pack_new_in(core, group)).await,
-            );
+            let packed = core.env.with_long_slices(pack_new_in(core, group)).await;
+            core.attempted("pack new bodies", group, packed);
         }
         let core = core.clone();
         Next::When(Box::pin(async move { core.partitions.unpacked_bodies.until_exceeded().await }))
@@ -170,25 +167,11 @@ async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(
     added
 }
 
-/// A row of a body that is to be packed.
-struct BodyRow {
-    bucket: BucketId,
-    key: String,
-    version: ObjectId,
-    /// Empty if the body is in chunks.
-    inline: Bytes,
-}
-
-impl BodyRow {
-    fn parse(row: &[u8], value: &Bytes) -> Option<BodyRow> {
-        let (version, _) = value.split_first_chunk::<16>()?;
-        Some(BodyRow {
-            bucket: rows::parse_bucket(row)?,
-            key: String::from_utf8(rows::parse_version(row)?.0).ok()?,
-            version: ObjectId::from_bytes(*version),
-            inline: value.slice(16..),
-        })
-    }
+/// The version in the row of a body that is to be packed, and the body. That is empty if it is in chunks.
+fn parse_body_row(row: &[u8], value: &Bytes) -> Option<(PackEntry, Bytes)> {
+    let version = ObjectId::from_bytes(*value.first_chunk::<16>()?);
+    let key = String::from_utf8(rows::parse_version(row)?.0).ok()?;
+    Some((PackEntry { bucket: rows::parse_bucket(row)?, key, version, offset: 0, len: 0 }, value.slice(16..)))
 }
 
 /// Packs the bodies of one partition.
@@ -232,15 +215,15 @@ impl<'a> Packer<'a> {
         let mut scan = self.lead.view.scan_newest(Bound::Included(from), Bound::Excluded(end.clone()));
         while let Some((row, value)) = next_row(core, group, &mut scan).await? {
             core.env.yield_if_needed().await;
-            let Some(BodyRow { bucket, key, version, inline }) = BodyRow::parse(&row, &value) else {
+            let Some((entry, inline)) = parse_body_row(&row, &value) else {
                 continue;
             };
             // The others are in chunks of their own, and no compaction writes these again.
             if !inline.is_empty() {
-                if !self.next.has_room(&self.core.limits, &key, inline.len()) {
+                if !self.next.has_room(&self.core.limits, &entry.key, inline.len()) {
                     return Ok(Some(row));
                 }
-                self.next.add(bucket, key, version, (inline, Body::Inline));
+                self.next.add(entry, inline, Body::Inline);
             }
         }
         Ok(None)
@@ -255,10 +238,11 @@ impl<'a> Packer<'a> {
             let found = read_rows(core, &self.lead, group, start, &end, BODY_ROWS_MAX).await?;
             let Some((last, _)) = found.last().cloned() else { return Ok(()) };
             for (row, value) in found {
-                let Some(BodyRow { bucket, key, version, inline }) = BodyRow::parse(&row, &value) else {
+                let Some((entry, inline)) = parse_body_row(&row, &value) else {
                     continue;
                 };
-                let versions = Key { core, group, view: &view, bucket, key: &key };
+                let PackEntry { bucket, ref key, version, .. } = entry;
+                let versions = Key { core, group, view: &view, bucket, key };
                 let found = match versions.version_of_write(version).await {
                     // The others do not wait for it.
                     Err(refusal) if is_damage(&refusal) => continue,
@@ -279,7 +263,7 @@ impl<'a> Packer<'a> {
                 };
                 match body {
                     Ok(body) if manifest.is_to_be_packed() && body.len() as u64 == manifest.small_len() => {
-                        self.add(bucket, key, version, (body, manifest.body)).await?;
+                        self.add(entry, body, manifest.body).await?;
                     }
                     Ok(_) => {}
                     // The others do not wait for it.
@@ -290,18 +274,12 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Adds a body to the next pack, which is written first if it is full. `body`: its bytes, and where the version has them.
-    async fn add(
-        &mut self,
-        bucket: BucketId,
-        key: String,
-        version: ObjectId,
-        body: (Bytes, Body),
-    ) -> Result<(), Refusal> {
-        if !self.next.has_room(&self.core.limits, &key, body.0.len()) {
+    /// Adds a body to the next pack, which is written first if it is full. `from`: where the version has the body.
+    async fn add(&mut self, entry: PackEntry, body: Bytes, from: Body) -> Result<(), Refusal> {
+        if !self.next.has_room(&self.core.limits, &entry.key, body.len()) {
             self.write().await?;
         }
-        self.next.add(bucket, key, version, body);
+        self.next.add(entry, body, from);
         Ok(())
     }
 

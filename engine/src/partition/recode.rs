@@ -13,10 +13,10 @@
 
 use super::moves;
 use super::references::{self, OnDamage, Page};
-use super::rewrite::{check_disks, rewrite_parts};
+use super::rewrite::{check_disks, check_may_rewrite, rewrite_parts};
 use super::scan::{decoded, next_row};
 use crate::api::Usage;
-use crate::chunk::recode_part;
+use crate::chunk::{Wanted, copy_part};
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
 use crate::core::pace::{Class, Pace, Pacer};
@@ -91,11 +91,8 @@ pub(crate) fn recode_parts(core: &Rc<Core>) {
             if core.map.former_code(group.as_partition().unwrap_or_default()) != Some(*code) {
                 continue;
             }
-            core.attempted(
-                "rewrite objects with a new erasure code",
-                group,
-                advance(core, *group, *code, &mut all).await,
-            );
+            let advanced = advance(core, *group, *code, &mut all).await;
+            core.attempted("rewrite objects with a new erasure code", group, advanced);
         }
     });
 }
@@ -243,7 +240,8 @@ async fn write_parts(
     let mut unwritten: u64 = parts.iter().map(bytes_of).sum();
     core.map.write_limit.take(unwritten);
     let write = async |run: &[Part]| {
-        recode_part(core, &run[0], owner, pacer).await.inspect(|copy| unwritten -= bytes_of(copy))
+        let copy = copy_part(core, &run[0], owner, &[], Wanted::All, pacer).await;
+        copy.inspect(|copy| unwritten -= bytes_of(copy))
     };
     let used = rewrite_parts(core, group, owner, parts.chunks(1), write).await;
     core.map.write_limit.give_back(unwritten);
@@ -254,12 +252,10 @@ async fn write_parts(
 /// Waits as long as moves are paused or limited. Fails if this core need not go on.
 async fn wait_for_turn(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Result<(), Refusal> {
     loop {
-        core.lead(group)?;
         if core.map.former_code(group.as_partition().unwrap_or_default()) != Some(code) {
             return Err(Refusal::NotLeader);
         }
-        check_disks(core, group)?;
-        core.check_space(group)?;
+        check_may_rewrite(core, group)?;
         if !core.map.topology().throttle.paused && core.map.may_write(core.env.now()) {
             return Ok(());
         }

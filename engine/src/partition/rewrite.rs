@@ -12,12 +12,14 @@ use super::references::{self, Found};
 use super::version::Key;
 use super::{abandoned_parts, moves};
 use crate::api::ObjectError;
-use crate::chunk::drop_part;
+use crate::block_reader::BlockReader;
+use crate::chunk::{PartStream, drop_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::manifest::{Body, ChunkOwner, Part};
 use crate::message::Refusal;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use std::ops::Range;
 use std::rc::Rc;
 
 /// Fails while a disk that gets chunks with the present code is out of service. A copy would have fewer data chunks, and take more space for good.
@@ -25,6 +27,27 @@ pub(super) fn check_disks(core: &Core, group: GroupId) -> Result<(), Refusal> {
     let disks = core.map.disks_for(group.as_partition().unwrap_or_default()).disks;
     let Some(disk) = disks.into_iter().find(|disk| !core.map.in_service(*disk)) else { return Ok(()) };
     Err(ObjectError::Unavailable(format!("{} is not in service", core.map.disk_name(disk))).into())
+}
+
+/// Fails unless this core leads the partition, and its disks can take copies and their rows.
+pub(super) fn check_may_rewrite(core: &Core, group: GroupId) -> Result<(), Refusal> {
+    core.lead(group)?;
+    check_disks(core, group)?;
+    core.check_space(group)
+}
+
+/// Reads bytes of a part as they are stored.
+pub(super) async fn read(
+    core: &Rc<Core>,
+    part: &Part,
+    range: Range<u64>,
+    owner: &Rc<ChunkOwner>,
+) -> Result<Vec<u8>, ObjectError> {
+    if range.end > part.size {
+        return Err(ObjectError::Internal("a part is shorter than a record says".into()));
+    }
+    let bytes = (range.end - range.start) as usize;
+    BlockReader::new(PartStream::new(core, part, range, owner)?).read_exact(bytes).await
 }
 
 /// Replaces each run of adjacent parts of one record by the part that `write` makes of it. Returns the new parts that the record refers to.

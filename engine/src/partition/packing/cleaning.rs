@@ -9,7 +9,7 @@
 //! - Bodies do not wait until all sparse packs are emptied, which takes hours after many deletes: they are packed between two of these. Cleaning
 //!   still gets as much time as they take, so it frees space however many bodies clients write.
 
-use super::content::{read, read_directory};
+use super::content::read_directory;
 use super::{CLASS, CLEANING, Packer, Rounds, is_no_space, owner_of};
 use crate::api::ObjectError;
 use crate::core::Core;
@@ -20,6 +20,7 @@ use crate::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::references::{Versions, Walked};
 use crate::partition::repair::are_holders_there;
+use crate::partition::rewrite::read;
 use crate::partition::scan::{decoded, is_damage, read_rows};
 use crate::partition::version::{FoundVersion, Key};
 use crate::rows;
@@ -161,10 +162,10 @@ impl Packer<'_> {
             return self.remove(&owner).await;
         }
         // It is removed in a later round, once the next pack has these bodies.
-        for PackEntry { bucket, key, version, offset, len } in needed {
-            let range = u64::from(offset)..u64::from(offset) + u64::from(len);
-            let body = read(core, part, range, &owner).await?;
-            self.add(bucket, key, version, (body.into(), Body::Packed(PackedAt { pack, offset }))).await?;
+        for entry in needed {
+            let (start, from) = (u64::from(entry.offset), PackedAt { pack, offset: entry.offset });
+            let body = read(core, part, start..start + u64::from(entry.len), &owner).await?;
+            self.add(entry, body.into(), Body::Packed(from)).await?;
         }
         Ok(())
     }

@@ -1,19 +1,15 @@
 //! The bytes of a pack: the length of its directory, the directory, and the bodies.
 
-use crate::api::{BodySource, Filling, ObjectError};
-use crate::block_reader::BlockReader;
-use crate::chunk::PartStream;
+use crate::api::{BodySource, Filling};
 use crate::core::Core;
 use crate::limits::Limits;
 use crate::manifest::{Body, ChunkOwner, PackEntry, Part};
 use crate::message::Refusal;
-use crate::partition::{change::row_bytes, scan::decoded};
+use crate::partition::{change::row_bytes, rewrite::read, scan::decoded};
 use buckets_env::ALIGNMENT;
 use buckets_ring::coding::Coding;
-use buckets_ring::id::{BucketId, ObjectId};
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::rc::Rc;
 
 /// Maximum size of the bodies in a pack, in bytes. Their rows must also fit into one proposal.
@@ -42,13 +38,12 @@ impl Content {
             && self.row_bytes + row_bytes(key) <= limits.proposal_bytes
     }
 
-    /// `body`: its bytes, and where the version has them.
-    pub(super) fn add(&mut self, bucket: BucketId, key: String, version: ObjectId, body: (Bytes, Body)) {
-        let len = body.0.len();
-        self.body_bytes += len;
-        self.row_bytes += row_bytes(&key);
-        self.entries.push(PackEntry { bucket, key, version, offset: 0, len: len as u32 });
-        self.bodies.push(body);
+    /// `from`: where the version has the body.
+    pub(super) fn add(&mut self, entry: PackEntry, body: Bytes, from: Body) {
+        self.body_bytes += body.len();
+        self.row_bytes += row_bytes(&entry.key);
+        self.entries.push(PackEntry { offset: 0, len: body.len() as u32, ..entry });
+        self.bodies.push((body, from));
     }
 
     /// Keeps only so many of the first bodies.
@@ -133,19 +128,6 @@ impl BodySource for Pieces {
     }
 }
 
-pub(super) async fn read(
-    core: &Rc<Core>,
-    part: &Part,
-    range: Range<u64>,
-    owner: &Rc<ChunkOwner>,
-) -> Result<Vec<u8>, Refusal> {
-    if range.end > part.size {
-        return Err(ObjectError::Internal("a pack is shorter than its directory says".into()).into());
-    }
-    let bytes = (range.end - range.start) as usize;
-    Ok(BlockReader::new(PartStream::new(core, part, range, owner)?).read_exact(bytes).await?)
-}
-
 pub(super) async fn read_directory(
     core: &Rc<Core>,
     part: &Part,
@@ -162,6 +144,7 @@ pub(super) async fn read_directory(
 mod tests {
     use super::*;
     use crate::manifest::Placement;
+    use buckets_ring::id::{BucketId, ObjectId};
     use futures::FutureExt;
 
     /// Sixty bodies, each of the length for its number.
@@ -170,7 +153,8 @@ mod tests {
         for number in 0..60u8 {
             let (bucket, version) = (BucketId::from_bytes([1; 16]), ObjectId::from_bytes([number; 16]));
             let body = Bytes::from(vec![number; len(usize::from(number))]);
-            content.add(bucket, format!("key-{number}"), version, (body, Body::Inline));
+            let entry = PackEntry { bucket, key: format!("key-{number}"), version, offset: 0, len: 0 };
+            content.add(entry, body, Body::Inline);
         }
         content
     }

@@ -224,9 +224,8 @@ impl Pass<'_> {
         let disks = core.map.disks_of(core.map.own).count().max(1) as u64;
         let throttle = core.map.throttle().map_or(u64::MAX, |of_node| of_node / disks);
         let rate = core.options.scrub.bytes_per_second_max.min(throttle);
-        let took = core.env.now().since(began);
-        let after_pause = self.next_read.max(began).after(took + Pace::SCRUB.pause_after(took));
-        self.next_read = after_pause.max(count_read(&self.scrub.read_limit, rate, began, bytes));
+        let within_rate = count_read(&self.scrub.read_limit, rate, began, bytes);
+        self.next_read = within_rate.max(end_of_pause(self.next_read, began, core.env.now().since(began)));
     }
 
     fn advance(&self, position: u64) {
@@ -352,6 +351,11 @@ impl Pass<'_> {
             self.core.spawn_part_of_step(repair_damage(core, self.index, disk, scrub));
         }
     }
+}
+
+/// When the pause ends after a read that was planned for `planned`.
+fn end_of_pause(planned: Instant, began: Instant, took: Duration) -> Instant {
+    planned.max(began).after(took + Pace::SCRUB.pause_after(took))
 }
 
 /// Counts a read, and returns when the rate permits the next one.
@@ -553,14 +557,15 @@ mod tests {
 
     #[test]
     fn a_late_timer_does_not_lower_the_rate() {
-        let (limit, at) = (TokenBucket::default(), |ms| Instant(0).after(Duration::from_millis(ms)));
-        // Each read takes what the rate permits in half a second.
-        let next = |began_ms| count_read(&limit, 1000, at(began_ms), 500).since(at(0)).as_secs_f64();
-        let next_ms = |began_ms| (next(began_ms) * 1000.0).round() as u64;
-        // The third read begins 50 ms late.
-        assert_eq!([1000, 1440, 1990].map(next_ms), [1440, 1940, 2440]);
-        // A long interruption is not made up for.
-        assert_eq!(next_ms(5000), 5440);
+        let millis = Duration::from_millis;
+        let (limit, at) = (TokenBucket::default(), |time| Instant(0).after(millis(time)));
+        // The rate permits a read every half second.
+        let next = |began| (count_read(&limit, 1000, at(began), 500).0 as f64 / 1e6).round() as u64;
+        // The third one begins 50 ms late.
+        assert_eq!([1000, 1440, 1990].map(next), [1440, 1940, 2440]);
+        // Neither is a long interruption made up for, nor does a busy disk get a shorter pause.
+        assert_eq!(next(5000), 5440);
+        assert_eq!(end_of_pause(at(1000), at(1050), millis(30)), at(1170));
     }
 
     #[test]

@@ -574,6 +574,8 @@ fn each_stripe_needs_only_its_own_blocks() {
         let store = with_bucket(nodes, &env).await;
         let content = Content { seed: 3, len: 2 << 20 };
         put(&store, "key", content, WriteCondition::Always).await.unwrap();
+        // Otherwise the recovery may take a damaged chunk for a torn write, and discard all of it.
+        store.close().await;
         // Afterwards nothing is cached.
         nodes.crash(0);
         nodes.damage_end_of_chunks(0, "/d1", false);

@@ -10,23 +10,20 @@
 //! - Places that move do not wait for each other: if a partition has no space to queue what a disk lacks, that continues later where it has stopped.
 
 use crate::core::Core;
+use crate::core::pace::Class;
 use crate::map::{DiskIndex, DiskState, PlaceMove};
 use crate::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
-use crate::partition;
-use crate::rows;
+use crate::partition::{self, PagedScan};
 use buckets_disk::Disk;
 use buckets_env::Instant;
 use buckets_meta::Stage;
 use buckets_ring::id::GroupId;
 use buckets_ring::rebuild_progress::RebuildProgress;
 use buckets_ring::topology::MovePhase;
-use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Pause between two pages of a scan, so that other requests come first.
-const PAGE_PAUSE: Duration = Duration::from_millis(20);
 /// Pause before a retry, and between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause between two checks whether the replicas of a new disk are ready.
@@ -39,8 +36,8 @@ const UNAVAILABLE_MAX: Duration = Duration::from_secs(600);
 
 /// How far the chunks that a place lacks are queued for repair.
 struct Queued {
-    /// Where to continue; `None` if all are.
-    next: Option<Bytes>,
+    /// Continues after an error: starting again would queue the first ones twice.
+    scan: PagedScan,
     /// When the last attempt began.
     began: Instant,
 }
@@ -49,8 +46,8 @@ struct Queued {
 struct Dropped {
     /// When the disk learnt that they are to be removed.
     known_since: Instant,
-    /// Where to continue, also after an error: a scan of a large partition takes hours, and may never run without one.
-    next: Bytes,
+    /// Continues after an error: a scan of a large partition takes hours, and may never run without one.
+    scan: PagedScan,
 }
 
 /// The finished phase of a move, for the root group.
@@ -61,82 +58,113 @@ fn ended(place: &PlaceMove) -> EndedPhase {
 }
 
 /// Puts a disk into service once its replicas are ready, then rebuilds what it lacks as long as it is open.
-pub(crate) async fn maintain(core: Rc<Core>, index: DiskIndex, disk: Disk, damaged: Option<RebuildProgress>) {
-    let mapped = core.map.disk(index);
-    while !are_replicas_ready(&core, &disk) {
-        if !core.is_open(index, &disk) {
-            return;
-        }
-        mapped.set_state(DiskState::Starting, &why_new(&core, index));
-        core.env.sleep(FOUNDING_CHECK_INTERVAL).await;
-    }
-    // A disk that has failed meanwhile has no replicas left to wait for.
-    if !core.is_open(index, &disk) {
-        return;
-    }
-    if let Some(rebuild) = damaged {
-        mapped.set_state(DiskState::Rebuilding, "its chunk table was damaged: its chunks are being rebuilt");
-        restore(&core, index, &disk, rebuild).await;
-    } else {
-        note_unlisted(&core, index, 0);
-    }
+pub(crate) fn maintain(core: &Rc<Core>, index: DiskIndex, disk: Disk, damaged: Option<RebuildProgress>) {
+    // Usually the disk is in service at once.
+    let mut phase = Phase::first(core, index, &disk, damaged);
     let (mut queued, mut outgoing, mut unavailable) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-    while core.is_open(index, &disk) {
-        if mapped.state() != DiskState::InService {
-            mapped.set_state(DiskState::InService, "");
+    core.work_on_disk("rebuild", index, disk, async move |core, disk| {
+        match &mut phase {
+            Phase::Starting(damaged) => {
+                phase = Phase::first(core, index, disk, damaged.take());
+                return Some(FOUNDING_CHECK_INTERVAL);
+            }
+            Phase::Restoring(restore) => {
+                if restore.advance(core, index, disk).await.is_some() {
+                    tracing::info!(disk = %disk.path().display(), "all chunks of the disk are rebuilt");
+                    phase = Phase::InService;
+                    return Some(Duration::ZERO);
+                }
+            }
+            Phase::InService => {
+                let mapped = core.map.disk(index);
+                if mapped.state() != DiskState::InService {
+                    mapped.set_state(DiskState::InService, "");
+                }
+                rebuild_missing(core, index, &core.map.incoming_moves(index), &mut queued).await;
+                drop_moved(core, index, &mut outgoing).await;
+                end_unavailable_moves(core, index, &mut unavailable).await;
+            }
         }
-        rebuild_missing(&core, index, &core.map.incoming_moves(index), &mut queued).await;
-        drop_moved(&core, index, &mut outgoing).await;
-        end_unavailable_moves(&core, index, &mut unavailable).await;
-        core.env.sleep(CHECK_INTERVAL).await;
+        Some(CHECK_INTERVAL)
+    });
+}
+
+/// What an open disk does.
+enum Phase {
+    /// It waits for its replicas. With the stored progress, if its chunk table was damaged.
+    Starting(Option<RebuildProgress>),
+    /// It rebuilds what its damaged chunk table has lost.
+    Restoring(Restore),
+    /// It follows the moves of its places.
+    InService,
+}
+
+impl Phase {
+    /// The phase of a disk that is not in service yet. Sets the state of the disk accordingly.
+    fn first(core: &Core, index: DiskIndex, disk: &Disk, damaged: Option<RebuildProgress>) -> Phase {
+        let mapped = core.map.disk(index);
+        // A disk that has failed meanwhile has no replicas left to wait for, and keeps its state.
+        if !core.is_open(index, disk) {
+            return Phase::Starting(damaged);
+        }
+        if !are_replicas_ready(core, disk) {
+            mapped.set_state(DiskState::Starting, &why_new(core, index));
+            return Phase::Starting(damaged);
+        }
+        let Some(progress) = damaged else {
+            note_unlisted(core, index, 0);
+            mapped.set_state(DiskState::InService, "");
+            return Phase::InService;
+        };
+        mapped.set_state(DiskState::Rebuilding, "its chunk table was damaged: its chunks are being rebuilt");
+        tracing::warn!(disk = %disk.path().display(), "the disk lacks chunks: rebuilding them");
+        // What it has lost of places that move away is written to their new disks.
+        let groups = core.map.partitions_with_chunks_on(index).into_iter();
+        let unlisted = groups.filter(|group| !progress.listed.contains(group));
+        let unlisted: VecDeque<_> =
+            unlisted.map(|group| PagedScan::of_records(group, Class::Repair)).collect();
+        note_unlisted(core, index, unlisted.len());
+        Phase::Restoring(Restore { progress, unlisted, awaited: None })
     }
 }
 
-/// Rebuilds all chunks of a disk whose chunk table was damaged.
-async fn restore(core: &Rc<Core>, index: DiskIndex, disk: &Disk, mut rebuild: RebuildProgress) {
-    tracing::warn!(disk = %disk.path().display(), "the disk lacks chunks: rebuilding them");
-    // What it has lost of places that move away is written to their new disks.
-    let groups = core.map.partitions_with_chunks_on(index);
-    let mut next = Some(partition::first_page());
-    while let Some(group) = groups.iter().find(|group| !rebuild.listed.contains(group)) {
-        if !core.is_open(index, disk) {
-            return;
-        }
-        note_unlisted(core, index, groups.iter().filter(|group| !rebuild.listed.contains(group)).count());
-        let noted = match enqueue_repairs(core, *group, index, None, &mut next).await {
-            Ok(()) => {
-                rebuild.listed.insert(*group);
-                disk.write_rebuild(Some(&rebuild)).await.map_err(|error| error.to_string())
-            }
-            Err(refusal) => Err(refusal.to_string()),
-        };
-        match core.attempted("queue the missing chunks of a disk", disk.path().display(), noted) {
-            Some(()) => next = Some(partition::first_page()),
-            None => {
-                rebuild.listed.remove(group);
-                core.env.sleep(CHECK_INTERVAL).await;
-            }
-        }
-    }
-    note_unlisted(core, index, 0);
-    for group in core.map.partitions_on(index) {
-        while are_repairs_pending(core, group, index).await {
-            core.env.sleep(CHECK_INTERVAL).await;
+/// How far a disk whose chunk table was damaged is rebuilt.
+struct Restore {
+    progress: RebuildProgress,
+    /// The partitions that have not queued all its chunks for repair yet.
+    unlisted: VecDeque<PagedScan>,
+    /// Once all have: those that may not have repaired them yet.
+    awaited: Option<VecDeque<GroupId>>,
+}
+
+impl Restore {
+    /// Goes on as far as possible. `None` until all chunks are rebuilt, and that is stored.
+    async fn advance(&mut self, core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Option<()> {
+        let path = disk.path().display();
+        while let Some(scan) = self.unlisted.front_mut() {
+            let noted = match enqueue_repairs(core, scan, index, None).await {
+                Ok(()) => {
+                    self.progress.listed.insert(scan.group);
+                    disk.write_rebuild(Some(&self.progress)).await.map_err(|error| error.to_string())
+                }
+                Err(refusal) => Err(refusal.to_string()),
+            };
+            core.attempted("queue the missing chunks of a disk", &path, noted)?;
             if !core.is_open(index, disk) {
-                return;
+                return None;
             }
+            self.unlisted.pop_front();
+            note_unlisted(core, index, self.unlisted.len());
         }
-    }
-    while core
-        .attempted("record the end of a rebuild", disk.path().display(), disk.write_rebuild(None).await)
-        .is_none()
-    {
-        core.env.sleep(CHECK_INTERVAL).await;
-        if !core.is_open(index, disk) {
-            return;
+        let awaited = self.awaited.get_or_insert_with(|| core.map.partitions_on(index).into());
+        while let Some(group) = awaited.front() {
+            if are_repairs_pending(core, *group, index).await {
+                return None;
+            }
+            awaited.pop_front();
         }
+        core.attempted("record the end of a rebuild", &path, disk.write_rebuild(None).await)
     }
-    tracing::info!(disk = %disk.path().display(), "all chunks of the disk are rebuilt");
 }
 
 /// Makes progress with the places that the disk has taken over. `queued` says how far their missing chunks are queued.
@@ -148,15 +176,15 @@ async fn rebuild_missing(
 ) {
     queued.retain(|name, _| incoming.iter().any(|incoming| incoming.name() == *name));
     let listed_moves = &core.partitions.progress.listed_moves;
-    let listed = queued.iter().filter(|(_, queued)| queued.next.is_none()).map(|(name, _)| *name).collect();
+    let listed = queued.iter().filter(|(_, queued)| queued.scan.has_ended()).map(|(name, _)| *name).collect();
     listed_moves.borrow_mut().insert(index, listed);
     for incoming in incoming {
-        let first = || Queued { next: Some(partition::first_page()), began: core.env.now() };
-        let Queued { next, began } = queued.entry(incoming.name()).or_insert_with(first);
-        if next.is_some() {
+        let group = GroupId::partition(incoming.partition);
+        let first = || Queued { scan: PagedScan::of_records(group, Class::Repair), began: core.env.now() };
+        let Queued { scan, began } = queued.entry(incoming.name()).or_insert_with(first);
+        if !scan.has_ended() {
             *began = core.env.now();
-            let (group, since) = (GroupId::partition(incoming.partition), incoming.moving.since);
-            let queued = enqueue_repairs(core, group, index, Some(since), next).await;
+            let queued = enqueue_repairs(core, scan, index, Some(incoming.moving.since)).await;
             if core.attempted("queue the chunks that move to a disk", group, queued).is_some() {
                 listed_moves.borrow_mut().entry(index).or_default().insert(incoming.name());
             }
@@ -164,7 +192,8 @@ async fn rebuild_missing(
     }
     let mut complete = Vec::new();
     for incoming in incoming {
-        let Some(Queued { next: None, began }) = queued.get_mut(&incoming.name()) else { continue };
+        let listed = queued.get_mut(&incoming.name()).filter(|queued| queued.scan.has_ended());
+        let Some(Queued { began, .. }) = listed else { continue };
         // Until all new disks are in service, writes still go to the former ones.
         if core.map.disks_for(incoming.partition).generation < incoming.moving.since {
             *began = core.env.now();
@@ -205,22 +234,19 @@ async fn drop_moved(core: &Rc<Core>, index: DiskIndex, outgoing: &mut BTreeMap<(
     outgoing.retain(|name, _| places.iter().any(|place| place.name() == *name));
     let mut emptied = Vec::new();
     for place in places {
-        let first = || Dropped { known_since: core.env.now(), next: partition::first_page() };
-        let dropped = outgoing.entry(place.name()).or_insert_with(first);
-        if core.env.now().since(dropped.known_since) < DROP_DELAY {
+        let (group, before) = (GroupId::partition(place.partition), place.moving.since);
+        let first =
+            || Dropped { known_since: core.env.now(), scan: PagedScan::of_records(group, Class::Repair) };
+        let Dropped { known_since, scan } = outgoing.entry(place.name()).or_insert_with(first);
+        if core.env.now().since(*known_since) < DROP_DELAY {
             continue;
         }
-        let (group, before) = (GroupId::partition(place.partition), place.moving.since);
-        let mut next = Some(dropped.next.clone());
-        while let Some(from) = next.take() {
-            dropped.next = from.clone();
-            let drop_page = PartitionOp::DropMovedChunks { disk: index, place: place.place, before, from };
-            match core.attempted("remove moved chunks", group, core.ask_group(group, drop_page).await) {
-                Some(Reply::NextPage(Some(from))) => next = Some(from),
-                Some(_) => emptied.push(ended(&place)),
-                None => {}
-            }
-            core.env.sleep(PAGE_PAUSE).await;
+        let request = |from| PartitionOp::DropMovedChunks { disk: index, place: place.place, before, from };
+        while let Some(Some(_)) =
+            core.attempted("remove moved chunks", group, scan.next_page(core, request).await)
+        {}
+        if scan.has_ended() {
+            emptied.push(ended(&place));
         }
     }
     end(core, emptied).await;
@@ -247,37 +273,28 @@ async fn end_unavailable_moves(
     end(core, over).await;
 }
 
-/// Queues what the disk lacks for repair. `next` says where to continue, also after an error: starting again would queue the first ones twice.
+/// Queues what the disk lacks for repair, for the rest of a scan.
 async fn enqueue_repairs(
     core: &Rc<Core>,
-    group: GroupId,
+    scan: &mut PagedScan,
     disk: DiskIndex,
     before: Option<u32>,
-    next: &mut Option<Bytes>,
 ) -> Result<(), Refusal> {
-    while let Some(from) = next.clone() {
-        match core.ask_group(group, PartitionOp::EnqueueRepairs { disk, before, from }).await? {
-            Reply::NextPage(following) => *next = following,
-            _ => return Err(Refusal::Unknown),
-        }
-        core.env.sleep(PAGE_PAUSE).await;
-    }
+    while scan.next_page(core, |from| PartitionOp::EnqueueRepairs { disk, before, from }).await?.is_some() {}
     Ok(())
 }
 
 /// Whether chunks that a disk lacks are queued for repair in a partition. True if that is not known.
 pub(crate) async fn are_repairs_pending(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> bool {
-    let mut next = Some(rows::all_repairs().start);
-    while let Some(from) = next {
-        match core.ask_group(group, PartitionOp::RepairsPending { disk, from }).await {
-            Ok(Reply::NextPage(following)) => next = following,
+    let mut scan = PagedScan::of_repairs(group);
+    loop {
+        let page = scan.next_page(core, |from| PartitionOp::RepairsPending { disk, from }).await;
+        match core.attempted("find out whether a disk still lacks chunks", group, page) {
+            Some(Some(Reply::NextPage(_))) => {}
+            Some(None) => return false,
             _ => return true,
         }
-        if next.is_some() {
-            core.env.sleep(PAGE_PAUSE).await;
-        }
     }
-    false
 }
 
 /// Whether all replicas of the disk vote in their groups, or found them, which in a new deployment needs all of its disks.

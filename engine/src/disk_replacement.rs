@@ -4,7 +4,7 @@
 
 use crate::core::Core;
 use crate::map::{DiskIndex, DiskState, NodeMap};
-use crate::scrub::search_unreferenced;
+use crate::unreferenced_chunks::search_unreferenced;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::NewDisk;

@@ -281,18 +281,14 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
     if !core.options.maintains {
         return mapped.set_state(DiskState::InService, "");
     }
-    let mut rebuilding = Box::pin(disk_rebuild::maintain(core.clone(), index, disk.clone(), damaged));
-    // Usually the disk is in service at once.
-    if futures::poll!(&mut rebuilding).is_pending() {
-        core.env.spawn(rebuilding);
-    }
+    disk_rebuild::maintain(core, index, disk.clone(), damaged);
     core.env.spawn(scrub::scrub_disk(core.clone(), index, disk.clone(), was_fenced));
     let pending = match opening {
         Opening::AtStart => disk.chunks().pending(),
         // A write of this process, or of another node, may be about to commit its manifest.
         Opening::Again { .. } => Vec::new(),
     };
-    core.env.spawn(pending_chunks::resolve(core.clone(), index, disk, pending));
+    pending_chunks::resolve(core, index, disk, &pending);
 }
 
 /// Closes a disk. Fails if it hangs.

@@ -15,7 +15,7 @@ pub struct Limits {
     pub(crate) queued_page_rows_max: usize,
     /// Versions that are verified, or chunks that are listed, at once.
     pub(crate) long_page_rows_max: usize,
-    /// The least number of a disk's chunks that are looked for at once: each time, all records are read.
+    /// The least number of a disk's chunks that are looked for at once: each time, all records of its partitions are read.
     pub(crate) section_chunks_min: usize,
     /// A page of a listing ends once the headers of its entries are longer: it must fit a message between nodes.
     pub(crate) listed_headers_bytes_max: usize,

@@ -13,14 +13,14 @@
 //!   partitions are asked which chunks should be there. The table says for which objects that is left to do, also after a crash.
 //! - After each pass, chunks that nothing refers to are removed.
 
-use crate::core::pace::Pace;
+use crate::core::pace::{Class, Pace};
 use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
 use crate::core::{Core, Next, UNREADABLE_FOR};
 use crate::map::{DiskIndex, TokenBucket};
 use crate::message::{Answer, PartitionOp, Refusal, Reply, ScrubChange};
-use crate::partition;
+use crate::partition::PagedScan;
 use crate::report::ScrubState;
-use crate::unreferenced_chunks::remove_unreferenced;
+use crate::unreferenced_chunks::search_unreferenced;
 use buckets_disk::{ChunkId, ChunkReadError, Disk, Scrub, UNIT_BYTES};
 use buckets_env::Instant;
 use buckets_index::{Index, IndexError};
@@ -37,8 +37,6 @@ const STORE_INTERVAL: Duration = Duration::from_secs(60);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// A read that begins up to this much late does not delay the next one: an idle core ends long sleeps up to 50 ms late.
 const LATE_MAX: Duration = Duration::from_millis(60);
-/// Pause between two pages of a search for owners, so that other requests come first.
-const PAGE_PAUSE: Duration = Duration::from_millis(20);
 /// After a search that has failed, the pause is no longer than this, or than the search. It may have taken long only because partitions had no leader:
 /// after a power failure, for example.
 const SEARCH_RETRY: Duration = Duration::from_secs(60);
@@ -99,19 +97,6 @@ pub(crate) async fn change(core: &Rc<Core>, index: DiskIndex, change: ScrubChang
     scrub.change(change, core.env.unix_millis());
     store(core, &scrub, &disk).await;
     Ok(Reply::Done)
-}
-
-/// Begins to remove the chunks of a disk that nothing refers to, unless that is under way.
-pub(crate) fn search_unreferenced(core: &Rc<Core>, index: DiskIndex) {
-    let (disk, scrub) = (core.own_disk(index), core.scrubs.borrow().get(&index).cloned());
-    let (Ok(disk), Some(scrub)) = (disk, scrub) else { return };
-    if !scrub.is_searched.replace(true) {
-        let searched = core.clone();
-        core.env.spawn(async move {
-            remove_unreferenced(&searched, index, &disk).await;
-            scrub.is_searched.set(false);
-        });
-    }
 }
 
 async fn store(core: &Core, scrub: &DiskScrub, disk: &Disk) {
@@ -495,13 +480,10 @@ async fn report_damage(
 ) -> Result<(), Refusal> {
     // Chunks that wait to be moved away are written to their new disk.
     let stays = core.map.partitions_on(index).contains(&group);
-    let mut next = Some(partition::first_page());
-    while let Some(from) = next {
-        let op = PartitionOp::FindOwners { disk: index, objects: ranges.to_vec(), from };
-        let Reply::Owners { owners, next: following } = core.ask_group(group, op).await? else {
-            return Err(Refusal::Unknown);
-        };
-        next = following;
+    let mut scan = PagedScan::of_records(group, Class::Repair);
+    let request = |from| PartitionOp::FindOwners { disk: index, objects: ranges.to_vec(), from };
+    while let Some(reply) = scan.next_page(core, request).await? {
+        let Reply::Owners { owners, .. } = reply else { return Err(Refusal::Unknown) };
         let chunks = owners
             .into_iter()
             .flat_map(|(owner, chunks)| chunks.into_iter().map(move |chunk| (owner.clone(), chunk)));
@@ -517,7 +499,6 @@ async fn report_damage(
             core.ask_group(group, PartitionOp::ReportBadChunk { owner, object: chunk.object, chunks })
                 .await?;
         }
-        core.env.sleep(PAGE_PAUSE).await;
     }
     Ok(())
 }

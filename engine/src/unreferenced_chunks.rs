@@ -6,18 +6,22 @@
 //!   exists.
 //! - A chunk is removed only while this core knows no newer topology than the partitions did, and no place moves to the disk. If the disk gets a
 //!   place later, it looks for the missing chunks of that place only after it has learnt of that.
+//!
+//! Chunks are ordered by id and records by key, so the disk keeps a section of its chunks in memory while the records are read. Its own partitions
+//! are asked first. The others are asked only about chunks that are left then, and usually there are none. So the work for a disk without such
+//! chunks does not grow with the deployment.
 
 use crate::api::ObjectError;
+use crate::chunk::list_confirmed;
 use crate::core::Core;
+use crate::core::pace::{Class, Pace};
 use crate::counters::count;
 use crate::limits::Limits;
 use crate::map::DiskIndex;
 use crate::message::{PartitionOp, Refusal, Reply};
-use crate::partition;
+use crate::partition::PagedScan;
 use buckets_disk::{ChunkId, Disk};
-use buckets_env::Instant;
-use buckets_ring::id::{GroupId, ObjectId};
-use bytes::Bytes;
+use buckets_ring::id::GroupId;
 use futures::future::join_all;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,36 +31,39 @@ use std::time::Duration;
 const SECTIONS_MAX: u64 = 64;
 /// Number of chunks that are removed at once. They share the flushes of the log.
 const REMOVED_AT_ONCE: usize = 64;
-/// The pause after each step takes this many times as long as the step, within these limits.
-const PAUSE_FACTOR: u32 = 49;
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause before a new attempt, if a partition was not complete or did not answer, or the topology has changed.
 const RETRY: Duration = Duration::from_secs(60);
 /// How often to look whether all partitions are complete.
 const REST_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum time until it is noticed that the disk was closed. Somebody may want to unmount it.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Searches all chunks once. Ends earlier if the disk is closed.
-pub(crate) async fn remove_unreferenced(core: &Rc<Core>, index: DiskIndex, disk: &Disk) {
-    let mut search = Search { core, index, disk, after: None, removed: 0 };
-    loop {
-        let section = search.next_section().await;
-        let pause =
-            match core.attempted("remove chunks that nothing refers to", disk.path().display(), section) {
-                Some(true) => continue,
-                Some(false) => break,
-                None => core.options.disk_sizes.long_wait(RETRY),
-            };
-        if search.sleep(pause).await.is_err() {
-            return;
+/// Begins to search all chunks of a disk once, unless that is under way.
+pub(crate) fn search_unreferenced(core: &Rc<Core>, index: DiskIndex) {
+    let (disk, scrub) = (core.own_disk(index), core.scrubs.borrow().get(&index).cloned());
+    let (Ok(disk), Some(scrub)) = (disk, scrub) else { return };
+    if scrub.is_searched.replace(true) {
+        return;
+    }
+    let (mut after, mut removed) = (None, 0);
+    core.work_on_disk("unreferenced chunks", index, disk, async move |core, disk| {
+        // The partitions decide. This only saves the search that one of them would end.
+        if !core.map.all_partitions_are_at_rest() {
+            return Some(core.options.disk_sizes.long_wait(REST_CHECK_INTERVAL));
         }
-    }
-    if search.removed > 0 {
-        let (disk, removed) = (disk.path().display(), search.removed);
-        tracing::info!(%disk, removed, "removed chunks that nothing refers to");
-    }
+        let section = Section { core, index, disk, generation: core.map.generation(), after };
+        let (path, searched) = (disk.path().display(), section.search(&mut removed).await);
+        let Some(next) = core.attempted("remove chunks that nothing refers to", &path, searched) else {
+            return Some(core.options.disk_sizes.long_wait(RETRY));
+        };
+        after = next;
+        if after.is_some() {
+            return Some(Duration::ZERO);
+        }
+        if removed > 0 {
+            tracing::info!(disk = %path, removed, "removed chunks that nothing refers to");
+        }
+        scrub.is_searched.set(false);
+        None
+    });
 }
 
 /// How many chunks are looked for at once, if the chunk table has so many rows. Each chunk has at least one.
@@ -64,113 +71,113 @@ fn section_chunks(limits: &Limits, table_rows: u64) -> usize {
     limits.section_chunks_min.max(table_rows.div_ceil(SECTIONS_MAX) as usize)
 }
 
-struct Search<'a> {
+/// The chunks of a disk that are looked for at once.
+struct Section<'a> {
     core: &'a Rc<Core>,
     index: DiskIndex,
     disk: &'a Disk,
-    /// The last chunk of the sections that are done.
+    /// Of the topology before the chunks are listed.
+    generation: u64,
+    /// The last chunk of the section before.
     after: Option<ChunkId>,
-    removed: u64,
 }
 
-impl Search<'_> {
-    /// Returns whether there are more.
-    async fn next_section(&mut self) -> Result<bool, Refusal> {
-        let (core, index, chunks) = (self.core, self.index, self.disk.chunks());
-        // The partitions decide. This only saves the search that one of them would end.
-        while !core.map.all_partitions_are_at_rest() {
-            self.sleep(core.options.disk_sizes.long_wait(REST_CHECK_INTERVAL)).await?;
+impl Section<'_> {
+    /// Removes what no partition needs, and counts it in `removed`. Returns what the next section begins after; `None` if this is the last.
+    async fn search(&self, removed: &mut u64) -> Result<Option<ChunkId>, Refusal> {
+        let map = &self.core.map;
+        let (mut chunks, next) = self.list().await?;
+        let with_place = map.partitions_on(self.index);
+        let (own, others): (Vec<_>, Vec<_>) =
+            map.all_partitions().into_iter().partition(|group| with_place.binary_search(group).is_ok());
+        self.keep_unneeded(&mut chunks, &own).await?;
+        // Otherwise each object that was deleted meanwhile would have all other partitions read.
+        let mut chunks = self.still_on_disk(&chunks).await?;
+        // A repair may need a chunk from any disk, and a writer with a newer topology may have put one here.
+        self.keep_unneeded(&mut chunks, &others).await?;
+        for some in chunks.chunks(REMOVED_AT_ONCE) {
+            self.remove(some, removed).await?;
         }
-        let generation = core.map.generation();
-        let (mut section, mut after, mut is_last) = (Vec::new(), self.after, false);
-        let wanted = section_chunks(&core.limits, chunks.table().counters().table_rows);
-        while section.len() < wanted && !is_last {
-            let listed = chunks
-                .list(after, core.limits.long_page_rows_max)
-                .await
-                .map_err(|_| Refusal::ChunkDamaged)?;
-            is_last = listed.len() < core.limits.long_page_rows_max;
-            after = listed.last().copied().or(after);
-            section.extend(listed.into_iter().filter(|chunk| !chunks.is_pending(*chunk)));
-            core.env.yield_if_needed().await;
-        }
-        let may_go = || core.map.generation() == generation && core.map.incoming_moves(index).is_empty();
-        for some in self.unneeded(generation, section).await?.chunks(REMOVED_AT_ONCE) {
-            let began = core.env.now();
-            let removals = some
-                .iter()
-                .map(|chunk| chunks.delete_if(*chunk, move || may_go() && !chunks.is_pending(*chunk)));
-            for removed in join_all(removals.collect::<Vec<_>>()).await {
-                let removed = removed.map_err(|_| Refusal::DiskFailed)?;
-                self.removed += u64::from(removed);
-                count(&core.counters.unreferenced_chunks_removed, removed.into());
-            }
-            self.pause_after(began).await?;
-        }
-        if !may_go() {
+        if !self.may_remove() {
             return Err(ObjectError::Unavailable("the topology has changed".into()).into());
         }
-        self.after = after;
-        Ok(!is_last)
+        Ok(next)
     }
 
-    /// Those of these chunks, which are in order, that no partition needs on the disk.
-    async fn unneeded(&self, generation: u64, chunks: Vec<ChunkId>) -> Result<Vec<ChunkId>, Refusal> {
-        let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else { return Ok(chunks) };
-        let range = (first.object, last.object);
-        let mut is_needed = vec![false; chunks.len()];
-        for group in self.core.map.all_partitions() {
-            let mut next = Some(partition::first_page());
-            while let Some(from) = next {
-                let began = self.core.env.now();
-                let (needed, following) = self.needed(group, generation, range, from).await?;
-                for chunk in needed {
-                    if let Ok(found) = chunks.binary_search(&chunk) {
-                        is_needed[found] = true;
-                    }
-                }
-                next = following;
-                self.pause_after(began).await?;
-            }
-        }
-        let found = chunks.into_iter().zip(is_needed);
-        Ok(found.filter(|(_, is_needed)| !is_needed).map(|(chunk, _)| chunk).collect())
-    }
-
-    /// The chunks of these objects that a partition needs on the disk, for one page of its records, and where to continue.
-    async fn needed(
-        &self,
-        group: GroupId,
-        generation: u64,
-        objects: (ObjectId, ObjectId),
-        from: Bytes,
-    ) -> Result<(Vec<ChunkId>, Option<Bytes>), Refusal> {
-        let op = PartitionOp::FindNeeded { disk: self.index, generation, objects, from };
-        match self.core.ask_group(group, op).await? {
-            Reply::Needed { chunks, next } => Ok((chunks, next)),
-            _ => Err(Refusal::Unknown),
-        }
-    }
-
-    /// Lets clients go first after a step.
-    async fn pause_after(&self, began: Instant) -> Result<(), Refusal> {
-        let took = self.core.env.now().since(began);
-        self.sleep((took * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await
-    }
-
-    /// Fails if the disk is closed.
-    async fn sleep(&self, time: Duration) -> Result<(), Refusal> {
-        let until = self.core.env.now().after(time);
+    /// Its chunks, in order, and what the next section begins after.
+    async fn list(&self) -> Result<(Vec<ChunkId>, Option<ChunkId>), Refusal> {
+        let limits = &self.core.limits;
+        let wanted = section_chunks(limits, self.disk.chunks().table().counters().table_rows);
+        let (mut chunks, mut after) = (Vec::new(), self.after);
         loop {
-            if !self.core.is_open(self.index, self.disk) {
-                return Err(Refusal::DiskFailed);
+            let (listed, next) = list_confirmed(self.disk, after, limits.long_page_rows_max).await?;
+            chunks.extend(listed);
+            if next.is_none() || chunks.len() >= wanted {
+                return Ok((chunks, next));
             }
-            let now = self.core.env.now();
-            if now >= until {
-                return Ok(());
-            }
-            self.core.env.sleep(until.since(now).min(CHECK_INTERVAL)).await;
+            after = next;
+            self.core.env.yield_if_needed().await;
         }
+    }
+
+    /// Those of these chunks, which are in order, that the disk still has.
+    async fn still_on_disk(&self, chunks: &[ChunkId]) -> Result<Vec<ChunkId>, Refusal> {
+        let (mut left, mut after) = (Vec::new(), self.after);
+        while chunks.last().copied() > after {
+            let (listed, next) =
+                list_confirmed(self.disk, after, self.core.limits.long_page_rows_max).await?;
+            left.extend(listed.into_iter().filter(|chunk| chunks.binary_search(chunk).is_ok()));
+            after = next.or(chunks.last().copied());
+            self.core.env.yield_if_needed().await;
+        }
+        Ok(left)
+    }
+
+    /// Keeps those of these chunks, which are in order, that none of these partitions needs on the disk.
+    async fn keep_unneeded(&self, chunks: &mut Vec<ChunkId>, groups: &[GroupId]) -> Result<(), Refusal> {
+        let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else { return Ok(()) };
+        let (disk, generation, objects) = (self.index, self.generation, (first.object, last.object));
+        let request = |from| PartitionOp::FindNeeded { disk, generation, objects, from };
+        let mut is_needed = vec![false; chunks.len()];
+        for group in groups {
+            let mut scan = PagedScan::of_records(*group, Class::Maintenance(Pace::CHUNK_SEARCH));
+            while let Some(reply) = scan.next_page(self.core, request).await? {
+                let Reply::Needed { chunks: needed, .. } = reply else { return Err(Refusal::Unknown) };
+                for found in needed.iter().filter_map(|chunk| chunks.binary_search(chunk).ok()) {
+                    is_needed[found] = true;
+                }
+                self.check_open()?;
+            }
+        }
+        let mut is_needed = is_needed.into_iter();
+        chunks.retain(|_| is_needed.next() == Some(false));
+        Ok(())
+    }
+
+    /// Removes chunks that no partition needs, and then lets clients go first.
+    async fn remove(&self, unneeded: &[ChunkId], removed: &mut u64) -> Result<(), Refusal> {
+        self.check_open()?;
+        let (core, chunks, began) = (self.core, self.disk.chunks(), self.core.env.now());
+        let removals = unneeded
+            .iter()
+            .map(|chunk| chunks.delete_if(*chunk, move || self.may_remove() && !chunks.is_pending(*chunk)));
+        for is_removed in join_all(removals.collect::<Vec<_>>()).await {
+            let is_removed = is_removed.map_err(|_| Refusal::DiskFailed)?;
+            *removed += u64::from(is_removed);
+            count(&core.counters.unreferenced_chunks_removed, is_removed.into());
+        }
+        core.env.sleep(Pace::CHUNK_SEARCH.pause_after(core.env.now().since(began))).await;
+        Ok(())
+    }
+
+    /// Whether the replies of the partitions still hold.
+    fn may_remove(&self) -> bool {
+        let map = &self.core.map;
+        map.generation() == self.generation && map.incoming_moves(self.index).is_empty()
+    }
+
+    fn check_open(&self) -> Result<(), Refusal> {
+        if self.core.is_open(self.index, self.disk) { Ok(()) } else { Err(Refusal::DiskFailed) }
     }
 }
 
@@ -179,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_records_are_read_a_limited_number_of_times() {
+    fn records_are_read_a_limited_number_of_times() {
         assert_eq!(section_chunks(&Limits::USUAL, 0), Limits::USUAL.section_chunks_min);
         for chunks in [100_000_000u64, 1_000_000_001] {
             assert_eq!(chunks.div_ceil(section_chunks(&Limits::USUAL, chunks) as u64), SECTIONS_MAX);

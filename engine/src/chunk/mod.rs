@@ -7,7 +7,7 @@ pub(crate) mod serve;
 mod stripes;
 mod write;
 
-pub(crate) use inventory::{CHUNKS_MAX, chunk_sizes};
+pub(crate) use inventory::{FoundChunks, Shortage, chunk_sizes, find_chunks, lacked_by, list_confirmed};
 pub(crate) use read::{PartStream, find_cached};
 pub(crate) use reconstruct::{copy_chunk, find_unrepairable, is_intact, reconstruct};
 pub(crate) use write::{Wanted, copy_part, drop_part, write_part};

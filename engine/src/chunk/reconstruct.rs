@@ -6,7 +6,6 @@
 //! - While a core serves clients, the large parts that it only moves take turns: one stripe at a time, each followed by a pause. A request waits for
 //!   its disks several times in a row, each time behind whatever a move has queued or left unflushed there.
 
-use super::inventory::chunk_sizes;
 use super::read::{PartReader, WINDOW_BYTES};
 use crate::api::ObjectError;
 use crate::core::Core;
@@ -203,7 +202,9 @@ async fn are_lost(
             Err(Refusal::ChunkMissing | Refusal::ChunkDamaged) => true,
             _ if !core.map.is_readable(disk) => core.map.is_given_up(disk),
             // A disk that is open but fails to read, perhaps even its chunk table, answers a question about no chunk.
-            Err(Refusal::DiskFailed) => chunk_sizes(core, disk, Vec::new()).await.map(|_| false)?,
+            Err(Refusal::DiskFailed) => {
+                core.ask_disk(disk, Request::ChunkSizes { disk, chunks: Vec::new() }).await.map(|_| false)?
+            }
             Err(refusal) => return Err(refusal),
             Ok(_) => false,
         };

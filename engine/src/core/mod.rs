@@ -13,6 +13,7 @@ pub(crate) mod bucket_states;
 pub(crate) mod budgets;
 pub(crate) mod caches;
 pub(crate) mod codecs;
+mod disk_workers;
 pub(crate) mod eras;
 pub(crate) mod event_queue;
 pub(crate) mod failures;

@@ -17,6 +17,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Other parts wait for the pauses of a move, with unfinished chunks.
 const MOVE_PART_PAUSE_MAX: Duration = Duration::from_secs(1);
 const MOVE_STRIPE_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Limits of the pause after a page of a search for chunks.
+const SEARCH_PAUSE_MIN: Duration = Duration::from_millis(20);
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Limits of the pause before work is repeated that could not be completed.
 const REPEAT_PAUSE_MIN: Duration = Duration::from_secs(5);
 const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -65,6 +68,9 @@ impl Pace {
     pub(crate) const SCRUB: Pace = Pace::new(4, Yields::Always);
     /// Searches for the owners of damaged chunks: damage that trickles in must not keep the partitions busy.
     pub(crate) const DAMAGE_SEARCH: Pace = Pace::new(10, Yields::Always);
+    /// Searches for lost chunks, and for chunks that nothing refers to.
+    pub(crate) const CHUNK_SEARCH: Pace =
+        Pace { pause_min: SEARCH_PAUSE_MIN, ..Pace::new(50, Yields::Always).at_most(SEARCH_PAUSE_MAX) };
     /// Attempts that fail again and again: long ones must not keep other work waiting.
     pub(crate) const REPEAT: Pace =
         Pace { pause_min: REPEAT_PAUSE_MIN, ..Pace::new(9, Yields::Always).at_most(REPEAT_PAUSE_MAX) };

@@ -7,7 +7,7 @@
 
 use super::store::Store;
 use crate::api::ObjectError;
-use crate::chunk::{CHUNKS_MAX, chunk_sizes};
+use crate::chunk::chunk_sizes;
 use crate::map::DiskIndex;
 use crate::message::{ChunkId, PartitionOp, Reply, Request};
 use crate::verified::{PACKS_NAME, Verified, VerifyFrom};
@@ -81,11 +81,7 @@ impl Store {
         disk: DiskIndex,
         chunks: &[ChunkId],
     ) -> Result<Vec<Option<u64>>, ObjectError> {
-        let mut sizes = Vec::with_capacity(chunks.len());
-        for some in chunks.chunks(CHUNKS_MAX) {
-            sizes.extend(chunk_sizes(&self.core, disk, some.to_vec()).await?);
-        }
-        Ok(sizes)
+        Ok(chunk_sizes(&self.core, disk, chunks.to_vec()).await?)
     }
 
     /// The names of buckets. Those that were removed are missing.

@@ -9,6 +9,7 @@
 use super::scan::read_row;
 use super::{references, verify};
 use crate::core::Core;
+use crate::core::pace::Pace;
 use crate::message::Refusal;
 use crate::rows;
 use buckets_index::WriteBatch;
@@ -21,9 +22,6 @@ use std::time::Duration;
 
 /// How often it is checked whether a partition is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a page takes this many times as long as the page, and at least `PAUSE_MIN`.
-const PAUSE_FACTOR: u32 = 49;
-const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The position of a search is stored this many times in the time between two searches, within these limits.
 const STORES: u32 = 100;
 const STORE_INTERVAL_MIN: Duration = Duration::from_secs(4);
@@ -141,7 +139,7 @@ async fn search_if_due(
         let began = core.env.now();
         let (found, following) = verify::verify_chunks(core, group, from).await?;
         (lost, search.next) = (lost + found, following);
-        let pause = (core.env.now().since(began) * PAUSE_FACTOR).max(PAUSE_MIN);
+        let pause = Pace::CHUNK_SEARCH.pause_after(core.env.now().since(began));
         let is_stored_end = search.is_stored && search.next.is_none();
         if is_stored_end || core.env.now().since(stored_at) + pause >= store_interval {
             if let Err(refusal) = store(core, group, search).await {

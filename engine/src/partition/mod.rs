@@ -25,13 +25,14 @@ mod lock;
 mod lock_change;
 mod lock_clock;
 mod lost_chunks;
-mod missing_chunks;
 mod moves;
 mod multipart;
 mod needed_chunks;
 mod next_check;
 mod packing;
+mod paged_scan;
 mod put;
+mod rebuild;
 mod recode;
 mod references;
 mod rename;
@@ -65,8 +66,8 @@ pub(crate) use lock_clock::maintain_lock_clocks;
 pub(crate) use lost_chunks::find_lost_chunks;
 pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
 pub(crate) use packing::{pack_bodies, pack_new_bodies};
+pub(crate) use paged_scan::PagedScan;
 pub(crate) use recode::recode_parts;
-pub(crate) use references::first_page;
 pub(crate) use rename::{end_renames, find_kept, forget_renames, rescan_renames};
 pub(crate) use repair::{find_repairs, repair_chunks, rescan_repairs};
 pub(crate) use replicas::digest_rows;
@@ -183,10 +184,10 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
             let is_lost = before.is_none()
                 || core.map.incoming_moves(disk).iter().any(|place| !has_source(place.moving.from));
             core.check_space_for_repair(group, is_lost)?;
-            missing_chunks::enqueue_repairs(core, group, disk, before, from).await
+            rebuild::enqueue_repairs(core, group, disk, before, from).await
         }
         PartitionOp::FindOwners { disk, objects, from } => {
-            missing_chunks::find_owners(core, group, disk, objects, from).await
+            needed_chunks::find_owners(core, group, disk, objects, from).await
         }
         PartitionOp::FindNeeded { disk, generation, objects, from } => {
             needed_chunks::find_needed(core, group, disk, generation, objects, from).await
@@ -197,7 +198,7 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         }
         PartitionOp::HasReplica { disk } => has_replica(core, group, disk).await,
         PartitionOp::RepairsPending { disk, from } => {
-            missing_chunks::are_repairs_pending(core, group, disk, from).await
+            rebuild::are_repairs_pending(core, group, disk, from).await
         }
         PartitionOp::RetainVersions { versions } => {
             let lead = core.lead(group)?;

@@ -12,7 +12,7 @@ use super::change::check_placement;
 use super::references::{self, OnDamage, Page};
 use super::scan::{parts_in, read_record, read_repair, read_row};
 use crate::api::ObjectError;
-use crate::chunk::{CHUNKS_MAX, chunk_sizes};
+use crate::chunk::chunk_sizes;
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::manifest::{GarbageRecord, Part, decode_number, encode_number};
@@ -179,13 +179,9 @@ async fn check_garbage(
         let parts = garbage.iter().flat_map(|garbage| garbage.parts.iter());
         moved.extend(parts.filter_map(&moved_chunk).map(|chunk| (object, chunk)));
     }
-    let mut left = Vec::new();
-    for some in moved.chunks(CHUNKS_MAX) {
-        let sizes = chunk_sizes(core, disk, some.iter().map(|(_, chunk)| *chunk).collect()).await?;
-        left.extend(
-            some.iter().zip(sizes).filter(|(_, size)| size.is_some()).map(|((object, _), _)| *object),
-        );
-    }
+    let sizes = chunk_sizes(core, disk, moved.iter().map(|(_, chunk)| *chunk).collect()).await?;
+    let mut left: Vec<_> =
+        moved.iter().zip(sizes).filter_map(|((object, _), size)| size.map(|_| *object)).collect();
     left.dedup();
     if left.is_empty() && has_seen_all {
         return Ok(());

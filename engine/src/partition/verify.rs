@@ -23,18 +23,15 @@ use super::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions
 use super::version::Key;
 use super::{garbage, replicas};
 use crate::api::{ObjectError, Usage};
-use crate::chunk::{CHUNKS_MAX, chunk_sizes};
+use crate::chunk::{FoundChunks, Shortage, find_chunks};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
-use crate::map::DiskIndex;
-use crate::message::{Answer, ChunkId, Refusal, Reply};
+use crate::message::{Answer, Refusal, Reply};
 use crate::rows;
 use crate::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
-use buckets_stripe::StripeLayout;
 use bytes::Bytes;
-use futures::future::join_all;
 use futures::{StreamExt, stream};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -527,107 +524,6 @@ fn damaged_record(row: &[u8]) -> Option<DamagedRecord> {
         _ => String::from_utf8_lossy(&rows::parse_version(row)?.0).escape_debug().to_string(),
     };
     Some(DamagedRecord { bucket: rows::parse_bucket(row)?, what })
-}
-
-/// The chunks of a part that were written. Bit `i` is chunk `i`.
-#[derive(Clone, Copy, Default)]
-struct FoundChunks {
-    present: u32,
-    /// Their disks have them, but they were reported as damaged.
-    damaged: u32,
-    /// Their disks do not have them, or not in the right size.
-    lacking: u32,
-    /// Their disks do not answer.
-    silent: u32,
-}
-
-impl FoundChunks {
-    fn note(&mut self, chunk: &WantedChunk, size: Option<Option<u64>>) {
-        let bits = match size {
-            Some(Some(bytes)) if bytes == chunk.bytes => &mut self.present,
-            Some(_) => &mut self.lacking,
-            None => &mut self.silent,
-        };
-        *bits |= 1 << chunk.name.number;
-    }
-
-    /// `None` if the part can be read.
-    fn shortage(&self, part: &Part) -> Option<Shortage> {
-        let [present, silent] = [self.present, self.silent].map(|bits| bits.count_ones() as u8);
-        let needed = part.placement.k;
-        (present < needed).then_some(Shortage { needed, present, silent })
-    }
-}
-
-/// The number of chunks of a part that cannot be read: how many are needed, on their disks, and on disks that do not answer.
-#[derive(Clone, Copy)]
-struct Shortage {
-    needed: u8,
-    present: u8,
-    silent: u8,
-}
-
-/// Asks the disks for the chunks of parts. Returns the result for each part, in order.
-async fn find_chunks<'a>(core: &Rc<Core>, parts: impl Iterator<Item = &'a Part>) -> Vec<FoundChunks> {
-    let mut found = Vec::new();
-    let mut wanted: BTreeMap<DiskIndex, Vec<WantedChunk>> = BTreeMap::new();
-    for (at, part) in parts.enumerate() {
-        let Placement { partition, generation, k, block_bytes, disks, missing, .. } = &part.placement;
-        let layout = StripeLayout::from_stored(*k, *block_bytes);
-        let bytes = layout.map_or(0, |layout| layout.chunk_bytes(part.size));
-        let mut chunks = FoundChunks::default();
-        for (number, place) in (0u8..).zip(disks).filter(|(number, _)| missing >> number & 1 == 0) {
-            let name = ChunkId { object: part.object, number };
-            match core.map.disk_with(*partition, *place, *generation) {
-                Some(disk) => {
-                    let other = core.map.other_holder(*partition, *place, disk);
-                    wanted.entry(disk).or_default().push(WantedChunk { at, name, bytes, other });
-                }
-                None => chunks.silent |= 1 << number,
-            }
-        }
-        found.push(chunks);
-    }
-    let mut elsewhere: BTreeMap<DiskIndex, Vec<WantedChunk>> = BTreeMap::new();
-    for (chunk, size) in ask_disks(core, &wanted).await {
-        match chunk.other {
-            // While a place moves, a repair writes its chunk to the new disk.
-            Some(other) if size != Some(Some(chunk.bytes)) => elsewhere.entry(other).or_default().push(chunk),
-            _ => found[chunk.at].note(&chunk, size),
-        }
-    }
-    for (chunk, size) in ask_disks(core, &elsewhere).await {
-        found[chunk.at].note(&chunk, size);
-    }
-    found
-}
-
-#[derive(Clone, Copy)]
-struct WantedChunk {
-    /// The number of its part in the list.
-    at: usize,
-    name: ChunkId,
-    bytes: u64,
-    /// The other disk that may have it.
-    other: Option<DiskIndex>,
-}
-
-/// The sizes of chunks on their disks: `None` if the disk does not answer, `Some(None)` if it does not have the chunk.
-async fn ask_disks(
-    core: &Rc<Core>,
-    wanted: &BTreeMap<DiskIndex, Vec<WantedChunk>>,
-) -> Vec<(WantedChunk, Option<Option<u64>>)> {
-    let requests =
-        wanted.iter().flat_map(|(disk, chunks)| chunks.chunks(CHUNKS_MAX).map(|some| (*disk, some)));
-    let replies = requests.map(async |(disk, chunks)| {
-        (chunks, chunk_sizes(core, disk, chunks.iter().map(|chunk| chunk.name).collect()).await)
-    });
-    let mut sizes = Vec::new();
-    for (chunks, reply) in join_all(replies.collect::<Vec<_>>()).await {
-        let size = |number: usize| reply.as_ref().ok().map(|sizes| sizes[number]);
-        sizes.extend(chunks.iter().enumerate().map(|(number, chunk)| (*chunk, size(number))));
-    }
-    sizes
 }
 
 /// The chunks of a part whose disks were lost and replaced, and which may not be rebuilt yet.

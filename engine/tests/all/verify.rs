@@ -151,9 +151,18 @@ pub(crate) fn change<T: 'static>(
     disk: u8,
     work: impl AsyncFnOnce(&Disk) -> T + 'static,
 ) -> T {
+    change_at(node, path(disk), work)
+}
+
+/// The same for the disk at a path.
+pub(crate) fn change_at<T: 'static>(
+    node: &SimNode,
+    path: String,
+    work: impl AsyncFnOnce(&Disk) -> T + 'static,
+) -> T {
     node.run(0, |env| async move {
         let options = DiskOptions::small(IndexOptions::new(BlockCache::new(1 << 20)));
-        let disk = Disk::open(&env, path(disk).as_ref(), options).await.unwrap();
+        let disk = Disk::open(&env, path.as_ref(), options).await.unwrap();
         let result = work(&disk).await;
         disk.close().await.unwrap();
         result
@@ -161,7 +170,7 @@ pub(crate) fn change<T: 'static>(
 }
 
 /// Writes a chunk that does not belong on this disk.
-async fn add_chunk(disk: &Disk, chunk: ChunkId) {
+pub(crate) async fn add_chunk(disk: &Disk, chunk: ChunkId) {
     let owner = ChunkOwner {
         bucket: BucketId::from_bytes([1; 16]),
         key: "key".into(),
@@ -232,19 +241,26 @@ pub(crate) fn damage_records(
 ) {
     for disk in 0..layout.disks() {
         let is_damaged = is_damaged.clone();
-        change(node, disk, async move |disk| {
-            for partition in 0..layout.partitions {
-                let Some(replica) = disk.existing_replica(GroupId::partition(partition)) else { continue };
-                let (index, mut is_damaged) = (replica.index(), is_damaged.clone());
-                let position = index.applied();
-                let mut all = index.scan(Bound::Unbounded, Bound::Unbounded);
-                let mut changed = index.load();
-                while let Some((row, value)) = all.next().await.unwrap() {
-                    changed.push(&row, if is_damaged(&row) { b"damaged" } else { &value }).await.unwrap();
-                }
-                changed.finish(position).await.unwrap();
-            }
-        });
+        change(node, disk, async move |disk| damage_records_on(disk, layout.partitions, is_damaged).await);
+    }
+}
+
+/// The same for the replicas on one disk.
+pub(crate) async fn damage_records_on(
+    disk: &Disk,
+    partitions: u16,
+    is_damaged: impl FnMut(&[u8]) -> bool + Clone,
+) {
+    for partition in 0..partitions {
+        let Some(replica) = disk.existing_replica(GroupId::partition(partition)) else { continue };
+        let (index, mut is_damaged) = (replica.index(), is_damaged.clone());
+        let position = index.applied();
+        let mut all = index.scan(Bound::Unbounded, Bound::Unbounded);
+        let mut changed = index.load();
+        while let Some((row, value)) = all.next().await.unwrap() {
+            changed.push(&row, if is_damaged(&row) { b"damaged" } else { &value }).await.unwrap();
+        }
+        changed.finish(position).await.unwrap();
     }
 }
 

@@ -1,6 +1,6 @@
 //! A place of a partition moves between disks, while parts are written, repaired and removed, and nodes learn of the move late.
 //!
-//! This models the protocol of `partition/moves.rs`, `partition/missing_chunks.rs` and `rebuild.rs`. Each step is atomic. Any
+//! This models the protocol of `partition/moves.rs`, `partition/rebuild.rs` and `disk_rebuild.rs`. Each step is atomic. Any
 //! node may lead the partition at any time: a deposed leader makes no decisions, but its earlier requests to disks may
 //! still arrive.
 

@@ -21,6 +21,7 @@ mod slow;
 mod status;
 mod suspended;
 mod throttle;
+mod unreferenced_chunks;
 mod upgrade;
 mod usage;
 mod versions;

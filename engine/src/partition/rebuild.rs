@@ -1,18 +1,19 @@
 //! Finds the chunks that a disk lacks and queues them for repair: if the disk is new, has taken over a place, or had a
-//! damaged chunk table. Also finds the owners of damaged chunks.
+//! damaged chunk table. This is the leader's side of [`crate::disk_rebuild`].
 //!
 //! What must hold: every part with a chunk that belongs on the disk gets a repair row, whatever moves meanwhile; later
 //! writes go to the disk itself.
 
 use super::change::repair_work;
 use super::moves;
-use super::references::{self, OnDamage, Page};
+use super::needed_chunks::{self, chunk_kept_on, chunk_on};
+use super::references;
 use super::repair::added_bytes;
 use super::scan::{is_damage, read_page, read_repair};
-use crate::chunk::{CHUNKS_MAX, chunk_sizes};
+use crate::chunk::lacked_by;
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
-use crate::manifest::{ChunkOwner, Part, Placement, RepairRecord};
+use crate::manifest::{ChunkOwner, Part, RepairRecord};
 use crate::map::DiskIndex;
 use crate::message::{Answer, ChunkId, Refusal, Reply};
 use crate::rows;
@@ -47,20 +48,11 @@ pub(super) async fn enqueue_repairs(
         part.placement.generation < before && moving.is_some_and(|moving| moving.since == before)
     };
     let chunk_of = |part: &Part| match before {
-        Some(_) => chunk_on(core, part, disk),
+        Some(before) => chunk_on(core, part, disk).filter(|chunk| is_incoming(part, *chunk, before)),
         None => chunk_kept_on(core, part, disk),
     };
-    let is_wanted = |part: &Part| {
-        chunk_of(part).is_some_and(|chunk| before.is_none_or(|before| is_incoming(part, chunk, before)))
-    };
-    let Page { parts, next, .. } =
-        references::page(core, &lead, group, from, is_wanted, OnDamage::Skip).await?;
-    let mut found = BTreeMap::new();
-    for (owner, part) in parts {
-        if let Some(chunk) = chunk_of(&part) {
-            found.insert(part.object, (owner, part, chunk));
-        }
-    }
+    let (chunks, next) = needed_chunks::page(core, &lead, group, from, chunk_of).await?;
+    let found = chunks.into_iter().map(|(owner, part, chunk)| (part.object, (owner, part, chunk))).collect();
     let lost = find_lost(core, &found).await;
     add_repair_rows(core, &lead, group, found, &lost).await?;
     Ok(Reply::NextPage(next))
@@ -92,11 +84,11 @@ async fn find_lost(
     for ((source, disk, only_moves), chunks) in of_sources {
         let on_neither = async {
             let lacked = match source {
-                Some(source) => lacked_by(core, source, chunks.clone()).await?,
+                Some(source) => lacked_by(core, source, &chunks).await?,
                 None => chunks.clone(),
             };
             // The place may go back to a disk that has most of them.
-            lacked_by(core, disk, lacked).await
+            lacked_by(core, disk, &lacked).await
         };
         let answer = core.env.timeout(SOURCE_TIMEOUT, on_neither).await;
         // A disk that is slow has to be evacuated all the same.
@@ -108,51 +100,6 @@ async fn find_lost(
         lost.extend(on_neither.into_iter().map(|chunk| chunk.object));
     }
     lost
-}
-
-/// Those that the disk does not have.
-async fn lacked_by(core: &Rc<Core>, disk: DiskIndex, chunks: Vec<ChunkId>) -> Result<Vec<ChunkId>, Refusal> {
-    let mut lacked = Vec::new();
-    for some in chunks.chunks(CHUNKS_MAX) {
-        let sizes = chunk_sizes(core, disk, some.to_vec()).await?;
-        lacked.extend(some.iter().zip(sizes).filter(|(_, size)| size.is_none()).map(|(chunk, _)| *chunk));
-    }
-    Ok(lacked)
-}
-
-/// The chunks that a disk has of these ranges of objects, also if they wait to be moved away, with their owners, for one page of records. The ranges
-/// are in order.
-pub(super) async fn find_owners(
-    core: &Rc<Core>,
-    group: GroupId,
-    disk: DiskIndex,
-    mut objects: Vec<(ObjectId, ObjectId)>,
-    from: Bytes,
-) -> Answer {
-    let lead = core.lead(group)?;
-    // Ranges may overlap: each gets the last end of those before it.
-    let mut end = ObjectId::from_bytes([0; 16]);
-    for (_, last) in &mut objects {
-        end = end.max(*last);
-        *last = end;
-    }
-    let is_wanted = |part: &Part| {
-        let before = objects.partition_point(|(first, _)| *first <= part.object);
-        before > 0 && part.object <= objects[before - 1].1
-    };
-    let Page { parts, next, .. } =
-        references::page(core, &lead, group, from, is_wanted, OnDamage::Skip).await?;
-    core.confirm_leader(group, lead.term).await?;
-    let mut owners: Vec<(ChunkOwner, Vec<ChunkId>)> = Vec::new();
-    for (owner, part) in parts {
-        let Some(number) = chunk_kept_on(core, &part, disk) else { continue };
-        let chunk = ChunkId { object: part.object, number };
-        match owners.last_mut() {
-            Some((last, chunks)) if *last == owner => chunks.push(chunk),
-            _ => owners.push((owner, vec![chunk])),
-        }
-    }
-    Ok(Reply::Owners { owners, next })
 }
 
 /// Whether chunks that the disk lacks are still queued for repair, or the members of the group are still changing. If there
@@ -192,21 +139,6 @@ pub(super) async fn are_repairs_pending(
     // After this, no other leader can have added rows that are not visible here.
     core.confirm_leader(group, lead.term).await?;
     Ok(Reply::NextPage(next))
-}
-
-/// The part's chunk that belongs on the disk.
-pub(super) fn chunk_on(core: &Core, part: &Part, disk: DiskIndex) -> Option<u8> {
-    let is_there = |place: &u8| core.map.disk_at(part.placement.partition, *place) == Some(disk);
-    let chunk = part.placement.disks.iter().position(is_there).filter(|_| part.size > 0)?;
-    u8::try_from(chunk).ok()
-}
-
-/// The same, or the chunk that the disk keeps until another disk has it.
-fn chunk_kept_on(core: &Core, part: &Part, disk: DiskIndex) -> Option<u8> {
-    let Placement { partition, generation, disks, .. } = &part.placement;
-    let may_have = |place: &u8| core.map.may_have(disk, *partition, *place, *generation);
-    let chunk = disks.iter().position(may_have).filter(|_| part.size > 0)?;
-    u8::try_from(chunk).ok()
 }
 
 /// Adds repair rows, each for one chunk of a part.

@@ -1,0 +1,36 @@
+//! Workers that belong to an open disk.
+//!
+//! What must hold: such a worker ends soon after its disk is closed. Until then it refers to the disk, which cannot be unmounted.
+
+use super::{Core, Next};
+use crate::map::DiskIndex;
+use buckets_disk::Disk;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How often a worker that pauses checks whether its disk is still open.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Core {
+    /// Starts a worker that ends when `disk` is closed. Each step returns the pause before the next one, or `None` if it is the last.
+    pub(crate) fn work_on_disk(
+        self: &Rc<Self>,
+        name: &'static str,
+        index: DiskIndex,
+        disk: Disk,
+        mut step: impl AsyncFnMut(&Rc<Core>, &Disk) -> Option<Duration> + 'static,
+    ) {
+        self.start_worker(name, Next::at_once(), async move |core| {
+            if !core.is_open(index, &disk) {
+                return Next::End;
+            }
+            let Some(pause) = step(core, &disk).await else { return Next::End };
+            let (core, disk, until) = (core.clone(), disk.clone(), core.env.now().after(pause));
+            Next::When(Box::pin(async move {
+                while core.is_open(index, &disk) && core.env.now() < until {
+                    core.env.sleep(until.since(core.env.now()).min(CHECK_INTERVAL)).await;
+                }
+            }))
+        });
+    }
+}

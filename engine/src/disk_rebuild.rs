@@ -14,6 +14,7 @@ use crate::core::pace::Class;
 use crate::map::{DiskIndex, DiskState, PlaceMove};
 use crate::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
 use crate::partition::{self, PagedScan};
+use crate::times;
 use buckets_disk::Disk;
 use buckets_env::Instant;
 use buckets_meta::Stage;
@@ -23,16 +24,6 @@ use buckets_ring::topology::MovePhase;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
-
-/// Pause before a retry, and between two checks.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause between two checks whether the replicas of a new disk are ready.
-const FOUNDING_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a disk keeps chunks that have moved: other nodes learn of the move within a second, and read from here until then.
-const DROP_DELAY: Duration = Duration::from_secs(5);
-
-/// A disk that is being drained is not waited for if it is out of service so long after it has first failed.
-const UNAVAILABLE_MAX: Duration = Duration::from_secs(600);
 
 /// How far the chunks that a place lacks are queued for repair.
 struct Queued {
@@ -66,7 +57,7 @@ pub(crate) fn maintain(core: &Rc<Core>, index: DiskIndex, disk: Disk, damaged: O
         match &mut phase {
             Phase::Starting(damaged) => {
                 phase = Phase::first(core, index, disk, damaged.take());
-                return Some(FOUNDING_CHECK_INTERVAL);
+                return Some(times::POLL_DISK_START);
             }
             Phase::Restoring(restore) => {
                 if restore.advance(core, index, disk).await.is_some() {
@@ -85,7 +76,7 @@ pub(crate) fn maintain(core: &Rc<Core>, index: DiskIndex, disk: Disk, damaged: O
                 end_unavailable_moves(core, index, &mut unavailable).await;
             }
         }
-        Some(CHECK_INTERVAL)
+        Some(times::POLL)
     });
 }
 
@@ -238,7 +229,7 @@ async fn drop_moved(core: &Rc<Core>, index: DiskIndex, outgoing: &mut BTreeMap<(
         let first =
             || Dropped { known_since: core.env.now(), scan: PagedScan::of_records(group, Class::Repair) };
         let Dropped { known_since, scan } = outgoing.entry(place.name()).or_insert_with(first);
-        if core.env.now().since(*known_since) < DROP_DELAY {
+        if core.env.now().since(*known_since) < times::MOVED_CHUNKS_KEPT {
             continue;
         }
         let request = |from| PartitionOp::DropMovedChunks { disk: index, place: place.place, before, from };
@@ -266,7 +257,9 @@ async fn end_unavailable_moves(
         let Some(from) = place.moving.from.filter(|from| core.map.is_draining_unavailable(*from)) else {
             continue;
         };
-        if core.env.now().since(*unavailable.entry(from).or_insert(core.env.now())) >= UNAVAILABLE_MAX {
+        if core.env.now().since(*unavailable.entry(from).or_insert(core.env.now()))
+            >= times::DRAINED_DISK_UNAVAILABLE_MAX
+        {
             over.push(ended(&place));
         }
     }

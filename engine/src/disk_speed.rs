@@ -9,6 +9,7 @@ use crate::map::DiskIndex;
 use crate::message::{Refusal, Reply, Request};
 use crate::object::store::Store;
 use crate::report::DiskSpeed;
+use crate::times;
 use buckets_env::{ALIGNMENT, AlignedBuf, AlignedBytes, Env, OpenMode, WriteMode};
 use futures::future::{join_all, try_join_all};
 use std::cell::Cell;
@@ -21,13 +22,10 @@ use std::time::Duration;
 const BLOCK_BYTES: usize = 1 << 20;
 /// Reads or writes at the same time.
 const DEPTH: u64 = 8;
-/// How long a disk writes, and how long it reads.
-const TIME_MAX: Duration = Duration::from_secs(1);
 /// Most bytes that are written.
 const BYTES_MAX: u64 = 4 << 30;
 /// Flushed writes one after the other, at most this many and this long.
 const FLUSHES_MAX: u32 = 64;
-const FLUSHES_TIME_MAX: Duration = Duration::from_millis(300);
 const FILE_NAME: &str = ".speedtest";
 /// At most this part of the free space is used.
 const FREE_PART: u64 = 16;
@@ -98,7 +96,8 @@ async fn measure_in(env: &Env, directory: &Path, bytes: u64) -> io::Result<DiskS
 
     let start = env.now();
     let mut flushes = 0;
-    while flushes == 0 || flushes < FLUSHES_MAX && env.now().since(start) < FLUSHES_TIME_MAX {
+    while flushes == 0 || flushes < FLUSHES_MAX && env.now().since(start) < times::DISK_TEST_FLUSHES_TIME_MAX
+    {
         file.write_at(0, block.slice(0..ALIGNMENT), WriteMode::Flushed).await?;
         flushes += 1;
     }
@@ -113,7 +112,7 @@ async fn in_parallel<F: Future<Output = io::Result<()>>>(
 ) -> io::Result<u64> {
     let (start, next) = (env.now(), Cell::new(0));
     let lane = || async {
-        while next.get() < bytes && env.now().since(start) < TIME_MAX {
+        while next.get() < bytes && env.now().since(start) < times::DISK_TEST_TIME_MAX {
             let at = next.replace(next.get() + BLOCK_BYTES as u64);
             work(at).await?;
         }

@@ -6,8 +6,8 @@
 //! - No disk is opened while an earlier attempt is under way: its writes may still take effect.
 //! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again.
 
+use crate::core::Core;
 use crate::core::workers::Next;
-use crate::core::{Core, UNREADABLE_FOR};
 use crate::disk_rebuild;
 use crate::disk_replacement;
 use crate::map::{DiskIndex, DiskState};
@@ -17,6 +17,7 @@ use crate::pending_chunks;
 use crate::replica_placement::{self, NoReplica};
 use crate::report::Fullness;
 use crate::scrub;
+use crate::times;
 use buckets_disk::{Disk, DiskError, DiskOpenError, DiskOptions};
 use buckets_env::Env;
 use buckets_index::{IndexOptions, WriteBatch};
@@ -32,24 +33,10 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How often a core checks its disks.
-const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// If a disk has not answered for this long, the leaders on it find out whether other voters are faster.
-const LATE_AFTER: Duration = Duration::from_secs(1);
-/// A disk that has not answered for this long is out of service.
-const HANGING_AFTER: Duration = Duration::from_secs(60);
-/// The start and the end of a core do not wait for a disk that has not answered for this long.
-const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 /// How full a disk is gets checked every n-th time.
 const SPACE_CHECK_PERIOD: u64 = 10;
 /// An absent disk is looked for every n-th time.
 const ABSENT_CHECK_PERIOD: u64 = 4;
-/// How long a disk stays fenced after a failed write or flush before it is opened again; doubled after each failure.
-const REOPEN_FIRST: Duration = Duration::from_secs(5);
-/// The maximum of this pause.
-const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// A disk that has worked for so long is opened again without a longer pause than the first time.
-const WORKS_AFTER: Duration = Duration::from_secs(600);
 
 /// When a disk is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,13 +67,13 @@ pub(crate) fn watch_disks(core: &Rc<Core>, mut hanging: HangingDisks) {
                 watch_disk(&inside, index);
             });
         }
-        Next::After(DISK_CHECK_INTERVAL)
+        Next::After(times::DISK_CHECK_INTERVAL)
     });
 }
 
 /// Takes a disk out of service when it fails or disappears, and opens it when it is found again.
 fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
-    let (mut reopen_at, mut reopen_pause) = (core.env.now(), REOPEN_FIRST);
+    let (mut reopen_at, mut reopen_pause) = (core.env.now(), times::REOPEN_FIRST);
     let mut opened_at = core.env.now();
     let mut fullness = Fullness::default();
     // Since when the disk is there and cannot be opened.
@@ -95,10 +82,10 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
     // Since when the disk is an old copy that can be formatted.
     let mut dispensable_since = None;
     let mut checks = 0u64;
-    core.work_every("disks", DISK_CHECK_INTERVAL, async move |core| {
+    core.work_every("disks", times::DISK_CHECK_INTERVAL, async move |core| {
         let mapped = core.map.disk(index);
         checks += 1;
-        let gives_up = fails_since.is_some_and(|since| core.env.now().since(since) >= UNREADABLE_FOR);
+        let gives_up = fails_since.is_some_and(|since| core.env.now().since(since) >= times::UNREADABLE_FOR);
         let again = Opening::Again { gives_up, was_fenced };
         if mapped.is_removed() {
             return;
@@ -119,19 +106,19 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
                     let _ = disk.close().await;
                 } else if let Err(DiskError::Fenced { reason }) = disk.check_writable() {
                     core.retire(index, DiskState::Fenced, &reason);
-                    if core.env.now().since(opened_at) >= WORKS_AFTER {
-                        reopen_pause = REOPEN_FIRST;
+                    if core.env.now().since(opened_at) >= times::DISK_WORKS_AFTER {
+                        reopen_pause = times::REOPEN_FIRST;
                     }
                     reopen_at = core.env.now().after(reopen_pause);
-                    reopen_pause = (reopen_pause * 2).min(REOPEN_PAUSE_MAX);
+                    reopen_pause = (reopen_pause * 2).min(times::REOPEN_PAUSE_MAX);
                     let _ = disk.close().await;
                 } else if dispensable_since
-                    .is_some_and(|since| core.env.now().since(since) >= old_copy::FORMAT_AFTER)
+                    .is_some_and(|since| core.env.now().since(since) >= times::OLD_COPY_FORMAT_AFTER)
                 {
                     dispensable_since = None;
                     old_copy::format_as_replacement(core, index, &disk).await;
                 } else if mapped.state() != DiskState::ReadOnly
-                    && let Some(error) = disk.chunk_table_failure(UNREADABLE_FOR)
+                    && let Some(error) = disk.chunk_table_failure(times::UNREADABLE_FOR)
                 {
                     core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
                 } else if checks.is_multiple_of(SPACE_CHECK_PERIOD) {
@@ -155,7 +142,7 @@ fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
                 reopen_at = opened_at.after(reopen_pause);
                 open_disk(core, index, again).await;
                 if mapped.state() == DiskState::Fenced {
-                    reopen_pause = (reopen_pause * 2).min(REOPEN_PAUSE_MAX);
+                    reopen_pause = (reopen_pause * 2).min(times::REOPEN_PAUSE_MAX);
                 }
             }
             _ => {}
@@ -202,7 +189,7 @@ pub(crate) async fn open_unless_it_hangs(
     if let Either::Left(_) = select(&mut open, pin!(until_it_hangs(&core.env, &mapped.path))).await {
         return None;
     }
-    let reason = not_responding(UNRESPONSIVE_AFTER);
+    let reason = not_responding(times::DISK_UNRESPONSIVE_AFTER);
     tracing::error!(disk = %mapped.path.display(), reason, "cannot open a disk yet");
     mapped.set_state(DiskState::Absent, &reason);
     let path = mapped.path.clone();
@@ -296,15 +283,15 @@ pub(crate) async fn close_unless_it_hangs(env: &Env, disk: &Disk) -> Result<(), 
     let hangs = pin!(until_it_hangs(env, disk.path()));
     match select(pin!(disk.close()), hangs).await {
         Either::Left((closed, _)) => closed.map_err(|error| error.to_string()),
-        Either::Right(_) => Err(not_responding(UNRESPONSIVE_AFTER)),
+        Either::Right(_) => Err(not_responding(times::DISK_UNRESPONSIVE_AFTER)),
     }
 }
 
 /// Ends once a disk does not respond. What it has to do may take long, such as a recovery.
 async fn until_it_hangs(env: &Env, disk: &Path) {
     loop {
-        env.sleep(DISK_CHECK_INTERVAL).await;
-        if env.timeout(UNRESPONSIVE_AFTER, Disk::identify(env, disk)).await.is_none() {
+        env.sleep(times::DISK_CHECK_INTERVAL).await;
+        if env.timeout(times::DISK_UNRESPONSIVE_AFTER, Disk::identify(env, disk)).await.is_none() {
             return;
         }
     }
@@ -317,14 +304,14 @@ fn not_responding(time: Duration) -> String {
 /// Why an open disk is not there any more; `None` if it is.
 async fn why_gone(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Option<String> {
     let mut check = pin!(disk.check_identity());
-    let mut found = core.env.timeout(LATE_AFTER, check.as_mut()).await;
+    let mut found = core.env.timeout(times::DISK_LATE_AFTER, check.as_mut()).await;
     if found.is_none() {
         compare_with_voters(core, index);
-        found = core.env.timeout(HANGING_AFTER - LATE_AFTER, check).await;
+        found = core.env.timeout(times::DISK_HANGING_AFTER - times::DISK_LATE_AFTER, check).await;
     }
     match found {
         Some(found) => wrong_disk(found.as_deref(), core.map.disk(index).uuid),
-        None => Some(not_responding(HANGING_AFTER)),
+        None => Some(not_responding(times::DISK_HANGING_AFTER)),
     }
 }
 

@@ -6,16 +6,14 @@ use crate::core::Core;
 use crate::disk_use::{plan_with_sizes, usable_disks};
 use crate::map::{DiskIndex, spares_clients};
 use crate::message::Refusal;
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::{MovePhase, TopologyJson};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// How long no move has to end before a partition is diverted. Repairs try a full disk again in less than this.
-const BLOCKED_FOR: Duration = Duration::from_secs(45);
 /// No chunk is larger: a part has 5 GiB at most, and encryption adds a little.
 const CHUNK_BYTES_MAX: u64 = 6 << 30;
 
@@ -38,10 +36,10 @@ impl Diverter {
             Some((generation, due)) if generation == topology.generation => due,
             // A partition has returned, and must not begin the same move again.
             _ if blocking.is_empty() => now,
-            _ => now.after(BLOCKED_FOR),
+            _ => now.after(times::DIVERT_AFTER),
         };
         let is_due = due <= now;
-        self.due = Some((topology.generation, if is_due { now.after(BLOCKED_FOR) } else { due }));
+        self.due = Some((topology.generation, if is_due { now.after(times::DIVERT_AFTER) } else { due }));
         if !is_due {
             return false;
         }

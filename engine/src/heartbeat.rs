@@ -13,7 +13,8 @@ use crate::exchange::CoreMessage;
 use crate::map::{CoreId, DiskState, NodeIndex, NodeState};
 use crate::message::{Answer, DiskHeartbeat, Heartbeat, Reply, Request};
 use crate::peers::NetworkSetup;
-use crate::round_trips::{REPORT_MIN, RoundTrips};
+use crate::round_trips::RoundTrips;
+use crate::times;
 use crate::wire::{self, Notice};
 use buckets_env::Instant;
 use buckets_peer::{Message, PeerServer, Remote, RequestError, Service};
@@ -24,19 +25,9 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-/// The interval between two heartbeats to a node, in small deployments.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum number of heartbeats that a node sends per second, so that their cost does not grow with the deployment.
 /// With 100 nodes, each gets one every 1.5 s.
 const HEARTBEATS_PER_SECOND_MAX: u32 = 64;
-/// The interval is never longer than this: with more than 128 nodes, each sends more heartbeats again.
-const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(2);
-/// Timeout of a heartbeat.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1000);
-/// A node is unreachable if connecting to it has failed for this long.
-const UNREACHABLE_AFTER: Duration = Duration::from_millis(300);
-/// A node is unreachable if it accepts connections but has not replied for this long.
-const SILENT_AFTER: Duration = Duration::from_millis(1700);
 
 /// Starts the server for other nodes, and the heartbeats to them.
 pub(crate) fn start(core: &Rc<Core>, setup: NetworkSetup) -> io::Result<Option<PeerServer>> {
@@ -143,7 +134,7 @@ async fn send_all_heartbeats(core: Rc<Core>) {
         // Without removed nodes, which may return.
         watched = others;
         while core.map.generation() == generation {
-            core.env.sleep(HEARTBEAT_INTERVAL).await;
+            core.env.sleep(times::HEARTBEAT_INTERVAL).await;
         }
     }
 }
@@ -160,7 +151,7 @@ async fn send_heartbeats(core: Rc<Core>, node: NodeIndex) {
         }
         let sent = core.env.now();
         mapped.expect_answer(sent);
-        let answer = core.nodes.try_ask(to, &Request::Heartbeat, HEARTBEAT_TIMEOUT).await;
+        let answer = core.nodes.try_ask(to, &Request::Heartbeat, times::HEARTBEAT_TIMEOUT).await;
         let now = core.env.now();
         match answer {
             Ok(Ok(Reply::Heartbeat(heartbeat))) => {
@@ -177,8 +168,8 @@ async fn send_heartbeats(core: Rc<Core>, node: NodeIndex) {
             Err(RequestError::Declined) => mapped.set_answered(),
             other => {
                 let limit = match other {
-                    Err(RequestError::Unreachable) => UNREACHABLE_AFTER,
-                    _ => SILENT_AFTER,
+                    Err(RequestError::Unreachable) => times::UNREACHABLE_AFTER,
+                    _ => times::SILENT_AFTER,
                 };
                 if mapped.silent_for(now) >= limit {
                     mark_unreachable(&core, node);
@@ -194,9 +185,9 @@ async fn send_heartbeats(core: Rc<Core>, node: NodeIndex) {
 /// Tells a node that it is slow. It cannot measure that: when it gets to run, the replies are there.
 async fn report_slow_node(core: &Core, node: NodeIndex) {
     let measured = core.nodes.round_trips.borrow().measured(node);
-    let Some(took) = measured.filter(|took| *took > REPORT_MIN) else { return };
+    let Some(took) = measured.filter(|took| *took > times::ROUND_TRIP_REPORTED_MIN) else { return };
     let query = Request::ReportSlowNode { by: core.map.own, took };
-    if let Err(refusal) = core.nodes.ask(CoreId { node, core: 0 }, &query, HEARTBEAT_TIMEOUT).await {
+    if let Err(refusal) = core.nodes.ask(CoreId { node, core: 0 }, &query, times::HEARTBEAT_TIMEOUT).await {
         // An older version declines this request.
         tracing::debug!(node = core.map.node(node).name, %refusal, "cannot inform a node that it is slow");
     }
@@ -206,7 +197,7 @@ async fn report_slow_node(core: &Core, node: NodeIndex) {
 /// fixed interval, heartbeats could synchronize with other periodic work, and always meet a slow node in a good moment.
 fn heartbeat_pause(turn: u32, nodes: usize) -> Duration {
     let interval = Duration::from_secs(nodes as u64) / HEARTBEATS_PER_SECOND_MAX;
-    let interval = interval.clamp(HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL_MAX);
+    let interval = interval.clamp(times::HEARTBEAT_INTERVAL, times::HEARTBEAT_INTERVAL_MAX);
     // Multiples of the golden ratio.
     let part = turn.wrapping_mul(0x9e37_79b9) >> 22;
     interval * 2 / 3 + interval * part / (1024 * 3 / 2)
@@ -266,7 +257,7 @@ async fn catch_up_with(core: &Rc<Core>, node: NodeIndex, version: Option<u64>) {
         return;
     }
     let ask = async |query| {
-        core.nodes.ask(CoreId { node, core: 0 }, &Request::GetRoot(query), HEARTBEAT_TIMEOUT).await
+        core.nodes.ask(CoreId { node, core: 0 }, &Request::GetRoot(query), times::HEARTBEAT_TIMEOUT).await
     };
     core.attempted(
         "fetch changes of buckets and users",

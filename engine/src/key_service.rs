@@ -4,6 +4,7 @@
 //! the service for it again after some minutes, so that objects cannot be read much longer than the service allows.
 
 use crate::encryption::DeploymentKey;
+use crate::times;
 use buckets_env::{Env, Instant};
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -13,9 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a core uses a key before it asks again.
-pub const KEPT: Duration = Duration::from_secs(300);
-/// How long the service has to answer.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub const KEPT: Duration = times::SERVICE_KEY_KEPT;
 
 /// Why the service gives no key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,12 +58,14 @@ impl ServiceKeys {
     /// A key that was asked for lately.
     pub(crate) fn known(&self, env: &Env, name: &str) -> Option<DeploymentKey> {
         let mut known = self.known.borrow_mut();
-        known.retain(|_, (asked, _)| env.now().since(*asked) < KEPT);
+        known.retain(|_, (asked, _)| env.now().since(*asked) < times::SERVICE_KEY_KEPT);
         known.get(name).map(|(_, key)| *key)
     }
 
     pub(crate) async fn create(&self, env: &Env, name: &str) -> Result<Bytes, KeyServiceError> {
-        answered(env.called_back(TIMEOUT, |answer| self.service.create(name, answer)).await)
+        answered(
+            env.called_back(times::KEY_SERVICE_TIMEOUT, |answer| self.service.create(name, answer)).await,
+        )
     }
 
     pub(crate) async fn open(
@@ -73,7 +74,9 @@ impl ServiceKeys {
         name: &str,
         sealed: Bytes,
     ) -> Result<DeploymentKey, KeyServiceError> {
-        let opened = env.called_back(TIMEOUT, |answer| self.service.open(name, sealed, answer)).await;
+        let opened = env
+            .called_back(times::KEY_SERVICE_TIMEOUT, |answer| self.service.open(name, sealed, answer))
+            .await;
         let key = DeploymentKey::of_service(answered(opened)?);
         self.known.borrow_mut().insert(name.to_owned(), (env.now(), key));
         Ok(key)

@@ -6,28 +6,18 @@
 //! `buckets_meta::flush_lag` answers another question: whether a Raft group would commit its log earlier without one voter's disk.
 
 use crate::map::DiskIndex;
+use crate::times;
 use buckets_env::Instant;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// An average is reported for this long after it last changed.
-pub(crate) const REPORTED_FOR: Duration = Duration::from_secs(300);
-
-/// A disk is slow if its reads take longer than this on average: it is then read last.
-const SLOW_READ: Duration = Duration::from_millis(10);
 /// And more than this many times as long as those of the fastest disk.
 const SLOW_READ_RATIO: u32 = 4;
-/// A slow disk without a read for this long is tried again.
-const SLOW_READ_RETRY_AFTER: Duration = Duration::from_secs(2);
-/// A disk is slow if its writes take longer than this on average: it then gets no new chunks.
-const SLOW_WRITE: Duration = Duration::from_millis(20);
 /// And more than this many times as long as those of the fastest disk. More than for reads, because objects with fewer data chunks take more
 /// space for good.
 const SLOW_WRITE_RATIO: u32 = 10;
-/// A slow disk without a write for this long is tried again. Only the writes that try it may wait for it.
-const SLOW_WRITE_RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// The latencies of all disks that a core uses.
 pub(crate) struct DiskLatencies {
@@ -39,8 +29,8 @@ pub(crate) struct DiskLatencies {
 impl DiskLatencies {
     pub(crate) fn new() -> DiskLatencies {
         DiskLatencies {
-            reads: Latencies::new(SLOW_READ, SLOW_READ_RATIO, SLOW_READ_RETRY_AFTER),
-            writes: Latencies::new(SLOW_WRITE, SLOW_WRITE_RATIO, SLOW_WRITE_RETRY_AFTER),
+            reads: Latencies::new(times::SLOW_READ, SLOW_READ_RATIO, times::SLOW_READ_RETRY_AFTER),
+            writes: Latencies::new(times::SLOW_WRITE, SLOW_WRITE_RATIO, times::SLOW_WRITE_RETRY_AFTER),
         }
     }
 }
@@ -104,7 +94,7 @@ impl Latencies {
     pub(crate) fn averages(&self, now: Instant) -> Vec<(DiskIndex, Duration)> {
         let disks = self.disks.borrow();
         let known = disks.iter().filter_map(|(disk, of_disk)| Some((*disk, of_disk.average?)));
-        let recent = known.filter(|(_, (_, at))| now.since(*at) < REPORTED_FOR);
+        let recent = known.filter(|(_, (_, at))| now.since(*at) < times::LATENCY_REPORTED_FOR);
         recent.map(|(disk, (average, _))| (disk, average)).collect()
     }
 

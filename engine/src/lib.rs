@@ -67,6 +67,7 @@ mod secrets;
 mod serve;
 pub mod sizing;
 pub mod slow_commits;
+mod times;
 pub mod timings;
 mod unreferenced_chunks;
 mod usage_history;

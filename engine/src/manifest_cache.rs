@@ -13,6 +13,7 @@
 
 use crate::api::EncryptionScheme;
 use crate::manifest::{Body, ChunkOwner, Manifest, Part, SealedKey};
+use crate::times;
 use buckets_env::{Instant, prefetch};
 use buckets_index::WriteBatch;
 use buckets_meta::{RowsId, View};
@@ -24,12 +25,9 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Maximum number of entries of one core.
 const ENTRIES_MAX: usize = 1_000_000;
-/// An entry is read again after this long: this limits the effect of unknown bugs.
-const AGE_MAX: Duration = Duration::from_secs(300);
 /// An entry larger than this fraction of the cache is not cached, for example a manifest with ten thousand parts.
 const ENTRY_SHARE_MAX: usize = 64;
 /// A full cache admits one of this many manifests. It is prime, so that reads that alternate, such as of objects and their packs, are
@@ -163,7 +161,7 @@ impl Cache {
         if entry.rows != rows || parse_row(&entry.row) != Some((bucket, key)) {
             return None;
         }
-        if now.since(entry.since) >= AGE_MAX {
+        if now.since(entry.since) >= times::CACHED_MANIFEST_AGE_MAX {
             self.remove(slot);
             return None;
         }
@@ -289,6 +287,7 @@ mod tests {
     use crate::manifest::FormerPart;
     use crate::rows;
     use buckets_ring::id::ObjectId;
+    use std::time::Duration;
 
     const ROWS: RowsId = RowsId(1);
     const NOW: Instant = Instant(0);
@@ -433,8 +432,12 @@ mod tests {
         let mut cache = Cache::new(BYTES_MAX, 10);
         cache.put("a", 1);
         let at = |age: Duration| NOW.after(age);
-        assert!(cache.get(ROWS, bucket(), b"a", at(AGE_MAX - Duration::from_nanos(1))).is_some());
-        assert!(cache.get(ROWS, bucket(), b"a", at(AGE_MAX)).is_none());
+        assert!(
+            cache
+                .get(ROWS, bucket(), b"a", at(times::CACHED_MANIFEST_AGE_MAX - Duration::from_nanos(1)))
+                .is_some()
+        );
+        assert!(cache.get(ROWS, bucket(), b"a", at(times::CACHED_MANIFEST_AGE_MAX)).is_none());
         assert_eq!(cache.bytes, 0);
         cache.check();
     }

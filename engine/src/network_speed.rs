@@ -9,16 +9,13 @@ use crate::map::{CoreId, NodeIndex, NodeState};
 use crate::message::{Block, Refusal, Reply, Request};
 use crate::object::store::Store;
 use crate::report::NetworkSpeed;
+use crate::times;
 use buckets_env::{ALIGNMENT, AlignedBuf, Instant};
 use futures::future::{join_all, try_join_all};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Longest measurement: the last answers still come before a request between cores times out.
-const TIME_MAX: Duration = Duration::from_secs(5);
-/// A node that takes longer for one answer is not asked again.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// What a node requests from all others at the same time, in bytes. A network with 1 Gbit/s needs 0.13 s for it.
 const REQUESTED_BYTES: usize = 16 << 20;
 /// Longest answer.
@@ -83,7 +80,7 @@ pub(crate) async fn receive(core: &Rc<Core>, duration: Duration) -> Vec<(NodeInd
     let requests = REQUESTS_PER_NODE * core.cores() * nodes.len().max(1);
     let bytes = (REQUESTED_BYTES / requests).clamp(ALIGNMENT, ANSWER_BYTES_MAX) as u32;
     let start = core.env.now();
-    let until = start.after(duration.min(TIME_MAX));
+    let until = start.after(duration.min(times::NETWORK_TEST_TIME_MAX));
     let speeds = nodes.into_iter().map(|node| async move {
         let lanes = (0..REQUESTS_PER_NODE).map(|_| receive_from(core, node, bytes, until));
         let received: u64 = join_all(lanes).await.into_iter().sum();
@@ -99,7 +96,7 @@ async fn receive_from(core: &Rc<Core>, node: NodeIndex, bytes: u32, until: Insta
     let to = CoreId { node, core: core.number % usize::from(cores) };
     let mut received = 0;
     while core.env.now() < until {
-        match core.nodes.ask(to, &Request::GetTestData { bytes }, ANSWER_TIMEOUT).await {
+        match core.nodes.ask(to, &Request::GetTestData { bytes }, times::NETWORK_TEST_ANSWER_TIMEOUT).await {
             Ok(Reply::Blocks(blocks)) => {
                 received += blocks.iter().map(|block| u64::from(block.len)).sum::<u64>();
             }

@@ -33,6 +33,7 @@ use crate::root_state::RootState;
 use crate::rows;
 use crate::serve;
 use crate::sizing::Sizing;
+use crate::times;
 use crate::usage_history;
 use arc_swap::ArcSwap;
 use buckets_env::{CoreReceiver, CoreSender, Env, WakeCore, core_queue};
@@ -46,20 +47,6 @@ use std::ops::RangeInclusive;
 use std::rc::{Rc, Weak};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-
-/// The first pause before a new leader tries its initial work again.
-const LEADER_WORK_RETRY: Duration = Duration::from_millis(2);
-const LEADER_WORK_RETRY_MAX: Duration = Duration::from_millis(500);
-/// How often a core asks for the root group's state until it is known.
-const ROOT_RETRY: Duration = Duration::from_millis(50);
-/// How long a stopping node waits until its leaderships are handed over.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long requests of other nodes may take that began before the hand-over was complete.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long other nodes may still send requests to a former leader.
-const LAST_REQUESTS: Duration = Duration::from_millis(100);
-/// A removal of a bucket that is still there after this long is stuck; it normally takes seconds.
-const BUCKET_REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings of a node.
 #[derive(Clone, Debug)]
@@ -289,11 +276,11 @@ impl Store {
     /// Prepares a stop that does not disturb other nodes: hands over the leaderships of this core, and finishes
     /// requests of other nodes. Takes at most a few seconds.
     pub async fn retire(&self) {
-        self.core.hand_over(HAND_OVER_TIMEOUT).await;
+        self.core.hand_over(times::HAND_OVER_TIMEOUT).await;
         // Among them are writes that this core has proposed as a leader, and that its successors commit.
         let server = self.core.nodes.server.borrow().clone();
         if let Some(server) = server {
-            self.core.env.timeout(FINISH_TIMEOUT, server.finish_requests()).await;
+            self.core.env.timeout(times::FINISH_TIMEOUT, server.finish_requests()).await;
         }
     }
 
@@ -310,7 +297,7 @@ impl Store {
         }
         if self.core.map.has_others() {
             // Requests that are on their way are refused, so that their senders know that nothing has happened.
-            self.core.env.sleep(LAST_REQUESTS).await;
+            self.core.env.sleep(times::LAST_REQUESTS).await;
         }
         // Last, because messages about new leaders need these connections.
         self.core.nodes.close();
@@ -411,7 +398,7 @@ fn watch_failures(core: &Rc<Core>) {
 /// The initial work of a new leader, once it may decide.
 async fn on_become_leader(core: Rc<Core>, leadership: Leadership) {
     let group = leadership.group;
-    let mut pause = LEADER_WORK_RETRY;
+    let mut pause = times::LEADER_WORK_RETRY;
     while core.leads(leadership) {
         let done = match group {
             GroupId::ROOT => root::begin_leading(&core).await,
@@ -423,7 +410,7 @@ async fn on_become_leader(core: Rc<Core>, leadership: Leadership) {
             None => {}
         }
         core.env.sleep(pause).await;
-        pause = (pause * 2).min(LEADER_WORK_RETRY_MAX);
+        pause = (pause * 2).min(times::LEADER_WORK_RETRY_MAX);
     }
 }
 
@@ -439,7 +426,7 @@ async fn begin_leading(core: &Rc<Core>, group: GroupId, term: u64) -> Result<(),
 
 /// Loads the root group's state; without a majority it is read from the newest log.
 fn load_root(core: &Rc<Core>) {
-    core.start_worker("bucket changes", Next::After(ROOT_RETRY), async |core| {
+    core.start_worker("bucket changes", Next::After(times::ROOT_RETRY), async |core| {
         if core.root.version().is_some() {
             core.known_keys();
             end_stuck_bucket_changes(core);
@@ -451,14 +438,14 @@ fn load_root(core: &Rc<Core>) {
         if !is_awaiting && !core.map.surely_has_majority(GroupId::ROOT) {
             core.attempted("read the buckets", "", root::load_root_without_majority(core).await);
         }
-        Next::After(ROOT_RETRY)
+        Next::After(times::ROOT_RETRY)
     });
 }
 
 /// Cancels stuck removals of buckets and finishes changes of settings while this core leads the root group.
 fn end_stuck_bucket_changes(core: &Rc<Core>) {
     let mut seen: BTreeSet<u64> = BTreeSet::new();
-    core.work_every("bucket changes", BUCKET_REMOVAL_TIMEOUT, async move |core| {
+    core.work_every("bucket changes", times::BUCKET_REMOVAL_TIMEOUT, async move |core| {
         let root = core.root.state.load_full();
         let removals = root.buckets.values().filter_map(|record| record.deleting);
         let changes =

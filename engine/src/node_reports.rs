@@ -6,11 +6,11 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::counters::RefusedConnections;
-use crate::latency::REPORTED_FOR;
 use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
 use crate::message::{Refusal, Reply, Request};
 use crate::partition::{damaged_records, waiting_events};
 use crate::report::{DiskLatency, FileSystem, Machine, NodeReport};
+use crate::times;
 use crate::verified::PACKS_NAME;
 use buckets_disk::Disk;
 use buckets_env::{DiskSpace, Instant};
@@ -21,16 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
-
-/// Timeout of the request to another node.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a node that has just started may take until it replies to the others.
-const FOUND_AFTER_MAX: Duration = Duration::from_secs(10);
-const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a disk may take to say how much space it has. A report is made without that of one that hangs.
-const SPACE_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long a disk is reported as slow after its last late flush. A group without writes never learns that it is fast again.
-const SLOW_FLUSH_REPORTED_FOR: Duration = Duration::from_secs(30);
 
 impl Core {
     /// The report of this core.
@@ -69,7 +59,7 @@ impl Core {
         report.key_service_failure = self.keys.service.as_ref().and_then(|service| service.failure());
         for voter in statuses.into_iter().flat_map(|status| status.voters) {
             let Some(disk) = map.disk_of(voter.disk) else { continue };
-            if voter.slow_at.is_some_and(|at| now.since(at) < SLOW_FLUSH_REPORTED_FOR) {
+            if voter.slow_at.is_some_and(|at| now.since(at) < times::SLOW_FLUSH_REPORTED_FOR) {
                 report.slow.insert(disk);
             }
             if let Some(lag) = voter.lag.filter(|lag| *lag > 0) {
@@ -99,7 +89,7 @@ impl Core {
                 let file_system = self.env.file_system_id(&self.map.disk(*index).path).await;
                 (self.space_of(*index, disk).await.ok(), file_system.ok())
             };
-            (*index, disk, self.env.timeout(SPACE_TIMEOUT, answers).await.unwrap_or_default())
+            (*index, disk, self.env.timeout(times::SPACE_TIMEOUT, answers).await.unwrap_or_default())
         }));
         for (index, disk, (space, file_system)) in spaces.await {
             report.health.insert(index, self.env.disk_health(&map.disk(index).path));
@@ -131,7 +121,7 @@ impl Core {
         let mut flushes: BTreeMap<DiskIndex, (Instant, Duration)> = BTreeMap::new();
         for voter in statuses.iter().flat_map(|status| &status.voters) {
             if let Some((average, at)) = voter.flush
-                && now.since(at) < REPORTED_FOR
+                && now.since(at) < times::LATENCY_REPORTED_FOR
                 && let Some(disk) = self.map.disk_of(voter.disk)
             {
                 let latest = flushes.entry(disk).or_default();
@@ -168,7 +158,11 @@ impl Core {
         let map = &self.map;
         let up = map.other_nodes().filter(|node| map.node(*node).state() == NodeState::Up);
         let requests = up.map(|node| async move {
-            match self.nodes.ask(CoreId { node, core: 0 }, &Request::NodeReport, REPORT_TIMEOUT).await {
+            match self
+                .nodes
+                .ask(CoreId { node, core: 0 }, &Request::NodeReport, times::QUESTION_TIMEOUT)
+                .await
+            {
                 Ok(Reply::NodeReport(report)) => {
                     Some((node, report.only_of(|disk| map.is_disk_of(disk, node))))
                 }
@@ -182,7 +176,7 @@ impl Core {
     pub(crate) async fn all_other_node_reports(
         self: &Rc<Self>,
     ) -> Result<BTreeMap<NodeIndex, NodeReport>, ObjectError> {
-        let end = self.env.now().after(FOUND_AFTER_MAX);
+        let end = self.env.now().after(times::NODE_FOUND_AFTER_MAX);
         loop {
             let reports = self.other_node_reports().await;
             let Some(silent) = self.map.other_nodes().find(|node| !reports.contains_key(node)) else {
@@ -194,7 +188,7 @@ impl Core {
                     self.map.node(silent).name
                 )));
             }
-            self.env.sleep(REPORT_RETRY_INTERVAL).await;
+            self.env.sleep(times::REPORT_RETRY_INTERVAL).await;
         }
     }
 

@@ -10,17 +10,15 @@ use crate::core::Core;
 use crate::disk_rebuild::are_repairs_pending;
 use crate::format::format_disk;
 use crate::map::{DiskIndex, DiskState, NodeMap};
+use crate::times;
 use buckets_disk::{Disk, FormatMode};
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DiskUuid, GroupId};
 use std::rc::Rc;
-use std::time::Duration;
 
 /// Why such a disk is not in service.
 pub(crate) const REASON: &str =
     "it is an old copy of itself; replace it, unless its node does so once all other disks are in service";
-/// How long the other disks must be complete first. By then this node knows of those that have failed at the same time.
-pub(crate) const FORMAT_AFTER: Duration = Duration::from_secs(10);
 
 /// Records on a disk that it is an old copy.
 pub(crate) async fn mark(core: &Core, index: DiskIndex) {

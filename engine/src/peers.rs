@@ -14,6 +14,7 @@ use crate::map::{CoreId, NodeIndex, NodeMap, NodeState};
 use crate::message::{Answer, Refusal, Request};
 use crate::report::LinkStats;
 use crate::round_trips::RoundTrips;
+use crate::times;
 use crate::wire::{self, Notice};
 use buckets_env::{Env, Instant};
 use buckets_meta::GroupMessage;
@@ -30,16 +31,6 @@ use std::time::Duration;
 
 /// Maximum size of a batch of Raft messages for one core, in bytes; a single message may be larger.
 const NOTICE_BYTES: usize = 1 << 20;
-
-/// Connections for requests are closed after this time without any: a large deployment has one for each pair of cores. The others are
-/// kept, because the first messages of an election must not wait for a connection.
-const UNUSED_MAX: Duration = Duration::from_secs(300);
-
-/// A silent connection for heartbeats and Raft messages is replaced after this time, when the other node counts as unreachable. After a
-/// cut, TCP may wait as long again as the cut has lasted before it sends anything.
-const CONTROL_SILENCE_MAX: Duration = Duration::from_secs(2);
-/// The longest pause between attempts to connect for heartbeats and Raft messages: groups without a leader wait for them.
-const CONTROL_RETRY_AFTER_MAX: Duration = Duration::from_millis(500);
 
 /// How a node connects to the others.
 #[derive(Clone)]
@@ -170,11 +161,13 @@ impl Nodes {
         let at = PeerAddress { address, host: node.host().to_owned(), target };
         let options = match traffic {
             Traffic::Control => PeerOptions {
-                silence_max: CONTROL_SILENCE_MAX,
-                retry_after_max: CONTROL_RETRY_AFTER_MAX,
+                silence_max: times::CONTROL_SILENCE_MAX,
+                retry_after_max: times::CONTROL_RETRY_AFTER_MAX,
                 ..self.options.clone()
             },
-            Traffic::Data => PeerOptions { unused_max: Some(UNUSED_MAX), ..self.options.clone() },
+            Traffic::Data => {
+                PeerOptions { unused_max: Some(times::UNUSED_CONNECTION_MAX), ..self.options.clone() }
+            }
         };
         let peer = Peer::new(&self.env, self.core, identity, at, options);
         peers.insert((to, traffic), (peer.clone(), found_at));

@@ -7,27 +7,20 @@ use crate::counters::count;
 use crate::manifest::ChunkOwner;
 use crate::map::{DiskIndex, DiskState};
 use crate::message::{PartitionOp, Refusal, Reply, Request};
+use crate::times;
 use buckets_disk::{ChunkId, Disk, PendingChunk};
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// How often to look for old chunks without a manifest.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Minimum age of such a chunk. A write that takes longer has finished its chunks, and lacks only its manifest.
-const AGE_MIN: Duration = Duration::from_secs(300);
-/// The pause before a partition that did not reply is asked again about such chunks.
-const RETRY: Duration = Duration::from_secs(5);
 
 /// Finds out whether chunks without a manifest belong to an object, and removes those that do not: first the `pending` ones, then what gets
 /// old without a manifest.
 pub(crate) fn resolve(core: &Rc<Core>, index: DiskIndex, disk: Disk, pending: &[PendingChunk]) {
-    let [check_interval, age_min] =
-        [CHECK_INTERVAL, AGE_MIN].map(|time| core.options.disk_sizes.long_wait(time));
+    let [check_interval, age_min] = [times::HOUSEKEEPING_INTERVAL, times::PENDING_CHUNK_AGE_MIN]
+        .map(|time| core.options.disk_sizes.long_wait(time));
     let mut undecided: BTreeSet<ChunkId> = pending.iter().map(|found| found.chunk).collect();
     core.work_on_disk("interrupted writes", index, disk, async move |core, disk| {
         if !core.map.in_service(index) {
-            return (core.map.disk(index).state() == DiskState::Starting).then_some(RETRY);
+            return (core.map.disk(index).state() == DiskState::Starting).then_some(times::RETRY);
         }
         // Chunks of writes with an unknown outcome: by now each write was committed or never will be.
         let (now, mut due) = (core.env.now(), disk.chunks().pending());
@@ -38,7 +31,7 @@ pub(crate) fn resolve(core: &Rc<Core>, index: DiskIndex, disk: Disk, pending: &[
                 undecided.insert(found.chunk);
             }
         }
-        Some(if undecided.is_empty() { check_interval } else { RETRY })
+        Some(if undecided.is_empty() { check_interval } else { times::RETRY })
     });
 }
 

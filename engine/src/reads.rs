@@ -5,19 +5,11 @@
 //! fails; it never gets other bytes, because a checksum binds each block to its object.
 
 use crate::core::Core;
-use crate::core::garbage_queue::RETENTION;
 use crate::message::{PartitionOp, Refusal};
+use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
 use futures::future::join_all;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// How often leaders are asked.
-const RETAIN_INTERVAL: Duration = Duration::from_secs(3);
-// Even if one request fails, the next one is in time.
-const _: () = assert!(RETENTION.as_secs() >= 2 * (RETAIN_INTERVAL.as_secs() + RETAIN_TIMEOUT.as_secs()));
-/// Timeout of a request, so that a partition without a leader does not delay the others.
-const RETAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An open read; it ends when this is dropped.
 pub(crate) struct Reading {
@@ -39,11 +31,11 @@ pub(crate) fn begin(core: &Rc<Core>, group: GroupId, version: ObjectId) -> Readi
 
 /// Asks the leaders to keep what is being read.
 pub(crate) fn retain_open_reads(core: &Rc<Core>) {
-    core.work_every("open reads", RETAIN_INTERVAL, async move |core| {
+    core.work_every("open reads", times::RETAIN_INTERVAL, async move |core| {
         let long = core.open_reads.long(core.env.now());
         let requests = long.into_iter().map(|(group, versions)| async move {
             let keep = PartitionOp::RetainVersions { versions: versions.into_iter().collect() };
-            let reply = core.env.timeout(RETAIN_TIMEOUT, core.ask_group(group, keep)).await;
+            let reply = core.env.timeout(times::QUESTION_TIMEOUT, core.ask_group(group, keep)).await;
             core.attempted("keep objects that are being read", group, reply.unwrap_or(Err(Refusal::Unknown)));
         });
         join_all(requests.collect::<Vec<_>>()).await;

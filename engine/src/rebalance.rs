@@ -14,6 +14,7 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::disk_use::{plan_with_sizes, usable_disks};
 use crate::map::NodeState;
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::plan::{self, Change, PlaceMove, Rebalancing, Step};
 use buckets_ring::topology::TopologyJson;
@@ -21,12 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long a place stays on its disk after it has moved.
-const REST: Duration = Duration::from_secs(7 * 86_400);
 /// Where nothing can be done about a difference, the next look is so many times later.
 const IDLE_INTERVALS: u32 = 6;
-/// The pause after them, in which disks free the space.
-const SETTLE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Decides when the leader of the root group compares the disks.
 pub(crate) struct Rebalancer {
@@ -55,7 +52,7 @@ impl Rebalancer {
             State::Moving { since } if are_awaited(&core.map.topology(), now.since(since), self.every) => {
                 return;
             }
-            State::Moving { .. } => wait(SETTLE_PAUSE),
+            State::Moving { .. } => wait(times::REBALANCE_SETTLE_PAUSE),
             State::Waiting { until } if now < until => return,
             State::Waiting { .. } if !leads || !may_begin(core) => wait(self.every),
             State::Waiting { .. } => match self.begin_moves(core, now).await {
@@ -68,7 +65,7 @@ impl Rebalancer {
 
     /// Returns their number; `None` if nothing may move now.
     async fn begin_moves(&mut self, core: &Rc<Core>, now: Instant) -> Option<usize> {
-        self.moved.retain(|_, at| now.since(*at) < REST);
+        self.moved.retain(|_, at| now.since(*at) < times::REBALANCE_REST);
         let begun = begin(core, &self.moved.keys().copied().collect()).await;
         if let Err(ObjectError::Conflict(why)) = begun {
             tracing::debug!(why, "disks are not levelled out now");

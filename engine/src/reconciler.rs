@@ -9,13 +9,11 @@ use crate::level_sets::level_sets;
 use crate::lost_disks::GoneDisks;
 use crate::message::Refusal;
 use crate::rebalance::Rebalancer;
+use crate::times;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
 use std::rc::Rc;
 use std::time::Duration;
-
-/// How often the topology and the disks are compared, at least.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// `heal_after`: how long a disk may be gone; `None`: only an operator declares disks lost. `rebalance_every`: how often it is compared how
 /// full the disks are; `None`: never.
@@ -23,7 +21,8 @@ pub(crate) fn reconcile(core: &Rc<Core>, heal_after: Option<Duration>, rebalance
     let mut gone = GoneDisks::new(heal_after);
     let mut diverter = Diverter::default();
     let mut rebalancer = rebalance_every.map(|every| Rebalancer::new(every, core.env.now()));
-    let interval = heal_after.into_iter().chain(rebalance_every).fold(CHECK_INTERVAL, Duration::min);
+    let interval =
+        heal_after.into_iter().chain(rebalance_every).fold(times::RECONCILE_INTERVAL, Duration::min);
     core.work_every("reconciler", interval, async move |core| {
         // Every core knows since when disks are gone, because it may lead the root group next.
         gone.observe(&core.map, core.env.now());

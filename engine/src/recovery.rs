@@ -7,19 +7,14 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::eras::next_era;
-use crate::core::routing::DEPOSED_LEADER_TIMEOUT;
 use crate::map::{DiskIndex, DiskState, MappedDisk, Voters};
 use crate::message::{Refusal, Reply, Request, RootOp};
+use crate::times;
 use buckets_meta::Recovery;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
 use futures::future::join_all;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// How long the root group may take to elect a leader.
-const ROOT_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
-const RETRY: Duration = Duration::from_millis(200);
 
 /// Declares disks lost that are out of service. If the root group has no majority to record that, it is recovered first.
 pub(crate) async fn lose_disks(core: &Rc<Core>, disks: Vec<DiskIndex>) -> Result<(), ObjectError> {
@@ -43,7 +38,7 @@ pub(crate) async fn lose_disks(core: &Rc<Core>, disks: Vec<DiskIndex>) -> Result
         for disk in &voters {
             // Sent directly, because as far as this node knows there is no majority.
             match core
-                .ask_leader(GroupId::ROOT, *disk, Request::Root(op.clone()), DEPOSED_LEADER_TIMEOUT)
+                .ask_leader(GroupId::ROOT, *disk, Request::Root(op.clone()), times::DEPOSED_LEADER_TIMEOUT)
                 .await
             {
                 Ok(_) => return Ok(()),
@@ -51,7 +46,7 @@ pub(crate) async fn lose_disks(core: &Rc<Core>, disks: Vec<DiskIndex>) -> Result
                 Err(_) => {}
             }
         }
-        if core.env.now().since(began) > ROOT_LEADER_TIMEOUT {
+        if core.env.now().since(began) > times::ROOT_LEADER_TIMEOUT {
             let Voters { in_service, all, .. } = core.map.voters_in_service(GroupId::ROOT);
             // New disks wait for each other, and say for which.
             let mut disks = core.map.disks().map(|(_, disk)| disk);
@@ -61,7 +56,7 @@ pub(crate) async fn lose_disks(core: &Rc<Core>, disks: Vec<DiskIndex>) -> Result
             let what = format!("the root group cannot continue with {in_service} of its {all} voters: {why}");
             return Err(ObjectError::Unavailable(what));
         }
-        core.env.sleep(RETRY).await;
+        core.env.sleep(times::RECOVERY_RETRY).await;
     }
 }
 

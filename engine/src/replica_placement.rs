@@ -13,6 +13,7 @@ use crate::map::{DiskIndex, DiskState};
 use crate::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
 use crate::partition;
 use crate::recovery;
+use crate::times;
 use buckets_disk::Disk;
 use buckets_meta::{AddReplicaError, AddReplicaErrorKind};
 use buckets_ring::id::GroupId;
@@ -21,21 +22,16 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::task::Poll;
-use std::time::Duration;
 
-/// How often the topology is checked.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// If nothing has changed, only every n-th check does the full work.
 const IDLE_CHECK_PERIOD: u64 = 8;
-/// How long the root group may take to record something, and a disk to read a row. Meanwhile no other group changes its members.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Brings the replicas on this core's disks, and the members of the groups that it leads, in line with the topology.
 pub(crate) fn apply_topology(core: &Rc<Core>) {
     let (mut followed, mut is_done) = (0, false);
     let (written, updates) = (Rc::new(RefCell::new(BTreeMap::new())), Rc::default());
     let mut checks = 0u64;
-    core.work_every("replica placement", CHECK_INTERVAL, async move |core| {
+    core.work_every("replica placement", times::POLL_FOR_OPERATORS, async move |core| {
         core.nodes.tidy();
         let generation = core.map.generation();
         let is_due = checks.is_multiple_of(IDLE_CHECK_PERIOD);
@@ -260,7 +256,7 @@ async fn update_members(core: &Rc<Core>) -> bool {
             GroupId::ROOT => core.root.leader_state(lead.term).is_some(),
             group => {
                 let check = partition::check_generation(core, &lead, group);
-                matches!(core.env.timeout(RECORD_TIMEOUT, check).await, Some(Ok(_)))
+                matches!(core.env.timeout(times::MEMBERS_RECORD_TIMEOUT, check).await, Some(Ok(_)))
             }
         };
         is_done &= is_known && advance_members(core, group);
@@ -272,7 +268,8 @@ async fn update_members(core: &Rc<Core>) -> bool {
     let (first, others): (Vec<_>, Vec<_>) = joined.into_iter().partition(|ended| ended.partition() == 0);
     for ended in [first, others].into_iter().filter(|ended| !ended.is_empty()) {
         is_done = false;
-        let recorded = core.env.timeout(RECORD_TIMEOUT, core.ask_root(RootOp::EndPhases(ended))).await;
+        let recorded =
+            core.env.timeout(times::MEMBERS_RECORD_TIMEOUT, core.ask_root(RootOp::EndPhases(ended))).await;
         core.attempted("record that groups have new voters", "", recorded.unwrap_or(Err(Refusal::Unknown)));
     }
     is_done

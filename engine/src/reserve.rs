@@ -14,6 +14,7 @@ use crate::map::DiskIndex;
 use crate::message::Refusal;
 pub use crate::report::DiskUsage;
 use crate::report::{self, FULL_BYTES};
+use crate::times;
 use buckets_env::DiskSpace;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
@@ -23,12 +24,7 @@ use buckets_ring::topology::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Duration;
 
-/// How often it is checked which sets are full. Even clients that write as fast as the disks permit do not fill a hundredth of them in this time.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// A check asks every node for its report. With many nodes, checks are so far apart for each node, so that their cost stays the same.
-const CHECK_INTERVAL_PER_NODE: Duration = Duration::from_secs(1);
 /// When a disk takes over places of lost ones, one in so many of its bytes stays free for clients. Where less than a tenth is free, the chunks wait
 /// ([`NodeMap::waits_for_space`](crate::map::NodeMap)).
 const BYTES_PER_FREE: u64 = 8;
@@ -171,8 +167,11 @@ fn stored_bytes(
 
 /// Records which sets are full while this core leads the root group.
 pub(crate) fn keep_reserve(core: &Rc<Core>) {
-    let next =
-        |core: &Core| Next::After(CHECK_INTERVAL.max(CHECK_INTERVAL_PER_NODE * core.map.node_count() as u32));
+    let next = |core: &Core| {
+        Next::After(
+            times::RESERVE_INTERVAL.max(times::RESERVE_INTERVAL_PER_NODE * core.map.node_count() as u32),
+        )
+    };
     core.start_worker("reserve", next(core), async move |core| {
         if may_be_full(&core.map.topology()) && core.host.leader_term(GroupId::ROOT).is_some() {
             core.attempted("record which sets are full", "", note_full_sets(core).await);

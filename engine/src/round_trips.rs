@@ -4,6 +4,7 @@
 //! long, no node is slow. Pure.
 
 use crate::map::NodeIndex;
+use crate::times;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -13,15 +14,8 @@ const SAMPLES: usize = 8;
 const QUICKEST_IGNORED: usize = 2;
 /// A node is far or overloaded if its round trips take this many times those between the other nodes.
 const SLOW_RATIO: u32 = 8;
-/// And if even its quickest round trip takes longer than this: load alone does not cause that. The state ends at half.
-const DISTANT_MIN: Duration = Duration::from_millis(3);
-/// Or if its round trips, without the quickest ones, take longer than this; a busy core takes a few milliseconds. The
-/// state ends at a quarter.
-const OVERLOADED_MIN: Duration = Duration::from_millis(10);
 /// While each other node gets one heartbeat, all are compared at most this often. So the work for one heartbeat does not grow with their number.
 const UPDATES_PER_ROUND: usize = 8;
-/// Shorter round trips are not reported to the other node.
-pub(crate) const REPORT_MIN: Duration = Duration::from_millis(2);
 
 /// The round trips between this node and the others.
 #[derive(Debug, Default)]
@@ -135,8 +129,8 @@ impl RoundTrips {
             return;
         };
         let limit = |least: Duration| least.max(of_others * SLOW_RATIO);
-        self.is_distant = quickest > limit(DISTANT_MIN) / if self.is_distant { 2 } else { 1 };
-        self.is_overloaded = own > limit(OVERLOADED_MIN) / if self.is_overloaded { 4 } else { 1 };
+        self.is_distant = quickest > limit(times::DISTANT_MIN) / if self.is_distant { 2 } else { 1 };
+        self.is_overloaded = own > limit(times::OVERLOADED_MIN) / if self.is_overloaded { 4 } else { 1 };
     }
 }
 
@@ -198,8 +192,8 @@ mod tests {
         for (took, quick, is_node_slow) in [
             (LONG, QUICKEST_IGNORED, true),
             (LONG, QUICKEST_IGNORED + 1, false),
-            (OVERLOADED_MIN * 3 / 4, 0, true),
-            (OVERLOADED_MIN * 3 / 4, 1, false),
+            (times::OVERLOADED_MIN * 3 / 4, 0, true),
+            (times::OVERLOADED_MIN * 3 / 4, 1, false),
         ] {
             let mut round_trips = RoundTrips::default();
             for node in [1, 2] {
@@ -214,10 +208,10 @@ mod tests {
     fn the_state_has_hysteresis() {
         let mut round_trips = RoundTrips::default();
         let table = [
-            (DISTANT_MIN * 3 / 4, false),
+            (times::DISTANT_MIN * 3 / 4, false),
             (LONG, true),
-            (DISTANT_MIN * 3 / 4, true),
-            (DISTANT_MIN / 3, false),
+            (times::DISTANT_MIN * 3 / 4, true),
+            (times::DISTANT_MIN / 3, false),
         ];
         for (took, is_node_slow) in table {
             note_heartbeats(&mut round_trips, 1, took, SHORT);
@@ -225,10 +219,10 @@ mod tests {
             assert_eq!(round_trips.is_node_slow(), is_node_slow, "{took:?}");
         }
         for (measured, is_node_slow) in [
-            (OVERLOADED_MIN * 3 / 4, false),
-            (OVERLOADED_MIN * 2, true),
-            (OVERLOADED_MIN / 2, true),
-            (OVERLOADED_MIN / 5, false),
+            (times::OVERLOADED_MIN * 3 / 4, false),
+            (times::OVERLOADED_MIN * 2, true),
+            (times::OVERLOADED_MIN / 2, true),
+            (times::OVERLOADED_MIN / 5, false),
         ] {
             round_trips.note_reported(1, measured);
             round_trips.note_reported(2, measured);

@@ -15,11 +15,12 @@
 
 use crate::core::pace::{Class, Pace};
 use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
-use crate::core::{Core, Next, UNREADABLE_FOR};
+use crate::core::{Core, Next};
 use crate::map::{DiskIndex, TokenBucket};
 use crate::message::{Answer, PartitionOp, Refusal, Reply, ScrubChange};
 use crate::partition::PagedScan;
 use crate::report::ScrubState;
+use crate::times;
 use crate::unreferenced_chunks::search_unreferenced;
 use buckets_disk::{ChunkId, ChunkReadError, Disk, Scrub, UNIT_BYTES};
 use buckets_env::Instant;
@@ -29,23 +30,8 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Maximum time until a request of an operator, or the end of the disk, is noticed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the position is stored. After a crash, what was verified since is verified again.
-const STORE_INTERVAL: Duration = Duration::from_secs(60);
-/// Shorter pauses are added up.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-/// A read that begins up to this much late does not delay the next one: an idle core ends long sleeps up to 50 ms late.
-const LATE_MAX: Duration = Duration::from_millis(60);
-/// After a search that has failed, the pause is no longer than this, or than the search. It may have taken long only because partitions had no leader:
-/// after a power failure, for example.
-const SEARCH_RETRY: Duration = Duration::from_secs(60);
-/// The first pause before it is checked whether damage is repaired; doubled each time until the maximum.
-const REPAIR_CHECK_FIRST: Duration = Duration::from_secs(1);
-const REPAIR_CHECK_MAX: Duration = Duration::from_secs(60);
 /// How often the tables of a replica are read again if a read fails without damage being found, and the pause before.
 const READ_RETRIES_MAX: u32 = 4;
-const READ_RETRY: Duration = Duration::from_secs(10);
 /// Maximum number of bytes that are read at once to find the damage of a chunk.
 const READ_BYTES_MAX: u32 = 1 << 20;
 
@@ -69,7 +55,7 @@ pub(crate) async fn scrub_disk(core: Rc<Core>, index: DiskIndex, disk: Disk, was
             ScrubState::Scheduled | ScrubState::Requested => {
                 Pass::new(core, index, &disk, &scrub).run().await
             }
-            ScrubState::Paused | ScrubState::Off => return Next::After(CHECK_INTERVAL),
+            ScrubState::Paused | ScrubState::Off => return Next::After(times::POLL),
         }
         Next::at_once()
     });
@@ -86,7 +72,7 @@ fn note_errors(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScru
         if std::mem::replace(&mut known, errors) < errors && scrub.note_errors(core.env.unix_millis()) {
             store(core, &scrub, &disk).await;
         }
-        Next::After(CHECK_INTERVAL)
+        Next::After(times::POLL)
     });
 }
 
@@ -172,7 +158,7 @@ impl Pass<'_> {
             if !self.wait().await {
                 return;
             }
-            self.core.env.sleep(CHECK_INTERVAL).await;
+            self.core.env.sleep(times::POLL).await;
         }
         if self.wait().await {
             tracing::info!(disk = %self.disk.path().display(), "all data of the disk was verified");
@@ -189,16 +175,16 @@ impl Pass<'_> {
             if self.scrub.changes() != self.changes || !self.core.is_open(self.index, self.disk) {
                 return false;
             }
-            if env.now().since(self.stored_at) >= STORE_INTERVAL {
+            if env.now().since(self.stored_at) >= times::POSITION_STORE_INTERVAL {
                 store(self.core, self.scrub, self.disk).await;
                 self.stored_at = env.now();
             }
             let now = env.now();
             let pause = self.schedule.due(self.scrub.position()).max(self.next_read).since(now);
             match self.scrub.has_room() {
-                true if pause < PAUSE_MIN => return true,
-                true => env.sleep(pause.min(CHECK_INTERVAL)).await,
-                false => env.sleep(CHECK_INTERVAL).await,
+                true if pause < times::SCRUB_PAUSE_MIN => return true,
+                true => env.sleep(pause.min(times::POLL)).await,
+                false => env.sleep(times::POLL).await,
             }
         }
     }
@@ -307,7 +293,7 @@ impl Pass<'_> {
                     tracing::debug!(disk = %self.disk.path().display(), %error, "cannot read a table yet");
                     failed_reads += 1;
                     *tables = index.scrub();
-                    self.next_read = began.after(READ_RETRY);
+                    self.next_read = began.after(times::READ_AGAIN_AFTER);
                 }
                 Some(Err(error)) => return Tables::Unreadable(error),
             }
@@ -347,7 +333,7 @@ fn end_of_pause(planned: Instant, began: Instant, took: Duration) -> Instant {
 fn count_read(limit: &TokenBucket, bytes_per_second: u64, began: Instant, bytes: u64) -> Instant {
     limit.refill(Some(bytes_per_second), began);
     limit.take(bytes);
-    began.after(limit.refill(Some(bytes_per_second), began)).before(LATE_MAX)
+    began.after(limit.refill(Some(bytes_per_second), began)).before(times::SCRUB_LATE_MAX)
 }
 
 /// What a scrub has found in the tables of an index.
@@ -364,9 +350,9 @@ enum Tables {
 fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
     // Since when the disk fails to read the table.
     let mut fails_since = None;
-    let (mut pause, mut next_attempt, mut next_search) = (CHECK_INTERVAL, core.env.now(), core.env.now());
+    let (mut pause, mut next_attempt, mut next_search) = (times::POLL, core.env.now(), core.env.now());
     // No pause is longer, so that a closed disk is let go at once.
-    let soon = || Next::After(CHECK_INTERVAL);
+    let soon = || Next::After(times::POLL);
     core.start_worker("chunk table", soon(), async move |core| {
         if !core.is_open(index, &disk) {
             return Next::End;
@@ -380,13 +366,13 @@ fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScr
         if let Err(error) = dropped {
             let since = fails_since.filter(|_| error.is_unreadable()).unwrap_or(now);
             fails_since = Some(since);
-            if now.since(since) >= UNREADABLE_FOR && core.is_open(index, &disk) {
+            if now.since(since) >= times::UNREADABLE_FOR && core.is_open(index, &disk) {
                 core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
             }
-            (next_attempt, pause) = (now.after(pause), (pause * 2).min(REPAIR_CHECK_MAX));
+            (next_attempt, pause) = (now.after(pause), (pause * 2).min(times::RETRY_LATE));
             return soon();
         }
-        (fails_since, pause) = (None, CHECK_INTERVAL);
+        (fails_since, pause) = (None, times::POLL);
         let lost = chunks.lost_objects();
         if !lost.is_empty() && now >= next_search {
             let found = find_owners(core, index, &disk, &scrub, &lost).await;
@@ -404,12 +390,12 @@ fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScr
 fn pause_after_search(took: Duration, is_done: bool) -> Duration {
     let pause = Pace::DAMAGE_SEARCH.pause_after(took);
     // It may fail for days, if disks are full. Then it must not go on all the time.
-    if is_done { pause } else { pause.min(took.max(SEARCH_RETRY)) }
+    if is_done { pause } else { pause.min(took.max(times::DAMAGE_SEARCH_RETRY)) }
 }
 
 /// Reports damaged chunks to their partitions, until all are repaired.
 async fn repair_damage(core: Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
-    let (mut pause, mut next_search) = (REPAIR_CHECK_FIRST, core.env.now());
+    let (mut pause, mut next_search) = (times::REPAIR_CHECK_FIRST, core.env.now());
     while core.is_open(index, &disk) && !scrub.is_clean() {
         let ranges = scrub.unassigned();
         let began = core.env.now();
@@ -419,17 +405,17 @@ async fn repair_damage(core: Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<D
             next_search = now.after(pause_after_search(now.since(began), found.is_ok()));
             if core.attempted("find the objects of damaged chunks", disk.path().display(), found).is_some() {
                 scrub.set_assigned(&ranges);
-                pause = REPAIR_CHECK_FIRST;
+                pause = times::REPAIR_CHECK_FIRST;
             }
         }
         let (left, now) = (scrub.unassigned().len(), core.env.now());
         let next_check = now.after(pause);
         let until =
-            if left == 0 { next_check } else { next_search.clamp(now.after(CHECK_INTERVAL), next_check) };
-        pause = (pause * 2).min(REPAIR_CHECK_MAX);
+            if left == 0 { next_check } else { next_search.clamp(now.after(times::POLL), next_check) };
+        pause = (pause * 2).min(times::RETRY_LATE);
         // New damage does not wait.
         while core.env.now() < until && scrub.unassigned().len() <= left {
-            core.env.sleep(CHECK_INTERVAL).await;
+            core.env.sleep(times::POLL).await;
             // A closed disk is let go at once: somebody may want to unmount it.
             if !core.is_open(index, &disk) {
                 return;

@@ -3,14 +3,13 @@
 //! What must hold: only slow commits cost anything, and the oldest ones make way for new ones.
 
 use crate::map::DiskIndex;
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::GroupId;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Commits that take less are not remembered.
-const SLOW_AFTER: Duration = Duration::from_millis(10);
 const COMMITS_MAX: usize = 1024;
 
 /// A slow commit.
@@ -45,7 +44,7 @@ impl SlowCommits {
         last_flush: impl FnOnce() -> Option<DiskIndex>,
     ) {
         let took = ended.since(start);
-        if took < SLOW_AFTER {
+        if took < times::SLOW_COMMIT_AFTER {
             return;
         }
         let mut commits = self.0.borrow_mut();

@@ -4,6 +4,7 @@
 //! the client receives the rest is no wait.
 
 use crate::map::DiskIndex;
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::GroupId;
 use std::cell::{Cell, RefCell};
@@ -12,10 +13,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Operations of disks that take less are not noted.
-const SLOW_DISK_AFTER: Duration = Duration::from_millis(1);
-/// A core that has not worked for a request for so long is idle.
-const IDLE_AFTER: Duration = Duration::from_millis(100);
 /// The slowest disks are kept.
 const DISKS_MAX: usize = 6;
 
@@ -119,7 +116,7 @@ impl Timings {
 
     /// Adds an operation of a disk.
     pub(crate) fn disk_answered(&mut self, disk: DiskIndex, is_write: bool, took: Duration) {
-        if took < SLOW_DISK_AFTER {
+        if took < times::SLOW_DISK_AFTER {
             return;
         }
         let is_same = |known: &DiskTime| known.disk == disk && known.is_write == is_write;
@@ -189,7 +186,7 @@ impl RecentWork {
         if self.has_worked.replace(false) {
             self.worked_at.set(now);
         }
-        now.since(self.worked_at.get()) >= IDLE_AFTER
+        now.since(self.worked_at.get()) >= times::IDLE_AFTER
     }
 }
 

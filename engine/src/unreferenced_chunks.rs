@@ -20,6 +20,7 @@ use crate::limits::Limits;
 use crate::map::DiskIndex;
 use crate::message::{PartitionOp, Refusal, Reply};
 use crate::partition::PagedScan;
+use crate::times;
 use buckets_disk::{ChunkId, Disk};
 use buckets_ring::id::GroupId;
 use futures::future::join_all;
@@ -31,10 +32,6 @@ use std::time::Duration;
 const SECTIONS_MAX: u64 = 64;
 /// Number of chunks that are removed at once. They share the flushes of the log.
 const REMOVED_AT_ONCE: usize = 64;
-/// The pause before a new attempt, if a partition was not complete or did not answer, or the topology has changed.
-const RETRY: Duration = Duration::from_secs(60);
-/// How often to look whether all partitions are complete.
-const REST_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Begins to search all chunks of a disk once, unless that is under way.
 pub(crate) fn search_unreferenced(core: &Rc<Core>, index: DiskIndex) {
@@ -47,12 +44,12 @@ pub(crate) fn search_unreferenced(core: &Rc<Core>, index: DiskIndex) {
     core.work_on_disk("unreferenced chunks", index, disk, async move |core, disk| {
         // The partitions decide. This only saves the search that one of them would end.
         if !core.map.all_partitions_are_at_rest() {
-            return Some(core.options.disk_sizes.long_wait(REST_CHECK_INTERVAL));
+            return Some(core.options.disk_sizes.long_wait(times::REST_CHECK_INTERVAL));
         }
         let section = Section { core, index, disk, generation: core.map.generation(), after };
         let (path, searched) = (disk.path().display(), section.search(&mut removed).await);
         let Some(next) = core.attempted("remove chunks that nothing refers to", &path, searched) else {
-            return Some(core.options.disk_sizes.long_wait(RETRY));
+            return Some(core.options.disk_sizes.long_wait(times::RETRY_LATE));
         };
         after = next;
         if after.is_some() {

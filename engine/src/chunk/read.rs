@@ -16,6 +16,7 @@ use crate::counters::count;
 use crate::manifest::{ChunkOwner, Part};
 use crate::map::DiskIndex;
 use crate::message::{Block, ChunkId, Refusal, Reply, Request};
+use crate::times;
 use crate::timings::Wait;
 use buckets_env::{AlignedBuf, Instant};
 use buckets_ring::coding::Coding;
@@ -26,12 +27,9 @@ use futures::{FutureExt, select_biased};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// Bytes of a body that are read at once. While they are sent, the next ones are read.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
-/// How long to wait for a disk before others are read, too.
-const HEDGE_AFTER: Duration = Duration::from_millis(20);
 
 /// The blocks of a window, by (chunk, stripe).
 pub(super) type Window = BTreeMap<(u8, u32), Block>;
@@ -208,7 +206,7 @@ impl Drop for ReadTimer<'_> {
         let took = self.core.env.now().since(self.start);
         self.core.current.note(|timings| timings.disk_answered(self.disk, false, took));
         // A read that was cancelled early says nothing about the disk.
-        if self.answered || took >= HEDGE_AFTER {
+        if self.answered || took >= times::HEDGE_AFTER {
             self.core.latencies.reads.note(self.disk, took, self.core.env.now());
         }
     }
@@ -349,7 +347,7 @@ impl PartReader {
         // If all wanted chunks can be read, no other is requested; otherwise any K will do.
         let mut need_any_k = reads.len() < wanted.len();
         self.core.budgets.hedges.save();
-        let mut hedge = Box::pin(self.core.env.sleep(HEDGE_AFTER).fuse());
+        let mut hedge = Box::pin(self.core.env.sleep(times::HEDGE_AFTER).fuse());
         let mut last_refusal = Refusal::ChunkMissing;
         loop {
             let all_wanted = wanted.iter().all(|number| have.contains_key(number));
@@ -401,7 +399,7 @@ impl PartReader {
                     }
                     // These disks may hang as well, because a node has several.
                     if !spare.is_empty() {
-                        hedge = Box::pin(self.core.env.sleep(HEDGE_AFTER).fuse());
+                        hedge = Box::pin(self.core.env.sleep(times::HEDGE_AFTER).fuse());
                     }
                 }
             }

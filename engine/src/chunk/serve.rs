@@ -3,12 +3,9 @@
 use super::inventory;
 use crate::core::Core;
 use crate::message::{Answer, Refusal, Reply, Request};
+use crate::times;
 use buckets_disk::{ChunkReadError, ChunkWriteError};
 use std::rc::Rc;
-use std::time::Duration;
-
-/// A writer that has sent nothing for this long is gone.
-const WRITE_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Serves a request for chunks on a disk of this core.
 pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
@@ -64,7 +61,7 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         Request::ChunkSizes { disk, chunks } => inventory::sizes(core, disk, chunks).await,
         Request::ListChunks { disk, after } => inventory::list(core, disk, after).await,
         Request::OldestPendingChunk { disk } => {
-            let idle_max = core.options.disk_sizes.long_wait(WRITE_IDLE_MAX);
+            let idle_max = core.options.disk_sizes.long_wait(times::WRITE_IDLE_MAX);
             let oldest = core.own_disk(disk)?.chunks().oldest_write(idle_max);
             Ok(oldest.map_or(Reply::Done, |began| Reply::Age(core.env.now().since(began))))
         }

@@ -29,6 +29,7 @@ use crate::digest::BodyDigest;
 use crate::manifest::{ChunkOwner, Part, Placement};
 use crate::map::{DiskIndex, NewPlacement};
 use crate::message::{Answer, ChunkId, Refusal, Request};
+use crate::times;
 use crate::timings::Wait;
 use buckets_env::{AlignedBytes, Instant};
 use buckets_md5::Md5;
@@ -46,24 +47,12 @@ use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
-use std::time::Duration;
-
-/// How long to wait for the last disks once enough others have replied.
-const LATE_CHUNK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long to wait for a slow disk that is tried again.
-const TRIAL_TIMEOUT: Duration = Duration::from_millis(100);
-/// A pack leaves out a slow disk only if the writes of that disk take longer than this. No client waits for a pack, and with fewer data chunks
-/// it would take more space for good. But packing must keep up with the clients.
-const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
 
 /// Most stripes of a client's body in flight to fast disks. A pair counts as one. A core receives a stripe in about 0.3 ms, so it can go on
 /// receiving while a disk, or the core that owns it, pauses for a few milliseconds.
 const FAST_STRIPES_MAX: usize = 8;
 /// The same for other disks, and for bodies that no client waits for.
 const USUAL_STRIPES_MAX: usize = 2;
-/// A disk is fast while its writes take at most this long. The stripes queue up at the slowest disk. With a long queue, a disk that is only a little
-/// slower than the others would count as slow ([`crate::latency`]).
-const FAST_WRITE_MAX: Duration = Duration::from_millis(10);
 
 /// With at most so many data chunks and so many parity chunks, a fast upload writes its stripes in pairs, which halves the number of messages and
 /// writes. A pair takes no more memory than one stripe of 4+4.
@@ -411,7 +400,7 @@ impl<'a> PartWriter<'a> {
     /// Whether a client waits for the body, and all its disks are fast.
     fn is_fast_upload(&self) -> bool {
         let (now, latencies) = (self.core.env.now(), &self.core.latencies.writes);
-        let is_fast = |disk| !latencies.takes_longer_than(disk, FAST_WRITE_MAX, now);
+        let is_fast = |disk| !latencies.takes_longer_than(disk, times::FAST_WRITE_MAX, now);
         self.wanted == Wanted::Enough && !self.is_pack && self.disks.iter().filter_map(Cell::get).all(is_fast)
     }
 
@@ -509,7 +498,7 @@ impl<'a> PartWriter<'a> {
         }
         let core = self.core;
         let start = core.env.now();
-        let mut timeout = pin!(core.env.sleep(TRIAL_TIMEOUT).fuse());
+        let mut timeout = pin!(core.env.sleep(times::TRIAL_TIMEOUT).fuse());
         let mut waits_for_trial = true;
         loop {
             futures::select_biased! {
@@ -520,7 +509,7 @@ impl<'a> PartWriter<'a> {
                         break;
                     }
                     waits_for_trial = false;
-                    timeout.set(core.env.sleep(LATE_CHUNK_TIMEOUT - TRIAL_TIMEOUT).fuse());
+                    timeout.set(core.env.sleep(times::LATE_CHUNK_TIMEOUT - times::TRIAL_TIMEOUT).fuse());
                 }
             }
             if asks.is_empty() {
@@ -533,7 +522,7 @@ impl<'a> PartWriter<'a> {
         for (chunk, disk) in self.late(&answers) {
             let now = core.env.now();
             // Nobody waits that long for a trial, but it says as much.
-            core.latencies.writes.note(disk, now.since(start).max(LATE_CHUNK_TIMEOUT), now);
+            core.latencies.writes.note(disk, now.since(start).max(times::LATE_CHUNK_TIMEOUT), now);
             core.current.note(|timings| timings.disk_answered(disk, true, now.since(start)));
             count(&core.counters.chunks_abandoned, 1);
             // Does nothing if the chunk was written again meanwhile.
@@ -677,7 +666,7 @@ fn leave_out_full(core: &Core, of_partition: &[DiskIndex], planned: Coding, plac
 
 /// Removes slow disks from `places`, because they would delay every write. If more are slow than can be left out, those
 /// observed most recently go first: the others may have recovered. Returns a disk that was slow long ago and is tried again.
-/// For packs see [`PACK_WRITE_MAX`].
+/// For packs see [`times::PACK_WRITE_MAX`].
 fn leave_out_slow(
     core: &Core,
     of_partition: &[DiskIndex],
@@ -690,7 +679,7 @@ fn leave_out_slow(
     let others: Vec<DiskIndex> = places.iter().map(disk_at).collect();
     let on_trial = others.iter().copied().find(|disk| latencies.is_on_trial(*disk, &others, now));
     let may_leave_out = |disk: DiskIndex| {
-        Some(disk) != on_trial && (!is_pack || latencies.takes_longer_than(disk, PACK_WRITE_MAX, now))
+        Some(disk) != on_trial && (!is_pack || latencies.takes_longer_than(disk, times::PACK_WRITE_MAX, now))
     };
     let missing = usize::from(planned.n()) - places.len();
     // The code needs at least one data chunk to keep its parity, and a write needs at least K disks.

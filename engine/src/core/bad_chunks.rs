@@ -4,23 +4,16 @@ use super::Core;
 use crate::manifest::{ChunkOwner, Part, Placement};
 use crate::map::DiskIndex;
 use crate::message::{ChunkId, PartitionOp, Refusal, Request};
+use crate::times;
 use buckets_ring::id::ObjectId;
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// Maximum number of parts that are remembered as reported.
 const REPORTED_PARTS_MAX: usize = 4096;
-/// A bad chunk is reported again after this long.
-const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// The same if its partition did not accept the report.
-const REPORT_RETRY: Duration = Duration::from_secs(10);
-/// Blocks that a disk has failed to read are read again after this long.
-const READ_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// How often a confirmation is sent to a disk, and the pause in between. A disk that is out of service for longer asks
 /// for it when it returns.
 const CONFIRM_ATTEMPTS: usize = 8;
-const CONFIRM_RETRY: Duration = Duration::from_secs(3);
 
 impl Core {
     /// Tells the disks that a manifest refers to these chunks, in the background. This also detects a chunk that was
@@ -40,7 +33,7 @@ impl Core {
                             return;
                         }
                         // Out of service, or being emptied.
-                        Err(_) if is_expected => core.env.sleep(CONFIRM_RETRY).await,
+                        Err(_) if is_expected => core.env.sleep(times::CONFIRM_RETRY).await,
                         _ => return,
                     }
                 }
@@ -93,7 +86,7 @@ impl Core {
             let is_bad = match unread {
                 None => true,
                 Some((disk, read)) => {
-                    core.env.sleep(READ_AGAIN_AFTER).await;
+                    core.env.sleep(times::READ_AGAIN_AFTER).await;
                     matches!(core.ask_disk(disk, read).await, Err(Refusal::DiskFailed))
                         && core.map.in_service(disk)
                 }
@@ -101,9 +94,9 @@ impl Core {
             if is_bad {
                 let pause = match core.ask_group(group, report).await {
                     // Until it is rebuilt, further readers need not report it.
-                    Ok(_) => REPORT_AGAIN_AFTER,
+                    Ok(_) => times::BAD_CHUNK_REPORT_AGAIN_AFTER,
                     // Otherwise each read would report and log it, for example while disks are full.
-                    Err(_) => REPORT_RETRY,
+                    Err(_) => times::BAD_CHUNK_REPORT_RETRY,
                 };
                 core.env.sleep(pause).await;
             }

@@ -6,6 +6,7 @@ use crate::api::ObjectError;
 use crate::budget::{Budget, Reservation};
 use crate::compression::MEMORY_BYTES;
 use crate::sizing::Sizing;
+use crate::times;
 use crate::timings::Wait;
 use buckets_env::Env;
 use std::time::Duration;
@@ -36,10 +37,6 @@ const REPAIR_BYTES_MAX: usize = 16 << 20;
 const REPAIR_WEIGHT_WITH_CLIENTS: usize = 8;
 /// Listings of one core at the same time. Each collects the entries of all partitions: some MB, if keys are long.
 const LISTINGS_MAX: usize = 64;
-/// How long a request waits for a share of this memory.
-const BODY_MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long it waits for more of it. The client would have to send or receive the body again from the start.
-const MORE_MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Budgets {
     /// Memory for bodies being read or written.
@@ -106,7 +103,7 @@ impl Core {
         bytes: usize,
         has_begun: bool,
     ) -> Result<Reservation, ObjectError> {
-        let timeout = if has_begun { MORE_MEMORY_TIMEOUT } else { BODY_MEMORY_TIMEOUT };
+        let timeout = if has_begun { times::MORE_MEMORY_TIMEOUT } else { times::BODY_MEMORY_TIMEOUT };
         self.reserve(&self.budgets.body_bytes, bytes, timeout).await
     }
 
@@ -123,12 +120,12 @@ impl Core {
 
     /// Reserves memory for the blocks of a body that is compressed. Fails with `SlowDown` after a timeout.
     pub(crate) async fn reserve_compression_memory(&self) -> Result<Reservation, ObjectError> {
-        self.reserve(&self.budgets.compression_bytes, MEMORY_BYTES, BODY_MEMORY_TIMEOUT).await
+        self.reserve(&self.budgets.compression_bytes, MEMORY_BYTES, times::BODY_MEMORY_TIMEOUT).await
     }
 
     /// Waits until a listing may begin. Fails with `SlowDown` after a timeout.
     pub(crate) async fn reserve_listing(&self) -> Result<Reservation, ObjectError> {
-        self.reserve(&self.budgets.listings, 1, BODY_MEMORY_TIMEOUT).await
+        self.reserve(&self.budgets.listings, 1, times::BODY_MEMORY_TIMEOUT).await
     }
 
     /// Waits until the current request has its turn.

@@ -10,12 +10,10 @@ use super::bucket_states::BucketStates;
 use super::rules::RuleCache;
 use crate::limits::Limits;
 use crate::manifest_cache::ManifestCache;
+use crate::times;
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Duration;
 
-/// How often the limit is computed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Each time, caches change by this fraction of the difference between the available memory and their size. A single
 /// node could use 2; several nodes on one machine, which all do this at the same time, must not overshoot.
 const STEP_SHARE: i64 = 8;
@@ -80,7 +78,7 @@ fn index_limit(index: usize, held: usize, available: u64, cores: usize) -> usize
 
 /// Adjusts the caches of a core to the available memory.
 pub(crate) fn follow_memory(core: &Rc<Core>) {
-    core.work_every("cache sizes", CHECK_INTERVAL, async move |core| {
+    core.work_every("cache sizes", times::POLL, async move |core| {
         let Caches { index, manifests, blocks, .. } = &core.caches;
         // It cannot be read while no file descriptor is free.
         let Some(available) = core.env.available_memory() else { return };

@@ -4,12 +4,10 @@
 
 use super::{Core, Next};
 use crate::map::DiskIndex;
+use crate::times;
 use buckets_disk::Disk;
 use std::rc::Rc;
 use std::time::Duration;
-
-/// How often a worker that pauses checks whether its disk is still open.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Core {
     /// Starts a worker that ends when `disk` is closed. Each step returns the pause before the next one, or `None` if it is the last.
@@ -28,7 +26,7 @@ impl Core {
             let (core, disk, until) = (core.clone(), disk.clone(), core.env.now().after(pause));
             Next::When(Box::pin(async move {
                 while core.is_open(index, &disk) && core.env.now() < until {
-                    core.env.sleep(until.since(core.env.now()).min(CHECK_INTERVAL)).await;
+                    core.env.sleep(until.since(core.env.now()).min(times::POLL)).await;
                 }
             }))
         });

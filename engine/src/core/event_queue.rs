@@ -7,6 +7,7 @@
 
 use crate::api::DocumentId;
 use crate::report::WaitingEvents;
+use crate::times;
 use buckets_env::{Instant, Notify};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
@@ -17,9 +18,6 @@ use std::time::Duration;
 
 /// How many days an entry of a change feed stays.
 pub(crate) const FEED_DAYS: u64 = 7;
-/// Pause after a failure; doubled with each further one.
-pub(crate) const RETRY_MIN: Duration = Duration::from_secs(1);
-pub(crate) const RETRY_MAX: Duration = Duration::from_secs(30);
 /// Notifications that are sent at the same time: those of one queue, and those of a core for one target. Targets share no limit, so that
 /// none waits for another that does not answer.
 const SENDING_OF_QUEUE_MAX: usize = 16;
@@ -29,8 +27,6 @@ const LARGE_OF_QUEUE_MAX: usize = 4;
 const LARGE_OF_TARGET_MAX: usize = 16;
 /// Of a reason that is remembered: a target may answer with a long text.
 const WHY_CHARS_MAX: usize = 300;
-/// A core logs no more than one failure of the same target in this time, however many partitions have events for it.
-const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The number of an event or of a change: ascending over all terms.
 fn number(term: u64, count: u64) -> u128 {
@@ -135,7 +131,7 @@ impl Queue {
             self.why.clear();
             return;
         }
-        self.pause = (2 * self.pause).clamp(RETRY_MIN, RETRY_MAX);
+        self.pause = (2 * self.pause).clamp(times::EVENTS_RETRY_MIN, times::EVENTS_RETRY_MAX);
         self.due = Some(now.after(self.pause));
     }
 }
@@ -173,7 +169,8 @@ impl EventQueue {
     /// Whether to log that a target has failed. Without a name: the search for targets.
     pub(crate) fn may_report(&self, target: &str, now: Instant) -> bool {
         let mut reported = self.reported.borrow_mut();
-        let may_report = reported.get(target).is_none_or(|at| now.since(*at) >= REPORT_INTERVAL);
+        let may_report =
+            reported.get(target).is_none_or(|at| now.since(*at) >= times::TARGET_FAILURE_LOG_INTERVAL);
         if may_report {
             reported.insert(target.to_owned(), now);
         }
@@ -441,7 +438,7 @@ mod tests {
         let reports = |now| [1, 2, 3].map(|_| queue.may_report("away", now));
         assert_eq!(reports(Instant(0)), [true, false, false]);
         assert!(queue.may_report("other", Instant(0)));
-        assert_eq!(reports(Instant(0).after(REPORT_INTERVAL)), [true, false, false]);
+        assert_eq!(reports(Instant(0).after(times::TARGET_FAILURE_LOG_INTERVAL)), [true, false, false]);
     }
 
     #[test]

@@ -4,17 +4,15 @@
 //! as the work succeeds, or is not tried any more. There is one entry for each kind of work and each partition or disk at most.
 
 use crate::report::FailingWork;
+use crate::times;
 use buckets_env::Instant;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
-/// Failures are reported when they have been repeated for so long. A restart of a node takes less.
-const REPORTED_AFTER: Duration = Duration::from_secs(60);
-/// Work counts as not tried any more after this many of its last pauses between two attempts, and at least after [`ENDED_AFTER_MIN`].
+/// Work counts as not tried any more after this many of its last pauses between two attempts, and at least after [`times::FAILURE_ENDED_AFTER_MIN`].
 const ENDED_AFTER_PAUSES: u32 = 4;
-const ENDED_AFTER_MIN: Duration = Duration::from_secs(30);
 
 /// The failures of one core: by work, and by what it was done for.
 #[derive(Default)]
@@ -36,11 +34,12 @@ struct Series {
 
 impl Series {
     fn has_ended(&self, now: Instant) -> bool {
-        self.attempts > 1 && now.since(self.last) > ENDED_AFTER_MIN.max(self.pause * ENDED_AFTER_PAUSES)
+        self.attempts > 1
+            && now.since(self.last) > times::FAILURE_ENDED_AFTER_MIN.max(self.pause * ENDED_AFTER_PAUSES)
     }
 
     fn is_reported(&self) -> bool {
-        self.attempts > 1 && self.last.since(self.repeated_since) >= REPORTED_AFTER
+        self.attempts > 1 && self.last.since(self.repeated_since) >= times::FAILURE_REPORTED_AFTER
     }
 
     fn add_attempt(&mut self, now: Instant) {

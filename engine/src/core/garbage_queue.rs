@@ -6,17 +6,12 @@
 //! A version can lose chunks and stay: repairs and a new erasure code write its parts again. Reads that began later use the new chunks, so only
 //! earlier ones keep the former. Otherwise those of an object that is read all the time would never be removed.
 
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::{GroupId, ObjectId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
-
-/// How long replaced chunks are retained for readers.
-pub(crate) const RETENTION: Duration = Duration::from_secs(10);
-
-/// If a core does not run for this long, the node was stopped, and nobody could ask it to keep what is being read.
-const STOPPED_MIN: Duration = Duration::from_secs(2);
 
 /// Maximum length of the queue; later scans find the remaining rows.
 pub(crate) const QUEUED_ROWS_MAX: usize = 65_536;
@@ -80,7 +75,7 @@ impl GarbageQueue {
     /// Notes that this core runs. If it was stopped since the last call, readers get time again to ask for all rows.
     pub(crate) fn note_running(&self, now: Instant) {
         let queue = &mut *self.0.borrow_mut();
-        if now.since(queue.last_running) >= STOPPED_MIN {
+        if now.since(queue.last_running) >= times::STOPPED_MIN {
             queue.waiting.iter_mut().for_each(|waiting| waiting.since = now);
         }
         queue.last_running = now;
@@ -98,7 +93,7 @@ impl GarbageQueue {
         versions: impl IntoIterator<Item = (ObjectId, Duration)>,
         now: Instant,
     ) {
-        let until = now.after(RETENTION);
+        let until = now.after(times::GARBAGE_RETENTION);
         let retained = versions.into_iter().map(|(version, age)| ((group, version, now.before(age)), until));
         self.0.borrow_mut().retained.extend(retained);
     }
@@ -124,7 +119,7 @@ impl GarbageQueue {
         queue.retained.retain(|_, until| *until > now);
         let mut due: BTreeMap<(GroupId, u64), Vec<Due>> = BTreeMap::new();
         for _ in 0..ROUND_ROWS_MAX {
-            let is_due = |first: &&Waiting| now.since(first.since) >= RETENTION;
+            let is_due = |first: &&Waiting| now.since(first.since) >= times::GARBAGE_RETENTION;
             if queue.waiting.front().filter(is_due).is_none() {
                 break;
             }
@@ -147,7 +142,7 @@ impl GarbageQueue {
 impl Queue {
     fn is_retained(&self, group: GroupId, version: ObjectId, garbage_since: Instant, now: Instant) -> bool {
         // A read may seem to have begun later than it did, because its request took a while.
-        let last = garbage_since.after(RETENTION);
+        let last = garbage_since.after(times::GARBAGE_RETENTION);
         let mut earlier = self.retained.range((group, version, Instant(0))..=(group, version, last));
         earlier.any(|(_, until)| *until > now)
     }

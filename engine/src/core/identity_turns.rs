@@ -9,20 +9,14 @@
 //! - A turn is sent as a record that was read and does not exist. A leader that knows nothing of turns finds that true.
 
 use crate::api::{IdentityChange, ObjectError};
+use crate::times;
 use buckets_env::{Env, Instant, NotifyAll};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// No record has a name that begins like this.
 const PREFIX: &str = "turn:";
-/// How long one attempt waits for its turn.
-const WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long a turn is kept for the next attempt.
-const KEPT_FOR: Duration = Duration::from_secs(1);
-/// How often those that wait look for turns that have expired.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Earlier turns sort first.
 pub(crate) type Turn = Rc<str>;
@@ -51,16 +45,17 @@ impl IdentityTurns {
             return Ok(None);
         };
         let (turn, began) = (Turn::from(turn), env.now());
-        let reserve =
-            |change: &IdentityChange| ((change.name.clone(), turn.clone()), began.after(WAIT_MAX + KEPT_FOR));
+        let reserve = |change: &IdentityChange| {
+            ((change.name.clone(), turn.clone()), began.after(times::IDENTITY_TURN + times::IDENTITY_TURN))
+        };
         self.reserved.borrow_mut().retain(|(_, of), until| *of != turn && *until > began);
         self.reserved.borrow_mut().extend(changes.iter().map(reserve));
         let written = changes.iter().filter(|change| change.next != change.present);
         while written.clone().any(|change| self.is_reserved_before(&change.name, &turn, env.now())) {
-            if env.now().since(began) >= WAIT_MAX {
+            if env.now().since(began) >= times::IDENTITY_TURN {
                 return Err(ObjectError::OperationAborted);
             }
-            env.timeout(CHECK_INTERVAL, self.ended.notified()).await;
+            env.timeout(times::POLL_FAST, self.ended.notified()).await;
         }
         Ok(Some(turn))
     }
@@ -75,7 +70,7 @@ impl IdentityTurns {
         let Some(turn) = turn else { return };
         self.reserved.borrow_mut().retain(|(_, of), until| {
             if *of == turn {
-                *until = now.after(KEPT_FOR);
+                *until = now.after(times::IDENTITY_TURN);
             }
             *of != turn || is_repeated
         });

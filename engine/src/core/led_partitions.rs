@@ -11,19 +11,17 @@ use crate::counters::CoreCounters;
 use crate::limits::Limits;
 use crate::map::DiskIndex;
 use crate::slow_commits::SlowCommits;
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// Number of damaged records that are remembered.
 const DAMAGED_RECORDS_MAX: usize = 1000;
 /// Maximum number of them that are reported.
 const DAMAGED_REPORTED_MAX: usize = 10;
-/// They are reported for so long after a scan has met them. Those that keep something from ending are met again and again.
-const DAMAGED_REPORTED_FOR: Duration = Duration::from_secs(3600);
 
 /// The state of the partitions that a core leads.
 pub(crate) struct LedPartitions {
@@ -64,7 +62,7 @@ impl DamagedRecords {
     pub(crate) fn reported(&self, groups: &[GroupId], now: Instant) -> Vec<Bytes> {
         let met = self.0.borrow();
         let is_recent = |(_, (group, at)): &(&Bytes, &(GroupId, Instant))| {
-            groups.contains(group) && now.since(*at) < DAMAGED_REPORTED_FOR
+            groups.contains(group) && now.since(*at) < times::DAMAGE_REPORTED_FOR
         };
         met.iter().filter(is_recent).map(|(row, _)| row.clone()).take(DAMAGED_REPORTED_MAX).collect()
     }

@@ -47,6 +47,7 @@ use crate::message::{Answer, Leadership, Refusal, Request};
 use crate::peers::Nodes;
 use crate::root_state::RootState;
 use crate::sizing::Sizing;
+use crate::times;
 use crate::timings::CurrentRequest;
 use arc_swap::ArcSwap;
 use buckets_disk::Disk;
@@ -74,11 +75,6 @@ use std::sync::Arc;
 use std::time::Duration;
 pub use workers::Next;
 use workers::Workers;
-
-/// A disk that cannot read an index, or a table of it, for so long has lost it: a controller that is being reset takes less.
-pub(crate) const UNREADABLE_FOR: Duration = Duration::from_secs(60);
-/// How often a stopping node checks whether its leaderships have been handed over.
-const HAND_OVER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Serves a request for this core: [`crate::serve`].
 pub(crate) type Serve = fn(&Rc<Core>, Request) -> LocalBoxFuture<'_, Answer>;
@@ -275,7 +271,7 @@ impl Core {
                 );
                 return;
             }
-            self.env.sleep(HAND_OVER_CHECK_INTERVAL).await;
+            self.env.sleep(times::HAND_OVER_CHECK_INTERVAL).await;
         }
     }
 

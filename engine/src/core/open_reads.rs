@@ -1,13 +1,11 @@
 //! The versions that a core is reading.
 
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::{GroupId, ObjectId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Shorter reads need no retention.
-const LONG: Duration = Duration::from_millis(500);
 
 /// The open reads of a core, in order of their start.
 #[derive(Default)]
@@ -39,10 +37,12 @@ impl OpenReads {
         self.0.borrow_mut().reads.remove(&number);
     }
 
-    /// The versions whose reads take longer than [`LONG`], and how long ago the first of these reads began.
+    /// The versions whose reads take longer than [`times::LONG_READ`], and how long ago the first of these reads began.
     pub(crate) fn long(&self, now: Instant) -> BTreeMap<GroupId, BTreeMap<ObjectId, Duration>> {
         let mut long: BTreeMap<GroupId, BTreeMap<ObjectId, Duration>> = BTreeMap::new();
-        for read in self.0.borrow().reads.values().take_while(|read| now.since(read.since) >= LONG) {
+        for read in
+            self.0.borrow().reads.values().take_while(|read| now.since(read.since) >= times::LONG_READ)
+        {
             long.entry(read.group).or_default().entry(read.version).or_insert(now.since(read.since));
         }
         long

@@ -6,23 +6,10 @@
 //! - Time in which it waits for the throttle is neither work nor pause.
 
 use super::Core;
+use crate::times;
 use buckets_env::Instant;
 use std::cell::Cell;
 use std::time::Duration;
-
-/// A node may write ahead what the throttle permits in this time, because timers are not exact.
-const BURST: Duration = Duration::from_millis(100);
-/// How often a waiting block checks whether the throttle has changed.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Other parts wait for the pauses of a move, with unfinished chunks.
-const MOVE_PART_PAUSE_MAX: Duration = Duration::from_secs(1);
-const MOVE_STRIPE_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Limits of the pause after a page of a search for chunks.
-const SEARCH_PAUSE_MIN: Duration = Duration::from_millis(20);
-const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Limits of the pause before work is repeated that could not be completed.
-const REPEAT_PAUSE_MIN: Duration = Duration::from_secs(5);
-const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// The classes of work, the most urgent first.
 #[derive(Clone, Copy)]
@@ -57,9 +44,10 @@ enum Yields {
 
 impl Pace {
     /// A part that only moves to another disk, without the stripes that have pauses of their own.
-    pub(crate) const MOVE_PART: Pace = Pace::new(3, Yields::ToClients).at_most(MOVE_PART_PAUSE_MAX);
+    pub(crate) const MOVE_PART: Pace = Pace::new(3, Yields::ToClients).at_most(times::MOVE_PART_PAUSE_MAX);
     /// A stripe of a large one.
-    pub(crate) const MOVE_STRIPE: Pace = Pace::new(5, Yields::ToClients).at_most(MOVE_STRIPE_PAUSE_MAX);
+    pub(crate) const MOVE_STRIPE: Pace =
+        Pace::new(5, Yields::ToClients).at_most(times::MOVE_STRIPE_PAUSE_MAX);
     /// Writing packs and joined parts.
     pub(crate) const PACK_OR_JOIN: Pace = Pace::new(2, Yields::Always);
     /// Writing parts with a new erasure code.
@@ -69,11 +57,13 @@ impl Pace {
     /// Searches for the owners of damaged chunks: damage that trickles in must not keep the partitions busy.
     pub(crate) const DAMAGE_SEARCH: Pace = Pace::new(10, Yields::Always);
     /// Searches for lost chunks, and for chunks that nothing refers to.
-    pub(crate) const CHUNK_SEARCH: Pace =
-        Pace { pause_min: SEARCH_PAUSE_MIN, ..Pace::new(50, Yields::Always).at_most(SEARCH_PAUSE_MAX) };
+    pub(crate) const CHUNK_SEARCH: Pace = Pace {
+        pause_min: times::PAGE_PAUSE,
+        ..Pace::new(50, Yields::Always).at_most(times::SEARCH_PAUSE_MAX)
+    };
     /// Attempts that fail again and again: long ones must not keep other work waiting.
     pub(crate) const REPEAT: Pace =
-        Pace { pause_min: REPEAT_PAUSE_MIN, ..Pace::new(9, Yields::Always).at_most(REPEAT_PAUSE_MAX) };
+        Pace { pause_min: times::RETRY, ..Pace::new(9, Yields::Always).at_most(times::RETRY_MAX) };
     /// Finding out which bodies of sparse packs are needed.
     pub(crate) const PACK_LOOK_UP: Pace = Pace::new(4, Yields::ToRequests);
     /// Counting the usage of a bucket.
@@ -148,9 +138,9 @@ impl Pacer<'_> {
         }
         let Core { env, map, .. } = self.core;
         let (limit, began) = (map.throttle(), env.now());
-        let until = began.after(map.pause_before_block(bytes, began).saturating_sub(BURST));
+        let until = began.after(map.pause_before_block(bytes, began).saturating_sub(times::THROTTLE_BURST));
         while env.now() < until && map.throttle() == limit {
-            env.sleep(until.since(env.now()).min(CHECK_INTERVAL)).await;
+            env.sleep(until.since(env.now()).min(times::POLL_FAST)).await;
         }
         self.leave_out(began);
     }

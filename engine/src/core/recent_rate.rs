@@ -1,12 +1,9 @@
 //! How fast a counter grows at present.
 
+use crate::times;
 use buckets_env::Instant;
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::time::Duration;
-
-/// The rate is the average over this time.
-const WINDOW: Duration = Duration::from_secs(30);
 
 /// Recent values of a counter.
 #[derive(Default)]
@@ -17,7 +14,7 @@ impl RecentRate {
     pub(crate) fn note(&self, value: u64, now: Instant) {
         let mut values = self.0.borrow_mut();
         values.push_back((now, value));
-        let is_old = |(at, _): &(Instant, u64)| now.since(*at) >= WINDOW;
+        let is_old = |(at, _): &(Instant, u64)| now.since(*at) >= times::RATE_WINDOW;
         // The time before it began to grow does not count.
         while values.get(1).is_some_and(|second| is_old(second) || second.1 == values[0].1) {
             values.pop_front();

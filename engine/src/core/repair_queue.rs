@@ -5,6 +5,7 @@
 
 use crate::manifest::RepairWork;
 use crate::map::DiskIndex;
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::cell::RefCell;
@@ -13,12 +14,6 @@ use std::time::Duration;
 
 /// The time of parts that are held until [`RepairQueue::resume_moves`].
 const HELD: Instant = Instant(u64::MAX);
-
-/// A disk that has refused a chunk because it is full gets the next one after this long. Otherwise all parts that wait for it would be read again and
-/// again.
-const FULL_FOR: Duration = Duration::from_secs(30);
-/// The same for new parts. Each that tries the disk may lack a chunk until there is space.
-const FULL_FOR_WRITES: Duration = Duration::from_secs(600);
 
 /// Maximum number of unreadable parts that are reported.
 const UNREADABLE_REPORTED_MAX: usize = 10;
@@ -233,12 +228,12 @@ impl RepairQueue {
 
     /// Whether repairs leave out this disk, because it was full a short time ago.
     pub(crate) fn is_full(&self, disk: DiskIndex, now: Instant) -> bool {
-        self.was_full(disk, FULL_FOR, now)
+        self.was_full(disk, times::FULL_FOR, now)
     }
 
     /// Whether new parts leave it out.
     pub(crate) fn is_full_for_writes(&self, disk: DiskIndex, now: Instant) -> bool {
-        self.was_full(disk, FULL_FOR_WRITES, now)
+        self.was_full(disk, times::FULL_FOR_WRITES, now)
     }
 
     fn was_full(&self, disk: DiskIndex, within: Duration, now: Instant) -> bool {

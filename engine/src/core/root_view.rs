@@ -6,6 +6,7 @@ use crate::api::{BucketDocument, ObjectError};
 use crate::map::{CoreId, NodeState};
 use crate::message::{Answer, Refusal, Reply, Request, RootOp};
 use crate::root_state::{CatchUp, RootQuery, RootState, RootUpdate};
+use crate::times;
 use arc_swap::ArcSwap;
 use buckets_env::FairLock;
 use buckets_ring::id::{BucketId, GroupId};
@@ -14,10 +15,6 @@ use futures::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a change of the root group's state waits for another node to apply it.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The root group's state, and the locks of whoever changes it.
 pub(crate) struct RootView {
@@ -78,7 +75,7 @@ impl Core {
             let (core, request) = (self, &request);
             async move {
                 let to = CoreId { node, core: 0 };
-                if let Err(refusal) = core.nodes.ask(to, request, PUBLISH_TIMEOUT).await {
+                if let Err(refusal) = core.nodes.ask(to, request, times::QUESTION_TIMEOUT).await {
                     tracing::debug!(node = core.map.node(node).name, %refusal, "root state push failed, the node will fetch it");
                 }
             }

@@ -8,6 +8,7 @@ use crate::api::ObjectError;
 use crate::counters::count;
 use crate::map::{CoreId, DiskIndex, Voters};
 use crate::message::{Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp};
+use crate::times;
 use crate::timings::GroupTime;
 use buckets_env::Instant;
 use buckets_env::panics::never_contain;
@@ -20,29 +21,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Timeout of a request to another core, on this node or another one, and of reads and writes on this core's own disks.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request waits for earlier ones that change the same key. If its sender gave up before it is committed, it would only delay others.
-pub(crate) const LATCH_TIMEOUT: Duration = Duration::from_secs(7);
-const _: () = assert!(LATCH_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
-/// After this long without a leader, reads are served as if there were no majority.
-const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a request for a partition looks for the leader.
-const LEADER_SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
-/// How long a write waits for the end of a rename. Those of failed nodes end earlier.
-const RENAME_TIMEOUT: Duration = Duration::from_secs(6);
-const _: () = assert!(RENAME_TIMEOUT.as_secs() < LEADER_SEARCH_TIMEOUT.as_secs());
-/// The first pause between two attempts to find the leader. It ends when this core learns of a new leader; otherwise the next one is twice as long.
-const LEADER_SEARCH_PAUSE: Duration = Duration::from_millis(5);
-const LEADER_SEARCH_PAUSE_MAX: Duration = Duration::from_millis(20);
-/// Maximum pause of a write that waits for the end of a rename. It is sent again as a whole.
-const RENAME_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How often a request to a leader on another node checks whether that one has been deposed.
-const DEPOSED_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long to wait for the reply to a write after its leader was deposed.
-pub(crate) const DEPOSED_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A deposed leader is not waited for if its node has not replied for this long.
-const SILENT_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Every n-th attempt goes to a voter other than the known leader: the message about a new leader may have been lost.
 const ATTEMPTS_PER_OTHER_VOTER: usize = 4;
 
@@ -51,7 +29,7 @@ impl Core {
     pub(crate) async fn ask_at(self: &Rc<Self>, to: CoreId, request: Request) -> Answer {
         match to.node == self.map.own {
             true => self.ask(to.core, request).await,
-            false => self.nodes.ask(to, &request, REQUEST_TIMEOUT).await,
+            false => self.nodes.ask(to, &request, times::REQUEST_TIMEOUT).await,
         }
     }
 
@@ -79,11 +57,13 @@ impl Core {
             let answer = poll_fn(move |cx| never_contain(|| answer.as_mut().poll(cx)));
             return match waits_for_disk {
                 // A disk that hangs never ends them, not even after it was taken out of service.
-                true => self.env.timeout(REQUEST_TIMEOUT, answer).await.unwrap_or(Err(Refusal::Unknown)),
+                true => {
+                    self.env.timeout(times::REQUEST_TIMEOUT, answer).await.unwrap_or(Err(Refusal::Unknown))
+                }
                 false => answer.await,
             };
         }
-        self.exchange.ask(core, request, REQUEST_TIMEOUT).await
+        self.exchange.ask(core, request, times::REQUEST_TIMEOUT).await
     }
 
     /// Sends a request to the core that owns a disk.
@@ -178,17 +158,17 @@ impl Core {
         let (mut leader, mut found_at) = (None, start);
         // When this core last learned of a new leader.
         let mut elected_at = start;
-        let (mut pause, mut pause_max) = (LEADER_SEARCH_PAUSE, LEADER_SEARCH_PAUSE_MAX);
+        let (mut pause, mut pause_max) = (times::LEADER_SEARCH_PAUSE, times::LEADER_SEARCH_PAUSE_MAX);
         let note = |leader, found_at| self.note_answer(group, leader, !is_read, start, found_at);
         for attempt in 0.. {
             // Checked before each attempt, not after: this node may have been paused for so long that the chunks of its
             // write have been removed as abandoned.
-            if attempt > 0 && self.env.now().since(start) > LEADER_SEARCH_TIMEOUT {
+            if attempt > 0 && self.env.now().since(start) > times::LEADER_SEARCH_TIMEOUT {
                 note(None, found_at);
                 let Voters { in_service, majority, .. } = self.map.voters_in_service(group);
                 return Err(ObjectError::Unavailable(format!(
                     "{group} has had no leader for {} s; {in_service} of its voters are in service, and {majority} are needed",
-                    LEADER_SEARCH_TIMEOUT.as_secs()
+                    times::LEADER_SEARCH_TIMEOUT.as_secs()
                 ))
                 .into());
             }
@@ -202,7 +182,7 @@ impl Core {
             let is_leaderless = is_read
                 && attempt > 0
                 && attempt % 2 == 0
-                && self.env.now().since(elected_at) > NO_LEADER_TIMEOUT;
+                && self.env.now().since(elected_at) > times::NO_LEADER_TIMEOUT;
             let answer = match self.leader_of(group, attempt) {
                 // Boxed because it is rare.
                 _ if !voters.are_majority() || is_leaderless => {
@@ -210,7 +190,7 @@ impl Core {
                 }
                 Some(disk) => {
                     leader = Some(disk);
-                    let timeout = if is_read { Duration::ZERO } else { DEPOSED_LEADER_TIMEOUT };
+                    let timeout = if is_read { Duration::ZERO } else { times::DEPOSED_LEADER_TIMEOUT };
                     self.ask_leader(group, disk, request(false), timeout).await
                 }
                 None => Err(Refusal::NotLeader),
@@ -223,8 +203,8 @@ impl Core {
                 // If this leader is new, the wait below ends at once.
                 Err(Refusal::LedBy(leadership)) => drop(self.note_leader(leadership)),
                 Err(Refusal::Unknown) if is_read => {}
-                Err(Refusal::BeingRenamed) if self.env.now().since(start) < RENAME_TIMEOUT => {
-                    pause_max = RENAME_PAUSE_MAX;
+                Err(Refusal::BeingRenamed) if self.env.now().since(start) < times::RENAME_TIMEOUT => {
+                    pause_max = times::RENAME_PAUSE_MAX;
                 }
                 answer => {
                     note(leader, found_at);
@@ -236,7 +216,7 @@ impl Core {
             let is_elected = Box::pin(self.wait_for_other_leader(group, known, pause)).await;
             found_at = self.env.now();
             if is_elected {
-                (elected_at, pause) = (found_at, LEADER_SEARCH_PAUSE);
+                (elected_at, pause) = (found_at, times::LEADER_SEARCH_PAUSE);
             } else {
                 pause = (2 * pause).min(pause_max);
             }
@@ -295,7 +275,7 @@ impl Core {
         request: Request,
         timeout: Duration,
     ) -> Answer {
-        let reply = pin!(self.nodes.ask(to, &request, REQUEST_TIMEOUT));
+        let reply = pin!(self.nodes.ask(to, &request, times::REQUEST_TIMEOUT));
         let known = || self.leaders.borrow().get(&group).copied();
         let before = known();
         let timed_out = pin!(async {
@@ -304,12 +284,12 @@ impl Core {
                 let now = self.env.now();
                 // `disk` may itself be the new leader.
                 if known() != before && known().is_some_and(|known| known.disk != disk) {
-                    let is_silent = self.map.node(to.node).silent_for(now) > SILENT_LEADER_TIMEOUT;
+                    let is_silent = self.map.node(to.node).silent_for(now) > times::SILENT_LEADER_TIMEOUT;
                     if is_silent || now.since(*deposed_at.get_or_insert(now)) >= timeout {
                         return;
                     }
                 }
-                self.env.sleep(DEPOSED_CHECK_INTERVAL).await;
+                self.env.sleep(times::POLL_FAST).await;
             }
         });
         match select(reply, timed_out).await {

@@ -6,6 +6,7 @@
 use super::Core;
 use crate::api::{BucketDocument, DocumentId, ObjectError};
 use crate::lifecycle::Lifecycle;
+use crate::times;
 use buckets_ring::id::BucketId;
 use futures::channel::oneshot;
 use futures::future::select;
@@ -13,10 +14,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// How long a reply to a client waits for rules.
-const WAIT_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(crate) struct RuleCache {
@@ -73,7 +70,7 @@ impl Core {
         if known.is_none()
             && let Some(loaded) = self.load_rules(bucket, id)
         {
-            select(loaded, pin!(self.env.sleep(WAIT_MAX))).await;
+            select(loaded, pin!(self.env.sleep(times::RULES_WAIT_MAX))).await;
             return self.caches.rules.get(bucket, id);
         }
         known

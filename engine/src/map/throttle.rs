@@ -6,12 +6,11 @@
 //! - No block waits for long, because its part has only begun when the throttle had permitted nearly all earlier parts.
 
 use super::NodeMap;
+use crate::times;
 use buckets_env::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Parts that wait for the throttle ask this often, so they may write ahead what is permitted in that time.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Blocks of a part that has begun are written at least this fast, in bytes per second: disks give up a chunk whose next block is late. A lower
 /// limit holds on average.
 const BLOCK_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
@@ -64,7 +63,7 @@ impl NodeMap {
 
     /// Whether the next part may be written.
     pub(crate) fn may_write(&self, now: Instant) -> bool {
-        self.write_limit.refill(self.throttle(), now) <= CHECK_INTERVAL
+        self.write_limit.refill(self.throttle(), now) <= times::REPAIR_INTERVAL
     }
 
     /// Counts a block of a part that has begun. Returns how long it has to wait for earlier ones.

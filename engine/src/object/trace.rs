@@ -7,19 +7,13 @@ use crate::api::ObjectError;
 use crate::map::{CoreId, DiskIndex, NodeState};
 use crate::message::{Reply, Request};
 use crate::slow_commits::SlowCommit;
+use crate::times;
 use crate::timings::SharedTimings;
 use buckets_env::Overloaded;
 use bytes::Bytes;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// A node that takes longer is left out.
-const TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a node is asked for a CPU profile.
-const PROFILE_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a node may take to name the functions of a profile.
-const PROFILE_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Store {
     /// Sets who writes down the requests of clients.
@@ -55,7 +49,7 @@ impl Store {
             let request = Request::GetTrace(query(&node.name));
             async move {
                 let to = CoreId { node: index, core: 0 };
-                match core.env.timeout(TIMEOUT, core.ask_at(to, request)).await {
+                match core.env.timeout(times::QUESTION_TIMEOUT, core.ask_at(to, request)).await {
                     Some(Ok(Reply::Trace(traced))) => Some((node.name.clone(), traced)),
                     _ => None,
                 }
@@ -67,7 +61,7 @@ impl Store {
     /// The slow commits of all groups that the core of this disk leads; empty if it does not answer.
     pub async fn slow_commits(&self, of: DiskIndex) -> Vec<SlowCommit> {
         let core = &self.core;
-        match core.env.timeout(TIMEOUT, core.ask_owner(of, Request::GetSlowCommits)).await {
+        match core.env.timeout(times::QUESTION_TIMEOUT, core.ask_owner(of, Request::GetSlowCommits)).await {
             Some(Ok(Reply::SlowCommits(commits))) => commits,
             _ => Vec::new(),
         }
@@ -93,12 +87,12 @@ impl Store {
             None => map.own,
         };
         let (number, until) =
-            (core.env.random_u64(), core.env.now().after(duration + PROFILE_REPORT_TIMEOUT));
+            (core.env.random_u64(), core.env.now().after(duration + times::PROFILE_REPORT_TIMEOUT));
         while core.env.now() < until {
             let request = Request::ProfileCpu { number, duration };
             match core.ask_at(CoreId { node: index, core: 0 }, request).await? {
                 Reply::Document(Some(profile)) => return Ok(profile),
-                Reply::Document(None) => core.env.sleep(PROFILE_POLL_INTERVAL).await,
+                Reply::Document(None) => core.env.sleep(times::POLL_FOR_OPERATORS).await,
                 _ => return Err(ObjectError::Internal("unexpected reply to ProfileCpu".into())),
             }
         }

@@ -8,11 +8,11 @@ use super::version::{Key, check_condition, check_deletion};
 use crate::api::{Deleted, Deletion, ObjectError, Versioning, WriteCondition};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::core::routing::LATCH_TIMEOUT;
 use crate::lifecycle::Written;
 use crate::manifest::Manifest;
 use crate::message::{Answer, Refusal, Reply};
 use crate::rows;
+use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 use std::cell::Cell;
@@ -58,7 +58,7 @@ async fn delete_in_pieces(
         }
         latches
     };
-    let _latches = core.env.timeout(LATCH_TIMEOUT, latches).await.ok_or(Refusal::Overloaded)?;
+    let _latches = core.env.timeout(times::LATCH_TIMEOUT, latches).await.ok_or(Refusal::Overloaded)?;
     // Otherwise this would read the rows of the former leader, whose disk may hang.
     if core.host.leader_term(group) != Some(lead.term) {
         return Err(Refusal::NotLeader);

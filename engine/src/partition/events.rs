@@ -15,13 +15,14 @@ use crate::api::{
     ConfirmLead, DocumentId, Event, EventDetails, EventHandler, ObjectError, REPLICATION_QUEUE,
 };
 use crate::core::Core;
-use crate::core::event_queue::{EventWork, FEED_DAYS, RETRY_MAX, RETRY_MIN};
+use crate::core::event_queue::{EventWork, FEED_DAYS};
 use crate::core::groups::Lead;
 use crate::core::workers::Next;
 use crate::counters::count;
 use crate::message::{Answer, ReadFrom, Refusal, Reply};
 use crate::report::WaitingEvents;
 use crate::rows;
+use crate::times;
 use buckets_env::Instant;
 use buckets_fields::Fields;
 use buckets_index::WriteBatch;
@@ -35,22 +36,10 @@ use std::rc::Rc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Events wait so long for others, so that many are worked on together.
-const GATHER_TIME: Duration = Duration::from_millis(20);
-/// How often to look for partitions whose new leader has not counted their events, and for old entries of change feeds.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// Rows that are read and changed together.
 const ROWS_AT_ONCE: usize = 100;
-/// What a target has accepted is recorded at least this often.
-const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 /// After so many refusals without a success, the target gets nothing for a while.
 const REFUSED_MAX: usize = 64;
-/// The longest such while. Some keys may be refused for ever, so the others must not wait long.
-const AWAY_MAX: Duration = Duration::from_secs(5);
-/// Notifications wait at least so long for the next reading if too many would be in memory.
-const READ_AGAIN_PAUSE: Duration = Duration::from_secs(5);
-/// How often to look for new notifications while others are being sent or have to wait.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// Entries of change feeds stay for this part of a day longer, because the clocks of nodes differ.
 const FEED_MARGIN: u64 = 24;
 /// Not more often, because that reads the first entries of every feed.
@@ -58,12 +47,6 @@ const FEED_TRIMS_PER_DAY: u64 = 48;
 
 /// A page of a change feed ends once it has so many bytes: it must fit a message between nodes.
 const FEED_PAGE_BYTES: usize = 1 << 20;
-
-/// How long the removal of a bucket waits for the notifications of its last events.
-const LAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// For reading since when events wait, while a disk may hang.
-const AGES_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Bytes of the ids in the record of an event.
 const HEAD_BYTES: usize = 32;
@@ -134,9 +117,10 @@ fn when_events_are_due(core: &Rc<Core>) -> Next {
     let core = core.clone();
     Next::When(Box::pin(async move {
         let now = core.env.now();
-        let pause = core.partitions.events.next_due().map_or(UPKEEP_INTERVAL, |due| due.since(now));
+        let pause =
+            core.partitions.events.next_due().map_or(times::EVENTS_UPKEEP_INTERVAL, |due| due.since(now));
         core.env.timeout(pause, core.partitions.events.changed()).await;
-        core.env.sleep(GATHER_TIME).await;
+        core.env.sleep(times::EVENTS_GATHER_TIME).await;
     }))
 }
 
@@ -144,7 +128,7 @@ fn when_events_are_due(core: &Rc<Core>) -> Next {
 pub(crate) fn maintain_events(core: &Rc<Core>) {
     let trim_interval = Duration::from_millis(core.options.day_ms / FEED_TRIMS_PER_DAY);
     let mut trimmed = core.env.now();
-    core.work_every("event cleanup", UPKEEP_INTERVAL, async move |core| {
+    core.work_every("event cleanup", times::EVENTS_UPKEEP_INTERVAL, async move |core| {
         let trims = core.env.now().since(trimmed) >= trim_interval;
         for group in core.led_groups() {
             core.attempted("count waiting events", group, count_events(core, group).await);
@@ -253,13 +237,13 @@ pub(super) async fn wait_until_routed(
     group: GroupId,
     bucket: BucketId,
 ) -> Result<(), Refusal> {
-    let deadline = core.env.now().after(LAST_EVENTS_TIMEOUT);
+    let deadline = core.env.now().after(times::LAST_EVENTS_TIMEOUT);
     while has_events(core, lead, group, bucket).await? {
         if core.env.now() >= deadline {
             let why = "the bucket's last events have no notifications yet; to give them up, remove its notification and replication rules";
             return Err(ObjectError::Unavailable(why.into()).into());
         }
-        core.env.sleep(GATHER_TIME).await;
+        core.env.sleep(times::EVENTS_GATHER_TIME).await;
     }
     Ok(())
 }
@@ -314,15 +298,15 @@ struct Refusals {
 impl Refusals {
     fn add(&mut self, key: u64, now: Instant) -> Instant {
         let next_pause = |(_, pause): (Instant, Duration), longest| {
-            let pause = (2 * pause).clamp(RETRY_MIN, longest);
+            let pause = (2 * pause).clamp(times::EVENTS_RETRY_MIN, longest);
             (now.after(pause), pause)
         };
         self.in_a_row += 1;
         if self.in_a_row >= REFUSED_MAX && !self.is_away(now) {
-            (self.in_a_row, self.away) = (0, next_pause(self.away, AWAY_MAX));
+            (self.in_a_row, self.away) = (0, next_pause(self.away, times::TARGET_AWAY_MAX));
         }
         let of_key = self.keys.entry(key).or_default();
-        *of_key = next_pause(*of_key, RETRY_MAX);
+        *of_key = next_pause(*of_key, times::EVENTS_RETRY_MAX);
         of_key.0
     }
 
@@ -479,14 +463,14 @@ impl<'a> Delivery<'a> {
             let lacks_room = self.waiting.len() >= self.core.limits.waiting_notifications_max
                 || notification.is_large && self.next_large_turn.is_some();
             if let Some(until) = self.refusals.pauses_until(key, now) {
-                self.pass_over(key, until.max(now.after(RETRY_MIN)));
+                self.pass_over(key, until.max(now.after(times::EVENTS_RETRY_MIN)));
             } else if !lacks_room || self.is_free(&notification, may_send_large) {
                 self.waiting.push_back(notification);
             } else if notification.is_large {
                 self.left.insert(key);
-                self.next_large_turn.get_or_insert(now.after(READ_AGAIN_PAUSE));
+                self.next_large_turn.get_or_insert(now.after(times::EVENTS_READ_AGAIN_PAUSE));
             } else {
-                self.pass_over(key, now.after(READ_AGAIN_PAUSE));
+                self.pass_over(key, now.after(times::EVENTS_READ_AGAIN_PAUSE));
             }
         }
         core.env.yield_if_needed().await;
@@ -527,7 +511,7 @@ impl<'a> Delivery<'a> {
     async fn record(&mut self, is_under_way: bool) -> Result<(), Refusal> {
         let Delivery { core, group, lead, .. } = *self;
         let is_due = self.accepted.len() >= ROWS_AT_ONCE
-            || core.env.now().since(self.recorded) >= RECORD_INTERVAL
+            || core.env.now().since(self.recorded) >= times::EVENTS_RECORD_INTERVAL
             || !is_under_way;
         if self.accepted.is_empty() || !is_due {
             return Ok(());
@@ -579,7 +563,7 @@ async fn notify(
             return Err(Refusal::NotLeader);
         }
         // Nothing is sent while this reads.
-        let next_look = core.env.now().after(LOOK_INTERVAL);
+        let next_look = core.env.now().after(times::EVENTS_LOOK_INTERVAL);
         while delivery.takes_more() && (under_way.is_empty() || core.env.now() < next_look) {
             if let Some(next) = delivery.take() {
                 under_way.push(send(next));
@@ -594,10 +578,10 @@ async fn notify(
                 }
                 return Ok(Passed::All);
             }
-            core.env.sleep(LOOK_INTERVAL).await;
+            core.env.sleep(times::EVENTS_LOOK_INTERVAL).await;
         }
         // Meanwhile others may have come, which need not wait for a large object.
-        match core.env.timeout(LOOK_INTERVAL, under_way.next()).await.flatten() {
+        match core.env.timeout(times::EVENTS_LOOK_INTERVAL, under_way.next()).await.flatten() {
             Some((sent, Ok(None))) => delivery.note_accepted(sent),
             Some((begun, Ok(Some(rest)))) => {
                 let mut batch = WriteBatch::new();
@@ -641,7 +625,7 @@ pub(crate) async fn count_events(core: &Rc<Core>, group: GroupId) -> Result<(), 
 pub(crate) async fn waiting_events(core: &Core) -> BTreeMap<String, WaitingEvents> {
     let leads = |group, term| core.host.leader_term(group) == Some(term);
     let mut of_targets = BTreeMap::from([(String::new(), WaitingEvents::default())]);
-    let deadline = core.env.now().after(AGES_TIMEOUT);
+    let deadline = core.env.now().after(times::DISK_QUESTION_TIMEOUT);
     for (group, work, mut waiting) in core.partitions.events.waiting(leads) {
         if waiting.count > 0 {
             let age = age_of_first(core, group, &work);

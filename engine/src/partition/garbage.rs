@@ -18,6 +18,7 @@ use crate::counters::count;
 use crate::manifest::{GarbageRecord, Part};
 use crate::message::{PartitionOp, Refusal};
 use crate::rows;
+use crate::times;
 use buckets_env::Instant;
 use buckets_index::WriteBatch;
 use buckets_ring::id::GroupId;
@@ -26,24 +27,15 @@ use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;
-use std::time::Duration;
 
-/// Pause between two rounds; all chunks that became due in between are removed together.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often the queue is told that this core runs. Well below what it takes for a stop of the node.
-const RUNNING_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of rows that are processed in parallel.
 const ROWS_AT_ONCE: usize = 64;
 /// Number of rows that one proposal removes. It is applied in one go, and no other task of a core runs meanwhile.
 const PROPOSAL_ROWS_MAX: usize = 256;
-/// Timeout of a request to another partition, so that one without a leader does not delay the others.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long until failed rows are retried.
-const RETRY: Duration = Duration::from_secs(30);
 
 /// Lets the queue tell a stop of the node from a round that waits for a disk or another node.
 pub(crate) fn notice_stops(core: &Rc<Core>) {
-    core.work_every("stop detection", RUNNING_INTERVAL, async move |core| {
+    core.work_every("stop detection", times::RUNNING_INTERVAL, async move |core| {
         core.partitions.garbage.note_running(core.env.now());
     });
 }
@@ -54,7 +46,7 @@ pub(crate) fn collect_garbage(core: &Rc<Core>) {
     let mut last_scan = core.env.now();
     // The partitions of which the last rows were all removed.
     let mut freeing = BTreeSet::new();
-    core.work_every("garbage", CHECK_INTERVAL, async move |core| {
+    core.work_every("garbage", times::POLL_FAST, async move |core| {
         loop {
             let now = core.env.now();
             // After a stop, this task may run before `notice_stops`.
@@ -75,7 +67,7 @@ pub(crate) fn collect_garbage(core: &Rc<Core>) {
                 }
             }
         }
-        let is_retry = core.env.now().since(last_scan) >= RETRY;
+        let is_retry = core.env.now().since(last_scan) >= times::GARBAGE_RETRY;
         for group in core.led_groups() {
             // Only some at a time, so that rows that wait for a disk leave space for others. While rows can be removed, the
             // next ones follow at once.
@@ -214,7 +206,7 @@ async fn free_chunks(core: &Rc<Core>, garbage: &GarbageRecord) -> bool {
     if let Some(owner) = &garbage.kept {
         let group = core.map.group_for(owner.bucket, &owner.key);
         let release = core.ask_group(group, PartitionOp::ReleaseKept { owner: owner.clone() });
-        all_freed &= matches!(core.env.timeout(RELEASE_TIMEOUT, release).await, Some(Ok(_)));
+        all_freed &= matches!(core.env.timeout(times::QUESTION_TIMEOUT, release).await, Some(Ok(_)));
     }
     all_freed
 }

@@ -20,6 +20,7 @@ use crate::core::pace::{Class, Pace, Pacer};
 use crate::digest::BodyDigest;
 use crate::manifest::{ChunkOwner, Part};
 use crate::message::Refusal;
+use crate::times;
 use crate::{reads, rows};
 use buckets_ring::id::{GroupId, ObjectId};
 use futures::future::join_all;
@@ -35,15 +36,17 @@ const SHORT_BYTES: u64 = 128 << 10;
 const READS_AT_ONCE: usize = 8;
 /// Rows `A` that are read at once.
 const ROWS_AT_ONCE: usize = 32;
-/// Limits of the time between two rounds.
-const INTERVAL_MIN: Duration = Duration::from_millis(50);
-const INTERVAL_MAX: Duration = Duration::from_secs(180);
 /// The name of this work where it fails.
 const WORK: &str = "join appended parts";
 
 /// Joins parts in the partitions that this core leads.
 pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
-    core.work_in_led_groups("join", interval.clamp(INTERVAL_MIN, INTERVAL_MAX), WORK, join_in);
+    core.work_in_led_groups(
+        "join",
+        interval.clamp(times::ROUND_INTERVAL_MIN, times::REWRITE_INTERVAL_MAX),
+        WORK,
+        join_in,
+    );
 }
 
 /// Adds the row by which a version is found, if some of its parts are to be joined.

@@ -29,6 +29,7 @@ use crate::lifecycle::{Lifecycle, Subject};
 use crate::manifest::{Manifest, UploadRecord};
 use crate::message::Refusal;
 use crate::rows;
+use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, UploadId};
 use bytes::{Bytes, BytesMut};
@@ -56,7 +57,6 @@ const VERSIONS_AT_ONCE: usize = 100;
 const VERSIONS_IN_A_ROW: usize = 10_000;
 /// The number of checks per day, and the minimum interval between them.
 const CHECKS_PER_DAY: u32 = 1440;
-const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// What is late by more than this is expired without pauses: otherwise more might become due than is removed.
 const LATE_MS_MAX: u64 = 3_600_000;
@@ -64,7 +64,7 @@ const LATE_MS_MAX: u64 = 3_600_000;
 const WORK: &str = "apply lifecycle rules";
 
 fn check_interval(core: &Core) -> Duration {
-    (Duration::from_millis(core.options.day_ms) / CHECKS_PER_DAY).max(CHECK_INTERVAL_MIN)
+    (Duration::from_millis(core.options.day_ms) / CHECKS_PER_DAY).max(times::ROUND_INTERVAL_MIN)
 }
 
 /// Counts what is due in the partitions that this core leads, and measures how fast it expires, for operators.

@@ -12,6 +12,7 @@ use crate::core::Core;
 use crate::core::pace::Pace;
 use crate::message::Refusal;
 use crate::rows;
+use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
@@ -20,12 +21,8 @@ use std::collections::btree_map::Entry;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How often it is checked whether a partition is due.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The position of a search is stored this many times in the time between two searches, within these limits.
 const STORES: u32 = 100;
-const STORE_INTERVAL_MIN: Duration = Duration::from_secs(4);
-const STORE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The name of this work where it fails.
 const WORK: &str = "look for lost chunks";
 
@@ -73,7 +70,7 @@ impl Search {
 pub(crate) fn find_lost_chunks(core: &Rc<Core>) {
     let Some(every) = core.options.scrub.every else { return };
     let mut searches = Searches::new();
-    core.work_every("lost chunks", CHECK_INTERVAL, async move |core| {
+    core.work_every("lost chunks", times::POLL, async move |core| {
         // Unfinished searches first, then the oldest. In a fixed order, the first partitions could be due again after each restart, and the last
         // ones would never be searched.
         let mut order = Vec::new();
@@ -129,7 +126,8 @@ async fn search_if_due(
     if search.next.is_none() && age >= every {
         *search = Search::begin(core);
     }
-    let store_interval = (every / STORES).clamp(STORE_INTERVAL_MIN, STORE_INTERVAL_MAX);
+    let store_interval =
+        (every / STORES).clamp(times::SEARCH_STORE_INTERVAL_MIN, times::POSITION_STORE_INTERVAL);
     let (mut lost, mut stored_at) = (0, core.env.now());
     while let Some(from) = search.next.clone() {
         // Many lost chunks must not fill a nearly full disk with rows that request repairs.

@@ -49,9 +49,9 @@ mod version;
 use crate::api::{ChangeableHeader, EventKind};
 use crate::core::Core;
 use crate::core::latches::KeyLatch;
-use crate::core::routing::LATCH_TIMEOUT;
 use crate::map::DiskIndex;
 use crate::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use change::Change;
@@ -228,6 +228,6 @@ async fn has_replica(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> Answer
 async fn latch(core: &Rc<Core>, group: GroupId, row: Bytes) -> Result<KeyLatch, Refusal> {
     let term = core.host.leader_term(group);
     let latch = core.partitions.latches.lock(group, row);
-    let latch = core.env.timeout(LATCH_TIMEOUT, latch).await.ok_or(Refusal::Overloaded)?;
+    let latch = core.env.timeout(times::LATCH_TIMEOUT, latch).await.ok_or(Refusal::Overloaded)?;
     if core.host.leader_term(group) == term { Ok(latch) } else { Err(Refusal::NotLeader) }
 }

@@ -33,6 +33,7 @@ use crate::digest::BodyDigest;
 use crate::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt};
 use crate::message::Refusal;
 use crate::rows;
+use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
@@ -49,14 +50,10 @@ use std::time::Duration;
 const ROWS_PROPOSALS_MAX: usize = 3;
 /// Rows with bodies that are read at once.
 const BODY_ROWS_MAX: usize = 32;
-const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// New bodies are packed if they fill one part in so many of what a partition may have of them. Then most still exist.
 const NEW_SHARE_MIN: usize = 3;
-/// How often packs are rewritten and removed, at least.
-const CLEAN_INTERVAL: Duration = Duration::from_secs(180);
 /// Bodies to pack are looked for every hour, or so many times until one is old enough: a node may be restarted more often than that.
 const SEARCHES: u32 = 24;
-const HOUR: Duration = Duration::from_secs(3600);
 /// The class of this work, except for new bodies.
 const CLASS: Class = Class::Maintenance(Pace::PACK_OR_JOIN);
 /// The names of this work where it fails.
@@ -67,9 +64,9 @@ const CLEANING: &str = "rewrite and remove packs";
 /// short of space for rows, it packs bodies of any age.
 pub(crate) fn pack_bodies(core: &Rc<Core>, after: Option<Duration>) {
     // A search reads all bodies that are not packed, so it should find most of them old enough.
-    let age = after.unwrap_or(CLEAN_INTERVAL);
-    let search_every = age.clamp(CHECK_INTERVAL_MIN, HOUR.max(age / SEARCHES));
-    let pause = search_every.min(CLEAN_INTERVAL);
+    let age = after.unwrap_or(times::REWRITE_INTERVAL_MAX);
+    let search_every = age.clamp(times::ROUND_INTERVAL_MIN, times::PACK_SEARCH_INTERVAL.max(age / SEARCHES));
+    let pause = search_every.min(times::REWRITE_INTERVAL_MAX);
     let now = core.env.now();
     let mut rounds = Rounds { after, search_every, pause, waited: Duration::ZERO, last: now..now };
     core.work_every("pack", pause, async move |core| {

@@ -7,13 +7,10 @@ use crate::core::Core;
 use crate::core::pace::Class;
 use crate::message::{PartitionOp, Refusal, Reply};
 use crate::rows;
+use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// The least pause between two pages, so that other requests come first.
-const PAGE_PAUSE: Duration = Duration::from_millis(20);
 
 /// How far a partition is scanned.
 pub(crate) struct PagedScan {
@@ -56,7 +53,7 @@ impl PagedScan {
         };
         if !self.has_ended() {
             let pause = core.pace_of(self.class).map(|pace| pace.pause_after(core.env.now().since(began)));
-            core.env.sleep(pause.unwrap_or_default().max(PAGE_PAUSE)).await;
+            core.env.sleep(pause.unwrap_or_default().max(times::PAGE_PAUSE)).await;
         }
         Ok(Some(reply))
     }

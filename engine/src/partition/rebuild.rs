@@ -17,15 +17,12 @@ use crate::manifest::{ChunkOwner, Part, RepairRecord};
 use crate::map::DiskIndex;
 use crate::message::{Answer, ChunkId, Refusal, Reply};
 use crate::rows;
+use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{GroupId, ObjectId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Duration;
-
-/// How long a former disk may take to say which chunks it has.
-const SOURCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Queues what the disk lacks for repair, for one page of records: of the places that it took over in generation `before`, or
 /// of all, also those that it keeps until another disk has them. The reply says where to continue.
@@ -90,7 +87,7 @@ async fn find_lost(
             // The place may go back to a disk that has most of them.
             lacked_by(core, disk, &lacked).await
         };
-        let answer = core.env.timeout(SOURCE_TIMEOUT, on_neither).await;
+        let answer = core.env.timeout(times::DISK_QUESTION_TIMEOUT, on_neither).await;
         // A disk that is slow has to be evacuated all the same.
         let on_neither = match answer {
             Some(Ok(on_neither)) => on_neither,

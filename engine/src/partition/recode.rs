@@ -25,6 +25,7 @@ use crate::manifest::{ChunkOwner, GarbageRecord, Part};
 use crate::map::FormerCode;
 use crate::message::{EndedPhase, Refusal, RootOp};
 use crate::rows;
+use crate::times;
 use buckets_env::Instant;
 use buckets_meta::parse_sums;
 use buckets_ring::id::GroupId;
@@ -35,10 +36,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
-/// How often to look for partitions with a former code.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of versions that one core writes again in parallel.
 const AT_ONCE: usize = 4;
 /// Maximum number of parts that one batch replaces: several, because the record of an object with many parts is large.
@@ -47,14 +45,6 @@ const PARTS_AT_ONCE: usize = 8;
 const BATCH_BYTES: u64 = 64 << 20;
 /// For the same reason, it has no more than the throttle permits in so many seconds.
 const BATCH_SECONDS: u64 = 30;
-/// How often to check whether the next part may be copied.
-const TURN_INTERVAL: Duration = Duration::from_millis(100);
-/// Passes are repeated until all objects can be written. What prevents that is logged no more often than this.
-const REPORT_INTERVAL: Duration = Duration::from_secs(3600);
-/// All nodes that can be reached know a new topology after this time.
-const KNOWN_AFTER: Duration = Duration::from_secs(2);
-/// How long clients may take to send the first stripe of a part. Until then no disk knows of the write.
-const FIRST_STRIPE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a leader has done for one phase.
 struct Progress {
@@ -71,7 +61,7 @@ struct Progress {
 /// Writes parts again in the partitions that this core leads, one partition after the other.
 pub(crate) fn recode_parts(core: &Rc<Core>) {
     let mut all: BTreeMap<GroupId, Progress> = BTreeMap::new();
-    core.work_every("recode", CHECK_INTERVAL, async move |core| {
+    core.work_every("recode", times::POLL, async move |core| {
         let recoding = &core.partitions.progress.recoding;
         let code_of = |group: GroupId| {
             let code = core.map.former_code(group.as_partition()?)?;
@@ -109,7 +99,7 @@ async fn advance(
         // Parts that were committed before this record are found by a pass. Later ones come from leaders that know this topology.
         moves::record_generation(core, &lead, group, core.map.generation() as u32).await?;
         let now = core.env.now();
-        let known_since = now.after(KNOWN_AFTER);
+        let known_since = now.after(times::TOPOLOGY_KNOWN_AFTER);
         let begun = Progress {
             code,
             term: lead.term,
@@ -133,7 +123,9 @@ async fn advance(
         }
         let Pass { found, failed, why } = pass?;
         if let Some(refusal) = why
-            && progress.reported.is_none_or(|at| core.env.now().since(at) >= REPORT_INTERVAL)
+            && progress
+                .reported
+                .is_none_or(|at| core.env.now().since(at) >= times::RECODE_FAILURE_LOG_INTERVAL)
         {
             progress.reported = Some(core.env.now());
             tracing::warn!(%group, objects = failed, %refusal, "some objects cannot get the new erasure code yet");
@@ -148,7 +140,7 @@ async fn advance(
         true => advance_members(core, group) && !has_garbage(core, group, code).await?,
         false => {
             core.env.now().since(progress.known_since)
-                >= core.options.disk_sizes.long_wait(FIRST_STRIPE_TIMEOUT)
+                >= core.options.disk_sizes.long_wait(times::FIRST_STRIPE_TIMEOUT)
                 && moves::have_writers_ended(core, partition, progress.known_since).await
         }
     };
@@ -259,7 +251,7 @@ async fn wait_for_turn(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Res
         if !core.map.topology().throttle.paused && core.map.may_write(core.env.now()) {
             return Ok(());
         }
-        core.env.sleep(TURN_INTERVAL).await;
+        core.env.sleep(times::POLL_FAST).await;
     }
 }
 

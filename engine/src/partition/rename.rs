@@ -26,6 +26,7 @@ use crate::lifecycle::Written;
 use crate::manifest::{Body, ChunkOwner, Manifest, RenameRecord};
 use crate::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
 use crate::rows;
+use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
@@ -36,14 +37,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// A rename that takes this long is ended by the partition, within twice the time: the node that began it has probably failed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of renames to keys of one partition that are ended at once.
 const ENDED_AT_ONCE: usize = 64;
-/// How often old renames are forgotten.
-const FORGET_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of renames that are forgotten at once.
 const FORGOTTEN_AT_ONCE: usize = 256;
 
@@ -364,7 +360,7 @@ type Unfinished = (GroupId, BucketId, RenameRecord);
 pub(crate) fn end_renames(core: &Rc<Core>) {
     // The partitions of new keys that are being asked. Each has a task of its own, because it may have no leader.
     let asked = Rc::new(RefCell::new(BTreeSet::new()));
-    core.work_every("unfinished renames", CHECK_INTERVAL, async move |core| {
+    core.work_every("unfinished renames", times::UNFINISHED_RENAME_AFTER, async move |core| {
         let mut old: BTreeMap<GroupId, Vec<Unfinished>> = BTreeMap::new();
         for (group, row) in take_old_renames(core) {
             let found = find_unfinished(core, group, &row).await;
@@ -394,7 +390,8 @@ pub(crate) fn end_renames(core: &Rc<Core>) {
 fn take_old_renames(core: &Core) -> Vec<(GroupId, Bytes)> {
     let (mut old, now) = (Vec::new(), core.env.now());
     core.partitions.begun_renames.borrow_mut().retain(|(group, row), since| {
-        let (leads, is_old) = (core.host.leader_term(*group).is_some(), now.since(*since) >= CHECK_INTERVAL);
+        let (leads, is_old) =
+            (core.host.leader_term(*group).is_some(), now.since(*since) >= times::UNFINISHED_RENAME_AFTER);
         if leads && is_old {
             old.push((*group, row.clone()));
         }
@@ -425,7 +422,7 @@ async fn end_all(core: &Rc<Core>, renames: Vec<Unfinished>) {
 
 /// Forgets old renames to keys of the partitions that this core leads.
 pub(crate) fn forget_renames(core: &Rc<Core>) {
-    core.work_every("old renames", FORGET_INTERVAL, async move |core| {
+    core.work_every("old renames", times::HOUSEKEEPING_INTERVAL, async move |core| {
         // Partitions of former keys that do not answer.
         let mut silent = BTreeSet::new();
         for group in core.led_groups() {

@@ -29,6 +29,7 @@ use crate::manifest::{ChunkOwner, Part, Placement, RepairRecord, RepairWork};
 use crate::map::DiskIndex;
 use crate::message::{Answer, ChunkId, Refusal, Reply, Request};
 use crate::rows;
+use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{GroupId, ObjectId};
 use buckets_ring::topology::Place;
@@ -37,7 +38,6 @@ use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// Number of parts that one core repairs in parallel. A small part mostly waits for flushes, which many of them can share.
 const AT_ONCE: usize = 32;
@@ -45,16 +45,9 @@ const AT_ONCE: usize = 32;
 const AT_ONCE_LIMITED: usize = 8;
 /// While a core serves clients, a part that only moves begins if fewer than this are in progress.
 const MOVES_AT_ONCE: usize = 2;
-/// How often an empty queue is checked.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause before a part is tried again that cannot be repaired now; longer by `RETRY_EACH` for each part in the queue.
-const RETRY: Duration = Duration::from_secs(5);
-const RETRY_EACH: Duration = Duration::from_millis(1);
 /// If too few chunks are left although all disks are in service, only an operator can help. The pause is then doubled
 /// after each attempt, up to this many times.
 const DOUBLINGS_MAX: u32 = 4;
-/// How often to look for rows that are not in the queue.
-const RESCAN: Duration = Duration::from_secs(60);
 /// Held moves are tried again after this long at the latest, in milliseconds.
 const HOLD_MS_MAX: u64 = 600_000;
 
@@ -87,7 +80,7 @@ pub(super) async fn report_bad_chunk(
 
 /// Repairs and moves the parts that are queued.
 pub(crate) fn repair_chunks(core: &Rc<Core>) {
-    core.work_every("repair", CHECK_INTERVAL, repair_due_parts);
+    core.work_every("repair", times::REPAIR_INTERVAL, repair_due_parts);
 }
 
 /// Returns when none is under way and none may begin.
@@ -119,7 +112,8 @@ async fn repair_due_parts(core: &Rc<Core>) {
             return;
         }
         // Newly queued parts do not wait for a slow one.
-        let Some(Some((part, outcome, took))) = core.env.timeout(CHECK_INTERVAL, under_way.next()).await
+        let Some(Some((part, outcome, took))) =
+            core.env.timeout(times::REPAIR_INTERVAL, under_way.next()).await
         else {
             continue;
         };
@@ -130,7 +124,7 @@ async fn repair_due_parts(core: &Rc<Core>) {
         if matches!(outcome, Ok(Outcome::Done) | Err(_)) {
             core.attempted("repair parts of objects", group, outcome.as_ref());
         }
-        let pause = RETRY.max(RETRY_EACH * core.partitions.repairs.len() as u32);
+        let pause = times::RETRY.max(times::REPAIR_RETRY_EACH * core.partitions.repairs.len() as u32);
         let later = Some(core.env.now().after(pause));
         let next = match outcome {
             Ok(Outcome::Done) => None,
@@ -207,7 +201,7 @@ async fn queue_rows(core: &Rc<Core>, group: GroupId, from: Bytes) -> Result<Rows
 pub(crate) fn find_repairs(core: &Rc<Core>) {
     let mut next: BTreeMap<GroupId, Bytes> = BTreeMap::new();
     let (mut last_scan, mut held_in) = (core.env.now(), None);
-    core.work_every("repair queue", CHECK_INTERVAL, async move |core| {
+    core.work_every("repair queue", times::REPAIR_INTERVAL, async move |core| {
         core.partitions.progress.repair_rate.note(core.counters.bytes_repaired.get(), core.env.now());
         core.partitions.progress.recode_rate.note(core.counters.bytes_recoded.get(), core.env.now());
         core.partitions.repairs.retain_counts(|group| core.host.leader_term(group).is_some());
@@ -219,7 +213,7 @@ pub(crate) fn find_repairs(core: &Rc<Core>) {
             core.partitions.repairs.resume_moves();
         }
         let now = core.env.now();
-        if now.since(last_scan) < RESCAN && !core.partitions.repairs.wants_more(now) {
+        if now.since(last_scan) < times::HOUSEKEEPING_INTERVAL && !core.partitions.repairs.wants_more(now) {
             return;
         }
         last_scan = now;
@@ -310,7 +304,7 @@ async fn repair(
         if core.partitions.repairs.has_more_urgent(work.lost_chunks) {
             return Ok(Outcome::GaveWay);
         }
-        core.env.sleep(CHECK_INTERVAL).await;
+        core.env.sleep(times::REPAIR_INTERVAL).await;
     }
     core.map.write_limit.take(bytes_to_write);
     let owner = record.owner.encode();

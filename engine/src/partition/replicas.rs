@@ -7,6 +7,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::map::DiskIndex;
 use crate::message::{Answer, Refusal, Reply, Request};
+use crate::times;
 use crate::verified::{Verified, VerifyFrom};
 use buckets_index::{Index, IndexError};
 use buckets_meta::{Role, ViewError};
@@ -15,7 +16,6 @@ use bytes::Bytes;
 use futures::future::join_all;
 use std::ops::Bound;
 use std::rc::Rc;
-use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
 /// The first byte of a position in these pages; the next row follows. No row begins with it.
@@ -27,9 +27,6 @@ const PAGE_ROWS_MAX: usize = 4096;
 const COMPARISONS_MIN: u32 = 5;
 /// Maximum size of their keys and values.
 const PAGE_BYTES_MAX: usize = 1 << 20;
-/// How long a replica may take to apply what another one has applied.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
-const APPLY_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) fn first_page() -> Bytes {
     Bytes::from_static(&[PAGES])
@@ -130,10 +127,10 @@ fn index_refusal(core: &Core, group: GroupId, disk: DiskIndex, error: IndexError
 async fn wait_until_applied(core: &Core, index: &Index, entry: u64) -> Result<(), Refusal> {
     let applied = async {
         while index.applied().index < entry {
-            core.env.sleep(APPLY_CHECK_INTERVAL).await;
+            core.env.sleep(times::APPLY_CHECK_INTERVAL).await;
         }
     };
-    core.env.timeout(APPLY_TIMEOUT, applied).await.ok_or(Refusal::NotLeader)
+    core.env.timeout(times::APPLY_TIMEOUT, applied).await.ok_or(Refusal::NotLeader)
 }
 
 #[derive(Clone, Copy)]

@@ -22,6 +22,7 @@ use crate::core::Core;
 use crate::manifest::{decode_number, encode_number};
 use crate::message::{Answer, Refusal};
 use crate::rows;
+use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, UploadId};
 use bytes::Bytes;
@@ -38,14 +39,12 @@ const ROUND_UPLOADS_MAX: usize = 256;
 
 /// Upload clocks are advanced at least this many times within the maximum age of an upload.
 const CHECKS_PER_AGE_MAX: u32 = 8;
-/// Maximum interval between two checks.
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// The name of [`clean_up_removed_buckets`] where it fails.
 pub(super) const CLEAN_UP: &str = "remove the uploads of removed buckets";
 
 /// Removes uploads older than `age_max`. Uploads may be removed early by one interval.
 pub(crate) fn expire_uploads(core: &Rc<Core>, age_max: Duration) {
-    let interval = (age_max / CHECKS_PER_AGE_MAX).min(CHECK_INTERVAL_MAX);
+    let interval = (age_max / CHECKS_PER_AGE_MAX).min(times::OLD_UPLOADS_INTERVAL_MAX);
     // The terms of the groups led at the previous check: only a leader that led throughout the interval may add its
     // length to the clock.
     let mut led: BTreeMap<GroupId, u64> = BTreeMap::new();

@@ -15,16 +15,14 @@ use crate::core::pace::{Class, Pace};
 use crate::manifest::{Manifest, ManifestSummary};
 use crate::message::Refusal;
 use crate::rows;
+use crate::times;
 use crate::verified::WrongUsage;
 use buckets_index::WriteBatch;
 use buckets_meta::parse_sums;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::ops::{Bound, Range};
 use std::rc::Rc;
-use std::time::Duration;
 
-/// How often to look for usages that have to be corrected.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of deletions that one correction is for.
 const DELETIONS_MAX: usize = 256;
 /// Maximum number of packs with damaged records that one correction finds. The removal of one of them causes another correction.
@@ -32,7 +30,12 @@ const DAMAGED_PACKS_MAX: usize = 16_384;
 
 /// Corrects usages in the partitions that this core leads.
 pub(crate) fn correct_usages(core: &Rc<Core>) {
-    core.work_in_led_groups("usage", CHECK_INTERVAL, "correct the usage of buckets", correct_next);
+    core.work_in_led_groups(
+        "usage",
+        times::HOUSEKEEPING_INTERVAL,
+        "correct the usage of buckets",
+        correct_next,
+    );
 }
 
 /// Corrects the usage of the first bucket that needs it.

@@ -29,6 +29,7 @@ use crate::core::groups::Lead;
 use crate::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
 use crate::message::{Answer, Refusal, Reply};
 use crate::rows;
+use crate::times;
 use crate::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use bytes::Bytes;
@@ -37,17 +38,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
-use std::time::Duration;
 
 const PAGE_PARTS_MAX: usize = 512;
 /// Number of requests to other partitions in parallel.
 const ASKED_AT_ONCE: usize = 32;
-/// Timeout of such a request.
-const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before missing chunks are looked for again.
-const SECOND_LOOK_AFTER: Duration = Duration::from_millis(100);
-/// Maximum time to count a bucket in one snapshot. Shorter than the timeout of the request.
-const COUNT_TIME_MAX: Duration = Duration::from_secs(5);
 
 const GARBAGE: &[u8] = b"g";
 
@@ -122,7 +116,7 @@ impl Verify<'_> {
             let (Some(bucket), Ok(record)) = (rows::parse_bucket(&row), PartRecord::decode(&record)) else {
                 return Ok(());
             };
-            if core.env.now().since(began) > COUNT_TIME_MAX {
+            if core.env.now().since(began) > times::COUNT_TIME_MAX {
                 self.page.uncounted_buckets.push(bucket);
                 return Ok(());
             }
@@ -274,7 +268,7 @@ impl Verify<'_> {
             if silent.borrow().contains(&keeper) {
                 return (not_kept(1), owner);
             }
-            match core.env.timeout(KEEPER_TIMEOUT, find_kept(core, &kept)).await {
+            match core.env.timeout(times::QUESTION_TIMEOUT, find_kept(core, &kept)).await {
                 Some(Ok(Some(kept))) => {
                     let parts = || kept.parts().iter().filter(|part| part.size > 0);
                     let found = find_chunks(core, parts()).await;
@@ -308,7 +302,7 @@ impl Verify<'_> {
         if unreadable.is_empty() {
             return Ok(());
         }
-        self.core.env.sleep(SECOND_LOOK_AFTER).await;
+        self.core.env.sleep(times::SECOND_LOOK_AFTER).await;
         let (core, group) = (self.core, self.group);
         let mut left = Vec::new();
         for (_, owner) in packed.into_iter().filter(|(pack, _)| unreadable.contains_key(pack)) {
@@ -361,7 +355,7 @@ impl Verify<'_> {
     /// Compares the usage of a bucket with its versions in one snapshot.
     async fn count_again(&mut self, bucket: BucketId) -> Result<(), Refusal> {
         let counting = Box::pin(compare_with_count(self.core, &self.lead, self.group, bucket));
-        let compared = self.core.env.timeout(COUNT_TIME_MAX, counting).await;
+        let compared = self.core.env.timeout(times::COUNT_TIME_MAX, counting).await;
         match compared {
             Some(wrong) => self.page.wrong_usages.extend(wrong?),
             None => self.page.uncounted_buckets.push(bucket),
@@ -414,7 +408,7 @@ impl Verify<'_> {
             }
         }
         if !suspects.is_empty() {
-            self.core.env.sleep(SECOND_LOOK_AFTER).await;
+            self.core.env.sleep(times::SECOND_LOOK_AFTER).await;
             self.look_again(suspects).await?;
         }
         Ok(())

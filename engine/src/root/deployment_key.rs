@@ -16,15 +16,13 @@ use crate::key_service::KeyServiceError;
 use crate::manifest::{ChunkOwner, SealedKey};
 use crate::message::{Refusal, RootOp};
 use crate::root_state::RootState;
+use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// The names of the records with the keys of a key service begin with this. The front end does not read them.
 const SERVICE_KEY_RECORDS: &str = "kms-key/";
-/// How often to check whether the master keys have arrived.
-const MASTER_KEYS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Core {
     /// Creates the data key of a new version, and its stored form. Fails with `NoMasterKey` or `Unavailable`.
@@ -274,7 +272,7 @@ pub(super) async fn renew(core: &Rc<Core>, state: &RootState) -> Result<(), Refu
     let core = core.clone();
     core.env.clone().spawn(async move {
         while core.keys.master.are_awaited() {
-            core.env.sleep(MASTER_KEYS_CHECK_INTERVAL).await;
+            core.env.sleep(times::POLL).await;
         }
         // If another core leads now, it does it itself.
         while core.lead(GroupId::ROOT).is_ok() {
@@ -283,7 +281,7 @@ pub(super) async fn renew(core: &Rc<Core>, state: &RootState) -> Result<(), Refu
             if core.attempted("encrypt the deployment's key with the master keys", "", added).is_some() {
                 return;
             }
-            core.env.sleep(MASTER_KEYS_CHECK_INTERVAL).await;
+            core.env.sleep(times::POLL).await;
         }
     });
     Ok(())

@@ -10,14 +10,9 @@ use crate::format_level::REPLACED_KEY;
 use crate::map::{CoreId, NodeIndex};
 use crate::message::{Reply, Request, RootOp};
 use crate::root_state::RootQuery;
+use crate::times;
 use futures::future::join_all;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// How long the other nodes have to confirm the new key. A node that has missed it fetches it after its next heartbeat.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout of one question to a node, and the least time between two.
-const QUESTION_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Core {
     /// See [`crate::object::store::Store::replace_deployment_key`].
@@ -50,13 +45,13 @@ impl Core {
     /// Whether a node says in time that it has this version of the root group's state.
     async fn confirms(&self, node: NodeIndex, version: u64) -> bool {
         let request = Request::GetRoot(RootQuery { known: version - 1, ..RootQuery::default() });
-        let end = self.env.now().after(CONFIRMATION_TIMEOUT);
+        let end = self.env.now().after(times::NODE_FOUND_AFTER_MAX);
         while self.env.now() < end {
-            let answer = self.nodes.ask(CoreId { node, core: 0 }, &request, QUESTION_INTERVAL).await;
+            let answer = self.nodes.ask(CoreId { node, core: 0 }, &request, times::QUESTION_TIMEOUT).await;
             if matches!(answer, Ok(Reply::Root(update)) if !update.is_partial) {
                 return true;
             }
-            self.env.sleep(QUESTION_INTERVAL).await;
+            self.env.sleep(times::QUESTION_TIMEOUT).await;
         }
         false
     }

@@ -1,8 +1,8 @@
 //! Entry points for benches (feature `bench`).
 
-use crate::manifest::Manifest;
-use crate::manifest_cache::ManifestCache;
-use crate::rows;
+use crate::core::manifest_cache::ManifestCache;
+use crate::records::manifest::Manifest;
+use crate::records::rows;
 use buckets_env::Instant;
 use buckets_index::WriteBatch;
 use buckets_meta::RowsId;

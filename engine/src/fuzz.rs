@@ -4,12 +4,12 @@ use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind,
     DocumentId, ETag, ETagKind, ObjectLock, Retention, RetentionMode, Versioning,
 };
-use crate::manifest::{
+use crate::net::wire;
+use crate::records::manifest::{
     Body, ChunkOwner, FormerPart, GarbageRecord, Manifest, ManifestSummary, Part, PartRecord, Placement,
     UploadRecord,
 };
-use crate::root_state::records::{BucketRecord, encode_bucket};
-use crate::wire;
+use crate::records::root_state::records::{BucketRecord, encode_bucket};
 use buckets_env::AlignedBuf;
 use buckets_peer::Message;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};

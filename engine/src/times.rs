@@ -85,7 +85,7 @@ pub(crate) const TRIAL_TIMEOUT: Duration = Duration::from_millis(100);
 /// it would take more space for good. But packing must keep up with the clients.
 pub(crate) const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
 /// A disk is fast while its writes take at most this long. The stripes queue up at the slowest disk. With a long queue, a disk that is only a little
-/// slower than the others would count as slow ([`crate::latency`]).
+/// slower than the others would count as slow ([`crate::health::slow_disks`]).
 pub(crate) const FAST_WRITE_MAX: Duration = Duration::from_millis(10);
 /// A writer that has sent nothing for this long is gone.
 pub(crate) const WRITE_IDLE_MAX: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-/// By what clients know a body. With SSE-KMS and SSE-C the digest also depends on the data key: see [`crate::encryption`].
+/// By what clients know a body. With SSE-KMS and SSE-C the digest also depends on the data key: see [`crate::body::encryption`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ETag {
     /// See [`ETagKind`].

@@ -2,9 +2,9 @@
 
 use crate::api::ObjectError;
 use crate::core::Core;
-use crate::manifest::{Part, Placement};
 use crate::map::DiskIndex;
-use crate::message::{Answer, Refusal, Reply, Request};
+use crate::net::message::{Answer, Refusal, Reply, Request};
+use crate::records::manifest::{Part, Placement};
 use buckets_disk::{ChunkId, ChunkReadError, ChunkShape, Disk};
 use buckets_stripe::StripeLayout;
 use futures::future::join_all;

@@ -8,16 +8,16 @@
 //! - While one window of stripes is sent, the next one is read; if few clients read, the next two.
 
 use crate::api::{BodyBlock, ObjectError};
-use crate::block_reader::BlockStream;
-use crate::budget::Reservation;
-use crate::compression;
+use crate::body::block_reader::BlockStream;
+use crate::body::compression;
 use crate::core::Core;
-use crate::counters::count;
-use crate::manifest::{ChunkOwner, Part};
+use crate::core::budget::Reservation;
 use crate::map::DiskIndex;
-use crate::message::{Block, ChunkId, Refusal, Reply, Request};
+use crate::net::message::{Block, ChunkId, Refusal, Reply, Request};
+use crate::records::manifest::{ChunkOwner, Part};
+use crate::stats::counters::count;
+use crate::stats::timings::Wait;
 use crate::times;
-use crate::timings::Wait;
 use buckets_env::{AlignedBuf, Instant};
 use buckets_ring::coding::Coding;
 use buckets_stripe::{Codec, Piece, StripeLayout};

@@ -2,7 +2,7 @@
 
 use super::inventory;
 use crate::core::Core;
-use crate::message::{Answer, Refusal, Reply, Request};
+use crate::net::message::{Answer, Refusal, Reply, Request};
 use crate::times;
 use buckets_disk::{ChunkReadError, ChunkWriteError};
 use std::rc::Rc;

@@ -1,8 +1,8 @@
 //! Reads a body stripe by stripe, directly into the buffers that are encoded, hashed and written.
 
 use crate::api::{BodyError, BodySource, ObjectError};
-use crate::budget::Reservation;
 use crate::core::Core;
+use crate::core::budget::Reservation;
 use crate::digest::BodyDigest;
 use buckets_env::{ALIGNMENT, AlignedBuf};
 use buckets_stripe::{Codec, StripeLayout};

@@ -20,17 +20,17 @@
 use super::read::PartStream;
 use super::stripes::{EncodedStripe, Stripe, fill_stripe};
 use crate::api::{BodyBlock, BodyError, BodySource, ObjectError};
-use crate::block_reader::{BlockReader, BlockStream};
-use crate::budget::Reservation;
+use crate::body::block_reader::{BlockReader, BlockStream};
 use crate::core::Core;
+use crate::core::budget::Reservation;
 use crate::core::pace::{Class, Pacer};
-use crate::counters::count;
 use crate::digest::BodyDigest;
-use crate::manifest::{ChunkOwner, Part, Placement};
 use crate::map::{DiskIndex, NewPlacement};
-use crate::message::{Answer, ChunkId, Refusal, Request};
+use crate::net::message::{Answer, ChunkId, Refusal, Request};
+use crate::records::manifest::{ChunkOwner, Part, Placement};
+use crate::stats::counters::count;
+use crate::stats::timings::Wait;
 use crate::times;
-use crate::timings::Wait;
 use buckets_env::{AlignedBytes, Instant};
 use buckets_md5::Md5;
 use buckets_ring::coding::Coding;
@@ -156,7 +156,7 @@ fn too_few() -> ObjectError {
     ObjectError::Unavailable("too few disks accepted the write".into())
 }
 
-/// Removes the chunks of a part that nothing refers to. Those on lost disks are removed when these return ([`crate::unreferenced_chunks`]).
+/// Removes the chunks of a part that nothing refers to. Those on lost disks are removed when these return ([`crate::disks::unreferenced_chunks`]).
 pub(crate) async fn drop_part(core: &Rc<Core>, part: &Part) -> Vec<Answer> {
     // During a move, two disks may have the chunk.
     let chunks = part.placement.disks.iter().enumerate().flat_map(|(number, place)| {

@@ -1,9 +1,9 @@
 //! Reports bad chunks to their partitions.
 
 use super::Core;
-use crate::manifest::{ChunkOwner, Part, Placement};
 use crate::map::DiskIndex;
-use crate::message::{ChunkId, PartitionOp, Refusal, Request};
+use crate::net::message::{ChunkId, PartitionOp, Refusal, Request};
+use crate::records::manifest::{ChunkOwner, Part, Placement};
 use crate::times;
 use buckets_ring::id::ObjectId;
 use std::ops::Range;

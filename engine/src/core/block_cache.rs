@@ -4,7 +4,7 @@
 //! never reused, so entries are never invalidated; the size is limited. One long scan must not evict frequently read
 //! blocks: a block starts in a probation queue and is protected once it is read again.
 
-use crate::message::{Block, ChunkId};
+use crate::net::message::{Block, ChunkId};
 use buckets_env::AlignedBuf;
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;

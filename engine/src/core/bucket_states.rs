@@ -1,9 +1,9 @@
 //! The states of buckets that were read lately: every write needs that of its bucket.
 //!
-//! What must hold: an entry equals the present row of the replica, as in [`crate::manifest_cache`].
+//! What must hold: an entry equals the present row of the replica, as in [`crate::core::manifest_cache`].
 
-use crate::manifest::BucketState;
-use crate::rows;
+use crate::records::manifest::BucketState;
+use crate::records::rows;
 use buckets_index::WriteBatch;
 use buckets_meta::RowsId;
 use buckets_ring::id::BucketId;

@@ -3,11 +3,11 @@
 use super::Core;
 use super::hedges::Hedges;
 use crate::api::ObjectError;
-use crate::budget::{Budget, Reservation};
-use crate::compression::MEMORY_BYTES;
+use crate::body::compression::MEMORY_BYTES;
+use crate::core::budget::{Budget, Reservation};
 use crate::sizing::Sizing;
+use crate::stats::timings::Wait;
 use crate::times;
-use crate::timings::Wait;
 use buckets_env::Env;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! What computes on bodies: erasure codes, compression and MD5.
 
-use crate::compression::Zstd;
-use crate::md5_lanes::Md5Lanes;
+use crate::body::compression::Zstd;
+use crate::digest::md5_lanes::Md5Lanes;
 use buckets_env::Env;
 use buckets_ring::coding::Coding;
 use buckets_stripe::Codec;

@@ -4,7 +4,7 @@
 
 use super::Core;
 use crate::api::ObjectError;
-use crate::message::Refusal;
+use crate::net::message::Refusal;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
 use std::rc::Rc;

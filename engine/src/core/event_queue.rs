@@ -6,7 +6,7 @@
 //! come after those that the leader has seen, and its scans can begin after the rows that it has removed.
 
 use crate::api::DocumentId;
-use crate::report::WaitingEvents;
+use crate::stats::report::WaitingEvents;
 use crate::times;
 use buckets_env::{Instant, Notify};
 use buckets_ring::id::{BucketId, GroupId};

@@ -3,7 +3,7 @@
 //! What must hold: a single failure is normal, for example while a leader changes, and only logged at debug level. A failure is forgotten as soon
 //! as the work succeeds, or is not tried any more. There is one entry for each kind of work and each partition or disk at most.
 
-use crate::report::FailingWork;
+use crate::stats::report::FailingWork;
 use crate::times;
 use buckets_env::Instant;
 use std::cell::RefCell;

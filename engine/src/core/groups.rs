@@ -3,7 +3,7 @@
 use super::Core;
 use crate::api::ObjectError;
 use crate::map::DiskIndex;
-use crate::message::{ReadFrom, Refusal};
+use crate::net::message::{ReadFrom, Refusal};
 use buckets_disk::Disk;
 use buckets_index::{IndexError, Position, WriteBatch};
 use buckets_meta::{MembersState, ProposeError, QuorumLossError, ReadError, SumChange, View, ViewError};
@@ -180,7 +180,7 @@ impl Core {
         }
     }
 
-    /// Fails if the set of a key has no space for new bodies, except for what it keeps free ([`crate::reserve`]).
+    /// Fails if the set of a key has no space for new bodies, except for what it keeps free ([`crate::placement::reserve`]).
     pub(crate) fn check_reserve(&self, bucket: BucketId, key: &str) -> Result<(), ObjectError> {
         match self.map.is_full(bucket, key) {
             true => Err(ObjectError::NoSpace),

@@ -1,8 +1,8 @@
 //! What the front end and the program do for the engine. They set it after a core has started.
 
-use crate::activity::{CountActivity, ProfileCpu, ReadTrace};
 use crate::api::EventHandler;
-use crate::report::CheckSpace;
+use crate::stats::activity::{CountActivity, ProfileCpu, ReadTrace};
+use crate::stats::report::CheckSpace;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 

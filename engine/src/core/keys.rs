@@ -1,8 +1,8 @@
 //! The keys that a core encrypts with. `root::deployment_key` says how they are used.
 
-use crate::encryption::{DeploymentKeys, MasterKeys, NodeMasterKeys};
-use crate::key_service::{KeyService, ServiceKeys};
-use crate::secrets::Secrets;
+use crate::body::encryption::{DeploymentKeys, MasterKeys, NodeMasterKeys};
+use crate::body::key_service::{KeyService, ServiceKeys};
+use crate::body::secrets::Secrets;
 use buckets_peer::SharedSecrets;
 use buckets_ring::id::DeploymentId;
 use std::cell::RefCell;

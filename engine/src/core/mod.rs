@@ -10,6 +10,7 @@
 pub(crate) mod bad_chunks;
 pub(crate) mod block_cache;
 pub(crate) mod bucket_states;
+pub(crate) mod budget;
 pub(crate) mod budgets;
 pub(crate) mod caches;
 pub(crate) mod codecs;
@@ -26,6 +27,7 @@ pub(crate) mod keys;
 pub(crate) mod latches;
 pub(crate) mod led_partitions;
 pub(crate) mod lock_clocks;
+pub(crate) mod manifest_cache;
 pub(crate) mod open_reads;
 pub(crate) mod pace;
 pub(crate) mod recent_rate;
@@ -37,18 +39,18 @@ pub(crate) mod scrubs;
 pub(crate) mod unpacked_bodies;
 pub(crate) mod workers;
 
-use crate::counters::{CoreCounters, LiveCounters};
-use crate::exchange::{CoreMessage, Exchange};
 use crate::format::DiskSizes;
-use crate::latency::DiskLatencies;
+use crate::health::slow_disks::DiskLatencies;
 use crate::limits::Limits;
 use crate::map::{CoreId, DiskIndex, DiskState, NodeMap};
-use crate::message::{Answer, Leadership, Refusal, Request};
-use crate::peers::Nodes;
-use crate::root_state::RootState;
+use crate::net::exchange::{CoreMessage, Exchange};
+use crate::net::message::{Answer, Leadership, Refusal, Request};
+use crate::net::peers::Nodes;
+use crate::records::root_state::RootState;
 use crate::sizing::Sizing;
+use crate::stats::counters::{CoreCounters, LiveCounters};
+use crate::stats::timings::CurrentRequest;
 use crate::times;
-use crate::timings::CurrentRequest;
 use arc_swap::ArcSwap;
 use buckets_disk::Disk;
 use buckets_env::{Env, Instant, NotifyAll};
@@ -76,7 +78,7 @@ use std::time::Duration;
 pub use workers::Next;
 use workers::Workers;
 
-/// Serves a request for this core: [`crate::serve`].
+/// Serves a request for this core: [`crate::node::serve`].
 pub(crate) type Serve = fn(&Rc<Core>, Request) -> LocalBoxFuture<'_, Answer>;
 
 /// The state of one core.

@@ -3,8 +3,8 @@
 //! What must hold: the parts that have lost most chunks come first, and those that only move to other disks last. If the queue is full, a part
 //! takes the place of one that is less urgent. So as long as parts lack chunks, some of them are in the queue, however many others move.
 
-use crate::manifest::RepairWork;
 use crate::map::DiskIndex;
+use crate::records::manifest::RepairWork;
 use crate::times;
 use buckets_env::Instant;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};

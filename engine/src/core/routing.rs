@@ -5,11 +5,11 @@
 
 use super::Core;
 use crate::api::ObjectError;
-use crate::counters::count;
 use crate::map::{CoreId, DiskIndex, Voters};
-use crate::message::{Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp};
+use crate::net::message::{Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp};
+use crate::stats::counters::count;
+use crate::stats::timings::GroupTime;
 use crate::times;
-use crate::timings::GroupTime;
 use buckets_env::Instant;
 use buckets_env::panics::never_contain;
 use buckets_ring::id::GroupId;

@@ -5,7 +5,7 @@
 
 use super::Core;
 use crate::api::{BucketDocument, DocumentId, ObjectError};
-use crate::lifecycle::Lifecycle;
+use crate::records::lifecycle_rules::Lifecycle;
 use crate::times;
 use buckets_ring::id::BucketId;
 use futures::channel::oneshot;

@@ -1,4 +1,4 @@
-//! The scrubs of a core's disks: how far each is, when it goes on, and what it has found. Decides only; `crate::scrub` reads.
+//! The scrubs of a core's disks: how far each is, when it goes on, and what it has found. Decides only; `crate::disks::scrub` reads.
 //! Also on which days each disk had errors, whoever has met them.
 //!
 //! What must hold:
@@ -8,11 +8,11 @@
 //! - The memory for damage that was found is bounded.
 
 use super::Core;
-use crate::counters::count;
-use crate::manifest::ChunkOwner;
 use crate::map::{DiskIndex, TokenBucket};
-use crate::message::{ChunkId, ScrubChange};
-use crate::report::{ScrubProgress, ScrubState};
+use crate::net::message::{ChunkId, ScrubChange};
+use crate::records::manifest::ChunkOwner;
+use crate::stats::counters::count;
+use crate::stats::report::{ScrubProgress, ScrubState};
 use buckets_env::{FairLock, Instant};
 use buckets_ring::id::{DiskUuid, ObjectId};
 use buckets_ring::scrub::ScrubJson;

@@ -4,7 +4,7 @@
 //! worker. A step keeps its state in its closure, and reports failures with [`Core::attempted`]. The next step is the retry.
 
 use super::Core;
-use crate::report::{WorkerError, WorkerReport};
+use crate::stats::report::{WorkerError, WorkerReport};
 use buckets_env::{Env, Instant};
 use buckets_ring::id::GroupId;
 use futures::future::LocalBoxFuture;

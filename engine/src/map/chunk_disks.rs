@@ -2,7 +2,7 @@
 
 use super::places::{MoveNow, PlaceMove, PlaceNow};
 use super::{DiskIndex, DiskState, NodeMap};
-use crate::manifest::Placement;
+use crate::records::manifest::Placement;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use buckets_ring::topology::{

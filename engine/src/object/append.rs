@@ -9,10 +9,10 @@ use crate::api::{
     EncryptionScheme, Filling, ObjectError, ObjectInfo, ObjectLock, PutOutcome, PutRequest, Versioning,
     WriteCondition,
 };
-use crate::counters::count;
 use crate::digest::BodyDigest;
-use crate::manifest::{Body, ChunkOwner, Manifest, PartRecord};
-use crate::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord};
+use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, ObjectId};
 
 impl Store {

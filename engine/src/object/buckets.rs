@@ -5,9 +5,9 @@ use crate::api::{
     BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, IdentityChange,
     ListRequest, NewBucket, ObjectError, SettingsChange, Versioning,
 };
-use crate::lifecycle::{Lifecycle, Subject};
-use crate::message::{Refusal, RootOp};
-use crate::root_state::records::BucketRecord;
+use crate::net::message::{Refusal, RootOp};
+use crate::records::lifecycle_rules::{Lifecycle, Subject};
+use crate::records::root_state::records::BucketRecord;
 use buckets_index::VALUE_BYTES_MAX;
 use buckets_ring::id::{BucketId, UploadId};
 use bytes::Bytes;

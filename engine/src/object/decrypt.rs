@@ -1,12 +1,12 @@
 //! Reads parts as they were before they were encrypted.
 
 use crate::api::{BodyBlock, ObjectError};
-use crate::block_reader::{BlockReader, BlockStream};
+use crate::body::block_reader::{BlockReader, BlockStream};
+use crate::body::encryption::{DataKey, PartKey};
 use crate::chunk::PartStream;
 use crate::core::Core;
-use crate::encryption::{DataKey, PartKey};
-use crate::manifest::{ChunkOwner, Part};
-use crate::packages::{PACKAGE_BYTES, TAG_BYTES, body_len, stored_range};
+use crate::records::manifest::{ChunkOwner, Part};
+use crate::records::packages::{PACKAGE_BYTES, TAG_BYTES, body_len, stored_range};
 use bytes::Bytes;
 use std::ops::Range;
 use std::rc::Rc;

@@ -3,7 +3,7 @@
 use super::store::Store;
 use crate::api::{EventDetails, FeedPage, FeedPosition, ObjectError};
 use crate::core::event_queue::FEED_DAYS;
-use crate::message::{PartitionOp, Reply};
+use crate::net::message::{PartitionOp, Reply};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 use futures::future::try_join_all;

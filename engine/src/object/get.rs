@@ -5,17 +5,17 @@ use super::store::Store;
 use crate::api::{
     BodyBlock, BodySource, CustomerKey, Filling, ObjectError, ObjectInfo, VersionId, Versioning,
 };
-use crate::block_reader::{BlockReader, BlockStream};
-use crate::budget::Reservation;
+use crate::body::block_reader::{BlockReader, BlockStream};
+use crate::body::compression::{BLOCK_BYTES, DecompressingStream};
+use crate::body::encryption::DataKey;
 use crate::chunk::{PartStream, find_cached};
-use crate::compression::{BLOCK_BYTES, DecompressingStream};
 use crate::core::Core;
-use crate::counters::count;
-use crate::encryption::DataKey;
-use crate::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, SealedKey};
-use crate::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
+use crate::core::budget::Reservation;
+use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
+use crate::partition::retain_reads::{self, Reading};
 use crate::partition::{self, find_kept};
-use crate::reads::{self, Reading};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, SealedKey};
+use crate::stats::counters::count;
 use buckets_env::panics::never_contain;
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
@@ -67,7 +67,12 @@ impl Store {
             }
             (&Body::Packed(at), Some(SmallBody::Packed(pack))) if at.pack == pack.object => {
                 let group = self.core.map.group_for(bucket, key);
-                Source::Packed { manifest, at, _reading: reads::begin(&self.core, group, at.pack), pack }
+                Source::Packed {
+                    manifest,
+                    at,
+                    _reading: retain_reads::begin(&self.core, group, at.pack),
+                    pack,
+                }
             }
             (Body::Inline | Body::Packed(_), _) => {
                 return Err(ObjectError::Internal("the body does not match the manifest".into()));
@@ -76,7 +81,7 @@ impl Store {
             (Body::Chunked(_), _) => {
                 let owner = kept_for.unwrap_or_else(owner);
                 let group = self.core.map.group_for(owner.bucket, &owner.key);
-                let reading = reads::begin(&self.core, group, owner.version);
+                let reading = retain_reads::begin(&self.core, group, owner.version);
                 Source::Chunked { manifest, owner, _reading: reading }
             }
             (Body::Renamed(_), _) => {

@@ -9,7 +9,7 @@ use crate::api::{
     ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage, UploadInfo, UploadsPage,
     VersionId, rolled_up,
 };
-use crate::message::{PartitionOp, Reply};
+use crate::net::message::{PartitionOp, Reply};
 use buckets_ring::id::{BucketId, GroupId, UploadId};
 use futures::future::try_join_all;
 use std::cmp::Ordering;

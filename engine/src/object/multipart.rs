@@ -5,8 +5,8 @@ use crate::api::{
     CompleteUploadRequest, CreateUploadRequest, EncryptionScheme, ObjectError, PutOutcome, UploadSettings,
     WriteCondition,
 };
-use crate::manifest::{ChunkOwner, UploadRecord};
-use crate::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::records::manifest::{ChunkOwner, UploadRecord};
 use buckets_ring::id::{ObjectId, UploadId};
 
 /// If the last upload began later than in so many milliseconds, the clock was ahead.

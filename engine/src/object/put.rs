@@ -5,16 +5,16 @@ use crate::api::{
     BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme, Filling,
     ObjectError, ObjectHeaders, PartInfo, PutOutcome, PutRequest, UploadPartRequest, VersionId,
 };
-use crate::block_reader::BlockReader;
+use crate::body::block_reader::BlockReader;
+use crate::body::compression::{BLOCK_BYTES, CompressingStream, read_block};
+use crate::body::encryption::{DataKey, EncryptingBody};
 use crate::chunk::{drop_part, write_part};
-use crate::compression::{BLOCK_BYTES, CompressingStream, read_block};
 use crate::core::Core;
-use crate::counters::count;
 use crate::digest::{BodyDigest, Digested};
-use crate::encryption::{DataKey, EncryptingBody};
-use crate::manifest::{Body, ChunkOwner, FormerPart, Manifest, Part, PartRecord, Placement};
-use crate::message::{PartitionOp, Refusal, Reply};
-use crate::packages;
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, Part, PartRecord, Placement};
+use crate::records::packages;
+use crate::stats::counters::count;
 use buckets_env::AlignedBuf;
 use buckets_md5::Md5;
 use buckets_ring::id::ObjectId;

@@ -3,13 +3,13 @@
 use super::put::{BodyWriter, Stored, commit};
 use super::store::Store;
 use crate::api::{CustomerKey, ObjectError, ObjectInfo, RenameRequest, Versioning};
-use crate::block_reader::BlockReader;
+use crate::body::block_reader::BlockReader;
+use crate::body::encryption::DataKey;
 use crate::core::Core;
 use crate::digest::BodyDigest;
-use crate::encryption::DataKey;
-use crate::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord};
-use crate::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{PartitionOp, Refusal, Reply};
 use crate::partition::is_always_copied;
+use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord};
 use buckets_ring::id::{BucketId, ObjectId};
 use md5::{Digest, Md5};
 

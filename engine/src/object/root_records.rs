@@ -3,7 +3,7 @@
 use super::store::Store;
 use crate::api::{IdentityChange, IdentityRecords, JobRecords, ObjectError, ReplacedKey};
 use crate::core::identity_turns::new_turn;
-use crate::message::{Refusal, Reply, Request, RootOp};
+use crate::net::message::{Refusal, Reply, Request, RootOp};
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::sync::Arc;

@@ -5,10 +5,10 @@
 
 use super::store::Store;
 use crate::api::{DeploymentKeyStatus, ObjectError};
-use crate::lost_disks::heal_delays;
 use crate::map::{CoreId, DiskIndex, DiskState, NodeIndex, NodeState, Voters};
-use crate::message::{Refusal, Request, ScrubChange};
-use crate::report::{DiskLatency, HealDelay, LinkStats, NodeReport, ScrubProgress, shares};
+use crate::net::message::{Refusal, Request, ScrubChange};
+use crate::placement::lost_disks::heal_delays;
+use crate::stats::report::{DiskLatency, HealDelay, LinkStats, NodeReport, ScrubProgress, shares};
 use buckets_env::{DiskHealth, DiskSpace};
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
 use buckets_ring::plan::Change;
@@ -153,7 +153,7 @@ impl Store {
 
     /// Counts an event that is given up, because its target will never accept it.
     pub fn count_dropped_event(&self) {
-        crate::counters::count(&self.core.counters.events_dropped, 1);
+        crate::stats::counters::count(&self.core.counters.events_dropped, 1);
     }
 
     /// Drains a node, given as `host:port`: it hands over its leaderships and leads nothing until it is restarted or

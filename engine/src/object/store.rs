@@ -1,14 +1,13 @@
 //! The interface of the store for the front end on one core. The other modules of this folder add the operations; those that only change or delete
 //! versions are here.
 
-use crate::activity::CountActivity;
 use crate::api::{
     ChangeableHeader, Deleted, Deletion, EventHandler, LockChange, ObjectError, Requester, VersionId,
     WriteCondition,
 };
-use crate::core::Core;
-use crate::core::Next;
-use crate::message::{PartitionOp, Refusal, Reply};
+use crate::core::{Core, Next};
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::stats::activity::CountActivity;
 use buckets_ring::id::{BucketId, GroupId};
 use std::collections::BTreeMap;
 use std::rc::Rc;

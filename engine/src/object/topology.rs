@@ -2,11 +2,10 @@
 
 use super::store::Store;
 use crate::api::ObjectError;
-use crate::level_sets::missing_for_return;
 use crate::map::{DiskIndex, MappedNode};
-use crate::rebalance;
-use crate::recovery;
-use crate::report::CheckSpace;
+use crate::placement::level_sets::missing_for_return;
+use crate::placement::{rebalance, recovery};
+use crate::stats::report::CheckSpace;
 use buckets_ring::placement;
 use buckets_ring::plan::{Change, Rebalancing};
 use buckets_ring::topology::TopologyJson;

@@ -2,13 +2,13 @@
 //! the lines. It carries CPU profiles of nodes, too.
 
 use super::store::Store;
-use crate::activity::{ProfileCpu, ReadTrace, TraceQuery, TracedRequests};
 use crate::api::ObjectError;
 use crate::map::{CoreId, DiskIndex, NodeState};
-use crate::message::{Reply, Request};
-use crate::slow_commits::SlowCommit;
+use crate::net::message::{Reply, Request};
+use crate::stats::activity::{ProfileCpu, ReadTrace, TraceQuery, TracedRequests};
+use crate::stats::slow_commits::SlowCommit;
+use crate::stats::timings::SharedTimings;
 use crate::times;
-use crate::timings::SharedTimings;
 use buckets_env::Overloaded;
 use bytes::Bytes;
 use futures::future::join_all;

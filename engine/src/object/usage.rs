@@ -2,7 +2,7 @@
 
 use super::store::Store;
 use crate::api::{ObjectError, Usage};
-use crate::message::{PartitionOp, Reply, Request, RootOp, USAGES_MAX};
+use crate::net::message::{PartitionOp, Reply, Request, RootOp, USAGES_MAX};
 use buckets_ring::id::{BucketId, GroupId};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};

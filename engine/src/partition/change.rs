@@ -6,12 +6,12 @@ use super::scan::read_row;
 use crate::api::{BucketSettings, Event, EventDetails, ObjectError, Requester};
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
-use crate::counters::count;
-use crate::manifest::{
+use crate::net::message::Refusal;
+use crate::records::manifest::{
     Body, ChunkOwner, GarbageRecord, Manifest, Part, Placement, RepairRecord, RepairWork, encode_number,
 };
-use crate::message::Refusal;
-use crate::rows;
+use crate::records::rows;
+use crate::stats::counters::count;
 use buckets_index::WriteBatch;
 use buckets_meta::{SumChange, parse_sums};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};

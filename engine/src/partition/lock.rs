@@ -10,8 +10,8 @@ use super::lock_clock::{is_wall_clock_right, now_unix_ms, put_clock};
 use crate::api::{BucketSettings, ObjectError, ObjectLock, Retention, RetentionMode};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::manifest::Manifest;
-use crate::message::Refusal;
+use crate::net::message::Refusal;
+use crate::records::manifest::Manifest;
 use buckets_ring::id::GroupId;
 use std::rc::Rc;
 

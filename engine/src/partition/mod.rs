@@ -9,72 +9,54 @@
 //!   that no other replica has led since the decision.
 
 mod abandoned_parts;
-mod append;
 mod bucket;
 mod change;
-mod damaged_renames;
-mod delete;
 mod events;
-mod garbage;
-mod get;
-mod header_change;
-mod joining;
+mod holders;
 mod lifecycle;
-mod list;
 mod lock;
-mod lock_change;
 mod lock_clock;
-mod lost_chunks;
 mod moves;
-mod multipart;
-mod needed_chunks;
 mod next_check;
-mod packing;
-mod paged_scan;
-mod put;
-mod rebuild;
-mod recode;
+mod ops;
 mod references;
-mod rename;
 mod repair;
-mod replicas;
+pub(crate) mod retain_reads;
 mod rewrite;
 mod scan;
-mod stale_uploads;
 mod upload_clock;
 mod usage;
-mod verify;
 mod version;
 
 use crate::api::{ChangeableHeader, EventKind};
 use crate::core::Core;
 use crate::core::latches::KeyLatch;
 use crate::map::DiskIndex;
-use crate::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
 use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use change::Change;
-pub(crate) use damaged_renames::is_always_copied;
 pub(crate) use events::{count_events, deliver_events, maintain_events, waiting_events};
-pub(crate) use garbage::{collect_garbage, notice_stops, rescan_garbage};
-pub(crate) use get::get;
-use header_change::set_header;
-pub(crate) use joining::join_parts;
+pub(crate) use lifecycle::garbage::{collect_garbage, notice_stops, rescan_garbage};
+pub(crate) use lifecycle::stale_uploads::expire_uploads;
 pub(crate) use lifecycle::{apply_rules, measure_expirations};
 pub(crate) use lock_clock::maintain_lock_clocks;
-pub(crate) use lost_chunks::find_lost_chunks;
 pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
-pub(crate) use packing::{pack_bodies, pack_new_bodies};
-pub(crate) use paged_scan::PagedScan;
-pub(crate) use recode::recode_parts;
-pub(crate) use rename::{end_renames, find_kept, forget_renames, rescan_renames};
+pub(crate) use ops::damaged_renames::is_always_copied;
+pub(crate) use ops::get::get;
+use ops::header_change::set_header;
+pub(crate) use ops::rename::{end_renames, find_kept, forget_renames, rescan_renames};
+pub(crate) use repair::lost_chunks::find_lost_chunks;
+pub(crate) use repair::paged_scan::PagedScan;
+pub(crate) use repair::replicas::digest_rows;
+pub(crate) use repair::verify::damaged_records;
 pub(crate) use repair::{find_repairs, repair_chunks, rescan_repairs};
-pub(crate) use replicas::digest_rows;
-pub(crate) use stale_uploads::expire_uploads;
+pub(crate) use rewrite::joining::join_parts;
+pub(crate) use rewrite::packing::{pack_bodies, pack_new_bodies};
+pub(crate) use rewrite::recode::recode_parts;
 use std::rc::Rc;
 pub(crate) use usage::correct_usages;
-pub(crate) use verify::damaged_records;
 use version::NewVersion;
 
 /// Executes an operation on the partition's leader; reads may be served from elsewhere, as `from` says.
@@ -102,15 +84,15 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
 async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &ReadFrom) -> Answer {
     match op {
         PartitionOp::Get { .. } => unreachable!("handled by the caller"),
-        PartitionOp::List { bucket, request } => list::run(core, group, bucket, &request, from).await,
+        PartitionOp::List { bucket, request } => ops::list::run(core, group, bucket, &request, from).await,
         PartitionOp::GetUpload { bucket, key, upload } => {
-            multipart::get(core, group, bucket, &key, upload, from).await
+            ops::multipart::get(core, group, bucket, &key, upload, from).await
         }
         PartitionOp::ListParts { bucket, key, upload, after, max } => {
-            multipart::list_parts(core, group, bucket, &key, upload, after, max, from).await
+            ops::multipart::list_parts(core, group, bucket, &key, upload, after, max, from).await
         }
         PartitionOp::ListUploads { bucket, request } => {
-            multipart::list_uploads(core, group, bucket, &request, from).await
+            ops::multipart::list_uploads(core, group, bucket, &request, from).await
         }
         PartitionOp::AbandonIfUnreferenced { owner, object } => {
             abandoned_parts::abandon_if_unreferenced(core, group, &owner, object).await
@@ -118,26 +100,30 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         PartitionOp::Put { bucket, key, manifest, inline, condition, created_by, requester } => {
             core.check_space(group)?;
             let new = NewVersion { manifest: *manifest, inline, event: created_by.into() };
-            put::put(core, group, bucket, &key, new, &condition, Change::requested_by(requester)).await
+            ops::put::put(core, group, bucket, &key, new, &condition, Change::requested_by(requester)).await
         }
         PartitionOp::BeginRename { bucket, rename } => {
             core.check_space(group)?;
-            Box::pin(rename::begin(core, group, bucket, &rename)).await
+            Box::pin(ops::rename::begin(core, group, bucket, &rename)).await
         }
         PartitionOp::PutRenamed { bucket, rename, manifest, inline, condition } => {
             core.check_space(group)?;
             let new = NewVersion { manifest: *manifest, inline, event: EventKind::Copy };
-            Box::pin(rename::put(core, group, bucket, &rename, new, &condition)).await
+            Box::pin(ops::rename::put(core, group, bucket, &rename, new, &condition)).await
         }
         PartitionOp::EndRename { bucket, rename, has_happened } => {
-            Box::pin(rename::end(core, group, bucket, &rename, has_happened)).await
+            Box::pin(ops::rename::end(core, group, bucket, &rename, has_happened)).await
         }
-        PartitionOp::DecideRename { bucket, rename } => rename::decide(core, group, bucket, &rename).await,
-        PartitionOp::FindRename { bucket, rename } => rename::find(core, group, bucket, &rename, from).await,
-        PartitionOp::GetKept { owner } => rename::get_kept(core, group, &owner, from).await,
-        PartitionOp::ReleaseKept { owner } => rename::release_kept(core, group, &owner).await,
+        PartitionOp::DecideRename { bucket, rename } => {
+            ops::rename::decide(core, group, bucket, &rename).await
+        }
+        PartitionOp::FindRename { bucket, rename } => {
+            ops::rename::find(core, group, bucket, &rename, from).await
+        }
+        PartitionOp::GetKept { owner } => ops::rename::get_kept(core, group, &owner, from).await,
+        PartitionOp::ReleaseKept { owner } => ops::rename::release_kept(core, group, &owner).await,
         PartitionOp::Delete { bucket, deletions, requester } => {
-            delete::delete(core, group, bucket, &deletions, Change::requested_by(requester)).await
+            ops::delete::delete(core, group, bucket, &deletions, Change::requested_by(requester)).await
         }
         PartitionOp::SetHeader { bucket, key, version, header, value, condition, requester } => {
             // Replication removes a notification afterwards, and must be able to do that when the disks are nearly full.
@@ -149,29 +135,29 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         }
         PartitionOp::SetLock { bucket, key, version, change } => {
             core.check_space(group)?;
-            Box::pin(lock_change::set_lock(core, group, bucket, &key, version, change)).await
+            Box::pin(ops::lock_change::set_lock(core, group, bucket, &key, version, change)).await
         }
         PartitionOp::SetSettings { bucket, number, settings } => {
             bucket::set_settings(core, group, bucket, number, settings).await
         }
         PartitionOp::CreateUpload { bucket, key, upload, record } => {
             core.check_space(group)?;
-            multipart::create(core, group, bucket, &key, upload, record).await
+            ops::multipart::create(core, group, bucket, &key, upload, record).await
         }
         PartitionOp::PutPart { bucket, key, upload, record } => {
             core.check_space(group)?;
-            Box::pin(multipart::put_part(core, group, bucket, &key, upload, &record)).await
+            Box::pin(ops::multipart::put_part(core, group, bucket, &key, upload, &record)).await
         }
         PartitionOp::Append { bucket, key, object, offset, record, condition, requester } => {
             core.check_space(group)?;
             let change = Change::requested_by(requester);
             let appended =
-                append::append(core, group, bucket, &key, object, offset, *record, &condition, change);
+                ops::append::append(core, group, bucket, &key, object, offset, *record, &condition, change);
             Box::pin(appended).await
         }
-        PartitionOp::CompleteUpload { .. } => Box::pin(multipart::complete(core, group, op)).await,
+        PartitionOp::CompleteUpload { .. } => Box::pin(ops::multipart::complete(core, group, op)).await,
         PartitionOp::AbortUpload { bucket, key, upload } => {
-            Box::pin(multipart::abort(core, group, bucket, &key, upload)).await
+            Box::pin(ops::multipart::abort(core, group, bucket, &key, upload)).await
         }
         PartitionOp::GetUsages { only, after } => bucket::usages(core, group, only, after, from).await,
         PartitionOp::GetFeed { bucket, feed, after, max } => {
@@ -184,21 +170,23 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
             let is_lost = before.is_none()
                 || core.map.incoming_moves(disk).iter().any(|place| !has_source(place.moving.from));
             core.check_space_for_repair(group, is_lost)?;
-            rebuild::enqueue_repairs(core, group, disk, before, from).await
+            repair::rebuild::enqueue_repairs(core, group, disk, before, from).await
         }
         PartitionOp::FindOwners { disk, objects, from } => {
-            needed_chunks::find_owners(core, group, disk, objects, from).await
+            repair::needed_chunks::find_owners(core, group, disk, objects, from).await
         }
         PartitionOp::FindNeeded { disk, generation, objects, from } => {
-            needed_chunks::find_needed(core, group, disk, generation, objects, from).await
+            repair::needed_chunks::find_needed(core, group, disk, generation, objects, from).await
         }
-        PartitionOp::Verify { from, referenced_to } => verify::verify(core, group, from, referenced_to).await,
+        PartitionOp::Verify { from, referenced_to } => {
+            repair::verify::verify(core, group, from, referenced_to).await
+        }
         PartitionOp::DropMovedChunks { disk, place, before, from } => {
             moves::drop_moved(core, group, disk, place, before, from).await
         }
         PartitionOp::HasReplica { disk } => has_replica(core, group, disk).await,
         PartitionOp::RepairsPending { disk, from } => {
-            rebuild::are_repairs_pending(core, group, disk, from).await
+            repair::rebuild::are_repairs_pending(core, group, disk, from).await
         }
         PartitionOp::RetainVersions { versions } => {
             let lead = core.lead(group)?;

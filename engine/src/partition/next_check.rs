@@ -4,9 +4,9 @@ use super::lock_clock;
 use super::version::Key;
 use crate::api::BucketSettings;
 use crate::core::groups::Lead;
-use crate::lifecycle::{Written, days_after};
-use crate::message::Refusal;
-use crate::rows;
+use crate::net::message::Refusal;
+use crate::records::lifecycle_rules::{Written, days_after};
+use crate::records::rows;
 use buckets_index::WriteBatch;
 use bytes::Bytes;
 

@@ -3,9 +3,9 @@
 use crate::api::ObjectError;
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
-use crate::manifest::{BadRecord, RepairRecord};
-use crate::message::Refusal;
-use crate::rows;
+use crate::net::message::Refusal;
+use crate::records::manifest::{BadRecord, RepairRecord};
+use crate::records::rows;
 use buckets_index::WriteBatch;
 use buckets_meta::ViewScan;
 use buckets_ring::id::{GroupId, ObjectId};

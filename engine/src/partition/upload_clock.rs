@@ -1,11 +1,11 @@
-//! The clock that measures the age of uploads. See [`super::stale_uploads`] for how it advances.
+//! The clock that measures the age of uploads. See [`super::lifecycle::stale_uploads`] for how it advances.
 
 use super::scan::read_record;
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::manifest::decode_number;
-use crate::message::Refusal;
-use crate::rows;
+use crate::net::message::Refusal;
+use crate::records::manifest::decode_number;
+use crate::records::rows;
 use buckets_ring::id::GroupId;
 
 /// The partition's upload clock, in milliseconds. It stops while there are no uploads.

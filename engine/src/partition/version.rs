@@ -14,12 +14,14 @@ use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
     Deleted, Deletion, EventDetails, EventKind, ObjectError, TAGGING, VersionId, Versioning, WriteCondition,
 };
-use crate::clocks::AGREE_MS;
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
-use crate::manifest::{Body, Manifest, PackEntry, PackedAt, RenameRecord, decode_number, encode_number};
-use crate::message::Refusal;
-use crate::rows;
+use crate::health::wrong_clocks::AGREE_MS;
+use crate::net::message::Refusal;
+use crate::records::manifest::{
+    Body, Manifest, PackEntry, PackedAt, RenameRecord, decode_number, encode_number,
+};
+use crate::records::rows;
 use buckets_meta::ViewScan;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;

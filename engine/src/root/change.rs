@@ -4,10 +4,10 @@ use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, IDENTITIES_MAX,
     IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SettingsChange, Versioning,
 };
-use crate::message::{EndedPhase, Removal, Reply, RootOp};
-use crate::root_state::records::{self, BucketRecord};
-use crate::root_state::{IDENTITIES_BYTES_MAX, RootState};
-use crate::rows;
+use crate::net::message::{EndedPhase, Removal, Reply, RootOp};
+use crate::records::root_state::records::{self, BucketRecord};
+use crate::records::root_state::{IDENTITIES_BYTES_MAX, RootState};
+use crate::records::rows;
 use buckets_index::{VALUE_BYTES_MAX, WriteBatch};
 use buckets_ring::id::BucketId;
 use buckets_ring::plan::{Change as TopologyChange, PlanError};
@@ -421,7 +421,7 @@ fn changed_settings(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root_state::Change;
+    use crate::records::root_state::Change;
     use buckets_ring::coding::Coding;
     use buckets_ring::id::{DeploymentId, DiskUuid};
     use buckets_ring::topology::{Move, MovePhase, NewDisk, TopologySet, partitions_max};

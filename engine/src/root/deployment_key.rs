@@ -1,5 +1,5 @@
 //! The deployment's key: it encrypts the data keys of bodies, and is itself stored encrypted with a master key. For keys that clients name, a
-//! [key service](crate::key_service) may keep others in its place.
+//! [key service](crate::body::key_service) may keep others in its place.
 //!
 //! What must hold: the key is created once, and only [replaced](super::key_replacement) on an administrator's request. A node that
 //! hears late of that still reads what the new key encrypts. Every new leader adds copies encrypted with its master
@@ -10,12 +10,12 @@ use super::serve;
 use crate::api::{
     CustomerKey, DeploymentKeyStatus, Encryption, EncryptionScheme, IdentityChange, ObjectError,
 };
+use crate::body::encryption::{self, DataKey, DeploymentKey, DeploymentKeys, KeyRecord, MasterKeys};
+use crate::body::key_service::KeyServiceError;
 use crate::core::Core;
-use crate::encryption::{self, DataKey, DeploymentKey, DeploymentKeys, KeyRecord, MasterKeys};
-use crate::key_service::KeyServiceError;
-use crate::manifest::{ChunkOwner, SealedKey};
-use crate::message::{Refusal, RootOp};
-use crate::root_state::RootState;
+use crate::net::message::{Refusal, RootOp};
+use crate::records::manifest::{ChunkOwner, SealedKey};
+use crate::records::root_state::RootState;
 use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;

@@ -4,12 +4,12 @@
 //! lead to it. No data key is encrypted with it before it is committed.
 
 use crate::api::{ObjectError, ReplacedKey};
+use crate::body::encryption::{DeploymentKey, KeyRecord};
 use crate::core::Core;
-use crate::encryption::{DeploymentKey, KeyRecord};
-use crate::format_level::REPLACED_KEY;
 use crate::map::{CoreId, NodeIndex};
-use crate::message::{Reply, Request, RootOp};
-use crate::root_state::RootQuery;
+use crate::net::message::{Reply, Request, RootOp};
+use crate::records::format_level::REPLACED_KEY;
+use crate::records::root_state::RootQuery;
 use crate::times;
 use futures::future::join_all;
 use std::rc::Rc;

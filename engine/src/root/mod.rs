@@ -3,6 +3,7 @@
 //! What must hold: a change is answered only after every node that is up has it, so that the next request sees it on
 //! any node. Other nodes fetch it when a heartbeat shows a newer version, and before they reply that a bucket does not exist.
 
+pub(crate) mod bucket_changes;
 mod change;
 mod deployment_key;
 mod key_replacement;
@@ -11,10 +12,10 @@ mod space;
 use crate::api::{BucketDocument, ObjectError};
 use crate::core::groups::{Lead, advance_members};
 use crate::core::{Core, View};
-use crate::message::{Answer, ReadFrom, Refusal, Reply, RootOp};
-use crate::root_state::records::{self, UsageSample};
-use crate::root_state::{Change, RootQuery, RootState, RootUpdate};
-use crate::rows;
+use crate::net::message::{Answer, ReadFrom, Refusal, Reply, RootOp};
+use crate::records::root_state::records::{self, UsageSample};
+use crate::records::root_state::{Change, RootQuery, RootState, RootUpdate};
+use crate::records::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId};
 use buckets_ring::plan::Change as TopologyChange;

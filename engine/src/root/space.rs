@@ -5,9 +5,9 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::message::{Refusal, RootOp};
-use crate::report::{CheckSpace, DiskUsage};
-use crate::reserve::disk_usages;
+use crate::net::message::{Refusal, RootOp};
+use crate::placement::reserve::disk_usages;
+use crate::stats::report::{CheckSpace, DiskUsage};
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::TopologyJson;

@@ -8,7 +8,7 @@ error and the elements that S3 adds to it. Those in `ADDED` are left out.
 `parts` to `{plain}`, with parts 1 and 2; `{whole}`, `{unwanted}` and `{again}` are others. `last` was uploaded as part 10,000 only. Rows are
 independent.
 
-Not here: the limits of buckets and of parts, which `engine/src/root/change.rs` and `engine/src/partition/append.rs` test, copies of more than
+Not here: the limits of buckets and of parts, which `engine/src/root/change.rs` and `engine/src/partition/ops/append.rs` test, copies of more than
 5 GiB, and SSE-C without HTTPS, which the shared server accepts (`test_encryption.py`).
 """
 

@@ -1,0 +1,684 @@
+//! Encryption of bodies, and its keys.
+//!
+//! What must hold:
+//! - Each version has its own data key, but a renamed object keeps that of its former version. It is encrypted with a
+//!   key that is derived from the deployment's or the client's key, the version's id and a random salt, and that
+//!   encrypts nothing else. Each part has its own key, derived from the data key and the id that the part was first
+//!   stored under.
+//! - The deployment's key is stored encrypted with a master key, so a new master key requires only that one record to be
+//!   encrypted again. If the deployment's key is replaced, the record keeps the former ones for decryption.
+//! - A body is encrypted in packages of 64 KiB with AES-256-GCM. The nonce is the package's number and whether it is
+//!   the last: no package can be moved, omitted or cut off, and a range needs only the packages that it touches.
+//! - With two layers, these packages and their tags are encrypted once more, under keys from a second data key. That adds no bytes.
+//! - Digests are those of the plain body, except the ETag with SSE-KMS and SSE-C: it depends on the data key, so that
+//!   it reveals nothing about the body.
+
+mod key_record;
+
+pub(crate) use key_record::{DeploymentKeys, KeyRecord};
+
+use crate::api::{
+    BodyError, BodySource, CustomerKey, ETag, Encryption, EncryptionScheme, Filling, ObjectError,
+};
+use crate::digest::BodyDigest;
+use crate::records::manifest::{ChunkOwner, SealedKey};
+use crate::records::packages::{PACKAGE_BYTES, STORED_PACKAGE_BYTES, TAG_BYTES};
+use buckets_ring::id::ObjectId;
+use bytes::Bytes;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+type Key = [u8; 32];
+
+/// The master keys. The deployment's key is stored once for each, so that any of them can decrypt it.
+#[derive(Clone)]
+pub struct MasterKeys {
+    keys: Vec<Key>,
+    /// Only for decryption.
+    former: Vec<Key>,
+    /// See [`MasterKeys::beside_derived`].
+    is_beside_derived: bool,
+}
+
+impl std::fmt::Debug for MasterKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} master keys", self.keys.len())
+    }
+}
+
+/// The key that encrypts the data keys of versions without a customer key.
+#[derive(Clone, Copy)]
+pub(crate) struct DeploymentKey(Key);
+
+impl MasterKeys {
+    /// `None` if there is no key.
+    pub fn new(keys: Vec<[u8; 32]>) -> Option<MasterKeys> {
+        (!keys.is_empty()).then_some(MasterKeys { keys, former: Vec::new(), is_beside_derived: false })
+    }
+
+    /// These keys only decrypt once there are keys derived from the deployment's secret: a node may have them from before it had that secret, and
+    /// the other nodes do not.
+    pub fn beside_derived(self) -> MasterKeys {
+        MasterKeys { is_beside_derived: true, ..self }
+    }
+
+    /// Encrypts the deployment's key. The result is deterministic.
+    pub(crate) fn seal(&self, key: &DeploymentKey) -> Bytes {
+        let under = |master: &Key| {
+            let mut salt = [0; SALT_BYTES];
+            salt.copy_from_slice(&derive(master, b"buckets: salt", &key.0)[..SALT_BYTES]);
+            seal(master, MASTER_KEY_USE, salt, b"", &key.0)
+        };
+        let copies: BTreeSet<Vec<u8>> = self.keys.iter().map(under).collect();
+        copies.into_iter().flatten().collect()
+    }
+
+    /// Adds copies encrypted with these keys to the existing ones. `None` if none of those can be decrypted.
+    fn add_copies(&self, sealed: &[u8]) -> Option<Bytes> {
+        let own = self.seal(&self.open(sealed)?);
+        let copies: BTreeSet<&[u8]> =
+            sealed.chunks(SEALED_KEY_BYTES).chain(own.chunks(SEALED_KEY_BYTES)).collect();
+        Some(copies.into_iter().flatten().copied().collect())
+    }
+
+    /// Numbers that tell master keys apart and say nothing else about them. Without those that are only for decryption.
+    pub(crate) fn fingerprints(&self) -> BTreeSet<u64> {
+        let fingerprint = |key| {
+            let [a, b, c, d, e, f, g, h, ..] = derive(key, b"buckets: fingerprint", b"");
+            u64::from_le_bytes([a, b, c, d, e, f, g, h])
+        };
+        self.keys.iter().map(fingerprint).collect()
+    }
+
+    /// Decrypts the deployment's key. `None` if it was encrypted with other master keys.
+    fn open(&self, sealed: &[u8]) -> Option<DeploymentKey> {
+        let open =
+            |master| sealed.chunks(SEALED_KEY_BYTES).find_map(|copy| open(master, MASTER_KEY_USE, b"", copy));
+        self.keys.iter().chain(&self.former).find_map(open).map(DeploymentKey)
+    }
+}
+
+/// The master keys of a node.
+pub(crate) struct NodeMasterKeys {
+    /// Configured keys; empty until a key service provides them.
+    given: Option<Arc<OnceLock<MasterKeys>>>,
+    /// Derives keys from the deployment's secrets, which may be replaced. With configured keys they only decrypt.
+    derive: Box<dyn Fn() -> Vec<Key>>,
+}
+
+impl NodeMasterKeys {
+    pub(crate) fn new(
+        given: Option<Arc<OnceLock<MasterKeys>>>,
+        derive: Box<dyn Fn() -> Vec<[u8; 32]>>,
+    ) -> NodeMasterKeys {
+        NodeMasterKeys { given, derive }
+    }
+
+    /// Fails with `NoMasterKey`, or with `Unavailable` until a key service has provided them.
+    pub(crate) fn get(&self) -> Result<MasterKeys, ObjectError> {
+        match &self.given {
+            None => MasterKeys::new((self.derive)()).ok_or(ObjectError::NoMasterKey),
+            Some(given) => match given.get() {
+                Some(given) if given.is_beside_derived => Ok(match MasterKeys::new((self.derive)()) {
+                    Some(derived) => MasterKeys { former: given.keys.clone(), ..derived },
+                    None => given.clone(),
+                }),
+                Some(given) => Ok(MasterKeys { former: (self.derive)(), ..given.clone() }),
+                None => Err(ObjectError::Unavailable(
+                    "the key service has not provided the master keys yet".into(),
+                )),
+            },
+        }
+    }
+
+    /// Whether a key service still has to provide them.
+    pub(crate) fn are_awaited(&self) -> bool {
+        self.given.as_ref().is_some_and(|given| given.get().is_none())
+    }
+}
+
+const MASTER_KEY_USE: &[u8] = b"buckets: key of the deployment";
+const DATA_KEY_USE: &[u8] = b"buckets: data keys";
+
+const SALT_BYTES: usize = 16;
+/// The length of an encrypted key: salt, key, tag.
+const SEALED_KEY_BYTES: usize = SALT_BYTES + 32 + TAG_BYTES as usize;
+
+/// The key of a version, for its parts.
+pub(crate) struct DataKey {
+    key: Key,
+    /// That of the second layer, if there is one.
+    outer: Option<Key>,
+    /// Whether ETags depend on the key.
+    hides_md5: bool,
+}
+
+/// The key that encrypts the packages of a part.
+pub(crate) struct PartKey {
+    key: LessSafeKey,
+    /// That of the second layer, if there is one.
+    outer: Option<Box<LessSafeKey>>,
+}
+
+fn derive(key: &Key, label: &[u8], of: &[u8]) -> Key {
+    let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
+    mac.update(label);
+    mac.update(of);
+    let mut derived = [0; 32];
+    derived.copy_from_slice(mac.sign().as_ref());
+    derived
+}
+
+/// A key for AES-256-GCM.
+pub(crate) fn aead(key: &Key) -> LessSafeKey {
+    match UnboundKey::new(&AES_256_GCM, key) {
+        Ok(key) => LessSafeKey::new(key),
+        Err(_) => unreachable!("the key has 32 bytes"),
+    }
+}
+
+/// Encrypts a key: returns salt, ciphertext and tag. Decryption needs the same `of`, the identity of what the key is for.
+fn seal(under: &Key, label: &[u8], salt: [u8; SALT_BYTES], of: &[u8], key: &Key) -> Vec<u8> {
+    let mut text = key.to_vec();
+    let under = wrapping(under, label, &salt, of);
+    if under.seal_in_place_append_tag(only_nonce(), Aad::empty(), &mut text).is_err() {
+        unreachable!("fails only for texts of many gigabytes");
+    }
+    [&salt[..], &text].concat()
+}
+
+fn open(under: &Key, label: &[u8], of: &[u8], sealed: &[u8]) -> Option<Key> {
+    let (salt, text) = sealed.split_first_chunk::<SALT_BYTES>()?;
+    let mut text = text.to_vec();
+    let opened = wrapping(under, label, salt, of).open_in_place(only_nonce(), Aad::empty(), &mut text);
+    opened.ok()?[..].try_into().ok()
+}
+
+/// A key that encrypts only one other key.
+fn wrapping(under: &Key, label: &[u8], salt: &[u8; SALT_BYTES], of: &[u8]) -> LessSafeKey {
+    aead(&derive(under, label, &[&salt[..], of].concat()))
+}
+
+/// The nonce of a key that is used once.
+fn only_nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; NONCE_LEN])
+}
+
+impl DeploymentKey {
+    /// A key that a key service keeps takes the place of the deployment's.
+    pub(crate) fn of_service(key: Key) -> DeploymentKey {
+        DeploymentKey(key)
+    }
+
+    pub(crate) fn of_random(random: [[u8; 16]; 2]) -> DeploymentKey {
+        let mut key = [0; 32];
+        key.copy_from_slice(&random.concat());
+        DeploymentKey(key)
+    }
+}
+
+/// What a data key belongs to: a version of an S3 key, and the KMS key and encryption context that the client named. So write access to the
+/// disks does not suffice to return the body of one S3 key for another.
+fn identity(owner: &ChunkOwner, scheme: &EncryptionScheme) -> Vec<u8> {
+    let named = match scheme {
+        EncryptionScheme::Kms { key_id, context, .. } => format!("{key_id}\0{context}"),
+        EncryptionScheme::S3 | EncryptionScheme::Customer { .. } => String::new(),
+    };
+    let ChunkOwner { bucket, key, version, .. } = owner;
+    let key_len = (key.len() as u32).to_le_bytes();
+    [version.as_bytes(), bucket.as_bytes(), &key_len[..], key.as_bytes(), named.as_bytes()].concat()
+}
+
+/// Creates the data key of a new version, and its stored form. `random` must be unique. Fails with `NoMasterKey` if
+/// `deployment` is needed and missing.
+pub(crate) fn new_data_key(
+    deployment: Option<&DeploymentKey>,
+    encryption: &Encryption,
+    owner: &ChunkOwner,
+    random: [[u8; 16]; 3],
+) -> Result<(DataKey, SealedKey), ObjectError> {
+    let [one, two, salt] = random;
+    // The key depends on the version, so that it is unique even if random numbers repeat.
+    let key = derive(&DeploymentKey::of_random([one, two]).0, b"buckets: data key", owner.version.as_bytes());
+    let scheme = encryption.scheme();
+    let under = match encryption {
+        Encryption::Customer(customer) => customer.key(),
+        Encryption::S3 | Encryption::Kms { .. } => &deployment.ok_or(ObjectError::NoMasterKey)?.0,
+    };
+    let sealed = seal(under, DATA_KEY_USE, salt, &identity(owner, &scheme), &key);
+    Ok((DataKey::new(key, None, &scheme), SealedKey { scheme, sealed }))
+}
+
+/// Makes one data key of two that were created for the same version: the second is that of the second layer.
+pub(crate) fn two_layers(
+    (key, mut stored): (DataKey, SealedKey),
+    (outer, outer_stored): (DataKey, SealedKey),
+) -> (DataKey, SealedKey) {
+    stored.sealed.extend(outer_stored.sealed);
+    (DataKey { outer: Some(outer.key), ..key }, stored)
+}
+
+/// Decrypts the data key of a version. Fails with `WrongKey`, or with `NoMasterKey` if `deployment` is needed and missing.
+pub(crate) fn data_key(
+    deployment: Option<&DeploymentKey>,
+    sealed: &SealedKey,
+    owner: &ChunkOwner,
+    customer: Option<&CustomerKey>,
+) -> Result<DataKey, ObjectError> {
+    let under = key_of_scheme(deployment, &sealed.scheme, customer)?;
+    let identity = identity(owner, &sealed.scheme);
+    let open = |key: &[u8]| {
+        open(under, DATA_KEY_USE, &identity, key).ok_or_else(|| match sealed.scheme {
+            EncryptionScheme::Customer { .. } => ObjectError::WrongKey,
+            _ => ObjectError::Internal("a data key is damaged".into()),
+        })
+    };
+    let (key, outer) = sealed.sealed.split_at(sealed.sealed.len().min(SEALED_KEY_BYTES));
+    let outer = if outer.is_empty() { None } else { Some(open(outer)?) };
+    Ok(DataKey::new(open(key)?, outer, &sealed.scheme))
+}
+
+/// The data key of a version, and its stored form for the version that this one is renamed to. `salts` must be unique. Fails like
+/// [`data_key`].
+pub(crate) fn renamed_data_key(
+    deployment: Option<&DeploymentKey>,
+    sealed: &SealedKey,
+    [from, to]: [&ChunkOwner; 2],
+    customer: Option<&CustomerKey>,
+    salts: [[u8; SALT_BYTES]; 2],
+) -> Result<(DataKey, SealedKey), ObjectError> {
+    let key = data_key(deployment, sealed, from, customer)?;
+    let scheme = sealed.scheme.clone();
+    let under = key_of_scheme(deployment, &scheme, customer)?;
+    let identity = identity(to, &scheme);
+    let keys = [Some(&key.key), key.outer.as_ref()].into_iter().flatten().zip(salts);
+    let sealed = keys.flat_map(|(key, salt)| seal(under, DATA_KEY_USE, salt, &identity, key)).collect();
+    Ok((key, SealedKey { scheme, sealed }))
+}
+
+/// The key that data keys are encrypted with.
+fn key_of_scheme<'a>(
+    deployment: Option<&'a DeploymentKey>,
+    scheme: &EncryptionScheme,
+    customer: Option<&'a CustomerKey>,
+) -> Result<&'a Key, ObjectError> {
+    match (scheme, customer) {
+        (EncryptionScheme::Customer { .. }, Some(customer)) => Ok(customer.key()),
+        // Otherwise the client would believe that its key encrypts the body.
+        (EncryptionScheme::Customer { .. }, None) | (_, Some(_)) => Err(ObjectError::WrongKey),
+        (_, None) => Ok(&deployment.ok_or(ObjectError::NoMasterKey)?.0),
+    }
+}
+
+impl DataKey {
+    fn new(key: Key, outer: Option<Key>, scheme: &EncryptionScheme) -> DataKey {
+        DataKey { key, outer, hides_md5: !matches!(scheme, EncryptionScheme::S3) }
+    }
+
+    /// The ETag of a body or part, given that of the plain body. As on AWS, both are the same with SSE-S3 only; otherwise it would confirm a guess
+    /// of the body. Within a version, the same bytes have the same ETag, so that a part can be uploaded again.
+    pub(crate) fn etag(&self, plain: ETag) -> ETag {
+        if !self.hides_md5 {
+            return plain;
+        }
+        let mut digest = [0; 16];
+        digest.copy_from_slice(&derive(&self.key, b"buckets: etag", &plain.digest)[..16]);
+        ETag { digest, ..plain }
+    }
+
+    /// The key of a part that was first stored under this id.
+    pub(crate) fn of_part(&self, part: ObjectId) -> PartKey {
+        let of_part = |key: &Key| aead(&derive(key, b"buckets: part", part.as_bytes()));
+        PartKey { key: of_part(&self.key), outer: self.outer.as_ref().map(|outer| Box::new(of_part(outer))) }
+    }
+}
+
+impl PartKey {
+    fn nonce(number: u64, is_last: bool) -> Nonce {
+        let mut nonce = [0; NONCE_LEN];
+        nonce[0] = u8::from(is_last);
+        nonce[4..].copy_from_slice(&number.to_be_bytes());
+        Nonce::assume_unique_for_key(nonce)
+    }
+
+    fn seal(&self, number: u64, is_last: bool, package: &mut Vec<u8>) {
+        let sealed =
+            self.key.seal_in_place_append_tag(PartKey::nonce(number, is_last), Aad::empty(), package);
+        if sealed.is_err() {
+            unreachable!("fails only for packages of many gigabytes");
+        }
+        self.cross_outer_layer(number, is_last, package);
+    }
+
+    /// Adds the second layer to a package, or removes it: without tags, AES-GCM does the same for both. The tag of the first layer protects
+    /// the package.
+    fn cross_outer_layer(&self, number: u64, is_last: bool, package: &mut [u8]) {
+        let Some(outer) = &self.outer else { return };
+        let nonce = PartKey::nonce(number, is_last);
+        if outer.seal_in_place_separate_tag(nonce, Aad::empty(), package).is_err() {
+            unreachable!("fails only for packages of many gigabytes");
+        }
+    }
+
+    pub(crate) fn open(&self, number: u64, is_last: bool, package: &mut Vec<u8>) -> Result<(), ObjectError> {
+        self.cross_outer_layer(number, is_last, package);
+        let opened = self.key.open_in_place(PartKey::nonce(number, is_last), Aad::empty(), package);
+        let len = opened.map_err(|_| ObjectError::Internal("an encrypted package is damaged".into()))?.len();
+        package.truncate(len);
+        Ok(())
+    }
+
+    /// Decrypts a whole inline body.
+    pub(crate) fn open_all(&self, stored: &[u8]) -> Result<Bytes, ObjectError> {
+        let mut body = Vec::with_capacity(stored.len());
+        let mut packages = stored.chunks(STORED_PACKAGE_BYTES as usize).enumerate().peekable();
+        while let Some((number, package)) = packages.next() {
+            let mut package = package.to_vec();
+            self.open(number as u64, packages.peek().is_none(), &mut package)?;
+            body.extend_from_slice(&package);
+        }
+        Ok(Bytes::from(body))
+    }
+}
+
+/// Encrypts a client's body as it is read, and computes its digests.
+pub(crate) struct EncryptingBody<'a> {
+    key: PartKey,
+    body: &'a mut dyn BodySource,
+    digest: &'a mut BodyDigest,
+    /// The package being returned, and the position in it.
+    package: Vec<u8>,
+    at: usize,
+    /// The next package is read first, to know whether this one is the last.
+    next: Option<Vec<u8>>,
+    number: u64,
+}
+
+impl<'a> EncryptingBody<'a> {
+    pub(crate) fn new(
+        key: PartKey,
+        body: &'a mut dyn BodySource,
+        digest: &'a mut BodyDigest,
+    ) -> EncryptingBody<'a> {
+        EncryptingBody { key, body, digest, package: Vec::new(), at: 0, next: None, number: 0 }
+    }
+
+    async fn read_package(&mut self) -> Result<Vec<u8>, BodyError> {
+        let mut package = Vec::with_capacity(STORED_PACKAGE_BYTES as usize);
+        package.resize(PACKAGE_BYTES as usize, 0);
+        let mut filled = 0;
+        while filled < package.len() {
+            match self.body.fill(&mut package[filled..]).await? {
+                0 => break,
+                count => filled += count,
+            }
+        }
+        package.truncate(filled);
+        self.digest.update(&package);
+        Ok(package)
+    }
+}
+
+impl BodySource for EncryptingBody<'_> {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            if self.at == self.package.len() {
+                let mut package = match self.next.take() {
+                    Some(next) => next,
+                    None => self.read_package().await?,
+                };
+                let is_full = package.len() as u64 == PACKAGE_BYTES;
+                let next = if is_full { self.read_package().await? } else { Vec::new() };
+                if !package.is_empty() {
+                    self.key.seal(self.number, next.is_empty(), &mut package);
+                    self.number += 1;
+                }
+                (self.package, self.at, self.next) = (package, 0, Some(next));
+            }
+            let rest = &self.package[self.at..];
+            let count = rest.len().min(buf.len());
+            buf[..count].copy_from_slice(&rest[..count]);
+            self.at += count;
+            Ok(count)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{ChecksumAlgorithm, ETagDigest, ETagKind};
+    use crate::records::packages::{body_len, stored_len};
+    use buckets_ring::id::BucketId;
+    use futures::FutureExt;
+
+    const VERSION: ObjectId = ObjectId(uuid::Uuid::from_bytes([7; 16]));
+    const DEPLOYMENT: DeploymentKey = DeploymentKey([1; 32]);
+
+    fn owner(version: u8) -> ChunkOwner {
+        let (bucket, version) = (BucketId::from_bytes([1; 16]), ObjectId::from_bytes([version; 16]));
+        ChunkOwner { bucket, key: "key".into(), version, upload: None }
+    }
+
+    struct Body(Vec<u8>);
+
+    impl BodySource for Body {
+        fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+            Box::pin(async move {
+                let count = self.0.len().min(buf.len()).min(10_007);
+                buf[..count].copy_from_slice(&self.0[..count]);
+                self.0.drain(..count);
+                Ok(count)
+            })
+        }
+    }
+
+    fn encrypted(key: PartKey, body: &[u8]) -> Vec<u8> {
+        let (mut source, mut digest) =
+            (Body(body.to_vec()), BodyDigest::new(ETagDigest::Md5, None, ChecksumAlgorithm::Crc32));
+        let mut encrypting = EncryptingBody::new(key, &mut source, &mut digest);
+        let (mut stored, mut buf) = (Vec::new(), vec![0; 5000]);
+        loop {
+            match encrypting.fill(&mut buf).now_or_never().unwrap().unwrap() {
+                0 => break,
+                count => stored.extend_from_slice(&buf[..count]),
+            }
+        }
+        assert_eq!(digest.finish(None, None).unwrap().size, body.len() as u64);
+        stored
+    }
+
+    /// For `owner(7)`.
+    fn key_of_two_layers() -> (DataKey, SealedKey) {
+        let [inner, outer] = [2, 3].map(|random| {
+            new_data_key(Some(&DEPLOYMENT), &kms_with(true), &owner(7), [[random; 16]; 3]).unwrap()
+        });
+        two_layers(inner, outer)
+    }
+
+    #[test]
+    fn bodies_of_every_length_decrypt_and_damaged_ones_do_not() {
+        let lens: [usize; 7] = [0, 1, 65_535, 65_536, 65_537, 131_072, 200_000];
+        let (key, _) = new_data_key(Some(&DEPLOYMENT), &Encryption::S3, &owner(7), [[2; 16]; 3]).unwrap();
+        let keys = [key, key_of_two_layers().0];
+        for (len, key) in lens.into_iter().flat_map(|len| keys.iter().map(move |key| (len, key))) {
+            let body: Vec<u8> = (0..len).map(|at| (at * 7) as u8).collect();
+            let stored = encrypted(key.of_part(VERSION), &body);
+            assert_eq!(stored.len() as u64, stored_len(len as u64));
+            assert_eq!(body_len(stored.len() as u64), len as u64);
+            assert_eq!(key.of_part(VERSION).open_all(&stored).unwrap(), body);
+            if len == 0 {
+                continue;
+            }
+            assert!(key.of_part(ObjectId::from_bytes([8; 16])).open_all(&stored).is_err());
+            let mut flipped = stored.clone();
+            flipped[len / 2] ^= 1;
+            assert!(key.of_part(VERSION).open_all(&flipped).is_err());
+            if len > 65_536 {
+                // The last package is cut off.
+                assert!(key.of_part(VERSION).open_all(&stored[..65_552]).is_err());
+            }
+        }
+    }
+
+    #[test]
+    fn the_data_key_of_a_renamed_version_belongs_to_the_new_one_only() {
+        let customer = CustomerKey::new([3; 32]);
+        let (from, to) = (owner(7), ChunkOwner { key: "other".into(), ..owner(8) });
+        for encryption in [Encryption::S3, Encryption::Customer(customer.clone())] {
+            let customer = Some(&customer).filter(|_| encryption != Encryption::S3);
+            let (key, sealed) = new_data_key(Some(&DEPLOYMENT), &encryption, &from, [[2; 16]; 3]).unwrap();
+            let renamed = renamed_data_key(Some(&DEPLOYMENT), &sealed, [&from, &to], customer, [[4; 16]; 2]);
+            let sealed = renamed.unwrap().1;
+            let open = |owner| data_key(Some(&DEPLOYMENT), &sealed, owner, customer).map(|key| key.key);
+            assert_eq!(open(&to).unwrap(), key.key);
+            assert!(open(&from).is_err());
+        }
+    }
+
+    #[test]
+    fn two_layers_need_both_keys() {
+        let (key, sealed) = key_of_two_layers();
+        let body = encrypted(key.of_part(VERSION), b"body");
+        let opened = |sealed: &SealedKey, version: u8| {
+            let key = data_key(Some(&DEPLOYMENT), sealed, &owner(version), None).unwrap();
+            key.of_part(VERSION).open_all(&body)
+        };
+        assert_eq!(opened(&sealed, 7).unwrap(), "body");
+        let owners = [&owner(7), &owner(8)];
+        let renamed = renamed_data_key(Some(&DEPLOYMENT), &sealed, owners, None, [[4; 16], [5; 16]]);
+        assert_eq!(opened(&renamed.unwrap().1, 8).unwrap(), "body");
+        for one in sealed.sealed.chunks(SEALED_KEY_BYTES) {
+            assert!(opened(&SealedKey { sealed: one.to_vec(), ..sealed.clone() }, 7).is_err());
+        }
+    }
+
+    #[test]
+    fn a_data_key_decrypts_only_with_its_own_key() {
+        let open = |sealed: &SealedKey, deployment: Option<DeploymentKey>, customer: Option<&CustomerKey>| {
+            data_key(deployment.as_ref(), sealed, &owner(7), customer).map(|key| key.key)
+        };
+        let kms = |key_id: &str, context: &str| Encryption::Kms {
+            key_id: key_id.into(),
+            context: context.into(),
+            bucket_key: None,
+            has_two_layers: false,
+        };
+        for encryption in [Encryption::S3, kms("k", "{}")] {
+            let (key, sealed) =
+                new_data_key(Some(&DEPLOYMENT), &encryption, &owner(7), [[2; 16]; 3]).unwrap();
+            assert_eq!(open(&sealed, Some(DEPLOYMENT), None), Ok(key.key));
+            assert!(open(&sealed, Some(DeploymentKey([3; 32])), None).is_err());
+            assert_eq!(open(&sealed, None, None), Err(ObjectError::NoMasterKey));
+            for other in [kms("other", "{}"), kms("k", "")] {
+                let with_other = SealedKey { scheme: other.scheme(), ..sealed.clone() };
+                assert!(open(&with_other, Some(DEPLOYMENT), None).is_err());
+            }
+            assert!(new_data_key(None, &encryption, &owner(7), [[2; 16]; 3]).is_err());
+        }
+        let (one, two) = (CustomerKey::new([1; 32]), CustomerKey::new([2; 32]));
+        let (key, sealed) =
+            new_data_key(None, &Encryption::Customer(one.clone()), &owner(7), [[2; 16]; 3]).unwrap();
+        assert_eq!(open(&sealed, None, Some(&one)), Ok(key.key));
+        assert_eq!(open(&sealed, None, Some(&two)), Err(ObjectError::WrongKey));
+        assert_eq!(open(&sealed, None, None), Err(ObjectError::WrongKey));
+    }
+
+    fn default_kms() -> Encryption {
+        kms_with(false)
+    }
+
+    fn kms_with(has_two_layers: bool) -> Encryption {
+        Encryption::Kms { key_id: String::new(), context: String::new(), bucket_key: None, has_two_layers }
+    }
+
+    /// Two texts encrypted with the same key and nonce would reveal their difference.
+    #[test]
+    fn the_key_of_a_data_key_encrypts_nothing_else() {
+        let customer = Encryption::Customer(CustomerKey::new([1; 32]));
+        let made = |encryption: &Encryption, version: u8, salt: u8| {
+            let random = [[2; 16], [2; 16], [salt; 16]];
+            new_data_key(Some(&DEPLOYMENT), encryption, &owner(version), random).unwrap()
+        };
+        for encryption in [Encryption::S3, default_kms(), customer] {
+            let (key, sealed) = made(&encryption, 7, 0);
+            for (other, other_sealed) in [made(&encryption, 8, 0), made(&encryption, 7, 1)] {
+                let text = |sealed: &SealedKey| sealed.sealed[sealed.sealed.len() - 48..][..32].to_vec();
+                let difference = |one: &[u8], two: &[u8]| -> Vec<u8> {
+                    one.iter().zip(two).map(|(one, two)| one ^ two).collect()
+                };
+                assert_ne!(
+                    difference(&text(&sealed), &text(&other_sealed)),
+                    difference(&key.key, &other.key),
+                    "{encryption:?}"
+                );
+            }
+            let customer = CustomerKey::new([1; 32]);
+            let customer = matches!(encryption, Encryption::Customer(_)).then_some(&customer);
+            let open = |owner: ChunkOwner| data_key(Some(&DEPLOYMENT), &sealed, &owner, customer).is_ok();
+            assert!(open(owner(7)) && !open(owner(8)));
+            assert!(!open(ChunkOwner { key: "other".into(), ..owner(7) }));
+            assert!(!open(ChunkOwner { bucket: BucketId::from_bytes([3; 16]), ..owner(7) }));
+        }
+    }
+
+    #[test]
+    fn etags_are_the_md5_with_sse_s3_only() {
+        let md5 = ETag { digest: [5; 16], kind: ETagKind::Md5 };
+        let etag = |encryption: &Encryption, version: u8| {
+            new_data_key(Some(&DEPLOYMENT), encryption, &owner(version), [[2; 16]; 3]).unwrap().0.etag(md5)
+        };
+        assert_eq!(etag(&Encryption::S3, 1), md5);
+        let customer = Encryption::Customer(CustomerKey::new([1; 32]));
+        for encryption in [default_kms(), customer] {
+            let shown = etag(&encryption, 1);
+            assert_ne!(shown, md5);
+            assert_eq!(shown, etag(&encryption, 1));
+            assert_ne!(shown, etag(&encryption, 2), "the ETag reveals that two versions are equal");
+        }
+    }
+
+    #[test]
+    fn the_deployments_key_survives_a_change_of_master_keys() {
+        let masters = |keys: &[u8]| MasterKeys::new(keys.iter().map(|key| [*key; 32]).collect()).unwrap();
+        let opened = |keys: &[u8], sealed: &[u8]| masters(keys).open(sealed).map(|key| key.0);
+        let old = masters(&[1]).seal(&DEPLOYMENT);
+        assert_eq!(opened(&[2, 1], &old), Some(DEPLOYMENT.0));
+        assert_eq!(opened(&[2], &old), None);
+        // A node is configured with both.
+        let both = masters(&[2, 1]).seal(&DEPLOYMENT);
+        assert_eq!(both, masters(&[1, 2]).seal(&DEPLOYMENT));
+        for keys in [&[1][..], &[2], &[3, 2]] {
+            assert_eq!(opened(keys, &both), Some(DEPLOYMENT.0));
+        }
+        assert_eq!(opened(&[1], &masters(&[2]).seal(&DEPLOYMENT)), None);
+        assert_eq!(opened(&[1], &[]), None);
+        // A node with other keys removes no copies.
+        assert_eq!(masters(&[2, 1]).add_copies(&old).as_ref(), Some(&both));
+        assert_eq!(masters(&[2]).add_copies(&both).as_ref(), Some(&both));
+        assert_eq!(masters(&[2]).add_copies(&old), None);
+        // Keys from a file replace the derived key.
+        let given = NodeMasterKeys::new(Some(Arc::new(masters(&[2]).into())), Box::new(|| vec![[1; 32]]))
+            .get()
+            .unwrap();
+        assert_eq!(given.open(&old).map(|key| key.0), Some(DEPLOYMENT.0));
+        assert_eq!(given.seal(&DEPLOYMENT), masters(&[2]).seal(&DEPLOYMENT));
+    }
+
+    #[test]
+    fn keys_from_before_a_node_had_a_secret_lock_no_other_node_out() {
+        let derive = || Box::new(|| vec![[7; 32]]);
+        let given = |keys: MasterKeys| Some(Arc::new(OnceLock::from(keys)));
+        let own = MasterKeys::new(vec![[9; 32]]).unwrap();
+        let other = NodeMasterKeys::new(None, derive()).get().unwrap();
+        for (keys, is_readable) in [(own.clone(), false), (own.beside_derived(), true)] {
+            let old = keys.seal(&DEPLOYMENT);
+            let node = NodeMasterKeys::new(given(keys), derive()).get().unwrap();
+            assert_eq!(other.open(&node.seal(&DEPLOYMENT)).is_some(), is_readable);
+            assert_eq!(other.fingerprints() == node.fingerprints(), is_readable);
+            assert!(node.open(&old).is_some());
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! What a core does for its own disks: it opens, fills, verifies and replaces them.
+
+pub(crate) mod old_copy;
+pub(crate) mod pending_chunks;
+pub mod rebuild;
+pub(crate) mod replacement;
+pub(crate) mod replicas;
+pub(crate) mod scrub;
+pub(crate) mod unreferenced_chunks;
+pub(crate) mod watch;

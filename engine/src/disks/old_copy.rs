@@ -1,0 +1,89 @@
+//! Brings a disk up to date of which an old copy was put back: it is formatted as its own replacement ([`crate::disks::replacement`]).
+//!
+//! What must hold:
+//! - An old copy may have forgotten votes. Once a leader has noticed it, it never votes again with its identity, also after restarts.
+//! - Its chunks can be read until it is formatted. That happens only while it is the only disk that its partitions lack, and if they have two or
+//!   more parity chunks: with one, any damage on another disk could then no longer be repaired. That includes a former erasure code, while parts have it.
+//! - Nor is it formatted while chunks of other disks wait for repair: that may need its chunks.
+
+use crate::core::Core;
+use crate::disks::rebuild::are_repairs_pending;
+use crate::format::format_disk;
+use crate::map::{DiskIndex, DiskState, NodeMap};
+use crate::times;
+use buckets_disk::{Disk, FormatMode};
+use buckets_ring::format::FormatJson;
+use buckets_ring::id::{DiskUuid, GroupId};
+use std::rc::Rc;
+
+/// Why such a disk is not in service.
+pub(crate) const REASON: &str =
+    "it is an old copy of itself; replace it, unless its node does so once all other disks are in service";
+
+/// Records on a disk that it is an old copy.
+pub(crate) async fn mark(core: &Core, index: DiskIndex) {
+    let Ok(disk) = core.own_disk(index) else { return };
+    if disk.is_old_copy() {
+        return;
+    }
+    tracing::warn!(disk = %disk.path().display(), reason = REASON, "a disk lacks writes that it had confirmed");
+    if let Err(error) = disk.mark_old_copy().await {
+        tracing::error!(disk = %disk.path().display(), %error, "cannot record that a disk is an old copy: replace it");
+    }
+}
+
+/// Whether other disks can rebuild all that a disk has. One that was declared lost may have the last chunks of objects that nobody could rebuild.
+pub(crate) fn is_dispensable(map: &NodeMap, disk: DiskIndex) -> bool {
+    let topology = map.topology();
+    let are_others_complete = |group: GroupId| {
+        let partition = group.as_partition().unwrap_or_default();
+        let mut layouts = topology.partitions[usize::from(partition)].layouts();
+        layouts.all(|(coding, places)| coding.m() >= 2 || places.iter().all(|place| place.disk != disk))
+            && map.places(partition).all(|(_, place)| {
+                place.moving.is_none()
+                    && (place.disk == disk || map.disk(place.disk).state() == DiskState::InService)
+            })
+    };
+    map.disk(disk).state() == DiskState::ReadOnly
+        && !map.disk(disk).is_lost()
+        && map.groups().all(|group| map.surely_has_majority(group))
+        && map.partitions_with_chunks_on(disk).into_iter().all(are_others_complete)
+}
+
+/// Whether other disks of its partitions are known to lack chunks. True if a partition does not answer.
+async fn do_others_lack_chunks(core: &Rc<Core>, disk: DiskIndex) -> bool {
+    for group in core.map.partitions_with_chunks_on(disk) {
+        let places = core.map.places(group.as_partition().unwrap_or_default());
+        let others: Vec<DiskIndex> =
+            places.map(|(_, place)| place.disk).filter(|other| *other != disk).collect();
+        for other in others {
+            if are_repairs_pending(core, group, other).await {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// Closes a disk, and formats it with a new identity, unless its chunks may be needed. It is then found like any other replacement.
+pub(crate) async fn format_as_replacement(core: &Rc<Core>, index: DiskIndex, disk: &Disk) {
+    // In this order, because the partitions may take long to answer.
+    if do_others_lack_chunks(core, index).await || !is_dispensable(&core.map, index) {
+        return;
+    }
+    let mapped = core.map.disk(index);
+    core.retire(index, DiskState::Absent, "it was an old copy of itself, and is being formatted");
+    let _ = disk.close().await;
+    // Another disk may have been mounted meanwhile.
+    let found = Disk::identify(&core.env, &mapped.path).await.ok();
+    let Some(old) = found.filter(|found| found.disk == mapped.uuid) else { return };
+    let new = DiskUuid::from_random(core.env.random_id());
+    let format = FormatJson { disk: new, sets: Vec::new(), replaces: Some(mapped.uuid), ..old };
+    let sizes = core.options.disk_sizes;
+    if let Err(error) =
+        format_disk(&core.env, &mapped.path, &format, None, FormatMode::Overwrite, sizes).await
+    {
+        tracing::error!(disk = %mapped.path.display(), %error, "cannot format an old copy of a disk: replace it");
+        mapped.set_state(DiskState::Absent, &error.to_string());
+    }
+}

@@ -1,0 +1,63 @@
+//! Removes the chunks that writes have left behind: those of a node that crashed, or of a client that went away.
+//!
+//! What must hold: a chunk is removed only after its partition has recorded that nothing will ever refer to it.
+
+use crate::core::Core;
+use crate::map::{DiskIndex, DiskState};
+use crate::net::message::{PartitionOp, Refusal, Reply, Request};
+use crate::records::manifest::ChunkOwner;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_disk::{ChunkId, Disk, PendingChunk};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// Finds out whether chunks without a manifest belong to an object, and removes those that do not: first the `pending` ones, then what gets
+/// old without a manifest.
+pub(crate) fn resolve(core: &Rc<Core>, index: DiskIndex, disk: Disk, pending: &[PendingChunk]) {
+    let [check_interval, age_min] = [times::HOUSEKEEPING_INTERVAL, times::PENDING_CHUNK_AGE_MIN]
+        .map(|time| core.options.disk_sizes.long_wait(time));
+    let mut undecided: BTreeSet<ChunkId> = pending.iter().map(|found| found.chunk).collect();
+    core.work_on_disk("interrupted writes", index, disk, async move |core, disk| {
+        if !core.map.in_service(index) {
+            return (core.map.disk(index).state() == DiskState::Starting).then_some(times::RETRY);
+        }
+        // Chunks of writes with an unknown outcome: by now each write was committed or never will be.
+        let (now, mut due) = (core.env.now(), disk.chunks().pending());
+        due.retain(|found| undecided.contains(&found.chunk) || now.since(found.since) >= age_min);
+        undecided.clear();
+        for found in due {
+            if !decide(core, index, &found).await {
+                undecided.insert(found.chunk);
+            }
+        }
+        Some(if undecided.is_empty() { check_interval } else { times::RETRY })
+    });
+}
+
+/// Confirms or removes a chunk, as its partition says. False if that has to be asked again.
+async fn decide(core: &Rc<Core>, disk: DiskIndex, found: &PendingChunk) -> bool {
+    let chunk = found.chunk;
+    let Ok(owner) = ChunkOwner::decode(&found.owner) else {
+        tracing::error!(object = %chunk.object, "cannot decode the owner of a chunk, keeping the chunk");
+        return true;
+    };
+    let group = core.map.group_for(owner.bucket, &owner.key);
+    let answer =
+        core.ask_group(group, PartitionOp::AbandonIfUnreferenced { owner, object: chunk.object }).await;
+    let verdict = match core.attempted("clean up after interrupted writes", group, answer) {
+        Some(Reply::Bool(true)) => Request::ChunkConfirm { disk, chunk },
+        Some(Reply::Bool(false)) => {
+            count(&core.counters.unreferenced_chunks_removed, 1);
+            Request::ChunkDrop { disk, chunk }
+        }
+        _ => return false,
+    };
+    let done = match core.ask_disk(disk, verdict).await {
+        // Its object was deleted meanwhile.
+        Err(Refusal::ChunkMissing) => Ok(Reply::Done),
+        done => done,
+    };
+    core.attempted("confirm or remove the chunk of an interrupted write", core.map.disk_name(disk), done);
+    true
+}

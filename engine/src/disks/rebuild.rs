@@ -1,0 +1,315 @@
+//! Writes missing chunks to the disks of this core, and removes chunks that have moved to other disks.
+//!
+//! What must hold:
+//! - The topology says which places a disk has taken over without having all their chunks yet. If instead its table of
+//!   chunks was damaged, a file on the disk says so until all chunks are there again. So any later process continues
+//!   the work; repeating some of it does no harm.
+//! - The state of a disk is `Rebuilding` until all chunks are there again that a damaged table has lost. What a disk lacks of the places that it has
+//!   taken over follows from the topology.
+//! - A move ends once no repair for it is queued and no writer still uses the former disk.
+//! - Places that move do not wait for each other: if a partition has no space to queue what a disk lacks, that continues later where it has stopped.
+
+use crate::core::Core;
+use crate::core::pace::Class;
+use crate::map::{DiskIndex, DiskState, PlaceMove};
+use crate::net::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
+use crate::partition::{self, PagedScan};
+use crate::times;
+use buckets_disk::Disk;
+use buckets_env::Instant;
+use buckets_meta::Stage;
+use buckets_ring::id::GroupId;
+use buckets_ring::rebuild_progress::RebuildProgress;
+use buckets_ring::topology::MovePhase;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How far the chunks that a place lacks are queued for repair.
+struct Queued {
+    /// Continues after an error: starting again would queue the first ones twice.
+    scan: PagedScan,
+    /// When the last attempt began.
+    began: Instant,
+}
+
+/// How far the chunks of a place that has moved away are removed.
+struct Dropped {
+    /// When the disk learnt that they are to be removed.
+    known_since: Instant,
+    /// Continues after an error: a scan of a large partition takes hours, and may never run without one.
+    scan: PagedScan,
+}
+
+/// The finished phase of a move, for the root group.
+fn ended(place: &PlaceMove) -> EndedPhase {
+    let phase = if place.moving.is_copying { MovePhase::Copying } else { MovePhase::Dropping };
+    let PlaceMove { partition, place, moving } = *place;
+    EndedPhase::Move { partition, place, since: moving.since.into(), phase }
+}
+
+/// Puts a disk into service once its replicas are ready, then rebuilds what it lacks as long as it is open.
+pub(crate) fn maintain(core: &Rc<Core>, index: DiskIndex, disk: Disk, damaged: Option<RebuildProgress>) {
+    // Usually the disk is in service at once.
+    let mut phase = Phase::first(core, index, &disk, damaged);
+    let (mut queued, mut outgoing, mut unavailable) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    core.work_on_disk("rebuild", index, disk, async move |core, disk| {
+        match &mut phase {
+            Phase::Starting(damaged) => {
+                phase = Phase::first(core, index, disk, damaged.take());
+                return Some(times::POLL_DISK_START);
+            }
+            Phase::Restoring(restore) => {
+                if restore.advance(core, index, disk).await.is_some() {
+                    tracing::info!(disk = %disk.path().display(), "all chunks of the disk are rebuilt");
+                    phase = Phase::InService;
+                    return Some(Duration::ZERO);
+                }
+            }
+            Phase::InService => {
+                let mapped = core.map.disk(index);
+                if mapped.state() != DiskState::InService {
+                    mapped.set_state(DiskState::InService, "");
+                }
+                rebuild_missing(core, index, &core.map.incoming_moves(index), &mut queued).await;
+                drop_moved(core, index, &mut outgoing).await;
+                end_unavailable_moves(core, index, &mut unavailable).await;
+            }
+        }
+        Some(times::POLL)
+    });
+}
+
+/// What an open disk does.
+enum Phase {
+    /// It waits for its replicas. With the stored progress, if its chunk table was damaged.
+    Starting(Option<RebuildProgress>),
+    /// It rebuilds what its damaged chunk table has lost.
+    Restoring(Restore),
+    /// It follows the moves of its places.
+    InService,
+}
+
+impl Phase {
+    /// The phase of a disk that is not in service yet. Sets the state of the disk accordingly.
+    fn first(core: &Core, index: DiskIndex, disk: &Disk, damaged: Option<RebuildProgress>) -> Phase {
+        let mapped = core.map.disk(index);
+        // A disk that has failed meanwhile has no replicas left to wait for, and keeps its state.
+        if !core.is_open(index, disk) {
+            return Phase::Starting(damaged);
+        }
+        if !are_replicas_ready(core, disk) {
+            mapped.set_state(DiskState::Starting, &why_new(core, index));
+            return Phase::Starting(damaged);
+        }
+        let Some(progress) = damaged else {
+            note_unlisted(core, index, 0);
+            mapped.set_state(DiskState::InService, "");
+            return Phase::InService;
+        };
+        mapped.set_state(DiskState::Rebuilding, "its chunk table was damaged: its chunks are being rebuilt");
+        tracing::warn!(disk = %disk.path().display(), "the disk lacks chunks: rebuilding them");
+        // What it has lost of places that move away is written to their new disks.
+        let groups = core.map.partitions_with_chunks_on(index).into_iter();
+        let unlisted = groups.filter(|group| !progress.listed.contains(group));
+        let unlisted: VecDeque<_> =
+            unlisted.map(|group| PagedScan::of_records(group, Class::Repair)).collect();
+        note_unlisted(core, index, unlisted.len());
+        Phase::Restoring(Restore { progress, unlisted, awaited: None })
+    }
+}
+
+/// How far a disk whose chunk table was damaged is rebuilt.
+struct Restore {
+    progress: RebuildProgress,
+    /// The partitions that have not queued all its chunks for repair yet.
+    unlisted: VecDeque<PagedScan>,
+    /// Once all have: those that may not have repaired them yet.
+    awaited: Option<VecDeque<GroupId>>,
+}
+
+impl Restore {
+    /// Goes on as far as possible. `None` until all chunks are rebuilt, and that is stored.
+    async fn advance(&mut self, core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Option<()> {
+        let path = disk.path().display();
+        while let Some(scan) = self.unlisted.front_mut() {
+            let noted = match enqueue_repairs(core, scan, index, None).await {
+                Ok(()) => {
+                    self.progress.listed.insert(scan.group);
+                    disk.write_rebuild(Some(&self.progress)).await.map_err(|error| error.to_string())
+                }
+                Err(refusal) => Err(refusal.to_string()),
+            };
+            core.attempted("queue the missing chunks of a disk", &path, noted)?;
+            if !core.is_open(index, disk) {
+                return None;
+            }
+            self.unlisted.pop_front();
+            note_unlisted(core, index, self.unlisted.len());
+        }
+        let awaited = self.awaited.get_or_insert_with(|| core.map.partitions_on(index).into());
+        while let Some(group) = awaited.front() {
+            if are_repairs_pending(core, *group, index).await {
+                return None;
+            }
+            awaited.pop_front();
+        }
+        core.attempted("record the end of a rebuild", &path, disk.write_rebuild(None).await)
+    }
+}
+
+/// Makes progress with the places that the disk has taken over. `queued` says how far their missing chunks are queued.
+async fn rebuild_missing(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    incoming: &[PlaceMove],
+    queued: &mut BTreeMap<(u16, u8, u32), Queued>,
+) {
+    queued.retain(|name, _| incoming.iter().any(|incoming| incoming.name() == *name));
+    let listed_moves = &core.partitions.progress.listed_moves;
+    let listed = queued.iter().filter(|(_, queued)| queued.scan.has_ended()).map(|(name, _)| *name).collect();
+    listed_moves.borrow_mut().insert(index, listed);
+    for incoming in incoming {
+        let group = GroupId::partition(incoming.partition);
+        let first = || Queued { scan: PagedScan::of_records(group, Class::Repair), began: core.env.now() };
+        let Queued { scan, began } = queued.entry(incoming.name()).or_insert_with(first);
+        if !scan.has_ended() {
+            *began = core.env.now();
+            let queued = enqueue_repairs(core, scan, index, Some(incoming.moving.since)).await;
+            if core.attempted("queue the chunks that move to a disk", group, queued).is_some() {
+                listed_moves.borrow_mut().entry(index).or_default().insert(incoming.name());
+            }
+        }
+    }
+    let mut complete = Vec::new();
+    for incoming in incoming {
+        let listed = queued.get_mut(&incoming.name()).filter(|queued| queued.scan.has_ended());
+        let Some(Queued { began, .. }) = listed else { continue };
+        // Until all new disks are in service, writes still go to the former ones.
+        if core.map.disks_for(incoming.partition).generation < incoming.moving.since {
+            *began = core.env.now();
+        }
+        if is_complete(core, index, incoming, *began).await {
+            complete.push(ended(incoming));
+        }
+    }
+    end(core, complete).await;
+}
+
+/// Says how many places of a disk whose chunk table was damaged may lack chunks that are not queued yet.
+fn note_unlisted(core: &Core, index: DiskIndex, places: usize) {
+    core.partitions.progress.unlisted.borrow_mut().insert(index, places as u64);
+}
+
+/// Records finished phases in the root group. If that fails, they are found again.
+async fn end(core: &Rc<Core>, ended: Vec<EndedPhase>) {
+    if !ended.is_empty() {
+        core.attempted("record the end of moves", "", core.ask_root(RootOp::EndPhases(ended)).await);
+    }
+}
+
+/// Whether the disk has all chunks of a place.
+async fn is_complete(core: &Rc<Core>, index: DiskIndex, incoming: &PlaceMove, began: Instant) -> bool {
+    let group = GroupId::partition(incoming.partition);
+    if are_repairs_pending(core, group, index).await {
+        return false;
+    }
+    // A writer with an older topology reports the chunks that it put on the former disk only when it commits.
+    partition::have_writers_ended(core, incoming.partition, began).await
+        && !are_repairs_pending(core, group, index).await
+}
+
+/// Makes progress with the places that have moved away. `outgoing` says how far their chunks are removed.
+async fn drop_moved(core: &Rc<Core>, index: DiskIndex, outgoing: &mut BTreeMap<(u16, u8, u32), Dropped>) {
+    let places = core.map.outgoing_moves(index);
+    outgoing.retain(|name, _| places.iter().any(|place| place.name() == *name));
+    let mut emptied = Vec::new();
+    for place in places {
+        let (group, before) = (GroupId::partition(place.partition), place.moving.since);
+        let first =
+            || Dropped { known_since: core.env.now(), scan: PagedScan::of_records(group, Class::Repair) };
+        let Dropped { known_since, scan } = outgoing.entry(place.name()).or_insert_with(first);
+        if core.env.now().since(*known_since) < times::MOVED_CHUNKS_KEPT {
+            continue;
+        }
+        let request = |from| PartitionOp::DropMovedChunks { disk: index, place: place.place, before, from };
+        while let Some(Some(_)) =
+            core.attempted("remove moved chunks", group, scan.next_page(core, request).await)
+        {}
+        if scan.has_ended() {
+            emptied.push(ended(&place));
+        }
+    }
+    end(core, emptied).await;
+}
+
+/// Ends moves from a drained disk that has failed and so cannot be emptied. `unavailable` says when that was first seen. A disk that is opened again
+/// and again, and fails with its next write, does not get more time.
+async fn end_unavailable_moves(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    unavailable: &mut BTreeMap<DiskIndex, Instant>,
+) {
+    let kept = core.map.undropped_moves(index);
+    unavailable.retain(|disk, _| kept.iter().any(|place| place.moving.from == Some(*disk)));
+    let mut over = Vec::new();
+    for place in kept {
+        let Some(from) = place.moving.from.filter(|from| core.map.is_draining_unavailable(*from)) else {
+            continue;
+        };
+        if core.env.now().since(*unavailable.entry(from).or_insert(core.env.now()))
+            >= times::DRAINED_DISK_UNAVAILABLE_MAX
+        {
+            over.push(ended(&place));
+        }
+    }
+    end(core, over).await;
+}
+
+/// Queues what the disk lacks for repair, for the rest of a scan.
+async fn enqueue_repairs(
+    core: &Rc<Core>,
+    scan: &mut PagedScan,
+    disk: DiskIndex,
+    before: Option<u32>,
+) -> Result<(), Refusal> {
+    while scan.next_page(core, |from| PartitionOp::EnqueueRepairs { disk, before, from }).await?.is_some() {}
+    Ok(())
+}
+
+/// Whether chunks that a disk lacks are queued for repair in a partition. True if that is not known.
+pub(crate) async fn are_repairs_pending(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> bool {
+    let mut scan = PagedScan::of_repairs(group);
+    loop {
+        let page = scan.next_page(core, |from| PartitionOp::RepairsPending { disk, from }).await;
+        match core.attempted("find out whether a disk still lacks chunks", group, page) {
+            Some(Some(Reply::NextPage(_))) => {}
+            Some(None) => return false,
+            _ => return true,
+        }
+    }
+}
+
+/// Whether all replicas of the disk vote in their groups, or found them, which in a new deployment needs all of its disks.
+fn are_replicas_ready(core: &Core, disk: &Disk) -> bool {
+    let mut of_disk = core.host.statuses().into_iter().filter(|status| status.disk == disk.uuid());
+    of_disk.all(|status| matches!(status.stage, Stage::Founding | Stage::Voting))
+}
+
+/// What a new disk waits for.
+fn why_new(core: &Core, index: DiskIndex) -> String {
+    let uuid = core.map.disk(index).uuid;
+    let statuses = core.host.statuses().into_iter().filter(|status| status.disk == uuid);
+    let mut awaited: Vec<DiskIndex> =
+        statuses.flat_map(|status| status.awaits).filter_map(|disk| core.map.disk_of(disk)).collect();
+    awaited.sort_unstable();
+    awaited.dedup();
+    if awaited.is_empty() {
+        return "it is new, and gets its metadata from other disks".to_owned();
+    }
+    let names: Vec<String> = awaited.iter().map(|disk| core.map.disk_name(*disk)).collect();
+    format!(
+        "it is new, and waits for {}; if one of them is lost before the deployment was ever ready, repeat `bucketsctl format` with --force",
+        names.join(", ")
+    )
+}

@@ -1,0 +1,57 @@
+//! Disks that take the place of lost ones, and lost disks that return.
+//!
+//! What must hold: only the topology changes here. Replicas and chunks follow it (`replica_placement`, `disk_rebuild`).
+
+use crate::core::Core;
+use crate::disks::unreferenced_chunks::search_unreferenced;
+use crate::map::{DiskIndex, DiskState, NodeMap};
+use buckets_ring::id::DiskUuid;
+use buckets_ring::plan::Change;
+use buckets_ring::topology::NewDisk;
+use std::rc::Rc;
+
+/// A disk that was declared lost is back: it joins again. Later it gets its share ([`crate::placement::lost_disks`]).
+pub(crate) async fn readmit(core: &Rc<Core>, disk: DiskIndex) {
+    if !core.map.disk(disk).is_lost() {
+        return;
+    }
+    // It seems to work because nothing is written to it. If its places went back and it failed again, the others would never get its chunks.
+    if core.failed_disks.borrow().contains(&disk) && is_being_replaced(&core.map, disk) {
+        return;
+    }
+    let readmitted = core.change_topology(Change::ReadmitDisk { disk }).await;
+    if core.attempted("use a returned disk", core.map.disk_name(disk), readmitted).is_some() {
+        tracing::info!(disk = core.map.disk_name(disk), "a disk that was declared lost is in use again");
+        // It still has the chunks of what was deleted meanwhile.
+        search_unreferenced(core, disk);
+    }
+}
+
+/// Whether others are copying what a lost disk has. Those that are nearly full may wait for space for ever.
+fn is_being_replaced(map: &NodeMap, lost: DiskIndex) -> bool {
+    let topology = map.topology();
+    topology.moves_under_way().any(|(partition, place, moving)| {
+        let taker = map.disk_at(partition, place).filter(|_| moving.from == Some(lost));
+        taker.is_some_and(|taker| map.in_service(taker) && !map.disk(taker).is_nearly_full())
+    })
+}
+
+/// Adds a disk to the topology that was formatted as the replacement of a lost one.
+pub(crate) async fn replace(core: &Rc<Core>, lost: DiskIndex, disk: DiskUuid) {
+    if core.map.disk_of(disk).is_some() {
+        return;
+    }
+    let mapped = core.map.disk(lost);
+    let topology = core.map.topology();
+    let Some(known) = topology.disk(lost) else { return };
+    let capacity_bytes = core.env.disk_space(&mapped.path).await.map_or(0, |space| space.total_bytes);
+    let new = NewDisk { uuid: disk, endpoint: known.endpoint.clone(), capacity_bytes };
+    let change = Change::ReplaceDisk { old: mapped.uuid, new };
+    match core.change_topology(change).await {
+        Ok(_) => tracing::info!(disk = %mapped.path.display(), "a new disk replaces the lost one"),
+        Err(refusal) => {
+            let reason = format!("found its replacement, which is not in use yet: {refusal}");
+            mapped.set_state(DiskState::Absent, &reason);
+        }
+    }
+}

@@ -1,0 +1,544 @@
+//! Verifies everything on the disks of a core, including data that no client reads, and has damage repaired.
+//!
+//! What must hold:
+//! - A pass verifies the log, the chunk table, every chunk that was on the disk when it began, and every table of the
+//!   disk's replicas. It continues after a restart.
+//! - Clients come first: a scrub has one read in flight for each disk, and pauses for longer than its reads take.
+//! - Damage is repaired as if a reader had met it: the partition of a damaged chunk rebuilds it from others; a replica
+//!   with a damaged table fetches its rows from another voter; what a damaged part of the log has is in memory, too, and
+//!   is stored elsewhere. Small files whose content is in memory are written again instead of being verified.
+//! - The disk does not know which object a chunk belongs to. Only for damage, its partitions are asked. If nothing
+//!   refers to the chunk, nothing is lost.
+//! - A damaged part of the chunk table costs the chunks whose rows it had, and nothing else. First these rows are dropped, then the
+//!   partitions are asked which chunks should be there. The table says for which objects that is left to do, also after a crash.
+//! - After each pass, chunks that nothing refers to are removed.
+
+use crate::core::pace::{Class, Pace};
+use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
+use crate::core::{Core, Next};
+use crate::disks::unreferenced_chunks::search_unreferenced;
+use crate::map::{DiskIndex, TokenBucket};
+use crate::net::message::{Answer, PartitionOp, Refusal, Reply, ScrubChange};
+use crate::partition::PagedScan;
+use crate::stats::report::ScrubState;
+use crate::times;
+use buckets_disk::{ChunkId, ChunkReadError, Disk, Scrub, UNIT_BYTES};
+use buckets_env::Instant;
+use buckets_index::{Index, IndexError};
+use buckets_ring::id::{GroupId, ObjectId};
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How often the tables of a replica are read again if a read fails without damage being found, and the pause before.
+const READ_RETRIES_MAX: u32 = 4;
+/// Maximum number of bytes that are read at once to find the damage of a chunk.
+const READ_BYTES_MAX: u32 = 1 << 20;
+
+/// Starts the workers that verify a disk and repair it, as long as it is open. `was_fenced`: it has failed to write, and was opened again.
+pub(crate) async fn scrub_disk(core: Rc<Core>, index: DiskIndex, disk: Disk, was_fenced: bool) {
+    let scrub = Rc::new(DiskScrub::new(disk.read_scrub().await, core.env.unix_millis()));
+    scrub.errors.set(was_fenced.into());
+    core.scrubs.borrow_mut().insert(index, scrub.clone());
+    repair_table(&core, index, disk.clone(), scrub.clone());
+    note_errors(&core, index, disk.clone(), scrub.clone());
+    // A disk that was lost still has the chunks of what was deleted meanwhile. A restart has ended the search for them.
+    if core.map.incoming_moves(index).iter().any(|place| place.moving.goes_back) {
+        search_unreferenced(&core, index);
+    }
+    core.start_worker("scrub", Next::at_once(), async move |core| {
+        if !core.is_open(index, &disk) {
+            core.scrubs.borrow_mut().retain(|_, there| !Rc::ptr_eq(there, &scrub));
+            return Next::End;
+        }
+        match scrub.state(&core.options.scrub) {
+            ScrubState::Scheduled | ScrubState::Requested => {
+                Pass::new(core, index, &disk, &scrub).run().await
+            }
+            ScrubState::Paused | ScrubState::Off => return Next::After(times::POLL),
+        }
+        Next::at_once()
+    });
+}
+
+/// Notes on which days a disk has errors.
+fn note_errors(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
+    let mut known = 0;
+    core.start_worker("disk errors", Next::at_once(), async move |core| {
+        if !core.is_open(index, &disk) {
+            return Next::End;
+        }
+        let errors = disk.counters().errors() + scrub.errors.get();
+        if std::mem::replace(&mut known, errors) < errors && scrub.note_errors(core.env.unix_millis()) {
+            store(core, &scrub, &disk).await;
+        }
+        Next::After(times::POLL)
+    });
+}
+
+/// Applies the request of an operator to a disk of this core, durably.
+pub(crate) async fn change(core: &Rc<Core>, index: DiskIndex, change: ScrubChange) -> Answer {
+    let disk = core.own_disk(index)?;
+    let scrub = core.scrubs.borrow().get(&index).cloned().ok_or(Refusal::DiskFailed)?;
+    scrub.change(change, core.env.unix_millis());
+    store(core, &scrub, &disk).await;
+    Ok(Reply::Done)
+}
+
+async fn store(core: &Core, scrub: &DiskScrub, disk: &Disk) {
+    let _one_at_a_time = scrub.store_lock.lock().await;
+    let Some(record) = scrub.unstored() else { return };
+    // The disk may be full. A restart then verifies some data again.
+    let written = disk.write_scrub(&record).await;
+    if core.attempted("store the progress of a scrub", disk.path().display(), written).is_some() {
+        scrub.set_stored(record);
+    }
+}
+
+/// One pass over a disk, or the rest of it, until it ends or an operator changes something.
+struct Pass<'a> {
+    core: &'a Rc<Core>,
+    index: DiskIndex,
+    disk: &'a Disk,
+    scrub: &'a Rc<DiskScrub>,
+    /// [`DiskScrub::changes`] at its begin.
+    changes: u64,
+    schedule: Schedule,
+    chunks: Scrub,
+    /// When the next read may begin.
+    next_read: Instant,
+    stored_at: Instant,
+}
+
+impl Pass<'_> {
+    fn new<'a>(core: &'a Rc<Core>, index: DiskIndex, disk: &'a Disk, scrub: &'a Rc<DiskScrub>) -> Pass<'a> {
+        let now = core.env.now();
+        let mut first = [0; 16];
+        first[..8].copy_from_slice(&scrub.position().to_be_bytes());
+        let first = ChunkId { object: ObjectId::from_bytes(first), number: 0 };
+        Pass {
+            core,
+            index,
+            disk,
+            scrub,
+            changes: scrub.changes(),
+            schedule: scrub.schedule(&core.options.scrub, now, core.env.unix_millis()),
+            chunks: disk.chunks().scrub_from(first),
+            next_read: now,
+            stored_at: now,
+        }
+    }
+
+    /// The chunks are verified in as many sections as the disk has replicas, and one replica before each section. So
+    /// the position also says which replicas are verified.
+    async fn run(mut self) {
+        if self.scrub.position() == 0 && !(self.wait().await && self.verify_metadata().await) {
+            return;
+        }
+        let groups = self.disk.groups();
+        let section = END / groups.len().max(1) as u64;
+        let mut next = (self.scrub.position() / section) as usize;
+        while self.scrub.position() < END {
+            if let Some(group) = groups.get(next)
+                && !(self.wait().await && self.verify_replica(*group).await)
+            {
+                return;
+            }
+            next += 1;
+            let end = if next < groups.len() { section * next as u64 } else { END };
+            while self.scrub.position() < end {
+                if !self.wait().await {
+                    return;
+                }
+                self.verify_chunk(end).await;
+            }
+        }
+        // The next pass begins at the first chunk, so that a restart would forget damage that is not reported yet.
+        while !self.scrub.unassigned().is_empty() {
+            if !self.wait().await {
+                return;
+            }
+            self.core.env.sleep(times::POLL).await;
+        }
+        if self.wait().await {
+            tracing::info!(disk = %self.disk.path().display(), "all data of the disk was verified");
+            self.scrub.complete(self.core.env.unix_millis());
+            store(self.core, self.scrub, self.disk).await;
+            search_unreferenced(self.core, self.index);
+        }
+    }
+
+    /// Waits until the next read may begin. False if the pass must end.
+    async fn wait(&mut self) -> bool {
+        let env = &self.core.env;
+        loop {
+            if self.scrub.changes() != self.changes || !self.core.is_open(self.index, self.disk) {
+                return false;
+            }
+            if env.now().since(self.stored_at) >= times::POSITION_STORE_INTERVAL {
+                store(self.core, self.scrub, self.disk).await;
+                self.stored_at = env.now();
+            }
+            let now = env.now();
+            let pause = self.schedule.due(self.scrub.position()).max(self.next_read).since(now);
+            match self.scrub.has_room() {
+                true if pause < times::SCRUB_PAUSE_MIN => return true,
+                true => env.sleep(pause.min(times::POLL)).await,
+                false => env.sleep(times::POLL).await,
+            }
+        }
+    }
+
+    /// Plans the pause after a read of so many bytes.
+    fn note_read(&mut self, began: Instant, bytes: u64) {
+        let core = self.core;
+        let disks = core.map.disks_of(core.map.own).count().max(1) as u64;
+        let throttle = core.map.throttle().map_or(u64::MAX, |of_node| of_node / disks);
+        let rate = core.options.scrub.bytes_per_second_max.min(throttle);
+        let within_rate = count_read(&self.scrub.read_limit, rate, began, bytes);
+        self.next_read = within_rate.max(end_of_pause(self.next_read, began, core.env.now().since(began)));
+    }
+
+    fn advance(&self, position: u64) {
+        // A pass that was started during the last read begins at the first chunk.
+        if self.scrub.changes() == self.changes {
+            self.scrub.advance(position);
+        }
+    }
+
+    /// Verifies the next piece of a chunk. After the last chunk the position is `end`.
+    async fn verify_chunk(&mut self, end: u64) {
+        let (began, from) = (self.core.env.now(), self.chunks.position().object);
+        match self.chunks.next().await {
+            Ok(Some(verified)) => {
+                let object = verified.chunk.object;
+                if !verified.damaged.is_empty() {
+                    tracing::debug!(disk = %self.disk.path().display(), %object, blocks = verified.damaged.len(), "a chunk is damaged");
+                    self.note_damage(object, object);
+                }
+                self.advance(position_of(object));
+                self.note_read(began, verified.bytes);
+            }
+            Ok(None) => self.advance(end),
+            Err(error) => {
+                let to = self.chunks.position().object;
+                tracing::warn!(disk = %self.disk.path().display(), %error, "a part of the chunk table is damaged: looking for its chunks");
+                self.note_damage(from, to);
+                self.advance(position_of(to));
+                self.note_read(began, UNIT_BYTES);
+            }
+        }
+    }
+
+    /// Verifies what belongs to the whole disk. False if the pass must end.
+    async fn verify_metadata(&mut self) -> bool {
+        let (core, disk) = (self.core, self.disk);
+        self.attempted("rewrite the identity of a disk", disk.rewrite_identity().await);
+        if !Disk::has_topology(&core.env, disk.path()).await {
+            self.attempted("write the topology to a disk", disk.write_topology(&core.map.topology()).await);
+        }
+        let mut log = disk.scrub_log();
+        loop {
+            let began = core.env.now();
+            let Some(segment) = log.next().await else { break };
+            if segment.is_damaged {
+                tracing::warn!(disk = %disk.path().display(), "a part of the log is damaged, but its records are also stored elsewhere");
+            }
+            self.note_read(began, segment.bytes);
+            if !self.wait().await {
+                return false;
+            }
+        }
+        let table = disk.chunks().table();
+        let mut unverified = table.scrub();
+        loop {
+            match self.verify_tables(table, &mut unverified).await {
+                Tables::Intact => return true,
+                Tables::Interrupted => return false,
+                // See `repair_table`.
+                Tables::Damaged(error) => drop(disk.chunks().table_damaged(error)),
+                Tables::Unreadable(error) => {
+                    let damage = disk.chunks().table_damaged(error);
+                    tracing::error!(disk = %disk.path().display(), %damage, "the disk must be replaced soon");
+                    return true;
+                }
+            }
+        }
+    }
+
+    /// Verifies the tables of a replica. False if the pass must end.
+    async fn verify_replica(&mut self, group: GroupId) -> bool {
+        let Some(replica) = self.disk.existing_replica(group) else { return true };
+        match self.verify_tables(replica.index(), &mut replica.index().scrub()).await {
+            Tables::Intact => true,
+            Tables::Interrupted => false,
+            Tables::Unreadable(error) | Tables::Damaged(error) => {
+                self.core.report_bad_rows(group, self.disk.uuid(), &error);
+                true
+            }
+        }
+    }
+
+    /// Verifies tables of an index until one is damaged.
+    async fn verify_tables(&mut self, index: &Index, tables: &mut buckets_index::Scrub) -> Tables {
+        self.attempted("rewrite the root of an index", index.rewrite_root().await);
+        let mut failed_reads = 0;
+        loop {
+            let began = self.core.env.now();
+            match tables.next().await {
+                None | Some(Err(IndexError::Closed)) => return Tables::Intact,
+                Some(Ok(bytes)) => self.note_read(began, bytes),
+                Some(Err(error)) if error.is_damage() => return Tables::Damaged(error),
+                Some(Err(error)) if failed_reads < READ_RETRIES_MAX => {
+                    tracing::debug!(disk = %self.disk.path().display(), %error, "cannot read a table yet");
+                    failed_reads += 1;
+                    *tables = index.scrub();
+                    self.next_read = began.after(times::READ_AGAIN_AFTER);
+                }
+                Some(Err(error)) => return Tables::Unreadable(error),
+            }
+            if !self.wait().await {
+                return Tables::Interrupted;
+            }
+        }
+    }
+
+    /// Notes the result of work that only the next pass repeats. So already its first failure is logged.
+    fn attempted(&self, work: &'static str, result: Result<(), impl Display>) {
+        let disk = self.disk.path().display();
+        let result = result.inspect_err(|error| tracing::warn!(%disk, %error, "cannot {work}"));
+        self.core.attempted(work, disk, result);
+    }
+
+    /// Lets the partitions know of damaged chunks of a range of objects.
+    fn note_damage(&self, first: ObjectId, last: ObjectId) {
+        if self.scrub.note_damage(first, last) {
+            // Not for each of them: there may be thousands.
+            tracing::warn!(
+                disk = %self.disk.path().display(),
+                "a disk has damaged chunks, which are being repaired: `bucketsctl scrub status` counts them"
+            );
+            let (core, disk, scrub) = (self.core.clone(), self.disk.clone(), self.scrub.clone());
+            self.core.spawn_part_of_step(repair_damage(core, self.index, disk, scrub));
+        }
+    }
+}
+
+/// When the pause ends after a read that was planned for `planned`.
+fn end_of_pause(planned: Instant, began: Instant, took: Duration) -> Instant {
+    planned.max(began).after(took + Pace::SCRUB.pause_after(took))
+}
+
+/// Counts a read, and returns when the rate permits the next one.
+fn count_read(limit: &TokenBucket, bytes_per_second: u64, began: Instant, bytes: u64) -> Instant {
+    limit.refill(Some(bytes_per_second), began);
+    limit.take(bytes);
+    began.after(limit.refill(Some(bytes_per_second), began)).before(times::SCRUB_LATE_MAX)
+}
+
+/// What a scrub has found in the tables of an index.
+enum Tables {
+    Intact,
+    Damaged(IndexError),
+    /// They could not be read several times, which may end.
+    Unreadable(IndexError),
+    /// The pass must end.
+    Interrupted,
+}
+
+/// Repairs the chunk table where it is damaged: lets it go on without the rows that are lost, and then reports their chunks.
+fn repair_table(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
+    // Since when the disk fails to read the table.
+    let mut fails_since = None;
+    let (mut pause, mut next_attempt, mut next_search) = (times::POLL, core.env.now(), core.env.now());
+    // No pause is longer, so that a closed disk is let go at once.
+    let soon = || Next::After(times::POLL);
+    core.start_worker("chunk table", soon(), async move |core| {
+        if !core.is_open(index, &disk) {
+            return Next::End;
+        } else if core.env.now() < next_attempt {
+            return soon();
+        }
+        let (chunks, path) = (disk.chunks(), disk.path().display());
+        let dropped = chunks.drop_damaged_rows().await;
+        core.attempted("repair a damaged chunk table", &path, dropped.as_ref());
+        let now = core.env.now();
+        if let Err(error) = dropped {
+            let since = fails_since.filter(|_| error.is_unreadable()).unwrap_or(now);
+            fails_since = Some(since);
+            if now.since(since) >= times::UNREADABLE_FOR && core.is_open(index, &disk) {
+                core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
+            }
+            (next_attempt, pause) = (now.after(pause), (pause * 2).min(times::RETRY_LATE));
+            return soon();
+        }
+        (fails_since, pause) = (None, times::POLL);
+        let lost = chunks.lost_objects();
+        if !lost.is_empty() && now >= next_search {
+            let found = find_owners(core, index, &disk, &scrub, &lost).await;
+            next_search = core.env.now().after(pause_after_search(core.env.now().since(now), found.is_ok()));
+            if core.attempted("find the objects of lost chunks", &path, found).is_some() {
+                let forgotten = chunks.forget_lost_objects(&lost).await;
+                core.attempted("record that lost chunks were reported", &path, forgotten);
+            }
+        }
+        soon()
+    });
+}
+
+/// The pause after a search that took this long.
+fn pause_after_search(took: Duration, is_done: bool) -> Duration {
+    let pause = Pace::DAMAGE_SEARCH.pause_after(took);
+    // It may fail for days, if disks are full. Then it must not go on all the time.
+    if is_done { pause } else { pause.min(took.max(times::DAMAGE_SEARCH_RETRY)) }
+}
+
+/// Reports damaged chunks to their partitions, until all are repaired.
+async fn repair_damage(core: Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScrub>) {
+    let (mut pause, mut next_search) = (times::REPAIR_CHECK_FIRST, core.env.now());
+    while core.is_open(index, &disk) && !scrub.is_clean() {
+        let ranges = scrub.unassigned();
+        let began = core.env.now();
+        if !ranges.is_empty() && began >= next_search {
+            let found = find_owners(&core, index, &disk, &scrub, &ranges).await;
+            let now = core.env.now();
+            next_search = now.after(pause_after_search(now.since(began), found.is_ok()));
+            if core.attempted("find the objects of damaged chunks", disk.path().display(), found).is_some() {
+                scrub.set_assigned(&ranges);
+                pause = times::REPAIR_CHECK_FIRST;
+            }
+        }
+        let (left, now) = (scrub.unassigned().len(), core.env.now());
+        let next_check = now.after(pause);
+        let until =
+            if left == 0 { next_check } else { next_search.clamp(now.after(times::POLL), next_check) };
+        pause = (pause * 2).min(times::RETRY_LATE);
+        // New damage does not wait.
+        while core.env.now() < until && scrub.unassigned().len() <= left {
+            core.env.sleep(times::POLL).await;
+            // A closed disk is let go at once: somebody may want to unmount it.
+            if !core.is_open(index, &disk) {
+                return;
+            }
+        }
+        for (chunk, owner, block) in scrub.watched() {
+            match disk.chunks().read(chunk, block, 1).await {
+                Ok(_) => scrub.note_repaired(chunk),
+                Err(ChunkReadError::Missing) => scrub.unwatch(chunk),
+                Err(_) => {
+                    core.report_bad_chunk(&owner, chunk.object, chunk.number);
+                }
+            }
+        }
+    }
+}
+
+/// Asks the partitions of a disk which objects have chunks in these ranges, which are in order, and reports those that are damaged. Ranges of several
+/// objects come from the chunk table, so only the rows of their chunks are looked at.
+async fn find_owners(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    disk: &Disk,
+    scrub: &DiskScrub,
+    ranges: &[(ObjectId, ObjectId)],
+) -> Result<(), Refusal> {
+    let mut result = Ok(());
+    for group in core.map.partitions_with_chunks_on(index) {
+        // A partition without a leader does not keep the others from being repaired.
+        if let Err(refusal) = report_damage(core, index, disk, scrub, ranges, group).await {
+            result = Err(refusal);
+        }
+        if !core.is_open(index, disk) {
+            return Err(Refusal::DiskFailed);
+        }
+    }
+    result
+}
+
+/// The same for one partition. Done when it has recorded all of the damage.
+async fn report_damage(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    disk: &Disk,
+    scrub: &DiskScrub,
+    ranges: &[(ObjectId, ObjectId)],
+    group: GroupId,
+) -> Result<(), Refusal> {
+    // Chunks that wait to be moved away are written to their new disk.
+    let stays = core.map.partitions_on(index).contains(&group);
+    let mut scan = PagedScan::of_records(group, Class::Repair);
+    let request = |from| PartitionOp::FindOwners { disk: index, objects: ranges.to_vec(), from };
+    while let Some(reply) = scan.next_page(core, request).await? {
+        let Reply::Owners { owners, .. } = reply else { return Err(Refusal::Unknown) };
+        let chunks = owners
+            .into_iter()
+            .flat_map(|(owner, chunks)| chunks.into_iter().map(move |chunk| (owner.clone(), chunk)));
+        for (owner, chunk) in chunks {
+            let reads_data = ranges.binary_search_by_key(&chunk.object, |(first, _)| *first).is_ok();
+            match first_damage(disk, chunk, reads_data).await {
+                Ok(None) => continue,
+                Ok(Some(block)) if stays => scrub.watch(chunk, owner.clone(), block),
+                // If it is missing, its row in the chunk table is lost.
+                Ok(Some(_)) | Err(Missing) => {}
+            }
+            let chunks = 1 << chunk.number;
+            core.ask_group(group, PartitionOp::ReportBadChunk { owner, object: chunk.object, chunks })
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// The chunk is not on the disk.
+struct Missing;
+
+/// The first block of a chunk that cannot be read. Without `reads_data`, only its rows in the chunk table count.
+async fn first_damage(disk: &Disk, chunk: ChunkId, reads_data: bool) -> Result<Option<u32>, Missing> {
+    let chunks = disk.chunks();
+    let shape = match chunks.shape(chunk).await {
+        Ok(shape) => shape.ok_or(Missing)?,
+        Err(_) => return Ok(Some(0)),
+    };
+    if !reads_data {
+        return Ok(None);
+    }
+    let mut at_once = (READ_BYTES_MAX / shape.block_bytes).max(1);
+    let mut first = 0;
+    while first < shape.blocks {
+        let blocks = at_once.min(shape.blocks - first);
+        match chunks.read(chunk, first, blocks).await {
+            Ok(_) => first += blocks,
+            Err(ChunkReadError::Missing) => return Err(Missing),
+            Err(ChunkReadError::Damaged { block }) => return Ok(Some(block)),
+            // One of them.
+            Err(_) if blocks > 1 => at_once = 1,
+            Err(_) => return Ok(Some(first)),
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_timer_does_not_lower_the_rate() {
+        let millis = Duration::from_millis;
+        let (limit, at) = (TokenBucket::default(), |time| Instant(0).after(millis(time)));
+        // The rate permits a read every half second.
+        let next = |began| (count_read(&limit, 1000, at(began), 500).0 as f64 / 1e6).round() as u64;
+        // The third one begins 50 ms late.
+        assert_eq!([1000, 1440, 1990].map(next), [1440, 1940, 2440]);
+        // Neither is a long interruption made up for, nor does a busy disk get a shorter pause.
+        assert_eq!(next(5000), 5440);
+        assert_eq!(end_of_pause(at(1000), at(1050), millis(30)), at(1170));
+    }
+
+    #[test]
+    fn a_failed_search_is_repeated_soon_but_not_all_the_time() {
+        let pauses = |took, is_done| pause_after_search(Duration::from_secs(took), is_done).as_secs();
+        assert_eq!([2, 30, 3600].map(|took| pauses(took, true)), [18, 270, 32_400]);
+        assert_eq!([2, 30, 3600].map(|took| pauses(took, false)), [18, 60, 3600]);
+    }
+}

@@ -1,0 +1,192 @@
+//! Removes chunks that nothing refers to any more. A disk has such chunks if it was declared lost, and returns after its data was rebuilt on other
+//! disks.
+//!
+//! What must hold: a chunk is removed only if all partitions are complete, and none of them has a record that needs it on this disk.
+//! - The chunks are listed first. Each of them had been confirmed, so its record existed, and is found by the search that follows if it still
+//!   exists.
+//! - A chunk is removed only while this core knows no newer topology than the partitions did, and no place moves to the disk. If the disk gets a
+//!   place later, it looks for the missing chunks of that place only after it has learnt of that.
+//!
+//! Chunks are ordered by id and records by key, so the disk keeps a section of its chunks in memory while the records are read. Its own partitions
+//! are asked first. The others are asked only about chunks that are left then, and usually there are none. So the work for a disk without such
+//! chunks does not grow with the deployment.
+
+use crate::api::ObjectError;
+use crate::chunk::list_confirmed;
+use crate::core::Core;
+use crate::core::pace::{Class, Pace};
+use crate::limits::Limits;
+use crate::map::DiskIndex;
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::partition::PagedScan;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_disk::{ChunkId, Disk};
+use buckets_ring::id::GroupId;
+use futures::future::join_all;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A disk with many chunks has larger sections instead of more: otherwise the work would grow with the square of their number. A section then takes a
+/// third of a byte of memory for each chunk of the disk.
+const SECTIONS_MAX: u64 = 64;
+/// Number of chunks that are removed at once. They share the flushes of the log.
+const REMOVED_AT_ONCE: usize = 64;
+
+/// Begins to search all chunks of a disk once, unless that is under way.
+pub(crate) fn search_unreferenced(core: &Rc<Core>, index: DiskIndex) {
+    let (disk, scrub) = (core.own_disk(index), core.scrubs.borrow().get(&index).cloned());
+    let (Ok(disk), Some(scrub)) = (disk, scrub) else { return };
+    if scrub.is_searched.replace(true) {
+        return;
+    }
+    let (mut after, mut removed) = (None, 0);
+    core.work_on_disk("unreferenced chunks", index, disk, async move |core, disk| {
+        // The partitions decide. This only saves the search that one of them would end.
+        if !core.map.all_partitions_are_at_rest() {
+            return Some(core.options.disk_sizes.long_wait(times::REST_CHECK_INTERVAL));
+        }
+        let section = Section { core, index, disk, generation: core.map.generation(), after };
+        let (path, searched) = (disk.path().display(), section.search(&mut removed).await);
+        let Some(next) = core.attempted("remove chunks that nothing refers to", &path, searched) else {
+            return Some(core.options.disk_sizes.long_wait(times::RETRY_LATE));
+        };
+        after = next;
+        if after.is_some() {
+            return Some(Duration::ZERO);
+        }
+        if removed > 0 {
+            tracing::info!(disk = %path, removed, "removed chunks that nothing refers to");
+        }
+        scrub.is_searched.set(false);
+        None
+    });
+}
+
+/// How many chunks are looked for at once, if the chunk table has so many rows. Each chunk has at least one.
+fn section_chunks(limits: &Limits, table_rows: u64) -> usize {
+    limits.section_chunks_min.max(table_rows.div_ceil(SECTIONS_MAX) as usize)
+}
+
+/// The chunks of a disk that are looked for at once.
+struct Section<'a> {
+    core: &'a Rc<Core>,
+    index: DiskIndex,
+    disk: &'a Disk,
+    /// Of the topology before the chunks are listed.
+    generation: u64,
+    /// The last chunk of the section before.
+    after: Option<ChunkId>,
+}
+
+impl Section<'_> {
+    /// Removes what no partition needs, and counts it in `removed`. Returns what the next section begins after; `None` if this is the last.
+    async fn search(&self, removed: &mut u64) -> Result<Option<ChunkId>, Refusal> {
+        let map = &self.core.map;
+        let (mut chunks, next) = self.list().await?;
+        let with_place = map.partitions_on(self.index);
+        let (own, others): (Vec<_>, Vec<_>) =
+            map.all_partitions().into_iter().partition(|group| with_place.binary_search(group).is_ok());
+        self.keep_unneeded(&mut chunks, &own).await?;
+        // Otherwise each object that was deleted meanwhile would have all other partitions read.
+        let mut chunks = self.still_on_disk(&chunks).await?;
+        // A repair may need a chunk from any disk, and a writer with a newer topology may have put one here.
+        self.keep_unneeded(&mut chunks, &others).await?;
+        for some in chunks.chunks(REMOVED_AT_ONCE) {
+            self.remove(some, removed).await?;
+        }
+        if !self.may_remove() {
+            return Err(ObjectError::Unavailable("the topology has changed".into()).into());
+        }
+        Ok(next)
+    }
+
+    /// Its chunks, in order, and what the next section begins after.
+    async fn list(&self) -> Result<(Vec<ChunkId>, Option<ChunkId>), Refusal> {
+        let limits = &self.core.limits;
+        let wanted = section_chunks(limits, self.disk.chunks().table().counters().table_rows);
+        let (mut chunks, mut after) = (Vec::new(), self.after);
+        loop {
+            let (listed, next) = list_confirmed(self.disk, after, limits.long_page_rows_max).await?;
+            chunks.extend(listed);
+            if next.is_none() || chunks.len() >= wanted {
+                return Ok((chunks, next));
+            }
+            after = next;
+            self.core.env.yield_if_needed().await;
+        }
+    }
+
+    /// Those of these chunks, which are in order, that the disk still has.
+    async fn still_on_disk(&self, chunks: &[ChunkId]) -> Result<Vec<ChunkId>, Refusal> {
+        let (mut left, mut after) = (Vec::new(), self.after);
+        while chunks.last().copied() > after {
+            let (listed, next) =
+                list_confirmed(self.disk, after, self.core.limits.long_page_rows_max).await?;
+            left.extend(listed.into_iter().filter(|chunk| chunks.binary_search(chunk).is_ok()));
+            after = next.or(chunks.last().copied());
+            self.core.env.yield_if_needed().await;
+        }
+        Ok(left)
+    }
+
+    /// Keeps those of these chunks, which are in order, that none of these partitions needs on the disk.
+    async fn keep_unneeded(&self, chunks: &mut Vec<ChunkId>, groups: &[GroupId]) -> Result<(), Refusal> {
+        let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else { return Ok(()) };
+        let (disk, generation, objects) = (self.index, self.generation, (first.object, last.object));
+        let request = |from| PartitionOp::FindNeeded { disk, generation, objects, from };
+        let mut is_needed = vec![false; chunks.len()];
+        for group in groups {
+            let mut scan = PagedScan::of_records(*group, Class::Maintenance(Pace::CHUNK_SEARCH));
+            while let Some(reply) = scan.next_page(self.core, request).await? {
+                let Reply::Needed { chunks: needed, .. } = reply else { return Err(Refusal::Unknown) };
+                for found in needed.iter().filter_map(|chunk| chunks.binary_search(chunk).ok()) {
+                    is_needed[found] = true;
+                }
+                self.check_open()?;
+            }
+        }
+        let mut is_needed = is_needed.into_iter();
+        chunks.retain(|_| is_needed.next() == Some(false));
+        Ok(())
+    }
+
+    /// Removes chunks that no partition needs, and then lets clients go first.
+    async fn remove(&self, unneeded: &[ChunkId], removed: &mut u64) -> Result<(), Refusal> {
+        self.check_open()?;
+        let (core, chunks, began) = (self.core, self.disk.chunks(), self.core.env.now());
+        let removals = unneeded
+            .iter()
+            .map(|chunk| chunks.delete_if(*chunk, move || self.may_remove() && !chunks.is_pending(*chunk)));
+        for is_removed in join_all(removals.collect::<Vec<_>>()).await {
+            let is_removed = is_removed.map_err(|_| Refusal::DiskFailed)?;
+            *removed += u64::from(is_removed);
+            count(&core.counters.unreferenced_chunks_removed, is_removed.into());
+        }
+        core.env.sleep(Pace::CHUNK_SEARCH.pause_after(core.env.now().since(began))).await;
+        Ok(())
+    }
+
+    /// Whether the replies of the partitions still hold.
+    fn may_remove(&self) -> bool {
+        let map = &self.core.map;
+        map.generation() == self.generation && map.incoming_moves(self.index).is_empty()
+    }
+
+    fn check_open(&self) -> Result<(), Refusal> {
+        if self.core.is_open(self.index, self.disk) { Ok(()) } else { Err(Refusal::DiskFailed) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_are_read_a_limited_number_of_times() {
+        assert_eq!(section_chunks(&Limits::USUAL, 0), Limits::USUAL.section_chunks_min);
+        for chunks in [100_000_000u64, 1_000_000_001] {
+            assert_eq!(chunks.div_ceil(section_chunks(&Limits::USUAL, chunks) as u64), SECTIONS_MAX);
+        }
+    }
+}

@@ -1,0 +1,362 @@
+//! Opens the disks of a core, and watches them: a disk that fails, hangs or disappears is taken out of service, and opened again later.
+//!
+//! What must hold:
+//! - A disk is in service only after its log was replayed and its replicas run.
+//! - A disk that fails or hangs is out of service for all cores at once; the node goes on, or starts, with the others.
+//! - No disk is opened while an earlier attempt is under way: its writes may still take effect.
+//! - A disk that was missing at the start, or disappeared later, is opened as soon as it is found again.
+
+use crate::core::Core;
+use crate::core::workers::Next;
+use crate::disks::replicas::{self, NoReplica};
+use crate::disks::{old_copy, pending_chunks, rebuild, replacement, scrub};
+use crate::map::{DiskIndex, DiskState};
+use crate::net::message::Leadership;
+use crate::stats::report::Fullness;
+use crate::times;
+use buckets_disk::{Disk, DiskError, DiskOpenError, DiskOptions};
+use buckets_env::Env;
+use buckets_index::{IndexOptions, WriteBatch};
+use buckets_ring::format::FormatJson;
+use buckets_ring::id::DiskUuid;
+use buckets_ring::rebuild_progress::RebuildProgress;
+use futures::FutureExt;
+use futures::future::{Either, LocalBoxFuture, select};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How full a disk is gets checked every n-th time.
+const SPACE_CHECK_PERIOD: u64 = 10;
+/// An absent disk is looked for every n-th time.
+const ABSENT_CHECK_PERIOD: u64 = 4;
+
+/// When a disk is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Opening {
+    /// At the start of the only node: no write is in progress.
+    AtStart,
+    /// While this node or others run. `gives_up`: what the disk still cannot read counts as lost. `was_fenced`: it has failed to write.
+    Again { gives_up: bool, was_fenced: bool },
+}
+
+/// The attempts to open disks that hang. They have to be awaited.
+pub(crate) type HangingDisks = BTreeMap<DiskIndex, LocalBoxFuture<'static, ()>>;
+
+pub(crate) fn own_disks(core: &Core) -> impl Iterator<Item = DiskIndex> + '_ {
+    core.map.disks_of(core.map.own).map(|(index, _)| index).filter(|index| core.owns(*index))
+}
+
+/// Watches the disks of this core, each with a worker of its own: one that hangs does not hold up the others.
+pub(crate) fn watch_disks(core: &Rc<Core>, mut hanging: HangingDisks) {
+    let mut watched = BTreeSet::new();
+    core.start_worker("disks", Next::at_once(), async move |core| {
+        for index in own_disks(core).filter(|index| watched.insert(*index)) {
+            let (inside, opening) = (core.clone(), hanging.remove(&index));
+            core.spawn_part_of_step(async move {
+                if let Some(opening) = opening {
+                    opening.await;
+                }
+                watch_disk(&inside, index);
+            });
+        }
+        Next::After(times::DISK_CHECK_INTERVAL)
+    });
+}
+
+/// Takes a disk out of service when it fails or disappears, and opens it when it is found again.
+fn watch_disk(core: &Rc<Core>, index: DiskIndex) {
+    let (mut reopen_at, mut reopen_pause) = (core.env.now(), times::REOPEN_FIRST);
+    let mut opened_at = core.env.now();
+    let mut fullness = Fullness::default();
+    // Since when the disk is there and cannot be opened.
+    let mut fails_since = None;
+    let mut was_fenced = false;
+    // Since when the disk is an old copy that can be formatted.
+    let mut dispensable_since = None;
+    let mut checks = 0u64;
+    core.work_every("disks", times::DISK_CHECK_INTERVAL, async move |core| {
+        let mapped = core.map.disk(index);
+        checks += 1;
+        let gives_up = fails_since.is_some_and(|since| core.env.now().since(since) >= times::UNREADABLE_FOR);
+        let again = Opening::Again { gives_up, was_fenced };
+        if mapped.is_removed() {
+            return;
+        }
+        let disk = core.disks.borrow().get(&index).cloned();
+        let is_dispensable = core.options.heals
+            && disk.as_ref().is_some_and(Disk::is_old_copy)
+            && old_copy::is_dispensable(&core.map, index);
+        dispensable_since = is_dispensable.then(|| dispensable_since.unwrap_or(core.env.now()));
+        match (mapped.state(), disk) {
+            (DiskState::Absent | DiskState::Fenced, Some(_)) => {}
+            (_, Some(disk)) => {
+                let gone = why_gone(core, index, &disk).await;
+                was_fenced = disk.check_writable().is_err();
+                if let Some(reason) = gone {
+                    core.retire(index, DiskState::Absent, &reason);
+                    disk.fence(&reason);
+                    let _ = disk.close().await;
+                } else if let Err(DiskError::Fenced { reason }) = disk.check_writable() {
+                    core.retire(index, DiskState::Fenced, &reason);
+                    if core.env.now().since(opened_at) >= times::DISK_WORKS_AFTER {
+                        reopen_pause = times::REOPEN_FIRST;
+                    }
+                    reopen_at = core.env.now().after(reopen_pause);
+                    reopen_pause = (reopen_pause * 2).min(times::REOPEN_PAUSE_MAX);
+                    let _ = disk.close().await;
+                } else if dispensable_since
+                    .is_some_and(|since| core.env.now().since(since) >= times::OLD_COPY_FORMAT_AFTER)
+                {
+                    dispensable_since = None;
+                    old_copy::format_as_replacement(core, index, &disk).await;
+                } else if mapped.state() != DiskState::ReadOnly
+                    && let Some(error) = disk.chunk_table_failure(times::UNREADABLE_FOR)
+                {
+                    core.make_read_only(index, &format!("its chunk table cannot be read: {error}"));
+                } else if checks.is_multiple_of(SPACE_CHECK_PERIOD) {
+                    note_fullness(core, index, &disk, &mut fullness).await;
+                }
+            }
+            (DiskState::Starting, None) if mapped.is_new() => {
+                tracing::info!(disk = %mapped.path.display(), "a disk of this node was added to the deployment");
+                if let Some((_, opening)) = open_unless_it_hangs(core, index, again).await {
+                    opening.await;
+                }
+            }
+            (DiskState::Absent, None) if checks.is_multiple_of(ABSENT_CHECK_PERIOD) => {
+                let fails = look_for_disk(core, index, again).await;
+                fails_since = fails.then(|| fails_since.unwrap_or(core.env.now()));
+            }
+            (DiskState::Fenced, None) if core.env.now() >= reopen_at => {
+                // As after a restart: only what its log contains counts, not what was only in memory.
+                tracing::info!(disk = %mapped.path.display(), "trying to use the disk again");
+                opened_at = core.env.now();
+                reopen_at = opened_at.after(reopen_pause);
+                open_disk(core, index, again).await;
+                if mapped.state() == DiskState::Fenced {
+                    reopen_pause = (reopen_pause * 2).min(times::REOPEN_PAUSE_MAX);
+                }
+            }
+            _ => {}
+        }
+    });
+}
+
+/// Opens an absent disk if it is there again. Returns whether that fails.
+async fn look_for_disk(core: &Rc<Core>, index: DiskIndex, again: Opening) -> bool {
+    let mapped = core.map.disk(index);
+    let found = Disk::identify(&core.env, &mapped.path).await;
+    if let Ok(format) = &found
+        && format.replaces == Some(mapped.uuid)
+    {
+        replacement::replace(core, index, format.disk).await;
+        return false;
+    }
+    // A disk that was added later has no topology before it is opened for the first time.
+    let came_later = found.as_ref().is_ok_and(|format| format.sets.is_empty());
+    // The disk may be being formatted right now.
+    let is_there = wrong_disk(found.as_ref(), mapped.uuid).is_none()
+        && (came_later || Disk::is_formatted(&core.env, &mapped.path).await);
+    let is_foreign = found.as_ref().is_ok_and(|format| format.deployment != core.map.deployment);
+    if !is_there || is_foreign {
+        return false;
+    }
+    open_disk(core, index, again).await;
+    let is_open = mapped.state() != DiskState::Absent;
+    if is_open {
+        tracing::info!(disk = %mapped.path.display(), "found the disk again");
+    }
+    !is_open
+}
+
+/// Opens a disk that was not open before. If it hangs, it counts as absent until it answers, and the rest of the work is returned.
+pub(crate) async fn open_unless_it_hangs(
+    core: &Rc<Core>,
+    index: DiskIndex,
+    opening: Opening,
+) -> Option<(DiskIndex, LocalBoxFuture<'static, ()>)> {
+    let inside = core.clone();
+    let mut open = async move { open_disk(&inside, index, opening).await }.boxed_local();
+    let mapped = core.map.disk(index);
+    if let Either::Left(_) = select(&mut open, pin!(until_it_hangs(&core.env, &mapped.path))).await {
+        return None;
+    }
+    let reason = not_responding(times::DISK_UNRESPONSIVE_AFTER);
+    tracing::error!(disk = %mapped.path.display(), reason, "cannot open a disk yet");
+    mapped.set_state(DiskState::Absent, &reason);
+    let path = mapped.path.clone();
+    let rest = async move {
+        open.await;
+        tracing::info!(disk = %path.display(), "the disk responds again");
+    };
+    Some((index, rest.boxed_local()))
+}
+
+async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
+    let mapped = core.map.disk(index);
+    let of_index = IndexOptions::new(core.caches.index.clone());
+    let mut options = DiskOptions {
+        gives_up_unreadable: matches!(opening, Opening::Again { gives_up: true, .. }),
+        ..core.options.disk_sizes.options_at(&core.env, &mapped.path, of_index).await
+    };
+    let (disks, groups) = (core.map.disks_of(core.map.own).count(), core.map.groups().count());
+    core.options.sizing.limit_disk(&mut options, disks, groups);
+    let disk = match Disk::open(&core.env, &mapped.path, options).await {
+        // Somebody has added a disk that was prepared for another deployment. The node would refuse it at its next start.
+        Ok(foreign) if foreign.deployment() != core.map.deployment => {
+            let reason = format!("it was formatted for another deployment, {}", foreign.deployment());
+            let _ = foreign.close().await;
+            return mapped.set_state(DiskState::Absent, &reason);
+        }
+        Ok(disk) if disk.uuid() == mapped.uuid => disk,
+        Ok(other) => {
+            let found = other.uuid();
+            let _ = other.close().await;
+            mapped.set_state(DiskState::Absent, &format!("found disk {found}, expected {}", mapped.uuid));
+            return;
+        }
+        Err(error) => {
+            let reason = error.to_string();
+            // It is tried again every two seconds.
+            if mapped.reason() != reason {
+                tracing::error!(disk = %mapped.path.display(), reason, "cannot open a disk");
+            }
+            mapped.set_state(DiskState::Absent, &reason);
+            return;
+        }
+    };
+    let was_fenced = matches!(opening, Opening::Again { was_fenced: true, .. });
+    // A replacement disk has no topology yet, and without one it would not be accepted after a restart.
+    if (was_fenced || !Disk::has_topology(&core.env, &mapped.path).await)
+        && let Err(error) = disk.write_topology(&core.map.topology()).await
+    {
+        tracing::warn!(disk = %mapped.path.display(), %error, "cannot write the topology to a disk");
+        // While it can only be read, it must not count as back: others would never take over its chunks.
+        let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+        if was_fenced && !is_full {
+            let _ = disk.close().await;
+            return mapped.set_state(DiskState::Fenced, &format!("it still fails to write: {error}"));
+        }
+    }
+    match was_fenced {
+        true => core.failed_disks.borrow_mut().insert(index),
+        false => core.failed_disks.borrow_mut().remove(&index),
+    };
+    core.disks.borrow_mut().insert(index, disk.clone());
+    if disk.is_old_copy() {
+        return core.make_read_only(index, old_copy::REASON);
+    }
+    let damaged = disk.read_rebuild().await.unwrap_or_else(|error| {
+        tracing::error!(disk = %mapped.path.display(), %error, "cannot read whether the disk lacks chunks, assuming that it does");
+        Some(RebuildProgress::default())
+    });
+    // Other failures are retried while the topology is applied.
+    if let Err(NoReplica { why, is_damaged: true }) = replicas::add_replicas(core, index, &disk).await {
+        // Its chunks may be intact, but its metadata is not, so it must not vote.
+        return core.make_read_only(index, &why);
+    }
+    if !core.options.maintains {
+        return mapped.set_state(DiskState::InService, "");
+    }
+    rebuild::maintain(core, index, disk.clone(), damaged);
+    core.env.spawn(scrub::scrub_disk(core.clone(), index, disk.clone(), was_fenced));
+    let pending = match opening {
+        Opening::AtStart => disk.chunks().pending(),
+        // A write of this process, or of another node, may be about to commit its manifest.
+        Opening::Again { .. } => Vec::new(),
+    };
+    pending_chunks::resolve(core, index, disk, &pending);
+}
+
+/// Closes a disk. Fails if it hangs.
+pub(crate) async fn close_unless_it_hangs(env: &Env, disk: &Disk) -> Result<(), String> {
+    let hangs = pin!(until_it_hangs(env, disk.path()));
+    match select(pin!(disk.close()), hangs).await {
+        Either::Left((closed, _)) => closed.map_err(|error| error.to_string()),
+        Either::Right(_) => Err(not_responding(times::DISK_UNRESPONSIVE_AFTER)),
+    }
+}
+
+/// Ends once a disk does not respond. What it has to do may take long, such as a recovery.
+async fn until_it_hangs(env: &Env, disk: &Path) {
+    loop {
+        env.sleep(times::DISK_CHECK_INTERVAL).await;
+        if env.timeout(times::DISK_UNRESPONSIVE_AFTER, Disk::identify(env, disk)).await.is_none() {
+            return;
+        }
+    }
+}
+
+fn not_responding(time: Duration) -> String {
+    format!("it has not responded for {} s", time.as_secs())
+}
+
+/// Why an open disk is not there any more; `None` if it is.
+async fn why_gone(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Option<String> {
+    let mut check = pin!(disk.check_identity());
+    let mut found = core.env.timeout(times::DISK_LATE_AFTER, check.as_mut()).await;
+    if found.is_none() {
+        compare_with_voters(core, index);
+        found = core.env.timeout(times::DISK_HANGING_AFTER - times::DISK_LATE_AFTER, check).await;
+    }
+    match found {
+        Some(found) => wrong_disk(found.as_deref(), core.map.disk(index).uuid),
+        None => Some(not_responding(times::DISK_HANGING_AFTER)),
+    }
+}
+
+/// Writes an empty entry in each group that is led by this disk. A leader transfers leadership if its disk is slower than those of
+/// other voters, but only writes show that, and clients may only be reading.
+fn compare_with_voters(core: &Rc<Core>, disk: DiskIndex) {
+    let leaders = core.own_leaders();
+    for Leadership { group, term, .. } in leaders.into_iter().filter(|leader| leader.disk == disk) {
+        let core = core.clone();
+        core.env.clone().spawn(async move {
+            let _ = core.host.propose(group, term, &WriteBatch::new()).await;
+        });
+    }
+}
+
+/// Why the disk found at a path is not the expected one; `None` if it is.
+fn wrong_disk(found: Result<&FormatJson, &DiskOpenError>, expected: DiskUuid) -> Option<String> {
+    match found {
+        Ok(format) if format.disk == expected => None,
+        Ok(format) => Some(format!(
+            "disk {} of deployment {} is mounted here, expected disk {expected}; mount the right disk",
+            format.disk, format.deployment
+        )),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+/// Notes how full a disk is, and logs when it becomes full or has space again.
+async fn note_fullness(core: &Core, index: DiskIndex, disk: &Disk, known: &mut Fullness) {
+    // A new disk that waits for other nodes has no space to offer yet.
+    if !core.map.in_service(index) {
+        return;
+    }
+    let Ok(space) = core.space_of(index, disk).await else { return };
+    let fullness = Fullness::after(*known, space);
+    core.map.disk(index).set_nearly_full(fullness != Fullness::HasSpace);
+    if std::mem::replace(known, fullness) == fullness {
+        return;
+    }
+    let (disk, free_bytes, total_bytes) = (disk.path().display(), space.free_bytes, space.total_bytes);
+    match fullness {
+        Fullness::Full => tracing::error!(
+            %disk, free_bytes, total_bytes,
+            "the disk is full: uploads are refused (507) if too few other disks have space; delete objects or add disks"
+        ),
+        Fullness::NearlyFull => tracing::warn!(
+            %disk, free_bytes, total_bytes,
+            "the disk is nearly full: uploads are refused (507) once too few disks have space; delete objects or add disks"
+        ),
+        Fullness::HasSpace => {
+            tracing::info!(%disk, free_bytes, total_bytes, "the disk has space for objects again")
+        }
+    }
+}

@@ -1,0 +1,625 @@
+//! The nodes and disks of the deployment: which core owns each disk, which disks are in service, and where keys and
+//! chunks are stored.
+//!
+//! What must hold:
+//! - All cores of a node share one map. Nodes and disks are only ever added, so their numbers never change while a
+//!   process runs, and are the same on all nodes.
+//! - Only the core that owns a disk writes to it and sets its state. Core 0 sets the states of other nodes' disks, as
+//!   those nodes report them. All cores read them.
+//! - Any core may set whether this node is drained.
+
+mod chunk_disks;
+mod disk;
+mod node;
+mod places;
+mod throttle;
+mod voters;
+
+use arc_swap::ArcSwap;
+use buckets_peer::NodeId;
+use buckets_ring::assembly::Assembly;
+use buckets_ring::endpoint::{Endpoint, NodeAddress};
+use buckets_ring::id::{BucketId, DeploymentId, DiskUuid, GroupId};
+use buckets_ring::key::KeyHash;
+use buckets_ring::topology::{MemberState, TopologyJson};
+pub(crate) use chunk_disks::{FormerCode, NewPlacement, spares_clients};
+pub use disk::{DiskState, MappedDisk};
+pub use node::{MappedNode, NodeState};
+use places::MappedPartition;
+pub(crate) use places::PlaceMove;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, Ordering};
+use std::sync::{Arc, Mutex};
+pub(crate) use throttle::TokenBucket;
+pub use voters::Voters;
+pub(crate) use voters::founding_voters;
+use xxhash_rust::xxh3::Xxh3;
+
+/// Default maximum size of a body stored inline with its manifest, in bytes. Measured (benches/README.md): below this a
+/// PUT is 2 to 3 times as fast inline as in chunks, above it slower.
+pub const INLINE_BYTES_DEFAULT: usize = 8 << 10;
+/// The maximum that can be configured, in bytes: an inline body is one row of the index.
+pub const INLINE_BYTES_MAX: usize = 1 << 20;
+const _: () = assert!(INLINE_BYTES_MAX < buckets_index::VALUE_BYTES_MAX);
+
+/// The number of a node in the node map.
+pub type NodeIndex = u16;
+
+/// The number of a disk in the node map.
+pub type DiskIndex = u16;
+
+/// The number of this node if the topology does not contain it.
+const GATEWAY: NodeIndex = NodeIndex::MAX;
+
+/// A core of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CoreId {
+    /// The node.
+    pub node: NodeIndex,
+    /// Its core.
+    pub core: usize,
+}
+
+/// What all cores of a node share about the deployment.
+pub struct NodeMap {
+    /// The deployment.
+    pub deployment: DeploymentId,
+    /// The founding number. Nodes with the same one number nodes, disks and partitions alike.
+    pub founding: u64,
+    /// This node.
+    pub own: NodeIndex,
+    /// Maximum size of a body stored inline with its manifest, in bytes.
+    pub inline_bytes_max: usize,
+    nodes: boxcar::Vec<MappedNode>,
+    /// Those of them that have disks.
+    by_id: ArcSwap<BTreeMap<NodeId, NodeIndex>>,
+    /// This node, if it has no disks.
+    gateway: MappedNode,
+    disks: boxcar::Vec<MappedDisk>,
+    by_uuid: ArcSwap<BTreeMap<DiskUuid, DiskIndex>>,
+    partitions: Vec<MappedPartition>,
+    /// See [`NodeMap::partitions_of`].
+    partitions_by_disk: ArcSwap<BTreeMap<DiskIndex, Vec<u16>>>,
+    topology: ArcSwap<TopologyJson>,
+    /// Its format level, which handshakes check.
+    pub(crate) level: Arc<AtomicU16>,
+    /// For moves and repairs: when the next part may begin.
+    pub(crate) write_limit: TokenBucket,
+    /// When the next block of these parts may be written.
+    pub(crate) block_limit: TokenBucket,
+    /// For the rows among that, which new voters copy.
+    rows_limit: TokenBucket,
+    /// Held while a newer topology is applied.
+    update_lock: Mutex<()>,
+}
+
+impl NodeMap {
+    /// The map of an assembled deployment, for its node `own` with `cores` cores. `own` is `None` if this process has the
+    /// disks of all nodes, or the topology names none. A node that the topology does not contain is a gateway: it has no
+    /// disks. Returns `None` if there is no active set.
+    pub fn new(
+        assembly: &Assembly,
+        own: Option<&NodeAddress>,
+        cores: usize,
+        inline_bytes_max: usize,
+    ) -> Option<NodeMap> {
+        let topology = &assembly.topology;
+        if topology.sets.iter().all(|set| set.state == MemberState::Removed) {
+            return None;
+        }
+        let own_name = own.map(NodeAddress::name).unwrap_or_default();
+        let mut map = NodeMap {
+            deployment: assembly.deployment,
+            founding: topology.founding,
+            own: GATEWAY,
+            inline_bytes_max,
+            nodes: boxcar::Vec::new(),
+            by_id: ArcSwap::default(),
+            gateway: MappedNode::new(node_id(assembly.deployment, &own_name), own_name.clone()),
+            disks: boxcar::Vec::new(),
+            by_uuid: ArcSwap::default(),
+            partitions: topology.partitions.iter().map(MappedPartition::new).collect(),
+            partitions_by_disk: ArcSwap::from_pointee(partitions_by_disk(topology)),
+            topology: ArcSwap::from_pointee(topology.clone()),
+            level: Arc::new(topology.level.into()),
+            write_limit: TokenBucket::default(),
+            block_limit: TokenBucket::default(),
+            rows_limit: TokenBucket::default(),
+            update_lock: Mutex::default(),
+        };
+        if own.is_none() {
+            // Disks are added to a node without a name, whatever the topology says.
+            map.own =
+                map.nodes.push(MappedNode::new(node_id(assembly.deployment, ""), String::new())) as NodeIndex;
+        }
+        map.add_disks(topology, false, |uuid, endpoint| {
+            let member = assembly.members.iter().find(|member| member.disk == uuid);
+            let is_own =
+                own.is_none() || endpoint.node().map(NodeAddress::name).unwrap_or_default() == own_name;
+            let absent = (member.is_none() && is_own).then(|| why_absent(assembly, uuid));
+            (member.map(|member| member.endpoint.clone()), absent)
+        });
+        if let Some(own) = map.nodes.iter().position(|(_, node)| node.name == own_name) {
+            map.own = own as NodeIndex;
+        }
+        map.own_node().set_cores(u16::try_from(cores).ok()?);
+        map.own_node().set_state(NodeState::Up);
+        Some(map)
+    }
+
+    /// Applies a newer topology while the node serves. Returns false if it is not newer.
+    pub(crate) fn apply_topology(&self, topology: &Arc<TopologyJson>) -> bool {
+        let _one_at_a_time = self.update_lock.lock();
+        if topology.generation <= self.generation() {
+            return false;
+        }
+        // Disks first, because places refer to them.
+        self.add_disks(topology, true, |_, _| (None, None));
+        // Before the places, so that whoever sees a move also finds it through its disks.
+        self.partitions_by_disk.store(Arc::new(partitions_by_disk(topology)));
+        for (mapped, partition) in self.partitions.iter().zip(&topology.partitions) {
+            mapped.set(partition);
+        }
+        self.topology.store(topology.clone());
+        self.level.store(topology.level, Ordering::Release);
+        true
+    }
+
+    /// Adds new disks and their nodes. `find` returns where a disk of this node was found, or why it is absent.
+    fn add_disks(
+        &self,
+        topology: &TopologyJson,
+        is_new: bool,
+        find: impl Fn(DiskUuid, &Endpoint) -> (Option<Endpoint>, Option<String>),
+    ) {
+        let mut described: Vec<_> = (0u16..)
+            .zip(&topology.sets)
+            .flat_map(|(set, of_set)| of_set.disks.iter().map(move |disk| (set, disk)))
+            .collect();
+        described.sort_by_key(|(_, disk)| disk.number);
+        let mut by_uuid = BTreeMap::clone(&self.by_uuid.load());
+        for (set, disk) in described {
+            let is_removed = disk.state == MemberState::Removed;
+            if let Some(known) = self.disks.get(usize::from(disk.number)) {
+                known.is_removed.store(is_removed, Ordering::Release);
+                known.is_lost.store(disk.is_lost, Ordering::Release);
+                continue;
+            }
+            let node = self.node_named(disk.endpoint.node().map(NodeAddress::name).unwrap_or_default());
+            let (found_at, absent) = find(disk.uuid, &disk.endpoint);
+            let state = if absent.is_some() { DiskState::Absent } else { DiskState::Starting };
+            let endpoint = found_at.as_ref().unwrap_or(&disk.endpoint);
+            let of_node = &self.node(node).disks;
+            let index = self.disks.push(MappedDisk {
+                uuid: disk.uuid,
+                path: PathBuf::from(endpoint.path()),
+                node,
+                // One thread at a time adds disks.
+                ordinal: of_node.count() as u16,
+                set,
+                is_member: absent.is_none(),
+                is_new,
+                state: AtomicU8::new(state.number()),
+                reason: Mutex::new(absent.unwrap_or_default()),
+                is_removed: AtomicBool::new(is_removed),
+                is_lost: AtomicBool::new(disk.is_lost),
+                is_nearly_full: AtomicBool::new(false),
+            });
+            assert_eq!(index, usize::from(disk.number), "a topology numbers its disks without gaps");
+            // Last, because other cores look up the disks of a node meanwhile.
+            of_node.push(disk.number);
+            by_uuid.insert(disk.uuid, disk.number);
+        }
+        self.by_uuid.store(Arc::new(by_uuid));
+        self.by_id.store(Arc::new(self.nodes().map(|(index, node)| (node.id, index)).collect()));
+    }
+
+    /// The node with this name, added if missing.
+    fn node_named(&self, name: String) -> NodeIndex {
+        // This node was named while it ran; it uses the name from its next start on.
+        if self.own != GATEWAY && self.own_node().name.is_empty() {
+            return self.own;
+        }
+        let known = self.nodes.iter().position(|(_, node)| node.name == name);
+        let add = || self.nodes.push(MappedNode::new(node_id(self.deployment, &name), name.clone()));
+        known.unwrap_or_else(add) as NodeIndex
+    }
+
+    // ---- the topology, and where keys belong ----
+
+    /// The newest topology that this node knows.
+    pub fn topology(&self) -> Arc<TopologyJson> {
+        self.topology.load_full()
+    }
+
+    /// Its generation.
+    pub fn generation(&self) -> u64 {
+        self.topology.load().generation
+    }
+
+    /// The partition that a key belongs to.
+    pub fn partition_for(&self, bucket: BucketId, key: &str) -> u16 {
+        KeyHash::new(bucket, key.as_bytes()).partition(self.partitions.len() as u16)
+    }
+
+    /// The group of that partition.
+    pub fn group_for(&self, bucket: BucketId, key: &str) -> GroupId {
+        GroupId::partition(self.partition_for(bucket, key))
+    }
+
+    /// The groups of all partitions.
+    pub fn all_partitions(&self) -> Vec<GroupId> {
+        (0..self.partitions.len() as u16).map(GroupId::partition).collect()
+    }
+
+    /// All groups, the root group first.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        [GroupId::ROOT].into_iter().chain((0..self.partitions.len() as u16).map(GroupId::partition))
+    }
+
+    /// The partitions with a place that is on a disk, or moves away from it, in ascending order. Periodic work of a disk looks only at these, so that
+    /// its cost does not grow with the deployment.
+    pub(crate) fn partitions_of(&self, disk: DiskIndex) -> Vec<u16> {
+        self.partitions_by_disk.load().get(&disk).cloned().unwrap_or_default()
+    }
+
+    /// Whether the set of a key takes no uploads, because its space is kept for the chunks of a lost node ([`crate::placement::reserve`]).
+    pub(crate) fn is_full(&self, bucket: BucketId, key: &str) -> bool {
+        let topology = self.topology.load();
+        // Usually nothing is kept free. Then uploads need not look for their set.
+        if !topology.keeps_reserve {
+            return false;
+        }
+        let partition = usize::from(self.partition_for(bucket, key));
+        let set = self.disk(topology.partitions[partition].places[0].disk).set;
+        topology.sets[usize::from(set)].is_full
+    }
+
+    // ---- disks ----
+
+    /// All disks, also removed ones.
+    pub fn disks(&self) -> impl Iterator<Item = (DiskIndex, &MappedDisk)> {
+        self.disks.iter().map(|(index, disk)| (index as DiskIndex, disk))
+    }
+
+    /// A disk by its identity.
+    pub fn disk_of(&self, uuid: DiskUuid) -> Option<DiskIndex> {
+        self.by_uuid.load().get(&uuid).copied()
+    }
+
+    /// The identity of a disk, if the number is known.
+    pub fn uuid_of(&self, index: DiskIndex) -> Option<DiskUuid> {
+        self.disks.get(usize::from(index)).map(|disk| disk.uuid)
+    }
+
+    /// The core that owns a disk; `None` until its node has reported its number of cores.
+    pub fn core_of(&self, index: DiskIndex) -> Option<CoreId> {
+        let disk = self.disks.get(usize::from(index))?;
+        let cores = self.node(disk.node).cores()?;
+        Some(CoreId { node: disk.node, core: usize::from(disk.ordinal % cores) })
+    }
+
+    /// The disks of a node, without removed ones.
+    pub fn disks_of(&self, node: NodeIndex) -> impl Iterator<Item = (DiskIndex, &MappedDisk)> {
+        let disks = self.node(node).disks.iter().map(|(_, index)| (*index, self.disk(*index)));
+        disks.filter(|(_, disk)| !disk.is_removed())
+    }
+
+    /// The name of a disk in logs and commands.
+    pub fn disk_name(&self, index: DiskIndex) -> String {
+        let (disk, topology) = (self.disk(index), self.topology.load());
+        match &self.node(disk.node).name[..] {
+            "" => match topology.disk(index).filter(|_| !disk.is_member) {
+                // Without its node, the directory of a disk that is not here would say too little.
+                Some(absent) => absent.endpoint.to_string(),
+                None => disk.path.display().to_string(),
+            },
+            node => format!("{node}{}", disk.path.display()),
+        }
+    }
+
+    /// The disk with this number.
+    pub fn disk(&self, index: DiskIndex) -> &MappedDisk {
+        &self.disks[usize::from(index)]
+    }
+
+    /// Whether a disk belongs to a node.
+    pub(crate) fn is_disk_of(&self, index: DiskIndex, node: NodeIndex) -> bool {
+        self.disks.get(usize::from(index)).is_some_and(|disk| disk.node == node)
+    }
+
+    /// Whether a disk takes reads and writes.
+    pub fn in_service(&self, index: DiskIndex) -> bool {
+        self.disks.get(usize::from(index)).is_some_and(|disk| disk.state().is_in_service())
+    }
+
+    /// Whether chunks can be read from a disk.
+    pub fn is_readable(&self, index: DiskIndex) -> bool {
+        let state = self.disks.get(usize::from(index)).map(MappedDisk::state);
+        state.is_some_and(|state| state.is_in_service() || state == DiskState::ReadOnly)
+    }
+
+    /// Whether a disk that is being drained is out of service, so that it may never be emptied.
+    pub(crate) fn is_draining_unavailable(&self, index: DiskIndex) -> bool {
+        let state = self.topology.load().disk(index).map(|disk| disk.state);
+        state == Some(MemberState::Draining) && !self.in_service(index)
+    }
+
+    /// Whether nobody waits for a disk to return: it was removed, or was lost while it was to be removed.
+    pub(crate) fn is_given_up(&self, index: DiskIndex) -> bool {
+        let disk = self.disk(index);
+        let state = || self.topology.load().disk(index).map(|disk| disk.state);
+        disk.is_removed() || disk.is_lost() && state() == Some(MemberState::Draining)
+    }
+
+    /// Disks that were declared lost, and not replaced or removed yet.
+    pub(crate) fn lost_disks(&self) -> Vec<DiskIndex> {
+        let lost = self.disks().filter(|(_, disk)| disk.is_lost() && !disk.is_removed());
+        lost.map(|(index, _)| index).collect()
+    }
+
+    // ---- nodes ----
+
+    /// The nodes that have disks. A node whose disks were all removed is left out, but keeps its number.
+    pub fn nodes(&self) -> impl Iterator<Item = (NodeIndex, &MappedNode)> {
+        let nodes = self.nodes.iter().map(|(index, node)| (index as NodeIndex, node));
+        nodes.filter(|(index, _)| self.disks_of(*index).next().is_some())
+    }
+
+    /// The number of nodes that have disks.
+    pub fn node_count(&self) -> usize {
+        self.by_id.load().len()
+    }
+
+    /// A node that has disks, by the id that it proves.
+    pub(crate) fn node_with_id(&self, id: NodeId) -> Option<&MappedNode> {
+        self.by_id.load().get(&id).map(|index| self.node(*index))
+    }
+
+    /// Whether there is, or was, another node.
+    pub(crate) fn has_others(&self) -> bool {
+        self.own == GATEWAY || self.nodes.count() > 1
+    }
+
+    /// All nodes except this one.
+    pub fn other_nodes(&self) -> impl Iterator<Item = NodeIndex> + '_ {
+        self.nodes().map(|(index, _)| index).filter(|node| *node != self.own)
+    }
+
+    /// Whether this is the number of one of them.
+    pub(crate) fn is_other_node(&self, index: NodeIndex) -> bool {
+        let is_known = self.nodes.get(usize::from(index)).is_some();
+        is_known && index != self.own && self.disks_of(index).next().is_some()
+    }
+
+    /// How many they are.
+    pub(crate) fn other_node_count(&self) -> usize {
+        let by_id = self.by_id.load();
+        by_id.len() - usize::from(by_id.contains_key(&self.own_node().id))
+    }
+
+    /// Whether this node can trust its clock: every other node has replied or is unreachable, and a majority agrees.
+    pub(crate) fn is_time_known(&self) -> bool {
+        let is_awaited = |node| self.node(node).state() == NodeState::Awaited;
+        !self.own_node().clocks_differ() && !self.other_nodes().any(is_awaited)
+    }
+
+    /// A node by its index.
+    pub fn node(&self, index: NodeIndex) -> &MappedNode {
+        if index == GATEWAY { &self.gateway } else { &self.nodes[usize::from(index)] }
+    }
+
+    /// This node.
+    pub fn own_node(&self) -> &MappedNode {
+        self.node(self.own)
+    }
+}
+
+fn partitions_by_disk(topology: &TopologyJson) -> BTreeMap<DiskIndex, Vec<u16>> {
+    let mut by_disk: BTreeMap<DiskIndex, Vec<u16>> = BTreeMap::new();
+    for (number, partition) in (0u16..).zip(&topology.partitions) {
+        for disk in partition.numbered_places().flat_map(|(_, place)| place.disks()) {
+            by_disk.entry(disk).or_default().push(number);
+        }
+    }
+    // A disk may also have a place of the former erasure code.
+    by_disk.values_mut().for_each(Vec::dedup);
+    by_disk
+}
+
+/// Why a disk of this node is absent from the start.
+fn why_absent(assembly: &Assembly, disk: DiskUuid) -> String {
+    let refused = assembly.refused.iter().find(|refused| refused.expected == Some(disk));
+    refused.map_or_else(|| "the node was started without this disk".to_owned(), |refused| refused.to_string())
+}
+
+/// Every node can derive it from the topology.
+fn node_id(deployment: DeploymentId, name: &str) -> NodeId {
+    let mut hash = Xxh3::new();
+    hash.update(b"buckets node");
+    hash.update(deployment.as_bytes());
+    hash.update(name.as_bytes());
+    NodeId(hash.digest128().to_le_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_env::Instant;
+    use buckets_ring::coding::Coding;
+    use buckets_ring::endpoint::expand;
+    use buckets_ring::format::BlockChecksum;
+    use buckets_ring::plan::Change;
+    use buckets_ring::topology::{NewDisk, RecodePhase, Throttle, TopologyDisk, TopologySet};
+    use std::time::Duration;
+
+    /// A map of a deployment with a disk on each node.
+    fn map_of(coding: Coding, nodes: u8, partitions: Option<u16>) -> NodeMap {
+        let endpoints = expand(&[format!("http://n{{1...{nodes}}}:9000/d")]).unwrap();
+        let disk = |(endpoint, number)| NewDisk {
+            uuid: DiskUuid::from_random([number; 16]),
+            endpoint,
+            capacity_bytes: 0,
+        };
+        let disks = endpoints.iter().cloned().zip(1..).map(disk).collect();
+        let set = TopologySet::new(0, coding, disks);
+        let deployment = DeploymentId::from_random([7; 16]);
+        let assembly = Assembly {
+            deployment,
+            block_checksum: BlockChecksum::Xxh3,
+            topology: TopologyJson::found(deployment, vec![set], partitions),
+            members: Vec::new(),
+            refused: Vec::new(),
+        };
+        NodeMap::new(&assembly, endpoints[0].node(), 1, 0).unwrap()
+    }
+
+    #[test]
+    fn the_time_is_known_once_every_node_replied_or_is_unreachable() {
+        let map = map_of(Coding::new(2, 1).unwrap(), 3, None);
+        map.node(1).set_state(NodeState::Up);
+        assert!(!map.is_time_known());
+        map.node(2).set_state(NodeState::Unreachable);
+        assert!(map.is_time_known());
+        map.own_node().set_clock_error(0, true);
+        assert!(!map.is_time_known());
+    }
+
+    #[test]
+    fn other_cores_find_every_disk_that_a_new_node_has() {
+        const NODES: usize = 200;
+        let map = map_of(Coding::new(1, 1).unwrap(), 2, Some(1));
+        let endpoints = expand(&[format!("http://n{{1...{NODES}}}:9000/d")]).unwrap();
+        let has_disk =
+            |node: usize| map.nodes.get(node).is_some() && map.disks_of(node as NodeIndex).next().is_some();
+        std::thread::scope(|scope| {
+            let adding = scope.spawn(|| {
+                for (number, endpoint) in (0u8..).zip(endpoints).skip(2) {
+                    let mut next = TopologyJson::clone(&map.topology());
+                    next.generation += 1;
+                    let known = next.sets[0].disks[0].clone();
+                    let uuid = DiskUuid::from_random([number + 1; 16]);
+                    next.sets[0].disks.push(TopologyDisk { number: number.into(), uuid, endpoint, ..known });
+                    map.apply_topology(&Arc::new(next));
+                }
+            });
+            for node in 0..NODES {
+                while !has_disk(node) {
+                    assert!(!adding.is_finished() || has_disk(node), "node {node} was not added");
+                }
+            }
+        });
+    }
+
+    #[test]
+    fn parts_keep_to_a_tiny_throttle_but_their_blocks_do_not_wait_long() {
+        let (map, now) = (map_of(Coding::new(2, 1).unwrap(), 4, Some(1)), Instant(1 << 40));
+        let throttle = Throttle { bytes_per_second: Some(1000), ..Throttle::default() };
+        map.apply_topology(&Arc::new(map.topology().after(&Change::SetThrottle(throttle)).unwrap()));
+        let pause = || map.pause_before_block(1 << 20, now);
+        assert_eq!([pause(), pause()], [Duration::ZERO, Duration::from_secs(1)]);
+        assert!(map.may_write(now));
+        // Short waits would leave most of the time unused.
+        map.write_limit.take(400);
+        assert!(map.may_write(now));
+        map.write_limit.take(1000);
+        assert!(!map.may_write(now) && map.may_write(now.after(Duration::from_secs(1))));
+    }
+
+    #[test]
+    fn rows_are_copied_slowly_unless_the_group_lacks_a_voter_or_space() {
+        let map = map_of(Coding::new(2, 1).unwrap(), 4, Some(1));
+        map.disks().for_each(|(_, disk)| disk.set_state(DiskState::InService, ""));
+        let leaving = map.voters(GroupId::ROOT).next().unwrap();
+        let throttle = Throttle { bytes_per_second: Some(1000), ..Throttle::default() };
+        for change in [Change::SetThrottle(throttle), Change::RemoveDisks { disks: vec![leaving] }] {
+            map.apply_topology(&Arc::new(map.topology().after(&change).unwrap()));
+        }
+        let now = Instant(1 << 40);
+        let may_write = || map.may_write(now);
+        let pause = || map.pause_after_rows(GroupId::ROOT, 2000, now);
+        assert!(may_write());
+        assert_eq!([pause(), pause()], [Some(Duration::ZERO), Some(Duration::from_secs(4))]);
+        assert!(!may_write(), "chunks do not wait for rows");
+        map.disk(leaving).set_nearly_full(true);
+        assert_eq!(pause(), None);
+        map.disk(leaving).set_nearly_full(false);
+        assert!(pause().is_some());
+        map.disk(leaving).set_state(DiskState::Absent, "");
+        assert_eq!(pause(), None);
+    }
+
+    #[test]
+    fn a_group_may_have_its_former_voters_until_the_new_ones_have_joined() {
+        let map = map_of(Coding::new(2, 2).unwrap(), 6, Some(1));
+        let recode = Change::Recode { set: None, coding: Coding::new(1, 1).unwrap() };
+        let recoded = map.topology().after(&recode).unwrap();
+        let joined = recoded.after_recode_phase(0, recoded.generation, RecodePhase::Joining).unwrap();
+        map.apply_topology(&Arc::new(recoded));
+        let new: Vec<DiskIndex> = map.voters(GroupId::ROOT).collect();
+        new.iter().for_each(|disk| map.disk(*disk).set_state(DiskState::InService, ""));
+        // Two of at least four disks: others may go on without these.
+        let reachable = map.reachable_voters(GroupId::ROOT);
+        assert_eq!((new.len(), reachable.all, map.voters_in_service(GroupId::ROOT).all), (2, 4, 2));
+        assert!(!map.surely_has_majority(GroupId::ROOT));
+        map.apply_topology(&Arc::new(joined));
+        assert_eq!(map.reachable_voters(GroupId::ROOT).all, 2);
+        assert!(map.surely_has_majority(GroupId::ROOT));
+    }
+
+    #[test]
+    fn a_disk_has_only_the_partitions_that_are_on_it_or_move_away_from_it() {
+        const PARTITIONS: u16 = 12;
+        let map = map_of(Coding::new(2, 1).unwrap(), 6, Some(PARTITIONS));
+        let check = || {
+            for (disk, _) in map.disks() {
+                let is_of_disk = |partition: &u16| {
+                    map.places(*partition).any(|(_, place)| {
+                        place.disk == disk || place.moving.is_some_and(|moving| moving.from == Some(disk))
+                    })
+                };
+                assert_eq!(map.partitions_of(disk), (0..PARTITIONS).filter(is_of_disk).collect::<Vec<u16>>());
+            }
+        };
+        check();
+        let leaving = map.voters(GroupId::ROOT).next().unwrap();
+        let removed = map.topology().after(&Change::RemoveDisks { disks: vec![leaving] }).unwrap();
+        map.apply_topology(&Arc::new(removed));
+        check();
+        let incoming: usize = map.disks().map(|(disk, _)| map.incoming_moves(disk).len()).sum();
+        assert!(incoming > 0);
+        assert_eq!(incoming, map.topology().moves().count());
+    }
+
+    /// A former disk that is away for ten minutes would be given up, although the other disks may have too many chunks on one node.
+    #[test]
+    fn no_former_disk_is_given_up_while_its_partition_is_copied() {
+        let map = map_of(Coding::new(2, 1).unwrap(), 6, Some(1));
+        let disks = map.topology().partitions[0].places[..2].iter().map(|place| place.disk).collect();
+        let mut topology = map.topology().after(&Change::RemoveDisks { disks }).unwrap();
+        let mut undropped: Vec<usize> = Vec::new();
+        for (partition, place, moving) in topology.clone().moves() {
+            topology = topology.after_phase(partition, place, moving.since, moving.phase).unwrap();
+            map.apply_topology(&Arc::new(topology.clone()));
+            undropped.push(map.disks().map(|(disk, _)| map.undropped_moves(disk).len()).sum());
+        }
+        assert_eq!(undropped, [0, 2]);
+    }
+
+    #[test]
+    fn a_node_whose_disks_were_removed_is_not_found_and_does_not_count() {
+        let map = map_of(Coding::new(1, 1).unwrap(), 4, Some(1));
+        let last = map.node(3).id;
+        assert_eq!([0, 3, 4, GATEWAY].map(|node| map.is_other_node(node)), [false, true, false, false]);
+        assert_eq!((map.node_count(), map.other_node_count()), (4, 3));
+        assert!(map.node_with_id(last).is_some_and(|node| node.id == last));
+        let mut next = TopologyJson::clone(&map.topology());
+        next.generation += 1;
+        let removed = next.sets[0].disks.iter_mut().find(|disk| map.is_disk_of(disk.number, 3)).unwrap();
+        removed.state = MemberState::Removed;
+        map.apply_topology(&Arc::new(next));
+        assert_eq!((map.node_count(), map.other_node_count()), (3, 2));
+        assert!(!map.is_other_node(3) && map.node_with_id(last).is_none());
+    }
+}

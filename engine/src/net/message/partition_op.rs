@@ -1,0 +1,297 @@
+//! What the leader of a partition is asked for.
+
+use crate::api::{
+    BucketSettings, ChangeableHeader, ChecksumAlgorithm, CompletePart, Created, Deletion, ListRequest,
+    ListUploadsRequest, LockChange, Requester, VersionId, WriteCondition,
+};
+use crate::map::DiskIndex;
+use crate::records::manifest::{ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord};
+use crate::stats::verified::VerifyFrom;
+use buckets_ring::id::{BucketId, ObjectId, UploadId};
+use bytes::Bytes;
+use std::time::Duration;
+
+/// The most buckets in one reply to [`PartitionOp::GetUsages`].
+pub const USAGES_MAX: usize = 10_000;
+
+/// An operation on a partition.
+#[derive(Clone, Debug)]
+pub enum PartitionOp {
+    /// Reads a version of an object.
+    Get {
+        bucket: BucketId,
+        key: String,
+        /// `None`: the current version.
+        version: Option<VersionId>,
+        /// Whether to return an inline body, too, or the pack that has the body.
+        body: bool,
+    },
+    /// Writes a new current version.
+    Put {
+        bucket: BucketId,
+        key: String,
+        manifest: Box<Manifest>,
+        /// The row with the inline body (the version's id, then the body), if inline.
+        inline: Option<Bytes>,
+        /// Checked against the current version.
+        condition: WriteCondition,
+        /// What writes it.
+        created_by: Created,
+        /// Who does, if the bucket has notifications.
+        requester: Option<Box<Requester>>,
+    },
+    /// Deletes keys or removes versions; the reply has one result for each.
+    Delete {
+        bucket: BucketId,
+        deletions: Vec<Deletion>,
+        /// As for `Put`.
+        requester: Option<Box<Requester>>,
+    },
+    /// Replaces a header of a version.
+    SetHeader {
+        bucket: BucketId,
+        key: String,
+        /// `None`: the current version.
+        version: Option<VersionId>,
+        header: ChangeableHeader,
+        /// `None` removes it.
+        value: Option<String>,
+        /// Checked against the version.
+        condition: WriteCondition,
+        /// As for `Put`.
+        requester: Option<Box<Requester>>,
+    },
+    /// Reads a part of a listing.
+    List { bucket: BucketId, request: ListRequest },
+    /// Starts an upload.
+    CreateUpload { bucket: BucketId, key: String, upload: UploadId, record: UploadRecord },
+    /// Reads the record of an upload.
+    GetUpload { bucket: BucketId, key: String, upload: UploadId },
+    /// Records a finished part.
+    PutPart { bucket: BucketId, key: String, upload: UploadId, record: Box<PartRecord> },
+    /// Adds a part to the end of the current object. The reply is that to `CompleteUpload`.
+    Append {
+        bucket: BucketId,
+        key: String,
+        /// The version that the sender has found.
+        object: ObjectId,
+        /// Its size.
+        offset: u64,
+        /// The part; its number is assigned here.
+        record: Box<PartRecord>,
+        /// Checked against the current version.
+        condition: WriteCondition,
+        /// As for `Put`.
+        requester: Option<Box<Requester>>,
+    },
+    /// Completes an upload: its object becomes the current version.
+    CompleteUpload {
+        bucket: BucketId,
+        key: String,
+        upload: UploadId,
+        /// The new version's id, derived from the upload's ([`ObjectId::of_upload`]).
+        object: ObjectId,
+        /// The client's list.
+        parts: Vec<CompletePart>,
+        /// The checksum of the whole object, if the client sent it.
+        checksum: Option<(ChecksumAlgorithm, Vec<u8>)>,
+        /// Checked against the current version.
+        condition: WriteCondition,
+        /// Unix milliseconds.
+        modified_unix_ms: u64,
+        /// As for `Put`.
+        requester: Option<Box<Requester>>,
+    },
+    /// Removes an upload and its parts.
+    AbortUpload { bucket: BucketId, key: String, upload: UploadId },
+    /// Lists the parts of an upload.
+    ListParts {
+        bucket: BucketId,
+        key: String,
+        upload: UploadId,
+        /// Exclusive.
+        after: u16,
+        /// The maximum number of parts.
+        max: usize,
+    },
+    /// Lists the uploads of a bucket in this partition.
+    ListUploads {
+        bucket: BucketId,
+        /// The client's request, without the delimiter.
+        request: ListUploadsRequest,
+    },
+    /// Returns what the partition has of buckets: at most [`USAGES_MAX`], in the order of their ids.
+    GetUsages {
+        /// `None`: of all.
+        only: Option<BucketId>,
+        /// Exclusive.
+        after: Option<BucketId>,
+    },
+    /// Reads the partition's part of a bucket's change feed.
+    GetFeed {
+        bucket: BucketId,
+        /// The number of the feed.
+        feed: u64,
+        /// Exclusive. `None`: only returns the end.
+        after: Option<u128>,
+        /// The maximum number of entries.
+        max: usize,
+    },
+    /// Refuses writes to a bucket that is being removed. Fails if it holds objects.
+    Seal {
+        bucket: BucketId,
+        /// The number of this attempt to remove the bucket. Refused if a later attempt has sealed it.
+        attempt: u64,
+    },
+    /// Reverts a seal of this attempt.
+    Unseal { bucket: BucketId, attempt: u64 },
+    /// Changes the lock of a version.
+    SetLock {
+        bucket: BucketId,
+        key: String,
+        /// `None`: the current version.
+        version: Option<VersionId>,
+        change: LockChange,
+    },
+    /// Records the settings of a bucket.
+    SetSettings {
+        bucket: BucketId,
+        /// The number of this change; later settings are kept.
+        number: u64,
+        settings: BucketSettings,
+    },
+    /// Whether a record refers to this part. If none does, the part is abandoned: no record can refer to it later.
+    AbandonIfUnreferenced {
+        /// Where the record would be.
+        owner: ChunkOwner,
+        /// The part's id.
+        object: ObjectId,
+    },
+    /// Queues chunks for repair that a reader found missing or damaged.
+    ReportBadChunk {
+        /// The record that refers to the part.
+        owner: ChunkOwner,
+        /// The part's id.
+        object: ObjectId,
+        /// Bit `i` is chunk `i`.
+        chunks: u32,
+    },
+    /// Queues for repair what a disk lacks, for one page of records.
+    EnqueueRepairs {
+        disk: DiskIndex,
+        /// Only parts placed before this generation, whose place the disk took over in it; `None`: all parts.
+        before: Option<u32>,
+        /// The row to start from.
+        from: Bytes,
+    },
+    /// Finds the objects that chunks of a disk belong to, for one page of records.
+    FindOwners {
+        disk: DiskIndex,
+        /// Ranges of the ids that parts are stored under, in order: the first and the last of each.
+        objects: Vec<(ObjectId, ObjectId)>,
+        /// The row to start from.
+        from: Bytes,
+    },
+    /// Finds the chunks that a disk needs, for one page of records. Refused while the partition is not complete.
+    FindNeeded {
+        disk: DiskIndex,
+        /// The topology that the disk knows.
+        generation: u64,
+        /// Only parts with an id from the first to the last of these.
+        objects: (ObjectId, ObjectId),
+        /// The row to start from.
+        from: Bytes,
+    },
+    /// Verifies that records and chunks agree, for one page of records. Missing chunks are queued for repair.
+    Verify {
+        /// `None`: from the first record on.
+        from: Option<VerifyFrom>,
+        /// Return the parts that records refer to, up to this id.
+        referenced_to: Option<ObjectId>,
+    },
+    /// Whether chunks that the disk lacks are still queued for repair, for one page of repair rows.
+    RepairsPending {
+        disk: DiskIndex,
+        /// The row to start from.
+        from: Bytes,
+    },
+    /// Removes the chunks of a place from the disk that held it before, for one page of records.
+    DropMovedChunks {
+        /// The former disk.
+        disk: DiskIndex,
+        place: u8,
+        /// Only parts placed before this generation.
+        before: u32,
+        /// The row to start from.
+        from: Bytes,
+    },
+    /// Whether a disk has, or should have, a replica of the group.
+    HasReplica { disk: DiskIndex },
+    /// Locks the current object of a key, which is to get another one. The reply is its manifest.
+    BeginRename { bucket: BucketId, rename: RenameRecord },
+    /// Writes the object under its new key.
+    PutRenamed {
+        bucket: BucketId,
+        rename: RenameRecord,
+        manifest: Box<Manifest>,
+        /// As in `Put`.
+        inline: Option<Bytes>,
+        /// Checked against the current version of the new key.
+        condition: WriteCondition,
+    },
+    /// Removes the object from its former key if it has the new one, and unlocks it otherwise. The reply says whether it has been renamed.
+    EndRename {
+        bucket: BucketId,
+        rename: RenameRecord,
+        /// Whether it has happened, if that is certain. Otherwise the partition of the new key is asked.
+        has_happened: Option<bool>,
+    },
+    /// Asks the partition of the new key whether this attempt has renamed the object. If it has not, it never will.
+    DecideRename { bucket: BucketId, rename: RenameRecord },
+    /// Asks the partition of the new key whether an earlier request has renamed the object.
+    FindRename { bucket: BucketId, rename: RenameRecord },
+    /// Returns the chunks of a version that was renamed, in its manifest.
+    GetKept { owner: ChunkOwner },
+    /// Removes the chunks of a version that was renamed, because the new one is gone.
+    ReleaseKept { owner: ChunkOwner },
+    /// Keeps the chunks of versions that the sender is reading, for some time after they are replaced.
+    RetainVersions {
+        /// The ids of the versions, and how long ago the first of these reads began.
+        versions: Vec<(ObjectId, Duration)>,
+    },
+}
+
+impl PartitionOp {
+    /// True if it changes nothing and so may be repeated.
+    pub fn is_read(&self) -> bool {
+        matches!(
+            self,
+            PartitionOp::Get { .. }
+                | PartitionOp::List { .. }
+                | PartitionOp::GetUpload { .. }
+                | PartitionOp::ListParts { .. }
+                | PartitionOp::ListUploads { .. }
+                | PartitionOp::GetUsages { .. }
+                | PartitionOp::GetFeed { .. }
+                | PartitionOp::FindOwners { .. }
+                | PartitionOp::RepairsPending { .. }
+                | PartitionOp::Verify { .. }
+                | PartitionOp::HasReplica { .. }
+                | PartitionOp::FindRename { .. }
+                | PartitionOp::GetKept { .. }
+        )
+    }
+
+    /// Whether it is one of the operations that clients request most, and moves never.
+    pub(crate) fn is_of_client(&self) -> bool {
+        matches!(
+            self,
+            PartitionOp::Get { .. }
+                | PartitionOp::Put { .. }
+                | PartitionOp::Delete { .. }
+                | PartitionOp::List { .. }
+                | PartitionOp::PutPart { .. }
+                | PartitionOp::Append { .. }
+        )
+    }
+}

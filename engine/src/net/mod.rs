@@ -1,0 +1,6 @@
+//! Requests and replies, and how they reach other cores and nodes.
+
+pub mod exchange;
+pub mod message;
+pub mod peers;
+pub mod wire;

@@ -1,0 +1,219 @@
+//! Describes replies and refusals.
+
+use super::blocks::InPayload;
+use super::codec::{Codec, In, Out, Wire, get, put, wire};
+use super::values::{Micros, Micros32};
+use crate::api::{
+    BodyError, Deleted, ListEntry, ListedVersion, ObjectError, ObjectSummary, PartInfo, PartsPage,
+    PutOutcome, UploadInfo, UploadsPage, VersionId,
+};
+use crate::net::message::{DiskHeartbeat, Heartbeat, Refusal, Reply, SmallBody};
+use crate::stats::activity::TracedRequests;
+use crate::stats::report::DiskSpeed;
+use crate::stats::slow_commits::SlowCommit;
+use crate::stats::verified::{BadPart, DamagedRecord, PlacedPart, Verified, WrongUsage};
+use buckets_fields::BadField;
+
+/// Maximum nesting of errors that have another error as their source.
+const NESTED_ERRORS_MAX: u32 = 4;
+
+/// Maximum number of keys that one request deletes; S3 allows 1000.
+const DELETED_MAX: u32 = 10_000;
+
+wire! { enum Result<Reply, Refusal> "reply" {
+    0 => Ok(reply),
+    1 => Err(refusal),
+} }
+
+// 12, 13 and 34 were other replies.
+wire! { enum Reply "reply" {
+    1 => Done,
+    2 => Attempt(attempt),
+    3 => Blocks(blocks),
+    4 => Object(manifest, body),
+    5 (results: Deletions) => Deleted(results),
+    6 => Listed { entries, more },
+    7 => Upload(record),
+    8 => Completed(outcome),
+    9 => Parts(page),
+    10 => Uploads(page),
+    11 => Bool(value),
+    14 => Heartbeat(heartbeat),
+    15 => Root(update),
+    16 => NodeReport(report),
+    17 => NextPage(next),
+    18 => Stored(version),
+    19 => Begun(number, settings),
+    20 => Document(text),
+    21 => Age(age),
+    22 => Usages(usages),
+    23 => Feed { changes, last, has_more },
+    24 => Trace(requests),
+    25 => SlowCommits(commits),
+    26 => DiskSpeed(speed),
+    27 => Owners { owners, next },
+    28 => Verified(verified),
+    29 => ChunkSizes(sizes),
+    30 => Chunks { chunks, next },
+    31 => RowsDigest { digest, applied },
+    32 => Renamed(rename),
+    33 => UsageHistory(samples),
+    35 => ReceivedPerSecond(nodes),
+    36 => LastUses(uses),
+    37 => Needed { chunks, next },
+} }
+
+wire! { enum Option<SmallBody> "body" {
+    0 => None,
+    1 (body: InPayload) => Some(SmallBody::Inline(body)),
+    2 (pack) => Some(SmallBody::Packed(pack)),
+} }
+
+wire! { enum ListEntry "listing entry" {
+    1 => Object(summary),
+    2 => Prefix(prefix),
+} }
+
+wire! {
+    struct BadPart { bucket, what, needed, present, silent }
+    struct DamagedRecord { bucket, what }
+    struct Deleted { marker }
+    struct DiskHeartbeat { disk, state, reason, is_nearly_full }
+    struct (written_per_second, read_per_second, flush: Micros) =>
+        DiskSpeed { written_per_second, read_per_second, flush }
+    struct (
+        cores, root_version, disks, leaders, median_round_trip: Micros32, unix_ms, is_draining, newest_level
+    ) => Heartbeat {
+        cores, root_version, disks, leaders, median_round_trip, unix_ms, is_draining, newest_level
+    }
+    struct ListedVersion { object, order, is_null, is_latest, is_delete_marker }
+    struct ObjectSummary { key, size, etag, modified_unix_ms, checksum, version, headers }
+    struct PartInfo { number, size, etag, modified_unix_ms, checksum }
+    struct PartsPage { parts, next, checksum }
+    struct PlacedPart { object, chunks }
+    struct PutOutcome { etag, checksum, size, modified_unix_ms, version, encryption }
+    struct (group, ended_ago: Micros, took: Micros, last_flush) =>
+        SlowCommit { group, ended_ago, took, last_flush }
+    struct TracedRequests { last, lines }
+    struct UploadInfo { key, upload, initiated_unix_ms, checksum, initiator, headers }
+    struct UploadsPage { uploads, prefixes, next }
+    struct Verified {
+        versions, upload_parts, chunks, missing_chunks, repairing_chunks, silent_chunks, bad_parts,
+        damaged_records, wrong_usages, uncounted_buckets, referenced, differing_replicas, silent_replicas,
+        next
+    }
+    struct WrongUsage { bucket, stored, counted }
+}
+
+wire! { enum Refusal "refusal" {
+    1 => ChunkMissing,
+    2 => ChunkDamaged,
+    3 => DiskFailed,
+    4 => NoSpace,
+    5 => NotLeader,
+    6 => NewerLogOn(disk),
+    7 => Overloaded,
+    8 => Unknown,
+    9 => Object(error),
+    10 => LedBy(leadership),
+    11 => Unreachable,
+    12 => BeingRenamed,
+} }
+
+wire! { enum ObjectError "error" {
+    1 => NoSuchBucket,
+    2 => BucketExists,
+    3 => BucketNotEmpty,
+    4 => OperationAborted,
+    5 => NoSuchKey,
+    6 => PreconditionFailed,
+    7 => NoSuchUpload,
+    8 => InvalidPart { number },
+    9 => InvalidPartOrder,
+    10 => PartTooSmall { number, size, minimum },
+    11 => BadDigest,
+    12 => BadChecksum { algorithm },
+    13 => TooLarge,
+    14 () => Body(BodyError::Incomplete),
+    15 () => Body(BodyError::Timeout),
+    16 (text) => Body(BodyError::Invalid(text)),
+    17 (source: Nested) => Body(BodyError::Source(source)),
+    18 => SlowDown,
+    19 => Unavailable(text),
+    20 => NoSpace,
+    21 => Conflict(text),
+    22 => Internal(text),
+    23 => TooManyBuckets,
+    24 => NoSuchVersion,
+    25 (version: Marker, modified_unix_ms) => DeleteMarker { version, modified_unix_ms },
+    26 => Locked,
+    27 => NoObjectLock,
+    28 => InvalidBucketState(text),
+    29 => WrongKey,
+    30 => NoMasterKey,
+    31 => WrongOffset,
+    32 => TooManyParts,
+    33 => OtherRename,
+    34 => KeyRefused(text),
+} }
+
+/// An error within another one. At the deepest level, a text takes the place of one that contains others.
+enum Nested {}
+
+impl Codec<Box<ObjectError>> for Nested {
+    fn put(source: &Box<ObjectError>, out: &mut Out) {
+        out.error_depth += 1;
+        match &**source {
+            ObjectError::Body(BodyError::Source(_)) if out.error_depth == NESTED_ERRORS_MAX => {
+                put(&ObjectError::Internal(source.to_string()), out);
+            }
+            source => put(source, out),
+        }
+        out.error_depth -= 1;
+    }
+
+    fn get(input: &mut In<'_>) -> Result<Box<ObjectError>, BadField> {
+        if input.error_depth == NESTED_ERRORS_MAX {
+            return Err(BadField::Invalid("the depth of an error"));
+        }
+        input.error_depth += 1;
+        let source = get(input)?;
+        input.error_depth -= 1;
+        Ok(source)
+    }
+}
+
+/// As an optional version, which is always there.
+enum Marker {}
+
+impl Codec<VersionId> for Marker {
+    fn put(version: &VersionId, out: &mut Out) {
+        put(&Some(*version), out);
+    }
+
+    fn get(input: &mut In<'_>) -> Result<VersionId, BadField> {
+        get::<Option<_>>(input)?.ok_or(BadField::Invalid("a delete marker"))
+    }
+}
+
+wire! { enum Result<Deleted, ObjectError> "result of a deletion" {
+    0 => Err(error),
+    1 => Ok(deleted),
+} }
+
+/// A limited number of results: one takes two bytes in a message, but much more in memory.
+enum Deletions {}
+
+impl Codec<Vec<Result<Deleted, ObjectError>>> for Deletions {
+    fn put(results: &Vec<Result<Deleted, ObjectError>>, out: &mut Out) {
+        put(results, out);
+    }
+
+    fn get(input: &mut In<'_>) -> Result<Vec<Result<Deleted, ObjectError>>, BadField> {
+        let mut count = input.fields;
+        if count.u32()? > DELETED_MAX {
+            return Err(BadField::Invalid("the number of deleted keys"));
+        }
+        get(input)
+    }
+}

@@ -1,0 +1,66 @@
+//! Describes requests.
+
+use super::codec::{Codec, In, Out, Wire, get, put, wire};
+use super::values::Micros32;
+use crate::net::message::{ReadFrom, Request, ScrubChange};
+use crate::stats::activity::TraceQuery;
+use buckets_fields::BadField;
+use bytes::Bytes;
+
+// 9 and 10 were other requests.
+wire! { enum Request "request" {
+    1 => ChunkAppend { disk, chunk, block, len, data, finish },
+    2 => ChunkFinish { disk, chunk, blocks, owner },
+    3 => ChunkRead { disk, chunk, block, count },
+    4 => ChunkDrop { disk, chunk },
+    5 => ChunkConfirm { disk, chunk },
+    6 => Partition { group, op, from },
+    7 => Root(op),
+    8 => RootChanged(update),
+    11 => Heartbeat,
+    12 => GetRoot(query),
+    13 => ChunkAbort { disk, chunk },
+    14 => NodeReport,
+    15 => Drain(is_draining),
+    16 (by, took: Micros32) => ReportSlowNode { by, took },
+    17 => OldestPendingChunk { disk },
+    18 => RecoverRoot { lost },
+    19 => KnowsLaterEra { disk, group, era },
+    20 => ChunkDropMoved { disk, chunk, partition, place, since },
+    // Older versions do not know 31.
+    21 (number, filter: Unsent) => GetTrace(TraceQuery::After { number, filter }) if filter.is_empty(),
+    22 (request) => GetTrace(TraceQuery::Slow(request)),
+    23 => GetSlowCommits,
+    24 () => GetTrace(TraceQuery::Warnings),
+    25 => MeasureDisk { disk, bytes },
+    26 => ChangeScrub { disk, change },
+    27 => ChunkSizes { disk, chunks },
+    28 => ListChunks { disk, after },
+    29 => DigestRows { disk, group, rows, applied },
+    30 => ProfileCpu { number, duration },
+    31 (number, filter) => GetTrace(TraceQuery::After { number, filter }),
+    32 => MeasureNetwork { duration },
+    33 => GetTestData { bytes },
+} }
+
+wire! { enum ReadFrom "replica to read from" {
+    0 => NewestLog,
+    1 => Leader(voters),
+} }
+
+wire! { enum ScrubChange "change of a scrub" {
+    1 => Start,
+    2 => Pause,
+    3 => Resume,
+} }
+
+/// For an empty filter.
+enum Unsent {}
+
+impl Codec<Bytes> for Unsent {
+    fn put(_: &Bytes, _: &mut Out) {}
+
+    fn get(_: &mut In<'_>) -> Result<Bytes, BadField> {
+        Ok(Bytes::new())
+    }
+}

@@ -1,0 +1,352 @@
+//! Heartbeats between nodes, and the server for requests of other nodes.
+//!
+//! What must hold:
+//! - Every node periodically asks every other one for its state: its disks, the groups it leads, its version of the
+//!   root group's state. If a node does not reply, only the node that asked considers its disks absent.
+//! - The work for one heartbeat does not grow with the number of nodes, disks or groups of the deployment.
+//! - A node is believed only about its own disks.
+//! - Requests for a whole node ([`Request::NodeReport`], [`Request::Drain`]) cover all its cores.
+
+use crate::core::{Core, root_view};
+use crate::health::slow_nodes::RoundTrips;
+use crate::health::wrong_clocks::{ClockVerdict, Clocks};
+use crate::map::{CoreId, DiskState, NodeIndex, NodeState};
+use crate::net::exchange::CoreMessage;
+use crate::net::message::{Answer, DiskHeartbeat, Heartbeat, Reply, Request};
+use crate::net::peers::NetworkSetup;
+use crate::net::wire::{self, Notice};
+use crate::times;
+use buckets_env::Instant;
+use buckets_peer::{Message, PeerServer, Remote, RequestError, Service};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use std::collections::BTreeSet;
+use std::io;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+/// Maximum number of heartbeats that a node sends per second, so that their cost does not grow with the deployment.
+/// With 100 nodes, each gets one every 1.5 s.
+const HEARTBEATS_PER_SECOND_MAX: u32 = 64;
+
+/// Starts the server for other nodes, and the heartbeats to them.
+pub(crate) fn start(core: &Rc<Core>, setup: NetworkSetup) -> io::Result<Option<PeerServer>> {
+    let NetworkSetup { identity, network, handoff } = setup;
+    let server = match network.listen {
+        Some(address) => {
+            let listener = core.env.listen(address)?;
+            let (env, number) = (&core.env, core.number as u16);
+            let service = Rc::new(ServeNodes { core: Rc::downgrade(core) });
+            Some(PeerServer::start(env, number, identity, listener, handoff, service, network.options))
+        }
+        None => None,
+    };
+    if core.number == 0 {
+        core.env.spawn(send_all_heartbeats(core.clone()));
+    }
+    Ok(server)
+}
+
+/// Serves requests of other nodes on one core, which owns the server.
+struct ServeNodes {
+    core: Weak<Core>,
+}
+
+impl Service for ServeNodes {
+    fn serve(
+        &self,
+        from: Remote,
+        message: Message,
+        _deadline: Option<Instant>,
+    ) -> LocalBoxFuture<'static, Option<Message>> {
+        let Some(core) = self.core.upgrade() else { return async { None }.boxed_local() };
+        let request = match wire::decode_request(message) {
+            Ok(request) => request,
+            Err(error) => {
+                tracing::error!(node = %from.node, %error, "another node sent a request that this version cannot read");
+                // Declined, so that the sender knows that nothing happened.
+                return async { None }.boxed_local();
+            }
+        };
+        if matches!(request, Request::Heartbeat)
+            && let Some(node) = core.map.node_with_id(from.node)
+            && node.state() != NodeState::Up
+        {
+            node.set_found(core.env.now());
+        }
+        async move { Some(wire::encode_answer(&serve(&core, request).await)) }.boxed_local()
+    }
+
+    fn take(&self, from: Remote, message: Message) {
+        let Some(core) = self.core.upgrade() else { return };
+        match wire::decode_notice(message) {
+            Ok(Notice::Groups(messages)) => {
+                messages.into_iter().for_each(|message| core.host.deliver(message));
+            }
+            Err(error) => {
+                tracing::error!(node = %from.node, %error, "another node sent a message that this version cannot read")
+            }
+        }
+    }
+}
+
+async fn serve(core: &Rc<Core>, request: Request) -> Answer {
+    match request {
+        Request::NodeReport => {
+            let report = core.node_report().await?;
+            // The asking node knows itself how fast it reaches the other disks.
+            Ok(Reply::NodeReport(Box::new(report.only_of(|disk| core.map.is_disk_of(disk, core.map.own)))))
+        }
+        request => (core.serve)(core, request).await,
+    }
+}
+
+/// The state of this node.
+pub(crate) fn own_heartbeat(core: &Core) -> Heartbeat {
+    let map = &core.map;
+    let disks = map.disks_of(map.own).map(|(disk, mapped)| DiskHeartbeat {
+        disk,
+        state: mapped.state(),
+        reason: mapped.reason(),
+        is_nearly_full: mapped.is_nearly_full(),
+    });
+    Heartbeat {
+        cores: map.own_node().cores().unwrap_or(0),
+        root_version: core.root.version(),
+        disks: disks.collect(),
+        leaders: core.own_leaders(),
+        median_round_trip: core.nodes.round_trips.borrow().median_round_trip(),
+        unix_ms: core.env.unix_millis(),
+        is_draining: map.own_node().is_draining(),
+        newest_level: map.own_node().newest_level(),
+    }
+}
+
+/// Sends heartbeats to every other node, including nodes added later.
+async fn send_all_heartbeats(core: Rc<Core>) {
+    let mut watched = BTreeSet::new();
+    loop {
+        let generation = core.map.generation();
+        let others: BTreeSet<NodeIndex> = core.map.other_nodes().collect();
+        for node in others.difference(&watched) {
+            core.env.spawn(send_heartbeats(core.clone(), *node));
+        }
+        // Without removed nodes, which may return.
+        watched = others;
+        while core.map.generation() == generation {
+            core.env.sleep(times::HEARTBEAT_INTERVAL).await;
+        }
+    }
+}
+
+/// Sends heartbeats to a node until it is removed.
+async fn send_heartbeats(core: Rc<Core>, node: NodeIndex) {
+    let to = CoreId { node, core: 0 };
+    let mapped = core.map.node(node);
+    for turn in 0.. {
+        if !core.map.is_other_node(node) {
+            core.note_round_trips(|round_trips| round_trips.remove(node));
+            core.note_clocks(|clocks| clocks.remove(node));
+            return;
+        }
+        let sent = core.env.now();
+        mapped.expect_answer(sent);
+        let answer = core.nodes.try_ask(to, &Request::Heartbeat, times::HEARTBEAT_TIMEOUT).await;
+        let now = core.env.now();
+        match answer {
+            Ok(Ok(Reply::Heartbeat(heartbeat))) => {
+                mapped.set_answered();
+                core.note_round_trips(|round_trips| {
+                    round_trips.note_heartbeat(node, now.since(sent), heartbeat.median_round_trip)
+                });
+                let own_unix_ms = core.env.unix_millis();
+                core.note_clocks(|clocks| clocks.record(node, heartbeat.unix_ms, own_unix_ms));
+                apply_heartbeat(&core, node, *heartbeat).await;
+                report_slow_node(&core, node).await;
+            }
+            // The node is overloaded. If instead this node is, that tells nothing about the other one.
+            Err(RequestError::Declined) => mapped.set_answered(),
+            other => {
+                let limit = match other {
+                    Err(RequestError::Unreachable) => times::UNREACHABLE_AFTER,
+                    _ => times::SILENT_AFTER,
+                };
+                if mapped.silent_for(now) >= limit {
+                    mark_unreachable(&core, node);
+                }
+            }
+        }
+        let nodes = core.map.other_node_count();
+        let is_silent = mapped.silent_for(now) > Duration::ZERO;
+        core.env.sleep(heartbeat_pause(turn, if is_silent { 0 } else { nodes })).await;
+    }
+}
+
+/// Tells a node that it is slow. It cannot measure that: when it gets to run, the replies are there.
+async fn report_slow_node(core: &Core, node: NodeIndex) {
+    let measured = core.nodes.round_trips.borrow().measured(node);
+    let Some(took) = measured.filter(|took| *took > times::ROUND_TRIP_REPORTED_MIN) else { return };
+    let query = Request::ReportSlowNode { by: core.map.own, took };
+    if let Err(refusal) = core.nodes.ask(CoreId { node, core: 0 }, &query, times::HEARTBEAT_TIMEOUT).await {
+        // An older version declines this request.
+        tracing::debug!(node = core.map.node(node).name, %refusal, "cannot inform a node that it is slow");
+    }
+}
+
+/// The pause before the next heartbeat: evenly distributed between two thirds and four thirds of the interval. With a
+/// fixed interval, heartbeats could synchronize with other periodic work, and always meet a slow node in a good moment.
+fn heartbeat_pause(turn: u32, nodes: usize) -> Duration {
+    let interval = Duration::from_secs(nodes as u64) / HEARTBEATS_PER_SECOND_MAX;
+    let interval = interval.clamp(times::HEARTBEAT_INTERVAL, times::HEARTBEAT_INTERVAL_MAX);
+    // Multiples of the golden ratio.
+    let part = turn.wrapping_mul(0x9e37_79b9) >> 22;
+    interval * 2 / 3 + interval * part / (1024 * 3 / 2)
+}
+
+async fn apply_heartbeat(core: &Rc<Core>, node: NodeIndex, heartbeat: Heartbeat) {
+    let map = &core.map;
+    let mapped = map.node(node);
+    mapped.set_cores(heartbeat.cores);
+    mapped.set_newest_level(heartbeat.newest_level);
+    // First, because chunks may have moved while the node was unreachable.
+    catch_up_with(core, node, heartbeat.root_version).await;
+    mapped.set_draining(heartbeat.is_draining);
+    for DiskHeartbeat { disk, state, reason, is_nearly_full } in heartbeat.disks {
+        if !map.is_disk_of(disk, node) {
+            // The node may know a newer topology.
+            tracing::debug!(
+                node = mapped.name,
+                disk,
+                "ignoring a node's report about a disk that it does not own in this topology"
+            );
+            continue;
+        }
+        let known = map.disk(disk);
+        known.set_nearly_full(is_nearly_full);
+        if known.state() != state {
+            tracing::info!(
+                disk = map.disk_name(disk),
+                in_service = state.is_in_service(),
+                reason,
+                "disk of another node changed its state"
+            );
+        }
+        // The reason may have changed alone: the disk is absent, but its node is back.
+        known.set_state(state, &reason);
+    }
+    if mapped.state() != NodeState::Up {
+        tracing::info!(node = mapped.name, cores = heartbeat.cores, "node is up");
+        mapped.set_state(NodeState::Up);
+        mapped.set_found(core.env.now());
+    }
+    for leadership in heartbeat.leaders {
+        if map.is_disk_of(leadership.disk, node) && core.note_leader(leadership) {
+            core.broadcast(|| CoreMessage::Leader(leadership));
+        }
+    }
+}
+
+/// Fetches the root group's state from a node that has a newer version.
+async fn catch_up_with(core: &Rc<Core>, node: NodeIndex, version: Option<u64>) {
+    if version <= core.root.version() {
+        return;
+    }
+    // After a start all other nodes may have a newer version; one fetch is enough.
+    let _one_at_a_time = core.root.fetch_lock.lock().await;
+    if version <= core.root.version() {
+        return;
+    }
+    let ask = async |query| {
+        core.nodes.ask(CoreId { node, core: 0 }, &Request::GetRoot(query), times::HEARTBEAT_TIMEOUT).await
+    };
+    core.attempted(
+        "fetch changes of buckets and users",
+        &core.map.node(node).name,
+        root_view::catch_up(core, ask).await,
+    );
+}
+
+/// Marks a node as unreachable and its disks as absent, for this node only.
+fn mark_unreachable(core: &Core, node: NodeIndex) {
+    let mapped = core.map.node(node);
+    if mapped.state() != NodeState::Unreachable {
+        tracing::warn!(node = mapped.name, "node is unreachable");
+        mapped.set_state(NodeState::Unreachable);
+        core.note_round_trips(|round_trips| round_trips.remove(node));
+        core.note_clocks(|clocks| clocks.remove(node));
+    }
+    for (_, disk) in core.map.disks_of(node) {
+        if disk.state() != DiskState::Absent {
+            disk.set_state(DiskState::Absent, "its node is unreachable");
+        }
+    }
+}
+
+impl Core {
+    /// Records round trips. A slow node must not lead groups.
+    pub(crate) fn note_round_trips(&self, note: impl FnOnce(&mut RoundTrips)) {
+        let mut round_trips = self.nodes.round_trips.borrow_mut();
+        let was_slow = round_trips.is_node_slow();
+        note(&mut round_trips);
+        let is_node_slow = round_trips.is_node_slow();
+        if is_node_slow != was_slow {
+            let round_trip_us = round_trips.median_round_trip().map(|took| took.as_micros() as u64);
+            match is_node_slow {
+                true => {
+                    tracing::warn!(
+                        round_trip_us,
+                        "this node is slow or far from the others: they take over its partitions"
+                    )
+                }
+                false => {
+                    tracing::info!(round_trip_us, "this node is no longer slow: it leads partitions again")
+                }
+            }
+            self.map.own_node().set_node_slow(is_node_slow);
+        }
+    }
+
+    /// Records clocks. A node whose clock is wrong would refuse the signatures of all clients, so it logs that and is
+    /// not ready.
+    fn note_clocks(&self, note: impl FnOnce(&mut Clocks)) {
+        let mut clocks = self.nodes.clocks.borrow_mut();
+        let before = clocks.verdict();
+        note(&mut clocks);
+        let verdict = clocks.verdict();
+        let ahead_ms = if let ClockVerdict::Wrong(ahead_ms) = verdict { ahead_ms } else { 0 };
+        self.map.own_node().set_clock_error(ahead_ms, matches!(verdict, ClockVerdict::Undecided(_)));
+        if std::mem::discriminant(&verdict) == std::mem::discriminant(&before) {
+            return;
+        }
+        match verdict {
+            ClockVerdict::Wrong(ahead_ms) => tracing::error!(
+                ahead_seconds = ahead_ms / 1000,
+                "the clock of this node is wrong: most other nodes agree on another time. Requests are refused (RequestTimeTooSkewed), \
+                 and the node is not ready; correct the clock"
+            ),
+            ClockVerdict::Undecided(apart_ms) => tracing::warn!(
+                apart_seconds = apart_ms / 1000,
+                "the clocks of the nodes differ, and no majority agrees on the time; correct them"
+            ),
+            ClockVerdict::Right => {
+                tracing::info!("the clock of this node agrees with most other nodes again")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise, the cost of all nodes together would grow with the square of their number.
+    #[test]
+    fn a_node_sends_as_many_heartbeats_in_any_large_deployment() {
+        const TURNS: u32 = 1024;
+        for others in [1, 19, 50, 99, 127] {
+            let pauses: Duration = (0..TURNS).map(|turn| heartbeat_pause(turn, others)).sum();
+            let per_second = others as f64 * f64::from(TURNS) / pauses.as_secs_f64();
+            assert!(per_second < 65.0, "{per_second} heartbeats per second to {others} nodes");
+        }
+    }
+}

@@ -1,0 +1,459 @@
+//! Starts and stops the cores of a node.
+//!
+//! What must hold: a core replies to others from the start; it refuses requests while its disks open.
+
+pub(crate) mod heartbeat;
+pub(crate) mod serve;
+
+pub use buckets_peer::VERSIONS;
+
+use crate::body::encryption::MasterKeys;
+use crate::body::key_service::KeyService;
+pub use crate::core::ScrubOptions;
+use crate::core::caches::{self, Caches};
+use crate::core::keys::Keys;
+use crate::core::workers::Next;
+use crate::core::{Core, CoreOptions, CoreParts};
+use crate::disks::watch::{
+    HangingDisks, Opening, close_unless_it_hangs, open_unless_it_hangs, own_disks, watch_disks,
+};
+use crate::disks::{old_copy, replicas};
+use crate::format::DiskSizes;
+use crate::limits::Limits;
+use crate::map::{DiskIndex, DiskState, NodeMap};
+use crate::net::exchange::{CoreMessage, Exchange, QUEUED_MESSAGES_MAX};
+use crate::net::message::{Leadership, PartitionOp, Refusal, Request};
+use crate::net::peers::{Network, NetworkSetup, Nodes};
+use crate::object::store::Store;
+use crate::partition::retain_reads;
+use crate::placement::{reconciler, reserve};
+use crate::records::root_state::RootState;
+use crate::records::rows;
+use crate::sizing::Sizing;
+use crate::status::usage_history;
+use crate::{partition, root, times};
+use arc_swap::ArcSwap;
+use buckets_env::{CoreReceiver, CoreSender, Env, WakeCore, core_queue};
+use buckets_meta::{GroupHost, GroupMessage, LeaderChange, Transport, VoterTerms};
+use buckets_ring::id::{DiskUuid, GroupId};
+use futures::future::{LocalBoxFuture, join_all};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::RangeInclusive;
+use std::rc::{Rc, Weak};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// Settings of a node.
+#[derive(Clone, Debug)]
+pub struct NodeOptions {
+    /// Size of the caches of all cores together, in bytes; `None`: follows the available memory.
+    pub cache_bytes: Option<usize>,
+    /// Sizes of logs, tables and space files; the same as when formatting.
+    pub disk_sizes: DiskSizes,
+    /// The limits of a small machine.
+    pub sizing: Sizing,
+    /// Sizes of pages, queues and caches: [`Limits::USUAL`] but in tests.
+    pub limits: Limits,
+    /// Uploads in progress are removed at this age; `None`: never.
+    pub upload_age_max: Option<Duration>,
+    /// A disk that has been gone for this long is replaced by other disks; `None`: never automatically.
+    pub heal_after: Option<Duration>,
+    /// Small bodies are moved from the index to packs at this age, and the small parts of appends are joined at least as often; `None`: never.
+    pub pack_after: Option<Duration>,
+    /// They are moved earlier from a partition that gets more than this of them, in bytes: [`UNPACKED_BYTES_MAX`] but in tests.
+    pub unpacked_bytes_max: usize,
+    /// How often it is checked whether all disks are evenly full, so that data moves between them; `None`: never.
+    pub rebalance_every: Option<Duration>,
+    /// How often and how fast the data of its disks is verified.
+    pub scrub: ScrubOptions,
+    /// The length of a day for lifecycle rules and the history of what buckets hold; shorter in tests.
+    pub lifecycle_day: Duration,
+    /// The versions of the protocol that this node speaks. It understands the format levels up to the last: [`VERSIONS`] but in tests.
+    pub versions: RangeInclusive<u16>,
+    /// The keys that encrypt the deployment's key. `None`: a key derived from the deployment's secret, if it has one.
+    /// They may be set after the start; requests that need them are refused until then.
+    pub master_keys: Option<Arc<OnceLock<MasterKeys>>>,
+    /// Keeps the keys that clients name with SSE-KMS. `None`: they are derived from the deployment's key.
+    pub key_service: Option<Arc<dyn KeyService>>,
+    /// How many notifications may wait for a target in a partition: [`EVENTS_WAITING_MAX`] but in tests.
+    pub events_waiting_max: usize,
+    /// Whether events are dropped if too many wait for their targets. Otherwise writes to such buckets are refused.
+    pub drops_events: bool,
+    /// Whether the node works by itself: repairs, moves, verifies, packs, expires and so on. Otherwise it only answers requests.
+    pub maintains: bool,
+}
+
+/// How many notifications may wait for a target in a partition.
+pub const EVENTS_WAITING_MAX: usize = 100_000;
+
+/// How much the new small bodies of a partition may take with their rows before they are packed, in bytes. They must fit into a memtable: compactions write
+/// what is in tables again and again.
+pub const UNPACKED_BYTES_MAX: usize = 3 << 20;
+
+/// The length of a day for lifecycle rules.
+pub const DAY: Duration = Duration::from_secs(86_400);
+
+/// The configuration of one core; created for all cores before any of them starts.
+pub struct CoreSetup {
+    root: Arc<ArcSwap<RootState>>,
+    number: usize,
+    map: Arc<NodeMap>,
+    voter_terms: Arc<VoterTerms>,
+    cores: Vec<CoreSender<CoreMessage>>,
+    messages: CoreReceiver<CoreMessage>,
+    network: Option<NetworkSetup>,
+    options: NodeOptions,
+}
+
+/// Connects all cores with each other and, with a `network`, to other nodes. There is one waker per core.
+pub fn connect(
+    map: Arc<NodeMap>,
+    wakers: Vec<Arc<dyn WakeCore>>,
+    options: &NodeOptions,
+    network: Option<&Network>,
+) -> Vec<CoreSetup> {
+    map.own_node().set_newest_level(*options.versions.end());
+    let mut of_network: Vec<Option<NetworkSetup>> = match network {
+        Some(network) => {
+            let identity = network.identity(&map, wakers.len(), &options.versions);
+            let setup =
+                |handoff| NetworkSetup { identity: identity.clone(), network: network.clone(), handoff };
+            buckets_peer::handoffs(&wakers).into_iter().map(|handoff| Some(setup(handoff))).collect()
+        }
+        None => wakers.iter().map(|_| None).collect(),
+    };
+    let capacity = match options.disk_sizes {
+        DiskSizes::Full | DiskSizes::Dev | DiskSizes::OnDemand => QUEUED_MESSAGES_MAX,
+        DiskSizes::Tiny => 1024,
+    };
+    let queues: Vec<_> = wakers.into_iter().map(|waker| core_queue(capacity, waker)).collect();
+    let cores: Vec<CoreSender<CoreMessage>> = queues.iter().map(|(sender, _)| sender.clone()).collect();
+    let voter_terms = VoterTerms::new(map.groups());
+    let root: Arc<ArcSwap<RootState>> = Arc::default();
+    let setups = queues.into_iter().enumerate().map(|(number, (_, messages))| CoreSetup {
+        root: root.clone(),
+        number,
+        map: map.clone(),
+        voter_terms: voter_terms.clone(),
+        cores: cores.clone(),
+        messages,
+        network: of_network[number].take(),
+        options: options.clone(),
+    });
+    setups.collect()
+}
+
+/// Starts a core and returns once its disks are open. The core then runs in its own tasks. Fails if it cannot listen on
+/// the address for other nodes.
+///
+/// Boxed, so that the engine is compiled in this crate only, not again in every program that starts a core.
+pub fn start(env: Env, setup: CoreSetup) -> LocalBoxFuture<'static, io::Result<Store>> {
+    Box::pin(start_core(env, setup))
+}
+
+async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
+    let CoreSetup { root, number, map, voter_terms, cores, messages, network, options } = setup;
+    let cache_bytes = match options.cache_bytes {
+        Some(bytes) => bytes / cores.len(),
+        None => caches::limit(0, env.available_memory().unwrap_or(0), cores.len()),
+    };
+    let nodes = Nodes::new(&env, &map, number, network.as_ref());
+    let exchange = Exchange::new(env.clone(), number, cores);
+    let link = Rc::new(GroupLink { core: RefCell::default() });
+    // While a group has no majority, objects are read from where they were before an undecided move. Their bodies are still there: only a
+    // leader removes them, some time after the move was committed.
+    let of_groups = buckets_meta::Options {
+        keeps_meaning: rows::is_of_move,
+        has_numbered_eras: |group| group != GroupId::ROOT,
+        ..Default::default()
+    };
+    let host = GroupHost::new(env.clone(), of_groups, link.clone(), voter_terms);
+    let caches = Caches::new(cache_bytes, &options.limits);
+    let (manifests, bucket_states) = (caches.manifests.clone(), caches.bucket_states.clone());
+    host.on_change(move |rows, batch| {
+        manifests.apply(rows, batch);
+        bucket_states.apply(rows, batch);
+    });
+    let secrets = network.as_ref().map(|network| network.network.secrets.clone());
+    let keys = Keys::new(map.deployment, secrets, options.master_keys.clone(), options.key_service.clone());
+    let mapped = map.clone();
+    host.drain_while(move || mapped.own_node().must_not_lead());
+    let (mapped, clock) = (map.clone(), env.clone());
+    host.pause_new_members(move |group, bytes| mapped.pause_after_rows(group, bytes, clock.now()));
+    let mapped = map.clone();
+    host.away_while(move |disk| mapped.disk_of(disk).is_some_and(|disk| !mapped.in_service(disk)));
+    let core = Core::new(CoreParts {
+        root,
+        env: env.clone(),
+        number,
+        serve: serve::boxed,
+        map,
+        exchange,
+        nodes,
+        host,
+        keys,
+        caches,
+        events_waiting_max: options.events_waiting_max,
+        unpacked_bytes_max: options.unpacked_bytes_max,
+        limits: options.limits,
+        options: CoreOptions {
+            disk_sizes: options.disk_sizes,
+            sizing: options.sizing.clone(),
+            scrub: options.scrub,
+            day_ms: (options.lifecycle_day.as_millis() as u64).max(1),
+            drops_events: options.drops_events,
+            maintains: options.maintains,
+            heals: options.maintains && options.heal_after.is_some(),
+            joins_parts: options.pack_after.is_some(),
+        },
+    });
+    *link.core.borrow_mut() = Rc::downgrade(&core);
+    env.spawn(serve_messages(core.clone(), messages));
+    watch_leaders(&core);
+    watch_failures(&core);
+    core.host.run();
+    // Only if no other node can write to these disks is it certain that no write is still in progress.
+    let opening = match network {
+        None => Opening::AtStart,
+        Some(_) => Opening::Again { gives_up: false, was_fenced: false },
+    };
+    if let Some(network) = network {
+        *core.nodes.server.borrow_mut() = heartbeat::start(&core, network)?;
+    }
+    let present: Vec<DiskIndex> = own_disks(&core).filter(|disk| core.map.disk(*disk).is_member).collect();
+    let opened = join_all(present.iter().map(|disk| open_unless_it_hangs(&core, *disk, opening))).await;
+    let hanging: HangingDisks = opened.into_iter().flatten().collect();
+    if options.maintains {
+        start_maintenance(&core, &options, hanging);
+    } else {
+        hanging.into_values().for_each(|opening| env.spawn(opening));
+    }
+    load_root(&core);
+    Ok(Store::new(core))
+}
+
+/// Starts what the node does by itself.
+fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDisks) {
+    partition::collect_garbage(core);
+    partition::notice_stops(core);
+    retain_reads::retain_open_reads(core);
+    partition::repair_chunks(core);
+    partition::find_repairs(core);
+    partition::find_lost_chunks(core);
+    partition::recode_parts(core);
+    partition::maintain_lock_clocks(core);
+    partition::apply_rules(core);
+    partition::measure_expirations(core);
+    partition::correct_usages(core);
+    partition::end_renames(core);
+    partition::forget_renames(core);
+    partition::deliver_events(core);
+    partition::maintain_events(core);
+    if options.cache_bytes.is_none() {
+        caches::follow_memory(core);
+    }
+    if let Some(age_max) = options.upload_age_max {
+        partition::expire_uploads(core, age_max);
+    }
+    partition::pack_bodies(core, options.pack_after);
+    if let Some(after) = options.pack_after {
+        partition::pack_new_bodies(core);
+        partition::join_parts(core, after);
+    }
+    watch_disks(core, hanging);
+    replicas::apply_topology(core);
+    reconciler::reconcile(core, options.heal_after, options.rebalance_every);
+    reserve::keep_reserve(core);
+    usage_history::record_usage(core);
+}
+
+impl Store {
+    /// Prepares a stop that does not disturb other nodes: hands over the leaderships of this core, and finishes
+    /// requests of other nodes. Takes at most a few seconds.
+    pub async fn retire(&self) {
+        self.core.hand_over(times::HAND_OVER_TIMEOUT).await;
+        // Among them are writes that this core has proposed as a leader, and that its successors commit.
+        let server = self.core.nodes.server.borrow().clone();
+        if let Some(server) = server {
+            self.core.env.timeout(times::FINISH_TIMEOUT, server.finish_requests()).await;
+        }
+    }
+
+    /// Flushes and closes the core's disks; the core serves nothing afterwards.
+    pub async fn close(&self) {
+        let disks = std::mem::take(&mut *self.core.disks.borrow_mut());
+        disks.values().for_each(|disk| self.core.host.stop_disk(disk.uuid()));
+        let closed = join_all(disks.values().map(|disk| close_unless_it_hangs(&self.core.env, disk)));
+        for (disk, closed) in disks.values().zip(closed.await) {
+            if let Err(error) = closed {
+                let disk = disk.path().display();
+                tracing::warn!(%disk, error, "a disk was not closed properly: the next start takes longer");
+            }
+        }
+        if self.core.map.has_others() {
+            // Requests that are on their way are refused, so that their senders know that nothing has happened.
+            self.core.env.sleep(times::LAST_REQUESTS).await;
+        }
+        // Last, because messages about new leaders need these connections.
+        self.core.nodes.close();
+    }
+}
+
+/// Sends Raft messages to the core that owns the disk of the receiving replica. Weak, because the core owns the host,
+/// which owns this.
+struct GroupLink {
+    core: RefCell<Weak<Core>>,
+}
+
+impl Transport for GroupLink {
+    fn send(&self, message: GroupMessage) {
+        let Some(core) = self.core.borrow().upgrade() else { return };
+        let Some(disk) = core.map.disk_of(message.to) else { return };
+        let Some(to) = core.map.core_of(disk) else { return };
+        // May be lost: Raft repeats messages.
+        if to.node != core.map.own {
+            core.nodes.send(to, message);
+        } else if to.core == core.number {
+            core.host.deliver(message);
+        } else {
+            let _ = core.exchange.send(to.core, CoreMessage::Group(message));
+        }
+    }
+
+    fn process_of(&self, disk: DiskUuid) -> Option<u64> {
+        let core = self.core.borrow().upgrade()?;
+        let node = core.map.disk(core.map.disk_of(disk)?).node;
+        (node != core.map.own).then_some(node.into())
+    }
+}
+
+async fn serve_messages(core: Rc<Core>, messages: CoreReceiver<CoreMessage>) {
+    loop {
+        match messages.recv().await {
+            CoreMessage::Request { from, id, request } => {
+                // Most reads end at once. The blocks of a chunk must begin in their order.
+                let begins_at_once = matches!(
+                    request,
+                    Request::Partition { op: PartitionOp::Get { .. }, .. } | Request::ChunkAppend { .. }
+                );
+                let serving = serve_request(core.clone(), from, id, request);
+                match begins_at_once {
+                    true => core.env.run_at_once(serving),
+                    false => core.env.spawn(serving),
+                }
+            }
+            CoreMessage::Reply { id, answer } => core.exchange.complete(id, answer),
+            CoreMessage::Group(message) => core.host.deliver(message),
+            CoreMessage::Leader(leadership) => drop(core.note_leader(leadership)),
+        }
+    }
+}
+
+async fn serve_request(core: Rc<Core>, from: usize, id: u64, request: Request) {
+    let answer = (core.serve)(&core, request).await;
+    // A full queue drops the reply; the sender's request then times out.
+    let _ = core.exchange.send(from, CoreMessage::Reply { id, answer });
+}
+
+/// Tells every core about a new leader, and starts the work of a new leader on this core.
+fn watch_leaders(core: &Rc<Core>) {
+    let watching = Rc::downgrade(core);
+    core.host.on_leader_change(move |LeaderChange { group, term, leader }| {
+        let Some(core) = watching.upgrade() else { return };
+        let Some(disk) = leader.and_then(|uuid| core.map.disk_of(uuid)) else { return };
+        let leadership = Leadership { group, disk, term };
+        let is_news = core.note_leader(leadership);
+        let is_here = core.owns(disk);
+        // The core of any replica may be the first to learn of a leader on another node.
+        if is_news && (is_here || core.map.disk(disk).node != core.map.own) {
+            core.broadcast(|| CoreMessage::Leader(leadership));
+        }
+        if is_news && is_here {
+            core.env.spawn(on_become_leader(core.clone(), leadership));
+        }
+    });
+}
+
+/// Makes a disk read-only if a replica on it failed, so that it no longer counts as a voter. If the disk itself failed,
+/// it is opened again.
+fn watch_failures(core: &Rc<Core>) {
+    let watching = Rc::downgrade(core);
+    core.host.on_failure(move |failure| {
+        let Some(core) = watching.upgrade() else { return };
+        let Some(index) = core.map.disk_of(failure.disk) else { return };
+        core.env.clone().spawn(async move {
+            core.make_read_only(index, &failure.reason);
+            if failure.is_old_copy {
+                old_copy::mark(&core, index).await;
+            }
+        });
+    });
+}
+
+/// The initial work of a new leader, once it may decide.
+async fn on_become_leader(core: Rc<Core>, leadership: Leadership) {
+    let group = leadership.group;
+    let mut pause = times::LEADER_WORK_RETRY;
+    while core.leads(leadership) {
+        let done = match group {
+            GroupId::ROOT => root::begin_leading(&core).await,
+            group => begin_leading(&core, group, leadership.term).await,
+        };
+        match core.attempted("start the work of a leader", group, done) {
+            Some(()) if group == GroupId::ROOT => return core.reopen_buckets().await,
+            Some(()) => return,
+            None => {}
+        }
+        core.env.sleep(pause).await;
+        pause = (pause * 2).min(times::LEADER_WORK_RETRY_MAX);
+    }
+}
+
+/// Loads what the new leader of a partition needs to free and repair chunks, to end renames, and to write.
+async fn begin_leading(core: &Rc<Core>, group: GroupId, term: u64) -> Result<(), Refusal> {
+    partition::rescan_garbage(core, group).await?;
+    partition::rescan_renames(core, group).await?;
+    partition::count_events(core, group).await?;
+    core.record_era(group, term).await?;
+    // Last, because there may be millions while a disk is being rebuilt.
+    partition::rescan_repairs(core, group, term).await
+}
+
+/// Loads the root group's state; without a majority it is read from the newest log.
+fn load_root(core: &Rc<Core>) {
+    core.start_worker("bucket changes", Next::After(times::ROOT_RETRY), async |core| {
+        if core.root.version().is_some() {
+            core.known_keys();
+            end_stuck_bucket_changes(core);
+            return Next::End;
+        }
+        // Nodes that have not replied since the start may form a majority.
+        let is_awaiting =
+            core.map.disks().any(|(_, disk)| !disk.is_removed() && disk.state() == DiskState::Starting);
+        if !is_awaiting && !core.map.surely_has_majority(GroupId::ROOT) {
+            core.attempted("read the buckets", "", root::load_root_without_majority(core).await);
+        }
+        Next::After(times::ROOT_RETRY)
+    });
+}
+
+/// Cancels stuck removals of buckets and finishes changes of settings while this core leads the root group.
+fn end_stuck_bucket_changes(core: &Rc<Core>) {
+    let mut seen: BTreeSet<u64> = BTreeSet::new();
+    core.work_every("bucket changes", times::BUCKET_REMOVAL_TIMEOUT, async move |core| {
+        let root = core.root.state.load_full();
+        let removals = root.buckets.values().filter_map(|record| record.deleting);
+        let changes =
+            root.buckets.values().filter_map(|record| record.changing.as_ref().map(|(number, _)| *number));
+        let under_way: BTreeSet<u64> = removals.chain(changes).collect();
+        let is_stuck = under_way.iter().any(|number| seen.contains(number));
+        if is_stuck && core.lead(GroupId::ROOT).is_ok() {
+            core.reopen_buckets().await;
+            core.finish_settings().await;
+        }
+        seen = under_way;
+        core.known_keys();
+    });
+}

@@ -1,0 +1,212 @@
+//! Removes the chunks of replaced and deleted versions, some time after that write.
+//!
+//! What must hold: a chunk is removed only after the batch that names it as garbage is committed, and after readers had
+//! time to ask to keep it ([`crate::partition::retain_reads`]). This time starts again with each leader, which does not know what earlier
+//! leaders were asked to keep. A leader that was deposed without knowing it removes nothing. A garbage row is removed only
+//! after every disk has removed its chunks. If that fails, it is retried, also by later leaders.
+
+use super::stale_uploads::{CLEAN_UP, clean_up_removed_buckets};
+use crate::chunk::drop_part;
+use crate::core::Core;
+use crate::core::garbage_queue::{Due, QUEUED_ROWS_MAX};
+use crate::core::groups::Lead;
+use crate::net::message::{PartitionOp, Refusal};
+use crate::partition::abandoned_parts::delete_old_abandoned;
+use crate::partition::ops::multipart::forget_completed;
+use crate::partition::references::OnDamage;
+use crate::partition::scan::{Walk, decoded, next_row, parts_in, read_row};
+use crate::records::manifest::{GarbageRecord, Part};
+use crate::records::rows;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_env::Instant;
+use buckets_index::WriteBatch;
+use buckets_ring::id::GroupId;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::rc::Rc;
+
+/// Number of rows that are processed in parallel.
+const ROWS_AT_ONCE: usize = 64;
+/// Number of rows that one proposal removes. It is applied in one go, and no other task of a core runs meanwhile.
+const PROPOSAL_ROWS_MAX: usize = 256;
+
+/// Lets the queue tell a stop of the node from a round that waits for a disk or another node.
+pub(crate) fn notice_stops(core: &Rc<Core>) {
+    core.work_every("stop detection", times::RUNNING_INTERVAL, async move |core| {
+        core.partitions.garbage.note_running(core.env.now());
+    });
+}
+
+/// Removes the chunks that are due.
+pub(crate) fn collect_garbage(core: &Rc<Core>) {
+    let mut walk = Walk::new(rows::all_garbage(), rows::garbage);
+    let mut last_scan = core.env.now();
+    // The partitions of which the last rows were all removed.
+    let mut freeing = BTreeSet::new();
+    core.work_every("garbage", times::POLL_FAST, async move |core| {
+        loop {
+            let now = core.env.now();
+            // After a stop, this task may run before `notice_stops`.
+            core.partitions.garbage.note_running(now);
+            let due = core.partitions.garbage.take_due(now, |group| core.host.leader_term(group));
+            if due.is_empty() {
+                break;
+            }
+            for ((group, term), due) in due {
+                freeing.remove(&group);
+                if core.attempted(
+                    "free the chunks of deleted objects",
+                    group,
+                    free(core, group, term, due, now).await,
+                ) == Some(true)
+                {
+                    freeing.insert(group);
+                }
+            }
+        }
+        let is_retry = core.env.now().since(last_scan) >= times::GARBAGE_RETRY;
+        for group in core.led_groups() {
+            // Only some at a time, so that rows that wait for a disk leave space for others. While rows can be removed, the
+            // next ones follow at once.
+            let is_next =
+                freeing.contains(&group) && walk.is_under_way(group) && core.partitions.garbage.has_room();
+            if (is_retry || is_next)
+                && let (Some(term), Ok(found)) = (core.host.leader_term(group), walk.step(core, group).await)
+            {
+                core.partitions.garbage.add(group, term, found, core.env.now());
+            }
+            if is_retry {
+                core.attempted("forget abandoned parts", group, delete_old_abandoned(core, group).await);
+                core.attempted("forget completed uploads", group, forget_completed(core, group).await);
+                core.attempted(CLEAN_UP, group, clean_up_removed_buckets(core, group).await);
+            }
+        }
+        if is_retry {
+            last_scan = core.env.now();
+        }
+    });
+}
+
+/// Queues existing garbage rows, when this core becomes the leader.
+pub(crate) async fn rescan_garbage(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let term = core.lead(group)?.term;
+    let found = parts_in(core, group, rows::all_garbage(), QUEUED_ROWS_MAX).await?;
+    core.partitions.garbage.add(group, term, found, core.env.now());
+    Ok(())
+}
+
+/// The parts that wait for their removal, for one page of rows, and where to continue. That is `None` after the last row.
+pub(in crate::partition) async fn page(
+    core: &Core,
+    lead: &Lead,
+    group: GroupId,
+    from: Bytes,
+    on_damage: OnDamage,
+) -> Result<(Vec<Part>, Option<Bytes>), Refusal> {
+    let mut scan = lead.view.scan(Bound::Included(from), Bound::Excluded(rows::all_garbage().end));
+    let (mut parts, mut rows_read) = (Vec::new(), 0);
+    while let Some((row, record)) = next_row(core, group, &mut scan).await? {
+        if rows_read == core.limits.page_rows_max || parts.len() >= core.limits.page_rows_max {
+            return Ok((parts, Some(row)));
+        }
+        rows_read += 1;
+        match GarbageRecord::decode(&record) {
+            Err(_) if on_damage == OnDamage::Skip => {}
+            garbage => parts.extend(decoded(garbage)?.parts),
+        }
+        core.env.yield_if_needed().await;
+    }
+    Ok((parts, None))
+}
+
+/// Removes the chunks that these rows name, which have waited in `term` until `now`. Returns whether that worked for all rows.
+/// Requests of readers count as they were at `now`: they may have expired since only because the node was stopped.
+async fn free(
+    core: &Rc<Core>,
+    group: GroupId,
+    term: u64,
+    due: Vec<Due>,
+    now: Instant,
+) -> Result<bool, Refusal> {
+    let lead = core.lead(group)?;
+    if lead.term != term {
+        // Readers may have asked another leader meanwhile. The scan of this term finds the rows again.
+        return Err(Refusal::NotLeader);
+    }
+    // After a pause, readers have long asked another leader. This one knows all requests until `now` if it still leads later.
+    core.confirm_leader(group, lead.term).await?;
+    let mut left = due.len();
+    // In parallel, because each waits for the logs of its disks.
+    let freed = stream::iter(due).map(|due| free_row(core, &lead, group, due, now));
+    let mut freed = freed.buffer_unordered(ROWS_AT_ONCE);
+    let mut batch = WriteBatch::new();
+    while let Some(row) = freed.next().await {
+        if let Some(row) = row? {
+            batch.delete(row);
+            left -= 1;
+        }
+        if batch.len() >= PROPOSAL_ROWS_MAX {
+            core.propose(group, lead.term, std::mem::take(&mut batch)).await?;
+        }
+    }
+    if !batch.is_empty() {
+        core.propose(group, lead.term, batch).await?;
+    }
+    Ok(left == 0)
+}
+
+/// Removes the chunks that a row names, unless readers needed them at `now`. Returns the row if all are removed.
+async fn free_row(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    due: Due,
+    now: Instant,
+) -> Result<Option<Bytes>, Refusal> {
+    let row = rows::garbage(due.object);
+    let Some(record) = read_row(core, &lead.view, group, &row).await? else { return Ok(None) };
+    let garbage = match GarbageRecord::decode(&record) {
+        Ok(garbage) => garbage,
+        Err(bad) => {
+            // The next search for chunks that nothing refers to finds these.
+            tracing::warn!(
+                %group, object = %due.object, %bad,
+                "a record of deleted chunks is damaged: they take space until the next scrub has finished"
+            );
+            return Ok(Some(row));
+        }
+    };
+    if let Some(version) = garbage.version
+        && core.partitions.garbage.is_retained(group, version, due.known_since, now)
+    {
+        core.partitions.garbage.add_again(group, lead.term, due, core.env.now());
+        return Ok(None);
+    }
+    Ok(free_chunks(core, &garbage).await.then_some(row))
+}
+
+/// Returns true if all chunks are removed. A disk that is out of service keeps its chunks, so the row stays.
+async fn free_chunks(core: &Rc<Core>, garbage: &GarbageRecord) -> bool {
+    let mut all_freed = true;
+    for part in &garbage.parts {
+        if u64::from(part.placement.generation) > core.map.generation() {
+            // This node's topology is older than the placement.
+            return false;
+        }
+        for answer in drop_part(core, part).await {
+            match answer {
+                Ok(_) | Err(Refusal::ChunkMissing) => count(&core.counters.chunks_freed, 1),
+                Err(_) => all_freed = false,
+            }
+        }
+    }
+    if let Some(owner) = &garbage.kept {
+        let group = core.map.group_for(owner.bucket, &owner.key);
+        let release = core.ask_group(group, PartitionOp::ReleaseKept { owner: owner.clone() });
+        all_freed &= matches!(core.env.timeout(times::QUESTION_TIMEOUT, release).await, Some(Ok(_)));
+    }
+    all_freed
+}

@@ -1,0 +1,636 @@
+//! Applies the lifecycle rules of buckets.
+//!
+//! What must hold:
+//! - For every key that may have something to expire there is a row 'a' with the time of the next check, which is at
+//!   most a day too late: each write adds it in its own batch. The check removes what is due and schedules the next one.
+//! - Expiration uses the rules that the partition has recorded. A change of the rules is recorded only after all
+//!   expirations with the former rules have finished, so a rule has no effect after its removal was acknowledged.
+//! - A version that waits to be copied to another deployment is not removed before.
+//! - The time is the earlier of the partition's lock clock and the wall clock, or a wall clock that was steady for days: one that jumps
+//!   expires nothing.
+
+pub(super) mod garbage;
+pub(super) mod stale_uploads;
+
+use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};
+use super::change::Change;
+use super::events::may_wait_for_copy;
+use super::ops::multipart;
+use super::references::Versions;
+use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
+use super::version::{Key, current_objects};
+use super::{lock, lock_clock};
+use crate::api::{
+    BucketSettings, Deletion, DocumentId, ObjectError, REPLICATION_PENDING, REPLICATION_TO, TAGGING,
+    VersionId, Versioning,
+};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace};
+use crate::core::workers::Next;
+use crate::net::message::Refusal;
+use crate::records::lifecycle_rules::{Lifecycle, Subject};
+use crate::records::manifest::{Manifest, UploadRecord};
+use crate::records::rows;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_index::WriteBatch;
+use buckets_ring::id::{BucketId, GroupId, UploadId};
+use bytes::{Bytes, BytesMut};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Maximum number of rows that are read at once, and of keys that are checked together. Clients that write one of these keys wait for
+/// all of them, and for the pauses in between.
+const ROUND_ROWS_MAX: usize = 256;
+/// Number of rows that are copied to one piece of memory.
+const ROWS_PER_BUFFER: usize = 64;
+/// Number of keys that are checked in parallel; each waits for the logs of its disks.
+const KEYS_AT_ONCE: usize = 32;
+/// Keys without versions are checked together, but a log entry ends after so many rows: requests wait while a voter applies it.
+const ENTRY_ROWS: usize = 64;
+/// Number of latches that are taken or released before other tasks may run.
+const LATCHES_PER_SLICE: usize = 16;
+/// Number of versions of a key that are removed in one step.
+const VERSIONS_AT_ONCE: usize = 100;
+/// Number of versions of a key that are removed before its latch is released.
+const VERSIONS_IN_A_ROW: usize = 10_000;
+/// The number of checks per day, and the minimum interval between them.
+const CHECKS_PER_DAY: u32 = 1440;
+
+/// What is late by more than this is expired without pauses: otherwise more might become due than is removed.
+const LATE_MS_MAX: u64 = 3_600_000;
+/// The name of this work where it fails.
+const WORK: &str = "apply lifecycle rules";
+
+fn check_interval(core: &Core) -> Duration {
+    (Duration::from_millis(core.options.day_ms) / CHECKS_PER_DAY).max(times::ROUND_INTERVAL_MIN)
+}
+
+/// Counts what is due in the partitions that this core leads, and measures how fast it expires, for operators.
+pub(crate) fn measure_expirations(core: &Rc<Core>) {
+    core.start_worker("lifecycle count", Next::at_once(), async |core| {
+        let counting = async {
+            let mut due = 0;
+            for group in core.led_groups() {
+                // Its next leader counts what this one cannot read.
+                due += count_due(core, group).await.unwrap_or(0);
+            }
+            due
+        };
+        let due = core.compute_as(Class::Maintenance(Pace::EXPIRY_COUNT), counting).await;
+        core.partitions.progress.objects_due.set(due);
+        let counters = &core.counters;
+        let expired =
+            counters.objects_expired.get() + counters.versions_expired.get() + counters.uploads_expired.get();
+        core.partitions.progress.expiration_rate.note(expired, core.env.now());
+        Next::After(check_interval(core))
+    });
+}
+
+async fn count_due(core: &Core, group: GroupId) -> Result<u64, Refusal> {
+    let lead = core.lead(group)?;
+    let now = lock_clock::expiry_unix_ms(core, &lead, group).await?;
+    let Range { start, end } = rows::expiry_checks_before(now);
+    let (mut start, mut due) = (Bound::Included(start), 0);
+    // Some at a time: a scan keeps the files that compactions have replaced meanwhile, and counting millions of rows takes minutes.
+    loop {
+        let mut scan = lead.view.scan(start, Bound::Excluded(end.clone()));
+        let mut found = 0;
+        let last = scan.find_map(|row, _| {
+            found += 1;
+            (found == ROUND_ROWS_MAX).then(|| Bytes::copy_from_slice(row))
+        });
+        let last = last.await.map_err(|error| core.index_refusal(group, &error))?;
+        due += found as u64;
+        let Some(last) = last else { return Ok(due) };
+        start = Bound::Excluded(last);
+        drop(scan);
+        core.env.yield_if_needed().await;
+    }
+}
+
+/// Expires what is due in the partitions that this core leads.
+pub(crate) fn apply_rules(core: &Rc<Core>) {
+    core.work_in_led_groups("lifecycle", check_interval(core), WORK, apply_in);
+}
+
+async fn apply_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let Range { start, end } = rows::all_rules_changed();
+    for (row, _) in read_rows(core, &lead, group, Bound::Included(start), &end, ROUND_ROWS_MAX).await? {
+        let Some(bucket) = rows::parse_bucket(&row) else { continue };
+        let search = schedule_checks(core, group, bucket);
+        if let Err(refusal) = core.compute_as(Class::Maintenance(Pace::RULES_SEARCH), search).await {
+            core.note_failed_part(WORK, &group, &refusal);
+        }
+    }
+    check_due_keys(core, group).await
+}
+
+/// The rules that the partition has recorded, and whether the bucket has versions; `None` if there are no rules or the bucket was removed.
+async fn recorded_rules(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    bucket: BucketId,
+) -> Result<Option<(DocumentId, Versioning)>, Refusal> {
+    match bucket_exists(core, group, &lead.view, bucket).await {
+        Ok(settings) => Ok(settings.lifecycle.map(|id| (id, settings.versioning))),
+        Err(Refusal::Object(ObjectError::NoSuchBucket)) => Ok(None),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// Checks the keys that are due.
+async fn check_due_keys(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let now = lock_clock::expiry_unix_ms(core, &core.lead(group)?, group).await?;
+    let Range { start, end } = rows::expiry_checks_before(now);
+    let mut start = Bound::Included(start);
+    // Buckets whose rules are not available now.
+    let mut later = BTreeSet::new();
+    let mut is_late = false;
+    loop {
+        let class = if is_late { Class::Clients } else { Class::Maintenance(Pace::EXPIRY) };
+        let checked = core.compute_as(class, check_next_keys(core, group, start, &end, &mut later));
+        let Some(last) = checked.await? else { return Ok(()) };
+        is_late = rows::time_of_expiry_check(&last).is_some_and(|due| due + LATE_MS_MAX < now);
+        start = Bound::Excluded(last);
+    }
+}
+
+/// Checks the next keys that are due, and returns the last of their rows; `None` if there are none.
+async fn check_next_keys(
+    core: &Rc<Core>,
+    group: GroupId,
+    start: Bound<Bytes>,
+    end: &Bytes,
+    later: &mut BTreeSet<BucketId>,
+) -> Result<Option<Bytes>, Refusal> {
+    let lead = core.lead(group)?;
+    let mut last = None;
+    let mut of_buckets: BTreeMap<BucketId, Vec<Bytes>> = BTreeMap::new();
+    // The rows share their memory.
+    let mut buffer = BytesMut::new();
+    let visit = |row: &[u8], _: &[u8]| {
+        if buffer.capacity() < row.len() {
+            buffer.reserve(ROWS_PER_BUFFER * row.len());
+        }
+        buffer.extend_from_slice(row);
+        let copy = buffer.split().freeze();
+        if let Some((bucket, _)) = rows::parse_expiry_check(row) {
+            of_buckets.entry(bucket).or_default().push(copy.clone());
+        }
+        last = Some(copy);
+    };
+    visit_rows(core, &lead, group, start, end, ROUND_ROWS_MAX, visit).await?;
+    for (bucket, checks) in of_buckets {
+        if later.contains(&bucket) {
+            continue;
+        }
+        if let Err(refusal) = check_keys(core, &lead, group, bucket, checks).await {
+            core.note_failed_part(WORK, &group, &refusal);
+            later.insert(bucket);
+        }
+    }
+    Ok(last)
+}
+
+/// Checks keys of one bucket. The rows are removed in the term in which they were read, so that later rows are not affected.
+async fn check_keys(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    bucket: BucketId,
+    checks: Vec<Bytes>,
+) -> Result<(), Refusal> {
+    let Some((id, versioning)) = recorded_rules(core, lead, group, bucket).await? else {
+        let mut batch = WriteBatch::new();
+        checks.into_iter().for_each(|row| batch.delete(row));
+        return core.propose(group, lead.term, batch).await.map(drop);
+    };
+    let rules = core.rules(bucket, id).await?;
+    let now = lock_clock::expiry_unix_ms(core, lead, group).await?;
+    let lock_now = lock_clock::now_unix_ms(core, lead, group).await?;
+    let mut of_keys: Vec<(&str, &Bytes)> = Vec::with_capacity(checks.len());
+    for row in &checks {
+        let key = rows::parse_expiry_check(row).and_then(|(_, key)| str::from_utf8(key).ok());
+        of_keys.extend(key.map(|key| (key, row)));
+    }
+    // Rows with the same time are in order already.
+    of_keys.sort_by_key(|(key, _)| *key);
+    core.env.yield_if_needed().await;
+    let mut checks: Vec<KeyCheck<'_>> = Vec::with_capacity(of_keys.len());
+    // A key that was written several times can have several rows.
+    for rows in of_keys.chunk_by(|(key, _), (next, _)| key == next) {
+        let key = Key { core, group, view: &lead.view, bucket, key: rows[0].0 };
+        checks.push(KeyCheck { key, rows, lead, id, rules: &rules, now, lock_now });
+    }
+    if versioning == Versioning::Off && checks.len() > 1 && check_together(&checks).await.is_ok() {
+        return Ok(());
+    }
+    // Otherwise each by itself: one of them may have a damaged record.
+    let runs = stream::iter(&checks).map(async |check| {
+        core.env.yield_if_needed().await;
+        if let Err(refusal) = check.run().await {
+            core.note_failed_part(WORK, &group, &refusal);
+        }
+    });
+    runs.buffer_unordered(KEYS_AT_ONCE).collect::<()>().await;
+    Ok(())
+}
+
+/// Checks some keys of a bucket that was never versioned, in the order of the keys, with one write to the logs: that is several times as fast as one
+/// after the other.
+async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
+    let Some(first) = checks.first() else { return Ok(()) };
+    let Key { core, group, bucket, .. } = first.key;
+    let mut next = vec![None; checks.len()];
+    for (check, next) in checks.iter().zip(&mut next) {
+        if check.rules.aborts_uploads(check.key.key) {
+            check.abort_due_uploads(next).await?;
+        }
+    }
+    // Deletions by clients take latches in this order, too, so that they cannot wait for each other.
+    let mut latches = Vec::with_capacity(checks.len());
+    for slice in checks.chunks(LATCHES_PER_SLICE) {
+        for check in slice {
+            let row = rows::object(bucket, check.key.key.as_bytes());
+            latches.push(core.partitions.latches.lock(group, row).await);
+        }
+        core.env.yield_if_needed().await;
+    }
+    let open = first.open().await?;
+    if open.settings.versioning != Versioning::Off {
+        return Err(ObjectError::OperationAborted.into());
+    }
+    let keys: Vec<Key<'_>> = checks.iter().map(|check| check.key).collect();
+    let current = current_objects(&keys, first.lead).await?;
+    let (mut change, mut expired) = (Change::default(), 0);
+    let mut changes = Vec::new();
+    for ((check, next), current) in checks.iter().zip(&mut next).zip(current) {
+        expired += u64::from(check.expire_current(&open, current, &mut change, next).await?);
+        check.schedule_next(&mut change, *next);
+        // The garbage of many keys may exceed the size of a log entry, and what a leader accepts at once.
+        let is_large = change.bytes() >= core.limits.proposal_bytes;
+        if is_large || change.batch.len() >= ENTRY_ROWS {
+            changes.push((std::mem::take(&mut change), std::mem::take(&mut expired)));
+        }
+        if is_large {
+            first.commit_all(std::mem::take(&mut changes)).await?;
+        }
+        core.env.yield_if_needed().await;
+    }
+    if !change.batch.is_empty() {
+        changes.push((change, expired));
+    }
+    first.commit_all(changes).await?;
+    drop(open);
+    while !latches.is_empty() {
+        latches.truncate(latches.len().saturating_sub(LATCHES_PER_SLICE));
+        core.env.yield_if_needed().await;
+    }
+    Ok(())
+}
+
+/// The check of one key.
+struct KeyCheck<'a> {
+    key: Key<'a>,
+    /// The rows that scheduled it, each after the key.
+    rows: &'a [(&'a str, &'a Bytes)],
+    lead: &'a Lead,
+    id: DocumentId,
+    rules: &'a Lifecycle,
+    now: u64,
+    /// The lock clock.
+    lock_now: u64,
+}
+
+fn subject<'a>(key: &'a str, version: &'a Manifest) -> Subject<'a> {
+    let tagging =
+        version.headers.iter().find(|(name, _)| name == TAGGING).map(|(_, tagging)| tagging.as_str());
+    Subject { key, size: version.size, tagging, modified_unix_ms: version.modified_unix_ms }
+}
+
+fn note(next: &mut Option<u64>, at: u64) {
+    *next = Some(next.map_or(at, |earlier| earlier.min(at)));
+}
+
+impl KeyCheck<'_> {
+    /// Expires what is due and schedules the next check.
+    async fn run(&self) -> Result<(), Refusal> {
+        let Key { core, group, bucket, key, .. } = self.key;
+        let mut next = None;
+        if self.rules.aborts_uploads(key) {
+            self.abort_due_uploads(&mut next).await?;
+        }
+        loop {
+            let _latch = core.partitions.latches.lock(group, rows::object(bucket, key.as_bytes())).await;
+            let open = self.open().await?;
+            let mut change = Change::default();
+            let current = self.key.current().await?;
+            let expired = self.expire_current(&open, current, &mut change, &mut next).await?;
+            if open.settings.versioning != Versioning::Off {
+                if expired {
+                    // It is a noncurrent version now.
+                    self.commit(&mut change).await?;
+                    count(&core.counters.objects_expired, 1);
+                }
+                if self.remove_noncurrent(&open, &mut change, &mut next).await? {
+                    // There is more to remove; releases the latch in between.
+                    continue;
+                }
+            }
+            self.schedule_next(&mut change, next);
+            self.commit(&mut change).await?;
+            let is_new = expired && open.settings.versioning == Versioning::Off;
+            count(&core.counters.objects_expired, u64::from(is_new));
+            return Ok(());
+        }
+    }
+
+    /// Replaces the rows that scheduled this check.
+    fn schedule_next(&self, change: &mut Change, next: Option<u64>) {
+        let Key { bucket, key, .. } = self.key;
+        self.rows.iter().for_each(|(_, row)| change.batch.delete(Bytes::clone(row)));
+        if let Some(at) = next {
+            change.batch.put(rows::expiry_check(at, bucket, key.as_bytes()), Bytes::new());
+        }
+    }
+
+    /// Fails if other rules are recorded meanwhile.
+    async fn open(&self) -> Result<OpenBucket, Refusal> {
+        let open = open_bucket(self.key.core, self.lead, self.key.group, self.key.bucket).await?;
+        match open.settings.lifecycle == Some(self.id) {
+            true => Ok(open.for_rule()),
+            false => Err(ObjectError::OperationAborted.into()),
+        }
+    }
+
+    async fn commit(&self, change: &mut Change) -> Result<(), Refusal> {
+        change.commit(self.key.core, self.key.group, self.lead.term).await
+    }
+
+    /// Commits changes of different keys at the same time, each with the number of objects that it expires. If one fails, it still waits for
+    /// the others: their keys must stay latched until then.
+    async fn commit_all(&self, changes: Vec<(Change, u64)>) -> Result<(), Refusal> {
+        let commits = changes.into_iter().map(|(mut change, expired)| async move {
+            self.commit(&mut change).await?;
+            count(&self.key.core.counters.objects_expired, expired);
+            Ok::<(), Refusal>(())
+        });
+        join_all(commits).await.into_iter().collect()
+    }
+
+    /// Aborts uploads that are due.
+    async fn abort_due_uploads(&self, next: &mut Option<u64>) -> Result<(), Refusal> {
+        let Key { core, group, bucket, key, .. } = self.key;
+        let mut start = Bound::Included(rows::upload(bucket, key.as_bytes(), UploadId::from_bytes([0; 16])));
+        let end = rows::after_uploads(bucket, key.as_bytes());
+        loop {
+            let uploads = read_rows(core, self.lead, group, start, &end, ROUND_ROWS_MAX).await?;
+            let Some((last, _)) = uploads.last() else { return Ok(()) };
+            start = Bound::Excluded(last.clone());
+            for (row, record) in uploads {
+                let begun = decoded(UploadRecord::decode(&record))?.initiated_unix_ms;
+                let Some((_, upload)) = rows::parse_upload(&row) else { continue };
+                match self.rules.upload_expires(key, begun, core.options.day_ms) {
+                    Some((at, _)) if at <= self.now => {
+                        let _latch = core.partitions.latches.lock(group, row).await;
+                        let _open = self.open().await?;
+                        match multipart::remove(core, group, bucket, key, upload).await {
+                            Ok(_) => count(&core.counters.uploads_expired, 1),
+                            Err(Refusal::Object(ObjectError::NoSuchUpload)) => {}
+                            Err(refusal) => return Err(refusal),
+                        }
+                    }
+                    Some((at, _)) => note(next, at),
+                    None => {}
+                }
+            }
+        }
+    }
+
+    /// Adds the expiration of the current object to the change if it is due, with the same effect as a DELETE by a client.
+    async fn expire_current(
+        &self,
+        open: &OpenBucket,
+        current: Option<Manifest>,
+        change: &mut Change,
+        next: &mut Option<u64>,
+    ) -> Result<bool, Refusal> {
+        let Some(current) = current else { return Ok(false) };
+        match self.rules.expires(&subject(self.key.key, &current), self.key.core.options.day_ms) {
+            Some((at, _)) if at <= self.now => {
+                self.key.replace(change, open, Some(&current), None).await?;
+                return Ok(true);
+            }
+            Some((at, _)) => note(next, at),
+            None => {}
+        }
+        Ok(false)
+    }
+
+    /// Removes noncurrent versions that are due, and a delete marker without older versions. Returns true if there is
+    /// more to remove.
+    async fn remove_noncurrent(
+        &self,
+        open: &OpenBucket,
+        change: &mut Change,
+        next: &mut Option<u64>,
+    ) -> Result<bool, Refusal> {
+        let Key { core, group, key, .. } = self.key;
+        // The time when the next newer version was written, since which a version is noncurrent.
+        let mut newer_written = self.key.current().await?.map(|current| current.modified_unix_ms);
+        let ends_versions = self.rules.ends_versions();
+        if newer_written.is_some() && !ends_versions {
+            return Ok(false);
+        }
+        let (mut newest, mut newer, mut kept, mut removed) = (None, 0, 0, 0);
+        let mut due = Vec::new();
+        let mut scan = self.key.scan_noncurrent();
+        while let Some((_, record)) = next_row(core, group, &mut scan).await? {
+            let version = decoded(Manifest::decode(&record))?;
+            let Some(replaced) = newer_written.replace(version.modified_unix_ms) else {
+                newest = Some(version);
+                continue;
+            };
+            if !ends_versions {
+                return Ok(false);
+            }
+            let subject = subject(key, &version);
+            // Delete markers do not count among the newest versions to keep.
+            let is_marker = version.is_delete_marker();
+            let newer_ones = if is_marker { u32::MAX } else { newer };
+            let at = self.rules.noncurrent_expires(&subject, replaced, newer_ones, core.options.day_ms);
+            newer += u32::from(!is_marker);
+            let retention = version.lock.retention.as_ref();
+            let locked_until = retention.map_or(0, |retention| {
+                match lock::ends_at(core, retention, self.lock_now).saturating_sub(self.lock_now) {
+                    0 => 0,
+                    // If the clocks differ, the version is still locked then: it is checked once a day.
+                    left => retention.until_unix_ms.max(self.now + left.min(core.options.day_ms)),
+                }
+            });
+            match at.map(|at| at.max(locked_until)) {
+                // Removing the legal hold schedules a check.
+                _ if version.lock.legal_hold == Some(true) => kept += 1,
+                Some(at) if at <= self.now => match self.waits_for_copy(&version).await {
+                    true => {
+                        note(next, self.now + core.options.day_ms);
+                        kept += 1;
+                    }
+                    false => due.push(version.version()),
+                },
+                Some(at) => {
+                    note(next, at);
+                    kept += 1;
+                }
+                None => kept += 1,
+            }
+            if due.len() == VERSIONS_AT_ONCE {
+                removed += due.len();
+                self.remove(open, change, &due).await?;
+                due.clear();
+                if removed >= VERSIONS_IN_A_ROW {
+                    return Ok(true);
+                }
+            }
+            core.env.yield_if_needed().await;
+        }
+        drop(scan);
+        self.remove(open, change, &due).await?;
+        // The newest version is noncurrent, so it is a delete marker.
+        let Some(marker) = newest.filter(|_| kept == 0) else { return Ok(false) };
+        match self.rules.marker_expires(&subject(key, &marker), core.options.day_ms) {
+            Some(at) if at <= self.now => self.remove(open, change, &[marker.version()]).await?,
+            Some(at) => note(next, at),
+            None => {}
+        }
+        Ok(false)
+    }
+
+    /// Whether a version waits to be copied to another deployment. Its status stays pending if that was given up, for example because the rule
+    /// was removed.
+    async fn waits_for_copy(&self, version: &Manifest) -> bool {
+        let Key { core, group, .. } = self.key;
+        for (name, value) in &version.headers {
+            if value == REPLICATION_PENDING
+                && let Some(target) = name.strip_prefix(REPLICATION_TO)
+                && may_wait_for_copy(core, group, target, version.modified_unix_ms).await
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn remove(&self, open: &OpenBucket, change: &mut Change, due: &[VersionId]) -> Result<(), Refusal> {
+        let deletion = Deletion { key: self.key.key.to_owned(), ..Deletion::default() };
+        let removals: Vec<_> = due.iter().map(|id| (*id, &deletion)).collect();
+        let mut rest = &removals[..];
+        while !rest.is_empty() {
+            let removed = self.key.remove(change, self.lead, open, rest).await?;
+            self.commit(change).await?;
+            rest = &rest[removed.len()..];
+            let gone = removed.iter().filter(|removed| removed.is_ok()).count();
+            count(&self.key.core.counters.versions_expired, gone as u64);
+            // If a version is locked after all, the delete marker must stay, and the key is checked again.
+            removed.into_iter().try_for_each(|removed| removed.map(drop))?;
+        }
+        Ok(())
+    }
+}
+
+/// Schedules a check of every key of a bucket that its new rules may apply to.
+async fn schedule_checks(core: &Rc<Core>, group: GroupId, bucket: BucketId) -> Result<(), Refusal> {
+    let row = rows::rules_changed(bucket);
+    loop {
+        let lead = core.lead(group)?;
+        let id = match bucket_exists(core, group, &lead.view, bucket).await {
+            Ok(BucketSettings { lifecycle: Some(id), .. }) => id,
+            // The rules were removed, and this row with them.
+            Ok(_) => return Ok(()),
+            Err(Refusal::Object(ObjectError::NoSuchBucket)) => {
+                let mut batch = WriteBatch::new();
+                batch.delete(row);
+                return core.propose(group, lead.term, batch).await.map(drop);
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        let rules = core.rules(bucket, id).await?;
+        // A change of settings holds this latch until writes with the former settings have ended.
+        let _latch = core.partitions.latches.lock(group, rows::bucket_state(bucket)).await;
+        let settings = state_of(core, &lead.view, group, bucket).await?.settings;
+        if settings.lifecycle != Some(id) {
+            continue;
+        }
+        let Some(from) = read_row(core, &lead.view, group, &row).await? else { return Ok(()) };
+        let (keys, next) = next_keys(core, &lead, group, bucket, settings.versioning, from).await?;
+        let now = lock_clock::expiry_unix_ms(core, &lead, group).await?;
+        let mut batch = WriteBatch::new();
+        for key in keys.iter().filter(|key| rules.concerns(key)) {
+            batch.put(rows::expiry_check(now, bucket, key.as_bytes()), Bytes::new());
+            core.env.yield_if_needed().await;
+        }
+        let is_last = next.is_none();
+        match next {
+            Some(next) => batch.put(row.clone(), next),
+            None => batch.delete(row.clone()),
+        }
+        core.propose(group, lead.term, batch).await?;
+        if is_last {
+            return Ok(());
+        }
+    }
+}
+
+/// Keys with uploads first, then those with versions; and the row to continue from, `None` at the end.
+async fn next_keys(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    bucket: BucketId,
+    versioning: Versioning,
+    from: Bytes,
+) -> Result<(Vec<String>, Option<Bytes>), Refusal> {
+    let versions = rows::bucket_start(b'v', bucket);
+    let mut keys: Vec<String> = Vec::new();
+    let mut add = |key: &[u8]| keys.extend(str::from_utf8(key).map(str::to_owned));
+    if from < versions {
+        let end = rows::after_prefix(&rows::bucket_start(b'u', bucket)).unwrap_or_default();
+        let found = read_rows(core, lead, group, Bound::Included(from), &end, ROUND_ROWS_MAX).await?;
+        let found: Vec<_> = found.iter().filter_map(|(row, _)| rows::parse_upload(row)).collect();
+        found.iter().for_each(|(key, _)| add(key));
+        let next = found.last().map_or(versions, |(key, _)| rows::after_uploads(bucket, key));
+        keys.dedup();
+        return Ok((keys, Some(next)));
+    }
+    if versioning == Versioning::Off {
+        // There are only current objects, and their records need not be decoded.
+        let start = Bound::Excluded(rows::object_at(&from));
+        let end = rows::after_prefix(&rows::bucket_start(b'o', bucket)).unwrap_or_default();
+        let found = read_rows(core, lead, group, start, &end, ROUND_ROWS_MAX).await?;
+        let found: Vec<_> = found.iter().filter_map(|(row, _)| rows::parse_object(row)).collect();
+        found.iter().for_each(|key| add(key));
+        let last = found.last().filter(|_| found.len() == ROUND_ROWS_MAX);
+        return Ok((keys, last.map(|key| rows::after_versions(bucket, key))));
+    }
+    let mut walk = Versions::of_bucket(&lead.view, bucket, from);
+    for _ in 0..ROUND_ROWS_MAX {
+        let next = walk.next().await.map_err(|error| core.index_refusal(group, &error))?;
+        let Some(version) = next else { return Ok((keys, None)) };
+        let Some((key, _)) = rows::parse_version(&version.row) else {
+            return Err(ObjectError::Internal("the row of a version is damaged".into()).into());
+        };
+        walk.seek(rows::after_versions(bucket, &key));
+        add(&key);
+        core.env.yield_if_needed().await;
+    }
+    let next = keys.last().map(|key| rows::after_versions(bucket, key.as_bytes()));
+    Ok((keys, next))
+}

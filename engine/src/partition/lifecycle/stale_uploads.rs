@@ -1,0 +1,216 @@
+//! Removes abandoned uploads: those of removed buckets, and those that are too old.
+//!
+//! What must hold:
+//! - Uploads of a bucket are removed only after the root group has removed the bucket, so that a refused removal
+//!   deletes no uploads.
+//! - An upload is removed under the same latch as when a client aborts it: a concurrent completion happens before, or
+//!   finds no upload.
+//! - If a lifecycle rule of the bucket aborts uploads, the general age limit does not apply.
+//! - The age of an upload does not depend on wall clocks. Each partition has an upload clock, a row to which its leader
+//!   adds the time since its last check. So a clock that jumps expires nothing, and uploads do not age while a
+//!   partition has no leader.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::net::message::{Answer, Refusal};
+use crate::partition::abandoned_parts::FORGET_AFTER_MS;
+use crate::partition::bucket::{open_bucket, state_of, unseal};
+use crate::partition::lock_clock::are_ages_known;
+use crate::partition::ops::multipart;
+use crate::partition::ops::rename::release_all_kept;
+use crate::partition::scan::{decoded, is_damage, next_row, read_rows};
+use crate::partition::upload_clock::upload_clock_ms;
+use crate::records::manifest::{decode_number, encode_number};
+use crate::records::rows;
+use crate::times;
+use buckets_index::WriteBatch;
+use buckets_ring::id::{BucketId, GroupId, UploadId};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Number of removed buckets that are cleaned up at once.
+const BUCKETS_AT_ONCE: usize = 256;
+
+/// Maximum number of uploads that are read at once.
+const ROUND_UPLOADS_MAX: usize = 256;
+
+/// Upload clocks are advanced at least this many times within the maximum age of an upload.
+const CHECKS_PER_AGE_MAX: u32 = 8;
+/// The name of [`clean_up_removed_buckets`] where it fails.
+pub(in crate::partition) const CLEAN_UP: &str = "remove the uploads of removed buckets";
+
+/// Removes uploads older than `age_max`. Uploads may be removed early by one interval.
+pub(crate) fn expire_uploads(core: &Rc<Core>, age_max: Duration) {
+    let interval = (age_max / CHECKS_PER_AGE_MAX).min(times::OLD_UPLOADS_INTERVAL_MAX);
+    // The terms of the groups led at the previous check: only a leader that led throughout the interval may add its
+    // length to the clock.
+    let mut led: BTreeMap<GroupId, u64> = BTreeMap::new();
+    core.work_every("old uploads", interval, async move |core| {
+        let mut leads = BTreeMap::new();
+        for group in core.led_groups() {
+            let Ok(lead) = core.lead(group) else { continue };
+            if led.get(&group) == Some(&lead.term) {
+                core.attempted("remove old uploads", group, expire_in(core, group, interval, age_max).await);
+            }
+            leads.insert(group, lead.term);
+        }
+        led = leads;
+    });
+}
+
+/// Advances the clock of a partition that has uploads, and removes those that are too old.
+async fn expire_in(
+    core: &Rc<Core>,
+    group: GroupId,
+    passed: Duration,
+    age_max: Duration,
+) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let Range { start, end } = rows::all_uploads_by_age();
+    if read_rows(core, &lead, group, Bound::Included(start.clone()), &end, 1).await?.is_empty() {
+        return Ok(());
+    }
+    let clock_ms = upload_clock_ms(core, &lead, group).await? + passed.as_millis() as u64;
+    let mut batch = WriteBatch::new();
+    batch.put(rows::upload_clock(), encode_number(clock_ms));
+    core.propose(group, lead.term, batch).await?;
+    let Some(due_ms) = clock_ms.checked_sub(age_max.as_millis() as u64) else { return Ok(()) };
+    let end = rows::upload_by_age(due_ms + 1, UploadId::from_bytes([0; 16]));
+    remove_uploads(core, group, start, end, async |_, row| expire_upload(core, group, row).await).await
+}
+
+/// Removes the uploads, the kept chunks and the usage of buckets that were sealed and have been removed since, and later their states. A
+/// sealed bucket accepts no writes, so there are no new uploads.
+pub(in crate::partition) async fn clean_up_removed_buckets(
+    core: &Rc<Core>,
+    group: GroupId,
+) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let range = rows::all_sealed_buckets();
+    let (mut sealed, now) = (BTreeMap::new(), core.wall_unix_ms());
+    let mut scan = lead.view.scan(Bound::Included(range.start), Bound::Excluded(range.end));
+    while sealed.len() < BUCKETS_AT_ONCE
+        && let Some((row, noticed)) = next_row(core, group, &mut scan).await?
+    {
+        let Some(bucket) = rows::parse_bucket(&row) else { continue };
+        if noticed.is_empty() {
+            if let Some(attempt) = state_of(core, &lead.view, group, bucket).await?.sealed_by {
+                sealed.insert(bucket, (row, attempt));
+            }
+        // Until then the state refuses writes of nodes that do not know yet that the bucket was removed.
+        } else if are_ages_known(core)
+            && now.saturating_sub(decoded(decode_number("removed bucket", &noticed))?) >= FORGET_AFTER_MS
+        {
+            let mut batch = WriteBatch::new();
+            batch.delete(row);
+            batch.delete(rows::bucket_state(bucket));
+            core.propose(group, lead.term, batch).await?;
+        }
+    }
+    drop(scan);
+    if sealed.is_empty() {
+        return Ok(());
+    }
+    // After the seals were read, so that the removals are known that have set them.
+    core.refresh_root().await?;
+    let root = core.root.state.load_full();
+    if root.is_partial {
+        return Ok(());
+    }
+    let mut existing = BTreeMap::new();
+    for record in root.buckets.values().filter(|record| sealed.contains_key(&record.info.id)) {
+        existing.insert(record.info.id, record.deleting);
+    }
+    for (bucket, (row, attempt)) in sealed {
+        match existing.get(&bucket) {
+            None => {
+                release_all_kept(core, group, bucket).await?;
+                let uploads = rows::bucket_start(b'u', bucket);
+                let end = rows::after_prefix(&uploads).unwrap_or_default();
+                let abort = async |row: Bytes, _| {
+                    let (_, key, upload) = parsed(&row)?;
+                    was_there(multipart::abort(core, group, bucket, &key, upload).await)
+                };
+                if let Err(refusal) = remove_uploads(core, group, uploads, end, abort).await {
+                    core.note_failed_part(CLEAN_UP, &group, &refusal);
+                    continue;
+                }
+                let mut batch = WriteBatch::new();
+                batch.put(row, encode_number(now));
+                batch.delete(rows::usage(bucket));
+                core.propose(group, lead.term, batch).await?;
+            }
+            Some(deleting) if *deleting == Some(attempt) => {}
+            // The removal was cancelled.
+            Some(_) => drop(unseal(core, group, bucket, attempt).await?),
+        }
+    }
+    Ok(())
+}
+
+/// Calls `remove` for each row in a range that names uploads. Fails if the record of one is damaged, after the others were removed.
+async fn remove_uploads(
+    core: &Rc<Core>,
+    group: GroupId,
+    start: Bytes,
+    end: Bytes,
+    remove: impl AsyncFn(Bytes, Bytes) -> Result<bool, Refusal>,
+) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let mut start = Bound::Included(start);
+    let (mut removed, mut result) = (0, Ok(()));
+    loop {
+        // Read before any upload is removed: an open scan keeps its tables.
+        let found = read_rows(core, &lead, group, start, &end, ROUND_UPLOADS_MAX).await?;
+        let Some((last, _)) = found.last().cloned() else { break };
+        for (key, value) in found {
+            match remove(key, value).await {
+                Err(refusal) if is_damage(&refusal) => result = Err(refusal),
+                is_removed => removed += usize::from(is_removed?),
+            }
+        }
+        start = Bound::Excluded(last);
+    }
+    if removed > 0 {
+        tracing::info!(%group, removed, "removed incomplete uploads");
+    }
+    result
+}
+
+/// Removes an upload that is too old, unless a lifecycle rule applies to it. `row` is the upload's row.
+async fn expire_upload(core: &Rc<Core>, group: GroupId, row: Bytes) -> Result<bool, Refusal> {
+    let (bucket, key, upload) = parsed(&row)?;
+    let lead = core.lead(group)?;
+    let _latch = core.partitions.latches.lock(group, row).await;
+    let open = match open_bucket(core, &lead, group, bucket).await {
+        // The upload is removed with its bucket, or checked again later.
+        Err(Refusal::Object(ObjectError::NoSuchBucket | ObjectError::OperationAborted)) => return Ok(false),
+        open => open?,
+    };
+    let is_ruled = open.settings.lifecycle.is_some_and(|id| {
+        // If the rules are not cached, the upload is checked again later.
+        core.cached_rules(bucket, id).is_none_or(|rules| rules.aborts_uploads(&key))
+    });
+    match is_ruled {
+        true => Ok(false),
+        false => was_there(multipart::remove(core, group, bucket, &key, upload).await),
+    }
+}
+
+/// Bucket, key and id of an upload, from its row.
+fn parsed(row: &[u8]) -> Result<(BucketId, String, UploadId), Refusal> {
+    let upload = rows::parse_upload(row)
+        .and_then(|(key, upload)| Some((rows::parse_bucket(row)?, String::from_utf8(key).ok()?, upload)));
+    upload.ok_or_else(|| ObjectError::Internal("the row of an upload is damaged".into()).into())
+}
+
+fn was_there(removed: Answer) -> Result<bool, Refusal> {
+    match removed {
+        Ok(_) => Ok(true),
+        Err(Refusal::Object(ObjectError::NoSuchUpload)) => Ok(false),
+        Err(refusal) => Err(refusal),
+    }
+}

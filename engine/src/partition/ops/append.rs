@@ -1,0 +1,169 @@
+//! Appends to objects.
+//!
+//! What must hold: an append only adds a part to the end of a manifest. The other parts stay where they are, so that readers of the shorter
+//! object are not disturbed. Small parts are joined later ([`joining`]).
+
+use crate::api::{
+    Checksum, ChecksumKind, ETag, ETagKind, EventKind, ObjectError, PutOutcome, Versioning, WriteCondition,
+};
+use crate::core::Core;
+use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::bucket::{check_encrypted, open_bucket};
+use crate::partition::change::Change;
+use crate::partition::rewrite::joining;
+use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
+use crate::partition::{abandoned_parts, latch, moves, next_check};
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord};
+use crate::records::rows;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use std::rc::Rc;
+
+/// The most parts of an object (AWS: 10,000).
+const PARTS_MAX: u16 = 10_000;
+
+#[expect(clippy::too_many_arguments, reason = "the fields of one operation")]
+pub(in crate::partition) async fn append(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    object: ObjectId,
+    offset: u64,
+    record: PartRecord,
+    condition: &WriteCondition,
+    mut change: Change,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    let key = Key { core, group, view: &lead.view, bucket, key };
+    let current = key.current().await?.ok_or(ObjectError::NoSuchKey)?;
+    // A repeated request that was already executed. If its part was joined since, it fails below, and its writer reports an unknown outcome.
+    match current.parts().iter().rposition(|part| part.object == record.part.object) {
+        Some(index) if index + 1 == current.parts().len() => {
+            return Ok(Reply::Completed(Box::new(PutOutcome::of(&current))));
+        }
+        // What it returned then is not known any more.
+        Some(_) => return Err(Refusal::Unknown),
+        None => {}
+    }
+    if open.settings.versioning != Versioning::Off {
+        return Err(ObjectError::versions_never_change().into());
+    }
+    check_not_being_renamed(&current)?;
+    check_encrypted(&open.settings, current.encryption.as_ref())?;
+    check_condition(condition, Some(&current))?;
+    if current.object != object || current.size != offset {
+        return Err(ObjectError::WrongOffset.into());
+    }
+    let parts = std::slice::from_ref(&record.part);
+    abandoned_parts::check_not_abandoned(core, group, &lead, parts).await?;
+    moves::check_new_parts(core, &lead, group, parts).await?;
+    let owner = ChunkOwner { bucket, key: key.key.to_owned(), version: object, upload: None };
+    change.add_parts(parts, || owner.clone());
+    let was_to_be_packed = current.is_to_be_packed();
+    let added = record.part.body_len();
+    let mut manifest = longer(current, record)?;
+    manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
+    key.update_small_body(&mut change, was_to_be_packed, &manifest);
+    joining::schedule(core, &mut change, &owner, manifest.parts());
+    change.usage(bucket).bytes += added as i64;
+    change.add_event(&open.settings, bucket, || key.event(EventKind::Put, &manifest, None));
+    let longer = FoundVersion { manifest, is_current: true };
+    key.rewrite(&mut change, &longer);
+    next_check::schedule(
+        &mut change.batch,
+        &key,
+        &lead,
+        &open.settings,
+        Written::Object { leaves_older: false },
+    )
+    .await?;
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Completed(Box::new(PutOutcome::of(&longer.manifest))))
+}
+
+/// The manifest with one more part. Its ETag is that of an upload in parts.
+fn longer(
+    before: Manifest,
+    PartRecord { etag, modified_unix_ms, checksum, part }: PartRecord,
+) -> Result<Manifest, ObjectError> {
+    let Body::Chunked(mut parts) = before.body else {
+        let why = "the body has moved to a pack since the append began; retry the append";
+        return Err(ObjectError::Unavailable(why.into()));
+    };
+    // The part of a body that was uploaded as a whole has no number.
+    parts.iter_mut().filter(|part| part.number == 0).for_each(|part| part.number = 1);
+    let number = parts.last().map_or(1, |last| last.number + last.shown_count());
+    if number > PARTS_MAX {
+        return Err(ObjectError::TooManyParts);
+    }
+    let digests = [
+        PartDigest { size: before.size, checksum: before.checksum.as_ref() },
+        PartDigest { size: part.body_len(), checksum: checksum.as_ref() },
+    ];
+    let is_of_whole = |known: &&Checksum| known.kind == ChecksumKind::FullObject;
+    let algorithm = before.checksum.as_ref().filter(is_of_whole).map(|known| known.algorithm);
+    let checksum =
+        algorithm.and_then(|algorithm| multipart_checksum(algorithm, ChecksumKind::FullObject, &digests));
+    let size = before.size + part.body_len();
+    parts.push(Part { number, ..part });
+    Ok(Manifest {
+        size,
+        etag: ETag {
+            digest: multipart_md5([before.etag.digest, etag.digest].iter()),
+            kind: ETagKind::Parts(parts.iter().map(Part::shown_count).sum()),
+        },
+        modified_unix_ms: modified_unix_ms.max(before.modified_unix_ms),
+        checksum,
+        part_checksums: Vec::new(),
+        body: Body::Chunked(parts),
+        ..before
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::manifest::Placement;
+
+    #[test]
+    fn an_object_has_at_most_ten_thousand_parts() {
+        let object = ObjectId::from_bytes([1; 16]);
+        let part = |number| {
+            let (k, m, disks) = (1, 1, vec![0, 1]);
+            let placement = Placement {
+                partition: 0,
+                generation: 1,
+                k,
+                m,
+                narrowed_by: 0,
+                block_bytes: 4096,
+                disks,
+                missing: 0,
+            };
+            Part {
+                object,
+                number,
+                size: 1,
+                encrypted_as: None,
+                uncompressed_len: None,
+                joined_sizes: Vec::new(),
+                placement,
+            }
+        };
+        let added = || {
+            let etag = ETag { digest: [0; 16], kind: ETagKind::Md5 };
+            PartRecord { etag, modified_unix_ms: 0, checksum: None, part: part(0) }
+        };
+        let body = Body::Chunked((1..PARTS_MAX).map(part).collect());
+        let longest = longer(Manifest { body, ..Manifest::delete_marker(object, 0) }, added()).unwrap();
+        assert_eq!(longest.etag.parts(), PARTS_MAX);
+        assert_eq!(longer(longest.clone(), added()), Err(ObjectError::TooManyParts));
+        let joined = Part { size: PARTS_MAX.into(), joined_sizes: vec![1; PARTS_MAX.into()], ..part(1) };
+        let joined = Manifest { body: Body::Chunked(vec![joined]), ..longest };
+        assert_eq!(longer(joined, added()), Err(ObjectError::TooManyParts));
+    }
+}

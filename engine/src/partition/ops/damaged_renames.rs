@@ -1,0 +1,53 @@
+//! Renames of which nobody can tell whether they have happened, because one of their records is damaged.
+//!
+//! What must hold: no chunk is freed that the new key may refer to, and the former key keeps the object until a client replaces or deletes it.
+//! - If the body is copied by renames, the object is unlocked. It may have both keys then.
+//! - Otherwise it stays locked, but can be replaced or deleted ([`Key::is_rename_damaged`]). Its chunks are then kept as after a rename.
+
+use crate::core::Core;
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::latch;
+use crate::partition::version::{FoundVersion, Key};
+use crate::records::manifest::{Body, Manifest};
+use crate::records::rows;
+use buckets_ring::id::GroupId;
+use bytes::Bytes;
+use std::rc::Rc;
+
+/// Whether a rename copies the body, whatever has become of its parts while it was locked.
+pub(crate) fn is_always_copied(core: &Core, manifest: &Manifest) -> bool {
+    matches!(manifest.body, Body::Inline | Body::Packed(_))
+        || (manifest.etag.parts() == 0 && manifest.size <= core.limits.rename_copied_bytes_max)
+}
+
+/// Removes the damaged row of a rename that has begun, if that is safe. Otherwise the object is reported.
+pub(in crate::partition) async fn end_or_report(
+    core: &Rc<Core>,
+    group: GroupId,
+    row: &Bytes,
+) -> Result<(), Refusal> {
+    let from = rows::parse_object(row).and_then(|key| str::from_utf8(key).ok());
+    let (Some(bucket), Some(from)) = (rows::parse_bucket(row), from) else { return Ok(()) };
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(bucket, from.as_bytes())).await?;
+    let key = Key { core, group, view: &lead.view, bucket, key: from };
+    if !key.is_rename_damaged().await? {
+        return Ok(());
+    }
+    let mut change = Change::default();
+    if let Some(locked) = key.current().await?.filter(|current| current.is_being_renamed) {
+        if !is_always_copied(core, &locked) {
+            if core.partitions.damaged_records.note(group, row, core.env.now()) {
+                tracing::warn!(%bucket, key = %from.escape_debug(), "the record of a rename is damaged: the object can only be read, replaced or deleted");
+            }
+            return Ok(());
+        }
+        tracing::warn!(%bucket, key = %from.escape_debug(), "the record of a rename is damaged: the object keeps its key, and may have the new one, too");
+        let manifest = Manifest { is_being_renamed: false, ..locked };
+        key.rewrite(&mut change, &FoundVersion { manifest, is_current: true });
+    }
+    change.batch.delete(row.clone());
+    change.removes_damage = true;
+    change.commit(core, group, lead.term).await
+}

@@ -1,0 +1,144 @@
+//! Deletes current objects and old versions, many in one batch.
+
+use crate::api::{Deleted, Deletion, ObjectError, Versioning, WriteCondition};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::bucket::{OpenBucket, open_bucket};
+use crate::partition::change::Change;
+use crate::partition::next_check;
+use crate::partition::scan::is_damage;
+use crate::partition::version::{Key, check_condition, check_deletion};
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::Manifest;
+use crate::records::rows;
+use crate::times;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+pub(in crate::partition) async fn delete(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    deletions: &[Deletion],
+    change: Change,
+) -> Answer {
+    let has_begun = Cell::new(false);
+    match delete_in_pieces(core, group, bucket, deletions, change, &has_begun).await {
+        // The only key is being renamed: it is deleted afterwards.
+        Ok(Reply::Deleted(results)) if results == [Err(ObjectError::SlowDown)] => Err(Refusal::BeingRenamed),
+        // A definite refusal would make the caller retry with the next leader, and delete what was written since.
+        Err(refusal) if has_begun.get() && refusal.is_definite() => Err(Refusal::Unknown),
+        answer => answer,
+    }
+}
+
+/// Sets `has_begun` once something was deleted.
+async fn delete_in_pieces(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    deletions: &[Deletion],
+    mut change: Change,
+    has_begun: &Cell<bool>,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let mut of_key: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (at, deletion) in deletions.iter().enumerate() {
+        of_key.entry(&deletion.key).or_default().push(at);
+    }
+    // Latches are always taken in the same order, so that two batches cannot deadlock.
+    let latches = async {
+        let mut latches = Vec::with_capacity(of_key.len());
+        for key in of_key.keys() {
+            latches.push(core.partitions.latches.lock(group, rows::object(bucket, key.as_bytes())).await);
+        }
+        latches
+    };
+    let _latches = core.env.timeout(times::LATCH_TIMEOUT, latches).await.ok_or(Refusal::Overloaded)?;
+    // Otherwise this would read the rows of the former leader, whose disk may hang.
+    if core.host.leader_term(group) != Some(lead.term) {
+        return Err(Refusal::NotLeader);
+    }
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    let mut results = vec![Ok(Deleted::default()); deletions.len()];
+    for (key, places) in of_key {
+        let key = Key { core, group, view: &lead.view, bucket, key };
+        let (named, others): (Vec<_>, Vec<_>) =
+            places.into_iter().partition(|at| deletions[*at].version.is_some());
+        let removals: Vec<_> =
+            named.iter().filter_map(|at| Some((deletions[*at].version?, &deletions[*at]))).collect();
+        let mut removed = 0;
+        while removed < removals.len() {
+            // Earlier removals must be applied first.
+            if removed > 0 {
+                change.commit(core, group, lead.term).await?;
+                has_begun.set(true);
+            }
+            let piece = key.remove(&mut change, &lead, &open, &removals[removed..]).await?;
+            next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
+            for result in piece {
+                results[named[removed]] = result;
+                removed += 1;
+            }
+        }
+        let mut is_changed = !removals.is_empty();
+        for at in others {
+            // Earlier decisions about this key must be applied first.
+            if std::mem::replace(&mut is_changed, true) && !change.batch.is_empty() {
+                change.commit(core, group, lead.term).await?;
+                has_begun.set(true);
+            }
+            results[at] = delete_current(key, &mut change, &lead, &open, &deletions[at].condition).await?;
+        }
+        // The garbage of many keys may exceed the size of a log entry.
+        if change.bytes() >= core.limits.proposal_bytes {
+            change.commit(core, group, lead.term).await?;
+            has_begun.set(true);
+        }
+    }
+    match change.batch.is_empty() {
+        // Some results may have been decided after the last commit.
+        true => core.confirm_leader(group, lead.term).await?,
+        false => change.commit(core, group, lead.term).await?,
+    }
+    Ok(Reply::Deleted(results))
+}
+
+/// Deletes the current object, unless the condition does not hold.
+async fn delete_current(
+    key: Key<'_>,
+    change: &mut Change,
+    lead: &Lead,
+    open: &OpenBucket,
+    condition: &WriteCondition,
+) -> Result<Result<Deleted, ObjectError>, Refusal> {
+    let may_be_damaged =
+        open.settings.versioning == Versioning::Off && matches!(condition, WriteCondition::Always);
+    let current = match key.current().await {
+        // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
+        Err(refusal) if may_be_damaged && is_damage(&refusal) => {
+            change.removes_damage = true;
+            change.batch.put(rows::deleted_damage(key.bucket, key.key.as_bytes()), Bytes::new());
+            // Without versioning, the order is always 0.
+            change.batch.delete(rows::inline_body(key.bucket, key.key.as_bytes(), 0));
+            let unknown = Manifest::delete_marker(ObjectId::from_bytes([0; 16]), key.core.wall_unix_ms());
+            Some(Manifest { is_null: true, ..unknown })
+        }
+        current => current?,
+    };
+    let is_locked = current.as_ref().is_some_and(|current| current.is_being_renamed);
+    let check =
+        if is_locked && key.may_replace_locked(open).await? { check_condition } else { check_deletion };
+    if let Err(error) = check(condition, current.as_ref()) {
+        return Ok(Err(error));
+    }
+    let marker = key.replace(change, open, current.as_ref(), None).await?;
+    if marker.is_some() {
+        next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::DeleteMarker).await?;
+    }
+    Ok(Ok(Deleted { marker }))
+}

@@ -1,0 +1,91 @@
+//! Changes the lock of a version. An active retention can only be extended.
+
+use crate::api::{LockChange, ObjectError, Retention, RetentionMode, VersionId};
+use crate::core::Core;
+use crate::net::message::{Answer, Reply};
+use crate::partition::bucket::open_bucket;
+use crate::partition::change::Change;
+use crate::partition::lock_clock::put_clock;
+use crate::partition::version::{Key, deleted};
+use crate::partition::{latch, next_check};
+use crate::records::lifecycle_rules::Written;
+use crate::records::rows;
+use buckets_ring::id::{BucketId, GroupId};
+use std::rc::Rc;
+
+/// Changes the lock of a version. Fails with `Locked` if that would shorten an active retention.
+pub(in crate::partition) async fn set_lock(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    version: Option<VersionId>,
+    wanted: LockChange,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    if open.settings.lock.is_none() {
+        return Err(ObjectError::NoObjectLock.into());
+    }
+    let key = Key { core, group, view: &lead.view, bucket, key };
+    let mut found = key.version_or_current(version).await?;
+    if found.manifest.is_delete_marker() {
+        return Err(deleted(&found.manifest).into());
+    }
+    let mut change = Change::default();
+    let now = put_clock(&mut change.batch, core, &lead, group).await?.min(core.wall_unix_ms());
+    let lock = &mut found.manifest.lock;
+    match wanted {
+        LockChange::LegalHold(is_held) => lock.legal_hold = Some(is_held),
+        LockChange::Retention { retention, bypasses_governance } => {
+            if !may_change(lock.retention, retention, now, bypasses_governance) {
+                return Err(ObjectError::Locked.into());
+            }
+            lock.retention = retention;
+        }
+    }
+    key.rewrite(&mut change, &found);
+    next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Done)
+}
+
+/// An active retention can only be extended, except in governance mode by users who may bypass it.
+fn may_change(
+    present: Option<Retention>,
+    wanted: Option<Retention>,
+    now_unix_ms: u64,
+    bypasses_governance: bool,
+) -> bool {
+    let Some(present) = present.filter(|present| now_unix_ms < present.until_unix_ms) else { return true };
+    let extends = wanted
+        .is_some_and(|wanted| wanted.mode == present.mode && wanted.until_unix_ms >= present.until_unix_ms);
+    extends || (present.mode == RetentionMode::Governance && bypasses_governance)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_active_retention_can_only_be_extended() {
+        use RetentionMode::{Compliance, Governance};
+        let until = |mode, until_unix_ms| Some(Retention { mode, until_unix_ms });
+        for (present, wanted, expected, with_bypass) in [
+            (None, until(Compliance, 5), true, true),
+            (until(Governance, 9), until(Governance, 9), true, true),
+            (until(Governance, 9), until(Governance, 8), false, true),
+            (until(Governance, 9), until(Compliance, 20), false, true),
+            (until(Governance, 9), None, false, true),
+            (until(Compliance, 9), until(Compliance, 10), true, true),
+            (until(Compliance, 9), until(Compliance, 8), false, false),
+            (until(Compliance, 9), until(Governance, 20), false, false),
+            (until(Compliance, 9), None, false, false),
+            (until(Compliance, 3), None, true, true),
+        ] {
+            assert_eq!(may_change(present, wanted, 3, false), expected, "{present:?} to {wanted:?}");
+            assert_eq!(may_change(present, wanted, 3, true), with_bypass, "{present:?} to {wanted:?}");
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The requests of clients, as the partition's leader decides them.
+
+pub(super) mod append;
+pub(super) mod damaged_renames;
+pub(super) mod delete;
+pub(super) mod get;
+pub(super) mod header_change;
+pub(super) mod list;
+pub(super) mod lock_change;
+pub(super) mod multipart;
+pub(super) mod put;
+pub(super) mod rename;

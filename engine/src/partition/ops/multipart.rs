@@ -1,0 +1,519 @@
+//! Multipart uploads, on the partition's leader.
+//!
+//! What must hold: an upload, its parts and the completed object are rows of one partition, so that completing an
+//! upload is one batch and moves no data; the same batch makes unused parts garbage; a completed or aborted upload does
+//! not exist for later requests, except that a repeated completion succeeds for a day.
+
+use crate::api::{
+    ACL, Checksum, ChecksumAlgorithm, ChecksumKind, CompletePart, ETag, ETagKind, EventKind,
+    ListUploadsRequest, ObjectError, ObjectLock, PartInfo, PartsPage, PutOutcome, STORAGE_CLASS, UploadInfo,
+    UploadsPage, VersionId, Versioning,
+};
+use crate::core::groups::Lead;
+use crate::core::{Core, View};
+use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
+use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::partition::bucket::{bucket_exists, check_encrypted, open_bucket, state_of};
+use crate::partition::change::Change;
+use crate::partition::lock::lock_new;
+use crate::partition::lock_clock::are_ages_known;
+use crate::partition::scan::{decoded, forget, next_row, read_record, read_row};
+use crate::partition::upload_clock::upload_clock_ms;
+use crate::partition::version::{Key, NewVersion, check_condition};
+use crate::partition::{abandoned_parts, latch, moves, next_check};
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::{
+    Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, UploadRecord,
+};
+use crate::records::rows;
+use buckets_index::WriteBatch;
+use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
+use std::ops::Bound;
+use std::rc::Rc;
+
+/// Minimum size of every part except the last, in bytes (AWS: 5 MiB).
+const PART_BYTES_MIN: u64 = 5 << 20;
+/// Maximum size of an object, in bytes: that of 10,000 parts, as at AWS.
+const OBJECT_BYTES_MAX: u64 = 10_000 * (5 << 30);
+/// How long a completion can be repeated, in milliseconds.
+const REMEMBERED_MS: u64 = 24 * 3600 * 1000;
+
+pub(in crate::partition) async fn create(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+    mut record: UploadRecord,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    check_encrypted(&open.settings, record.encryption.as_ref())?;
+    if record.lock != ObjectLock::default() && open.settings.lock.is_none() {
+        return Err(ObjectError::NoObjectLock.into());
+    }
+    record.initiated_unix_ms = record.initiated_unix_ms.max(open.least_unix_ms);
+    record.begun_clock_ms = upload_clock_ms(core, &lead, group).await?;
+    let row = rows::upload(bucket, key.as_bytes(), upload);
+    let mut batch = WriteBatch::new();
+    batch.put(row.clone(), record.encode());
+    batch.put(rows::upload_by_age(record.begun_clock_ms, upload), row);
+    let key = Key { core, group, view: &lead.view, bucket, key };
+    next_check::schedule(&mut batch, &key, &lead, &open.settings, Written::Upload).await?;
+    core.propose(group, lead.term, batch).await?;
+    Ok(Reply::Done)
+}
+
+pub(in crate::partition) async fn get(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    let record = upload_record(core, group, &view, bucket, key, upload).await?;
+    Ok(Reply::Upload(Box::new(record)))
+}
+
+pub(in crate::partition) async fn put_part(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+    record: &PartRecord,
+) -> Answer {
+    let lead = core.lead(group)?;
+    // The upload's row is the latch for all changes of the upload. Latches come before the bucket's guard, whose holder
+    // must not wait.
+    let _latch = latch(core, group, rows::upload(bucket, key.as_bytes(), upload)).await?;
+    let _open = open_bucket(core, &lead, group, bucket).await?;
+    upload_record(core, group, &lead.view, bucket, key, upload).await?;
+    let row = rows::part(bucket, upload, record.part.number);
+    let replaced = read_record(core, &lead.view, group, &row, PartRecord::decode).await?;
+    if replaced.as_ref().is_some_and(|r| r.part.object == record.part.object) {
+        return Ok(Reply::Done);
+    }
+    abandoned_parts::check_not_abandoned(core, group, &lead, std::slice::from_ref(&record.part)).await?;
+    moves::check_new_parts(core, &lead, group, std::slice::from_ref(&record.part)).await?;
+    let mut change = Change::default();
+    change.batch.put(row, record.encode());
+    change.usage(bucket).upload_bytes += record.part.body_len() as i64;
+    if let Some(replaced) = replaced {
+        change.usage(bucket).upload_bytes -= replaced.part.body_len() as i64;
+        change.add_garbage(replaced.part.object, std::slice::from_ref(&replaced.part));
+    }
+    let version = ObjectId::of_upload(upload);
+    let upload = Some((upload, record.part.number));
+    let owner = || ChunkOwner { bucket, key: key.to_owned(), version, upload };
+    change.add_parts(std::slice::from_ref(&record.part), owner);
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Done)
+}
+
+/// Makes an object of the chosen parts and removes the upload, in one batch: so it is completed at most once.
+pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: PartitionOp) -> Answer {
+    let PartitionOp::CompleteUpload {
+        bucket,
+        key,
+        upload,
+        object,
+        parts,
+        checksum,
+        condition,
+        modified_unix_ms,
+        requester,
+    } = op
+    else {
+        return Err(ObjectError::Internal("not a CompleteUpload request".into()).into());
+    };
+    let lead = core.lead(group)?;
+    let upload_row = rows::upload(bucket, key.as_bytes(), upload);
+    let _upload_latch = latch(core, group, upload_row.clone()).await?;
+    let versions = Key { core, group, view: &lead.view, bucket, key: &key };
+    let record = match upload_record(core, group, &lead.view, bucket, &key, upload).await {
+        Err(Refusal::Object(ObjectError::NoSuchUpload)) => {
+            return completed_before(&versions, &lead, upload, &parts).await;
+        }
+        record => record?,
+    };
+    let stored = stored_parts(core, group, &lead.view, bucket, upload).await?;
+    let chosen = choose(&parts, &stored, record.checksum)?;
+
+    let total = chosen.iter().map(|p| p.part.body_len()).sum();
+    if total > OBJECT_BYTES_MAX {
+        return Err(ObjectError::TooLarge.into());
+    }
+    // SDKs download parts 1 to N of an object, whatever numbers its client chose.
+    let numbered = chosen.iter().zip(1..).map(|(p, number)| Part { number, ..p.part.clone() });
+    let mut manifest = Manifest {
+        object,
+        order: 0,
+        is_null: false,
+        is_being_renamed: false,
+        size: total,
+        etag: etag_of_parts(chosen.iter().map(|p| &p.etag.digest)),
+        modified_unix_ms,
+        headers: record.headers,
+        lock: record.lock,
+        encryption: record.encryption,
+        checksum: whole_checksum(record.checksum, &chosen, checksum)?,
+        part_checksums: Vec::new(),
+        body: Body::Chunked(numbered.filter(|part| part.size > 0).collect()),
+        former_part: FormerPart::default(),
+    };
+
+    manifest.part_checksums = part_checksums(manifest.checksum.as_ref(), &chosen);
+
+    let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    let current = versions.current().await?;
+    check_condition(&condition, current.as_ref())?;
+    let mut change = Change::requested_by(requester);
+    lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
+    let mut outcome = PutOutcome::of(&manifest);
+    let mut answered = answered(&manifest);
+    let next = Some(NewVersion { manifest, inline: None, event: EventKind::Complete });
+    outcome.version = versions.replace(&mut change, &open, current.as_ref(), next).await?;
+    let written = Written::Object { leaves_older: open.settings.versioning != Versioning::Off };
+    next_check::schedule(&mut change.batch, &versions, &lead, &open.settings, written).await?;
+    if let Some(VersionId::Id { order, .. }) = outcome.version {
+        (answered.order, answered.is_null) = (order, false);
+    }
+    change.batch.put(rows::completed(upload, bucket, key.as_bytes()), answered.encode());
+    change.batch.delete(upload_row);
+    change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
+    for part in &stored {
+        change.batch.delete(rows::part(bucket, upload, part.part.number));
+        change.usage(bucket).upload_bytes -= part.part.body_len() as i64;
+        if chosen.binary_search_by_key(&part.part.number, |chosen| chosen.part.number).is_err() {
+            change.add_garbage(part.part.object, std::slice::from_ref(&part.part));
+        }
+    }
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Completed(Box::new(outcome)))
+}
+
+/// Answers the repeated completion of an upload that is already completed: its client may not have received the first
+/// reply. It succeeds whatever the condition was, and whatever happened to the object since.
+async fn completed_before(key: &Key<'_>, lead: &Lead, upload: UploadId, parts: &[CompletePart]) -> Answer {
+    let Key { core, group, view, bucket, key } = *key;
+    let row = rows::completed(upload, bucket, key.as_bytes());
+    let record = read_row(core, view, group, &row).await?;
+    let settings = state_of(core, view, group, bucket).await?.settings;
+    // There is no proposal that would confirm the leadership.
+    core.confirm_leader(group, lead.term).await?;
+    match record.map(|record| decoded(Manifest::decode(&record))).transpose()? {
+        // As for an upload in progress: `Store::check_completable` relies on it.
+        Some(_) if parts.is_empty() => Err(ObjectError::InvalidPartOrder.into()),
+        Some(manifest) if etag_of(parts) == Some(manifest.etag) => {
+            let version = manifest.shown_version(settings.versioning);
+            Ok(Reply::Completed(Box::new(PutOutcome { version, ..PutOutcome::of(&manifest) })))
+        }
+        _ => Err(ObjectError::NoSuchUpload.into()),
+    }
+}
+
+/// Removes the records of completions that are too old to be repeated. While the clocks differ, or after a jump, their age is
+/// not known.
+pub(in crate::partition) async fn forget_completed(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    if !are_ages_known(core) {
+        return Ok(());
+    }
+    let now = core.wall_unix_ms();
+    let before = now.saturating_sub(REMEMBERED_MS);
+    let completed_at =
+        |record: &[u8]| ManifestSummary::decode(record).map_or(0, |summary| summary.modified_unix_ms);
+    // The clock may have been ahead when an upload began.
+    for range in [rows::completed_that_began_before(before), rows::completed_that_began_since(now)] {
+        forget(core, group, range, |record| completed_at(record) < before).await?;
+    }
+    Ok(())
+}
+
+/// The record of a completed upload: what [`PutOutcome::of`] needs, as the version `null`.
+fn answered(manifest: &Manifest) -> Manifest {
+    let Manifest { object, size, etag, modified_unix_ms, .. } = *manifest;
+    Manifest {
+        object,
+        order: 0,
+        is_null: true,
+        is_being_renamed: false,
+        size,
+        etag,
+        modified_unix_ms,
+        headers: Vec::new(),
+        lock: ObjectLock::default(),
+        encryption: manifest.encryption.clone(),
+        checksum: manifest.checksum.clone(),
+        part_checksums: Vec::new(),
+        body: Body::Chunked(Vec::new()),
+        former_part: FormerPart::default(),
+    }
+}
+
+fn etag_of_parts<'a>(digests: impl ExactSizeIterator<Item = &'a [u8; 16]>) -> ETag {
+    let kind = ETagKind::Parts(digests.len() as u16);
+    ETag { digest: multipart_md5(digests), kind }
+}
+
+/// The ETag of the object that consists of the listed parts; `None` if a listed ETag is invalid.
+fn etag_of(list: &[CompletePart]) -> Option<ETag> {
+    let digests = list.iter().map(|named| {
+        let hex = named.etag.strip_suffix("-1").unwrap_or(&named.etag);
+        let hex = Some(hex).filter(|hex| hex.len() == 32)?;
+        u128::from_str_radix(hex, 16).ok().map(u128::to_be_bytes)
+    });
+    let digests = digests.collect::<Option<Vec<[u8; 16]>>>()?;
+    Some(etag_of_parts(digests.iter()))
+}
+
+/// Removes an upload and its parts, whose chunks become garbage in the same batch. Fails with `NoSuchUpload`, also if
+/// it was completed.
+pub(in crate::partition) async fn abort(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+) -> Answer {
+    let _latch = core.partitions.latches.lock(group, rows::upload(bucket, key.as_bytes(), upload)).await;
+    remove(core, group, bucket, key, upload).await
+}
+
+/// As [`abort`], for a caller that holds the upload's latch.
+pub(in crate::partition) async fn remove(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let upload_row = rows::upload(bucket, key.as_bytes(), upload);
+    let record = upload_record(core, group, &lead.view, bucket, key, upload).await?;
+    let stored = stored_parts(core, group, &lead.view, bucket, upload).await?;
+    let mut change = Change::default();
+    change.batch.delete(upload_row);
+    change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
+    for part in &stored {
+        change.batch.delete(rows::part(bucket, upload, part.part.number));
+        change.usage(bucket).upload_bytes -= part.part.body_len() as i64;
+        change.add_garbage(part.part.object, std::slice::from_ref(&part.part));
+    }
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Done)
+}
+
+#[expect(clippy::too_many_arguments, reason = "the fields of one operation")]
+pub(in crate::partition) async fn list_parts(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+    after: u16,
+    max: usize,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    let stored = stored_parts(core, group, &view, bucket, upload).await?;
+    // Read last: if it is there, the upload had not been completed when its parts were read.
+    let record = upload_record(core, group, &view, bucket, key, upload).await?;
+    let mut following = stored.into_iter().filter(|p| p.part.number > after);
+    let parts: Vec<PartInfo> = following
+        .by_ref()
+        .take(max)
+        .map(|p| PartInfo {
+            number: p.part.number,
+            size: p.part.body_len(),
+            etag: p.etag.text(),
+            modified_unix_ms: p.modified_unix_ms,
+            checksum: p.checksum,
+        })
+        .collect();
+    // A client that asks for no parts gets an empty page, as in other listings. Otherwise it would ask again and again.
+    let next = parts.last().map(|last| last.number).filter(|_| following.next().is_some());
+    Ok(Reply::Parts(Box::new(PartsPage { parts, next, checksum: record.checksum })))
+}
+
+pub(in crate::partition) async fn list_uploads(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    request: &ListUploadsRequest,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    let prefix_row = rows::uploads_from(bucket, request.prefix.as_bytes());
+    let start = match &request.after {
+        Some((key, Some(upload))) => Bound::Excluded(rows::upload(bucket, key.as_bytes(), *upload)),
+        Some((key, None)) => {
+            Bound::Excluded(rows::upload(bucket, key.as_bytes(), UploadId::from_bytes([0xff; 16])))
+        }
+        None => Bound::Included(prefix_row.clone()),
+    };
+    let end = rows::after_prefix(&rows::bucket_start(b'u', bucket)).map_or(Bound::Unbounded, Bound::Excluded);
+    let mut scan = view.scan(start, end);
+    let mut page = UploadsPage { uploads: Vec::new(), prefixes: Vec::new(), next: None };
+    while let Some((row, record)) = next_row(core, group, &mut scan).await? {
+        let Some((key, upload)) = rows::parse_upload(&row) else { continue };
+        let Ok(key) = String::from_utf8(key) else { continue };
+        if !key.starts_with(&request.prefix) {
+            if row < prefix_row {
+                scan.seek(&prefix_row);
+                continue;
+            }
+            break;
+        }
+        if page.uploads.len() == request.max_uploads {
+            page.next = page.uploads.last().map(|last| (last.key.clone(), Some(last.upload)));
+            break;
+        }
+        let record = decoded(UploadRecord::decode(&record))?;
+        let is_shown = |(name, _): &(String, String)| [STORAGE_CLASS, ACL].contains(&name.as_str());
+        page.uploads.push(UploadInfo {
+            key,
+            upload,
+            initiated_unix_ms: record.initiated_unix_ms,
+            checksum: record.checksum,
+            initiator: record.initiator,
+            headers: record.headers.into_iter().filter(is_shown).collect(),
+        });
+        core.env.yield_if_needed().await;
+    }
+    // Also if there are some: a removed bucket keeps its uploads for a while.
+    bucket_exists(core, group, &view, bucket).await?;
+    Ok(Reply::Uploads(Box::new(page)))
+}
+
+async fn upload_record(
+    core: &Rc<Core>,
+    group: GroupId,
+    view: &View,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+) -> Result<UploadRecord, Refusal> {
+    let row = rows::upload(bucket, key.as_bytes(), upload);
+    match read_record(core, view, group, &row, UploadRecord::decode).await? {
+        Some(record) => Ok(record),
+        None => {
+            bucket_exists(core, group, view, bucket).await?;
+            Err(ObjectError::NoSuchUpload.into())
+        }
+    }
+}
+
+/// All parts of an upload, ascending; at most 10,000.
+async fn stored_parts(
+    core: &Rc<Core>,
+    group: GroupId,
+    view: &View,
+    bucket: BucketId,
+    upload: UploadId,
+) -> Result<Vec<PartRecord>, Refusal> {
+    let start = rows::part(bucket, upload, 0);
+    let end = rows::part(bucket, upload, u16::MAX);
+    let mut scan = view.scan(Bound::Included(start), Bound::Included(end));
+    let mut parts = Vec::new();
+    while let Some((_, record)) = next_row(core, group, &mut scan).await? {
+        parts.push(decoded(PartRecord::decode(&record))?);
+        core.env.yield_if_needed().await;
+    }
+    Ok(parts)
+}
+
+/// The stored parts that the client's list names, after checking each of them. `requested`: what the upload was created with.
+fn choose(
+    list: &[CompletePart],
+    stored: &[PartRecord],
+    requested: Option<(ChecksumAlgorithm, ChecksumKind)>,
+) -> Result<Vec<PartRecord>, ObjectError> {
+    if list.is_empty() || !list.is_sorted_by(|a, b| a.number < b.number) {
+        return Err(ObjectError::InvalidPartOrder);
+    }
+    let mut chosen = Vec::with_capacity(list.len());
+    for named in list {
+        let invalid = || ObjectError::InvalidPart { number: named.number };
+        let at = stored.binary_search_by_key(&named.number, |p| p.part.number).map_err(|_| invalid())?;
+        let part = &stored[at];
+        let same_etag = named.etag.eq_ignore_ascii_case(&part.etag.text());
+        let same_checksum =
+            named.checksum.as_ref().is_none_or(|sent| fits(sent, part.checksum.as_ref(), requested));
+        if !same_etag || !same_checksum {
+            return Err(invalid());
+        }
+        if let (None, Some((algorithm, ChecksumKind::Composite))) = (&named.checksum, requested) {
+            let algorithm = format!("{algorithm:?}").to_lowercase();
+            return Err(ObjectError::Conflict(format!(
+                "The upload was created using a {algorithm} checksum. The complete request must include the checksum for each part. It \
+                 was missing for part {} in the request.",
+                named.number
+            )));
+        }
+        chosen.push(part.clone());
+    }
+    let all_but_last = &chosen[..chosen.len() - 1];
+    match all_but_last.iter().find(|p| p.part.body_len() < PART_BYTES_MIN) {
+        Some(small) => Err(ObjectError::PartTooSmall {
+            number: small.part.number,
+            size: small.part.body_len(),
+            minimum: PART_BYTES_MIN,
+        }),
+        None => Ok(chosen),
+    }
+}
+
+/// Whether a checksum from the client is the stored one. An upload that named no algorithm has only CRC64NVMEs. Its client may have sent
+/// others with the parts, which were verified then.
+fn fits(
+    (algorithm, value): &(ChecksumAlgorithm, Vec<u8>),
+    stored: Option<&Checksum>,
+    requested: Option<(ChecksumAlgorithm, ChecksumKind)>,
+) -> bool {
+    match stored.filter(|stored| stored.algorithm == *algorithm) {
+        Some(stored) => stored.value == *value,
+        None => requested.is_none() && *algorithm != ChecksumAlgorithm::Crc64Nvme,
+    }
+}
+
+/// The checksums of the parts that are not empty, if each has one of the object's algorithm.
+fn part_checksums(whole: Option<&Checksum>, chosen: &[PartRecord]) -> Vec<u8> {
+    let value = |part: &PartRecord| {
+        let checksum =
+            part.checksum.as_ref().filter(|c| whole.is_some_and(|whole| whole.algorithm == c.algorithm));
+        checksum.map(|checksum| checksum.value.clone())
+    };
+    let values: Option<Vec<_>> = chosen.iter().filter(|part| part.part.size > 0).map(value).collect();
+    values.unwrap_or_default().concat()
+}
+
+/// The checksum of the whole object; fails if the client sent a different one.
+fn whole_checksum(
+    requested: Option<(ChecksumAlgorithm, ChecksumKind)>,
+    chosen: &[PartRecord],
+    sent: Option<(ChecksumAlgorithm, Vec<u8>)>,
+) -> Result<Option<Checksum>, ObjectError> {
+    let (algorithm, kind) = requested.unwrap_or((ChecksumAlgorithm::Crc64Nvme, ChecksumKind::FullObject));
+    // As at AWS, another one is ignored if the upload began without any.
+    let sent = sent.filter(|(sent, _)| requested.is_some() || *sent == algorithm);
+    let parts: Vec<PartDigest<'_>> = chosen
+        .iter()
+        .map(|p| PartDigest { size: p.part.body_len(), checksum: p.checksum.as_ref() })
+        .collect();
+    let checksum = multipart_checksum(algorithm, kind, &parts);
+    match sent {
+        // That of a part was verified when it was uploaded. This one was not.
+        Some((algorithm, value))
+            if checksum
+                .as_ref()
+                .is_none_or(|known| (known.algorithm, &known.value) != (algorithm, &value)) =>
+        {
+            Err(ObjectError::BadChecksum { algorithm })
+        }
+        _ => Ok(checksum),
+    }
+}

@@ -1,0 +1,486 @@
+//! Renames: a current object gets another key, which is usually in another partition.
+//!
+//! What must hold:
+//! - While an object is being renamed, clients cannot change it. The partition of the new key decides alone: it writes the new version and
+//!   remembers the rename in one batch, or it abandons this attempt. Once the partition of the former key knows the decision, it removes or
+//!   unlocks the object. It asks for it, unless whoever renames the object knows it: the new version was written, or its partition has refused
+//!   it. So the object always has at least one key, and has only one in the end.
+//! - A decision is remembered for a day, for requests that are repeated, and until the partition of the former key knows it.
+//! - The chunks of an object stay where they are. The partition of the key for which they were written keeps them, and exactly one version
+//!   refers to them: renaming that one again passes the reference on. Whatever removes it names them in its garbage.
+//! - Small bodies are copied. A reference would cost each read more than it saves. The decision says whether the body was copied.
+//! - Removing the former key adds an event even if too many wait, because nobody could refuse it any more. So there must be room for it when the
+//!   rename begins.
+//!
+//! [`damaged_renames`] says what holds if a record is damaged. `engine/tests/all/models/renames.rs` checks every order of the steps.
+
+use super::damaged_renames;
+use crate::api::{BucketSettings, ObjectError, Versioning, WriteCondition};
+use crate::core::{Core, View};
+use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::partition::bucket::open_bucket;
+use crate::partition::change::Change;
+use crate::partition::lock_clock::are_ages_known;
+use crate::partition::scan::{is_damage, next_row, read_record, read_rows};
+use crate::partition::version::{FoundVersion, Key, NewVersion, check_condition, check_not_being_renamed};
+use crate::partition::{abandoned_parts, latch, moves, next_check, references};
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, RenameRecord};
+use crate::records::rows;
+use crate::times;
+use buckets_index::WriteBatch;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Number of renames to keys of one partition that are ended at once.
+const ENDED_AT_ONCE: usize = 64;
+/// Number of renames that are forgotten at once.
+const FORGOTTEN_AT_ONCE: usize = 256;
+
+/// Locks the object.
+pub(in crate::partition) async fn begin(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    rename: &RenameRecord,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let from = rename.from.as_bytes();
+    let _latch = latch(core, group, rows::object(bucket, from)).await?;
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    check_not_versioned(&open.settings)?;
+    let key = Key { core, group, view: &lead.view, bucket, key: &rename.from };
+    let manifest = key.current().await?.ok_or(ObjectError::NoSuchKey)?;
+    check_not_being_renamed(&manifest)?;
+    if let Some(rules) = open.settings.notification
+        && (!core.options.drops_events || open.settings.feed.is_some())
+        && !core.partitions.events.has_room(group, lead.term, bucket, rules)
+    {
+        return Err(ObjectError::SlowDown.into());
+    }
+    let locked = FoundVersion { manifest: Manifest { is_being_renamed: true, ..manifest }, is_current: true };
+    let mut change = Change::default();
+    key.rewrite(&mut change, &locked);
+    let row = rows::being_renamed(bucket, from);
+    change.batch.put(row.clone(), rename.encode());
+    // If the outcome is unknown, the next leader looks for the row.
+    change.commit(core, group, lead.term).await?;
+    core.partitions.begun_renames.borrow_mut().insert((group, row), core.env.now());
+    Ok(Reply::Object(Arc::new(locked.manifest), None))
+}
+
+/// Writes the new version, which decides that the rename happens.
+pub(in crate::partition) async fn put(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    rename: &RenameRecord,
+    mut new: NewVersion,
+    condition: &WriteCondition,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(bucket, rename.to.as_bytes())).await?;
+    if let Some(done) = find_done(core, &lead.view, group, bucket, rename).await? {
+        return match done.object == rename.object {
+            true => Ok(Reply::Done),
+            // Another attempt of the same request.
+            false => Err(ObjectError::OperationAborted.into()),
+        };
+    }
+    abandoned_parts::check_id_not_abandoned(core, group, &lead, rename.object).await?;
+    // The part of a copied body may have another id.
+    abandoned_parts::check_not_abandoned(core, group, &lead, new.manifest.parts()).await?;
+    moves::check_new_parts(core, &lead, group, new.manifest.parts()).await?;
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    check_not_versioned(&open.settings)?;
+    let key = Key { core, group, view: &lead.view, bucket, key: &rename.to };
+    let current = key.current().await?;
+    if current.as_ref().is_some_and(|current| current.is_being_renamed) {
+        // Not waited for: that one may wait for this one.
+        return Err(ObjectError::SlowDown.into());
+    }
+    check_condition(condition, current.as_ref())?;
+    let mut change = Change::requested_by(rename.requester.clone());
+    let owner = || ChunkOwner { bucket, key: rename.to.clone(), version: rename.object, upload: None };
+    change.add_parts(new.manifest.parts(), owner);
+    // Unless the key gets a later second, caches would keep the former content, and rules would remove it early. So this counts as a write.
+    let own_unix_s = new.manifest.modified_unix_ms / 1000;
+    let open = if current.as_ref().is_some_and(|current| current.modified_unix_ms / 1000 >= own_unix_s) {
+        new.manifest.modified_unix_ms = core.wall_unix_ms();
+        open
+    } else {
+        open.for_renamed()
+    };
+    key.replace(&mut change, &open, current.as_ref(), Some(new)).await?;
+    let row = rows::renamed(rename.id, bucket, rename.to.as_bytes());
+    change.batch.put(rows::renamed_at(core.wall_unix_ms(), &row), Bytes::new());
+    change.batch.put(row, RenameRecord { requester: None, ..rename.clone() }.encode());
+    // Soon, because it may be old already.
+    next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Done)
+}
+
+/// Removes or unlocks the object, depending on whether the rename has happened. May be repeated at any time.
+pub(in crate::partition) async fn end(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    rename: &RenameRecord,
+    has_happened: Option<bool>,
+) -> Answer {
+    // Without a latch: two partitions that wait for each other would never end.
+    let done = match has_happened {
+        Some(has_happened) => has_happened.then(|| rename.clone()),
+        None => {
+            let decide = PartitionOp::DecideRename { bucket, rename: rename.clone() };
+            match core.ask_group(core.map.group_for(bucket, &rename.to), decide).await {
+                Ok(Reply::Renamed(done)) => done.map(|done| *done),
+                Err(refusal) => {
+                    if is_damage(&refusal) {
+                        mark_damaged(core, group, bucket, rename).await?;
+                    }
+                    return Err(refusal);
+                }
+                Ok(_) => return Err(ObjectError::Internal("unexpected reply to DecideRename".into()).into()),
+            }
+        }
+    };
+    let lead = core.lead(group)?;
+    let from = rename.from.as_bytes();
+    let _latch = latch(core, group, rows::object(bucket, from)).await?;
+    let row = rows::being_renamed(bucket, from);
+    let begun = read_record(core, &lead.view, group, &row, RenameRecord::decode).await?;
+    let Some(begun) = begun.filter(|begun| begun.object == rename.object) else {
+        // It has ended before.
+        core.confirm_leader(group, lead.term).await?;
+        return Ok(Reply::Bool(done.is_some()));
+    };
+    let key = Key { core, group, view: &lead.view, bucket, key: &rename.from };
+    let Some(locked) = key.current().await?.filter(|current| current.is_being_renamed) else {
+        // Its record was damaged, and has been deleted. The key may have another object by now, and the bucket may be gone.
+        let mut batch = WriteBatch::new();
+        batch.delete(row);
+        core.propose(group, lead.term, batch).await?;
+        return Ok(Reply::Bool(done.is_some()));
+    };
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    let mut change = Change::requested_by(begun.requester);
+    change.adds_all_events = true;
+    change.batch.delete(row.clone());
+    match &done {
+        Some(done) => key.remove_renamed(&mut change, &open, &locked, done.is_copied),
+        None => {
+            let manifest = Manifest { is_being_renamed: false, ..locked };
+            key.rewrite(&mut change, &FoundVersion { manifest, is_current: true });
+        }
+    }
+    change.commit(core, group, lead.term).await?;
+    core.partitions.begun_renames.borrow_mut().remove(&(group, row));
+    Ok(Reply::Bool(done.is_some()))
+}
+
+/// Empties the record of a rename that has begun, because the record of its decision is damaged. It then counts as damaged, too.
+async fn mark_damaged(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    rename: &RenameRecord,
+) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(bucket, rename.from.as_bytes())).await?;
+    let row = rows::being_renamed(bucket, rename.from.as_bytes());
+    let begun = read_record(core, &lead.view, group, &row, RenameRecord::decode).await?;
+    if begun.is_some_and(|begun| begun.object == rename.object) {
+        let mut batch = WriteBatch::new();
+        batch.put(row, Bytes::new());
+        core.propose(group, lead.term, batch).await?;
+    }
+    Ok(())
+}
+
+/// Whether this attempt has renamed the object. If not, it never will.
+pub(in crate::partition) async fn decide(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    rename: &RenameRecord,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(bucket, rename.to.as_bytes())).await?;
+    let done = match find_done(core, &lead.view, group, bucket, rename).await {
+        // The new version tells, as long as it is there.
+        Err(refusal) if is_damage(&refusal) => {
+            let current = Key { core, group, view: &lead.view, bucket, key: &rename.to }.current().await?;
+            let new = current.filter(|current| current.object == rename.object).ok_or(refusal)?;
+            Some(RenameRecord { is_copied: !matches!(new.body, Body::Renamed(_)), ..rename.clone() })
+        }
+        done => done?.filter(|done| done.object == rename.object),
+    };
+    match done {
+        Some(_) => core.confirm_leader(group, lead.term).await?,
+        None => abandoned_parts::abandon(core, group, &lead, rename.object).await?,
+    }
+    Ok(Reply::Renamed(done.map(Box::new)))
+}
+
+/// The attempt that has renamed the object. Fails with `OtherRename`.
+pub(in crate::partition) async fn find(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    rename: &RenameRecord,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    match find_done(core, &view, group, bucket, rename).await? {
+        Some(done) if done.from != rename.from => Err(ObjectError::OtherRename.into()),
+        done => Ok(Reply::Renamed(done.map(Box::new))),
+    }
+}
+
+async fn find_done(
+    core: &Rc<Core>,
+    view: &View,
+    group: GroupId,
+    bucket: BucketId,
+    rename: &RenameRecord,
+) -> Result<Option<RenameRecord>, Refusal> {
+    let row = rows::renamed(rename.id, bucket, rename.to.as_bytes());
+    read_record(core, view, group, &row, RenameRecord::decode).await
+}
+
+fn check_not_versioned(settings: &BucketSettings) -> Result<(), ObjectError> {
+    match settings.versioning {
+        Versioning::Off => Ok(()),
+        _ => {
+            let why = "Versions never change: objects of a versioned bucket cannot be renamed.";
+            Err(ObjectError::InvalidBucketState(why.into()))
+        }
+    }
+}
+
+/// The manifest with the chunks that are kept for a renamed object.
+pub(in crate::partition) async fn get_kept(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    let key = Key { core, group, view: &view, bucket: owner.bucket, key: &owner.key };
+    let mut kept = key.kept(owner.version).await?;
+    if kept.is_none() {
+        // The rename has not ended here, or it ends between the two reads.
+        kept = match key.version_of_write(owner.version).await? {
+            Some(version) => Some(version.manifest),
+            None => key.kept(owner.version).await?,
+        };
+    }
+    Ok(Reply::Object(Arc::new(kept.ok_or(ObjectError::NoSuchKey)?), None))
+}
+
+/// Asks the partition that keeps the chunks of a renamed object for them. `None` if it does not keep them any more.
+pub(crate) async fn find_kept(core: &Rc<Core>, owner: &ChunkOwner) -> Result<Option<Arc<Manifest>>, Refusal> {
+    let group = core.map.group_for(owner.bucket, &owner.key);
+    match core.ask_group(group, PartitionOp::GetKept { owner: owner.clone() }).await {
+        Ok(Reply::Object(kept, _)) => Ok(Some(kept)),
+        Ok(_) => Err(ObjectError::Internal("unexpected reply to GetKept".into()).into()),
+        Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// Removes the chunks that were kept for a renamed object, which is gone.
+pub(in crate::partition) async fn release_kept(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latches = references::lock(core, group, owner).await;
+    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let mut change = Change::default();
+    match key.kept(owner.version).await {
+        // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
+        Err(refusal) if is_damage(&refusal) => change.removes_damage = true,
+        Err(refusal) => return Err(refusal),
+        Ok(Some(kept)) => change.add_garbage(kept.object, kept.parts()),
+        Ok(None) => {
+            if key.version_of_write(owner.version).await?.is_some() {
+                // The rename has not ended here yet.
+                return Err(ObjectError::OperationAborted.into());
+            }
+            core.confirm_leader(group, lead.term).await?;
+            return Ok(Reply::Done);
+        }
+    }
+    change.batch.delete(rows::kept(owner.bucket, owner.key.as_bytes(), owner.version));
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Done)
+}
+
+/// Removes all chunks that are kept for objects of a removed bucket. Nothing else removes those of objects whose records were damaged.
+pub(in crate::partition) async fn release_all_kept(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let first = rows::bucket_start(b'z', bucket);
+    let end = rows::after_prefix(&first).unwrap_or_default();
+    let mut start = Bound::Included(first);
+    loop {
+        let found = read_rows(core, &lead, group, start, &end, FORGOTTEN_AT_ONCE).await?;
+        let Some((last, _)) = found.last().cloned() else { return Ok(()) };
+        start = Bound::Excluded(last);
+        let released = found.iter().filter_map(|(row, _)| {
+            let key = String::from_utf8(rows::parse_kept(row)?).ok()?;
+            let owner =
+                ChunkOwner { bucket, key, version: ObjectId::from_bytes(*row.last_chunk()?), upload: None };
+            Some(async move { release_kept(core, group, &owner).await })
+        });
+        join_all(released).await.into_iter().try_for_each(|answer| answer.map(drop))?;
+    }
+}
+
+/// Finds the renames that earlier leaders have left, when this core becomes the leader.
+pub(crate) async fn rescan_renames(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let Range { start, end } = rows::all_being_renamed();
+    let mut scan = lead.view.scan(Bound::Included(start), Bound::Excluded(end));
+    while let Some((row, _)) = next_row(core, group, &mut scan).await? {
+        core.partitions.begun_renames.borrow_mut().insert((group, row), core.env.now());
+        core.env.yield_if_needed().await;
+    }
+    Ok(())
+}
+
+/// A rename that has not ended, and the partition and the bucket of the object.
+type Unfinished = (GroupId, BucketId, RenameRecord);
+
+/// Ends renames whose nodes have failed, in the partitions that this core leads.
+pub(crate) fn end_renames(core: &Rc<Core>) {
+    // The partitions of new keys that are being asked. Each has a task of its own, because it may have no leader.
+    let asked = Rc::new(RefCell::new(BTreeSet::new()));
+    core.work_every("unfinished renames", times::UNFINISHED_RENAME_AFTER, async move |core| {
+        let mut old: BTreeMap<GroupId, Vec<Unfinished>> = BTreeMap::new();
+        for (group, row) in take_old_renames(core) {
+            let found = find_unfinished(core, group, &row).await;
+            if !matches!(found, Ok(None)) {
+                // Until its row is gone.
+                let mut begun = core.partitions.begun_renames.borrow_mut();
+                begun.entry((group, row)).or_insert_with(|| core.env.now());
+            }
+            if let Ok(Some((bucket, rename))) = found {
+                let of_new_key = core.map.group_for(bucket, &rename.to);
+                old.entry(of_new_key).or_default().push((group, bucket, rename));
+            }
+        }
+        for (of_new_key, renames) in old {
+            if asked.borrow_mut().insert(of_new_key) {
+                let (inside, asked) = (core.clone(), asked.clone());
+                core.spawn_part_of_step(async move {
+                    end_all(&inside, renames).await;
+                    asked.borrow_mut().remove(&of_new_key);
+                });
+            }
+        }
+    });
+}
+
+/// Removes the rows of renames that began some time ago, and those of partitions that this core does not lead any more. Returns the former.
+fn take_old_renames(core: &Core) -> Vec<(GroupId, Bytes)> {
+    let (mut old, now) = (Vec::new(), core.env.now());
+    core.partitions.begun_renames.borrow_mut().retain(|(group, row), since| {
+        let (leads, is_old) =
+            (core.host.leader_term(*group).is_some(), now.since(*since) >= times::UNFINISHED_RENAME_AFTER);
+        if leads && is_old {
+            old.push((*group, row.clone()));
+        }
+        leads && !is_old
+    });
+    old
+}
+
+async fn find_unfinished(
+    core: &Rc<Core>,
+    group: GroupId,
+    row: &Bytes,
+) -> Result<Option<(BucketId, RenameRecord)>, Refusal> {
+    let lead = core.lead(group)?;
+    let rename = read_record(core, &lead.view, group, row, RenameRecord::decode).await;
+    if rename.as_ref().is_err_and(is_damage) {
+        damaged_renames::end_or_report(core, group, row).await?;
+    }
+    Ok(rows::parse_bucket(row).zip(rename?))
+}
+
+async fn end_all(core: &Rc<Core>, renames: Vec<Unfinished>) {
+    let ended = stream::iter(renames).map(|(group, bucket, rename)| async move {
+        core.attempted("end renames", group, end(core, group, bucket, &rename, None).await);
+    });
+    ended.buffer_unordered(ENDED_AT_ONCE).collect::<()>().await;
+}
+
+/// Forgets old renames to keys of the partitions that this core leads.
+pub(crate) fn forget_renames(core: &Rc<Core>) {
+    core.work_every("old renames", times::HOUSEKEEPING_INTERVAL, async move |core| {
+        // Partitions of former keys that do not answer.
+        let mut silent = BTreeSet::new();
+        for group in core.led_groups() {
+            core.attempted("forget old renames", group, forget_old(core, group, &mut silent).await);
+        }
+    });
+}
+
+/// Forgets renames that are too old to be repeated, once the partitions of the former keys know of them. While the clocks differ,
+/// or after a jump, their age is not known.
+async fn forget_old(core: &Rc<Core>, group: GroupId, silent: &mut BTreeSet<GroupId>) -> Result<(), Refusal> {
+    if !are_ages_known(core) {
+        return Ok(());
+    }
+    let lead = core.lead(group)?;
+    let Range { start, end } =
+        rows::renamed_before(core.wall_unix_ms().saturating_sub(core.limits.rename_remembered_ms));
+    let mut start = Bound::Included(start);
+    loop {
+        let found = read_rows(core, &lead, group, start, &end, FORGOTTEN_AT_ONCE).await?;
+        let Some((last, _)) = found.last().cloned() else { return Ok(()) };
+        start = Bound::Excluded(last);
+        let mut asked = Vec::new();
+        for (due, _) in found {
+            let Some(row) = rows::parse_renamed_at(&due) else { continue };
+            let Some(bucket) = rows::parse_renamed(&row) else { continue };
+            let rename = match read_record(core, &lead.view, group, &row, RenameRecord::decode).await {
+                // The others do not wait for it.
+                Err(refusal) if is_damage(&refusal) => continue,
+                rename => rename?,
+            };
+            let Some(rename) = rename else { continue };
+            let former = core.map.group_for(bucket, &rename.from);
+            if !silent.contains(&former) {
+                let end = PartitionOp::EndRename { bucket, rename, has_happened: Some(true) };
+                asked.push(async move { (core.ask_group(former, end).await, former, [due, row]) });
+            }
+        }
+        let mut batch = WriteBatch::new();
+        for (answer, former, rows) in join_all(asked).await {
+            match answer {
+                Ok(_) => rows.into_iter().for_each(|row| batch.delete(row)),
+                Err(refusal) if is_damage(&refusal) => {}
+                Err(_) => drop(silent.insert(former)),
+            }
+        }
+        if !batch.is_empty() {
+            core.propose(group, lead.term, batch).await?;
+        }
+    }
+}

@@ -1,0 +1,568 @@
+//! Repairs parts: reconstructs missing and damaged chunks as soon as their disks accept writes.
+//!
+//! What must hold:
+//! - Missing chunks are recorded, not searched for: a write that left out a chunk records that in its own batch, and a
+//!   reader that finds a bad chunk reports it to the partition.
+//! - A chunk is durable on its disk before the manifest says so. A crash in between leaves an unused chunk, and the row
+//!   that requests its repair.
+//! - A row is removed only when all its chunks are written, or if nothing refers to the part any more. Failed rows are
+//!   retried, also by later leaders.
+//! - Several parts are repaired in parallel, because each mostly waits for reads, flushes and a commit. A part is never
+//!   repaired twice at the same time.
+//! - While the core serves clients, parts that only move yield to them: few move at a time, with pauses. Parts that lack chunks do not.
+//! - Each row says how many chunks are lost, so that also a new leader repairs the most endangered parts first.
+//! - The row of a part that is lost says which chunks cannot be written. It stays, and the part is tried again: a disk may return.
+//! - A chunk is not lost as long as one of its disks fails to read, or does not answer: that disk may have the last copy, and must keep it.
+//! - Each part counts against the throttle before it is written.
+
+pub(super) mod lost_chunks;
+pub(super) mod needed_chunks;
+pub(super) mod paged_scan;
+pub(super) mod rebuild;
+pub(super) mod replicas;
+pub(super) mod verify;
+
+use super::change::{Change, bytes_of, repair_work};
+use super::holders::{are_all_holders, are_holders_there};
+use super::moves::check_generation;
+use super::references::{self, Found, find};
+use super::scan::{read_page, read_repair};
+use super::version::Key;
+use crate::api::ObjectError;
+use crate::chunk::{chunk_sizes, copy_chunk, find_unrepairable, is_intact, reconstruct};
+use crate::core::Core;
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::map::DiskIndex;
+use crate::net::message::{Answer, ChunkId, Refusal, Reply, Request};
+use crate::records::manifest::{ChunkOwner, Part, Placement, RepairRecord, RepairWork};
+use crate::records::rows;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_index::WriteBatch;
+use buckets_ring::id::{GroupId, ObjectId};
+use buckets_ring::topology::Place;
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// Number of parts that one core repairs in parallel. A small part mostly waits for flushes, which many of them can share.
+const AT_ONCE: usize = 32;
+/// The same while the core serves clients, or with a throttle: parts that have begun and wait for that may no longer be needed afterwards.
+const AT_ONCE_LIMITED: usize = 8;
+/// While a core serves clients, a part that only moves begins if fewer than this are in progress.
+const MOVES_AT_ONCE: usize = 2;
+/// If too few chunks are left although all disks are in service, only an operator can help. The pause is then doubled
+/// after each attempt, up to this many times.
+const DOUBLINGS_MAX: u32 = 4;
+/// Held moves are tried again after this long at the latest, in milliseconds.
+const HOLD_MS_MAX: u64 = 600_000;
+
+/// Records chunks of a part that a reader found missing or damaged.
+pub(super) async fn report_bad_chunk(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: ChunkOwner,
+    object: ObjectId,
+    chunks: u32,
+) -> Answer {
+    let _latches = references::lock(core, group, &owner).await;
+    let _row_latch = core.partitions.latches.lock(group, rows::repair(object)).await;
+    let lead = core.lead(group)?;
+    let Some(found) = find(core, &lead.view, group, &owner, object).await? else { return Ok(Reply::Done) };
+    let before = read_repair(core, &lead, group, object).await?;
+    let bad_chunks = before.as_ref().map_or(0, |record| record.bad_chunks) | chunks;
+    let unrepairable = before.as_ref().map_or(0, |record| record.unrepairable);
+    let work = repair_work(core, found.part(), found.part().placement.missing | bad_chunks, true);
+    let record = RepairRecord { owner, bad_chunks, is_damaged: true, unrepairable, work };
+    if before.as_ref() != Some(&record) {
+        let mut batch = WriteBatch::new();
+        batch.put(rows::repair(object), record.encode());
+        core.propose(group, lead.term, batch).await?;
+        core.partitions.repairs.count_rows(group, added_bytes(before.as_ref(), Some(work)));
+    }
+    core.partitions.repairs.add(group, [(object, work)]);
+    Ok(Reply::Done)
+}
+
+/// Repairs and moves the parts that are queued.
+pub(crate) fn repair_chunks(core: &Rc<Core>) {
+    core.work_every("repair", times::REPAIR_INTERVAL, repair_due_parts);
+}
+
+/// Returns when none is under way and none may begin.
+async fn repair_due_parts(core: &Rc<Core>) {
+    let mut under_way = FuturesUnordered::new();
+    loop {
+        while under_way.len() < AT_ONCE && core.map.may_write(core.env.now()) {
+            let now = core.env.now();
+            let has_clients = core.current.has_clients(now);
+            let yields = has_clients
+                && core.partitions.repairs.next_move(now).is_some_and(|group| has_sources(core, group));
+            let is_limited = has_clients || core.map.throttle().is_some();
+            if is_limited && under_way.len() >= if yields { MOVES_AT_ONCE } else { AT_ONCE_LIMITED } {
+                break;
+            }
+            let Some(part) = core.partitions.repairs.begin(now) else { break };
+            under_way.push(async move {
+                let class = if yields { Class::Maintenance(Pace::MOVE_PART) } else { Class::Repair };
+                let pacer = Pacer::begin(core, class);
+                let outcome = repair(core, part.0, part.1, &pacer).await;
+                let took = pacer.took();
+                if matches!(outcome, Ok(Outcome::Done)) {
+                    pacer.pause().await;
+                }
+                (part, outcome, took)
+            });
+        }
+        if under_way.is_empty() {
+            return;
+        }
+        // Newly queued parts do not wait for a slow one.
+        let Some(Some((part, outcome, took))) =
+            core.env.timeout(times::REPAIR_INTERVAL, under_way.next()).await
+        else {
+            continue;
+        };
+        // Thousands of parts may wait for the same disk, and are put off without any other pause.
+        core.env.yield_if_needed().await;
+        let (group, _) = part;
+        // A part that is put off says nothing about the others.
+        if matches!(outcome, Ok(Outcome::Done) | Err(_)) {
+            core.attempted("repair parts of objects", group, outcome.as_ref());
+        }
+        let pause = times::RETRY.max(times::REPAIR_RETRY_EACH * core.partitions.repairs.len() as u32);
+        let later = Some(core.env.now().after(pause));
+        let next = match outcome {
+            Ok(Outcome::Done) => None,
+            Err(Refusal::NotLeader) if core.host.leader_term(group).is_none() => None,
+            Ok(Outcome::Later) => later,
+            Ok(Outcome::GaveWay) => Some(core.env.now()),
+            Ok(Outcome::Held) => {
+                core.partitions.repairs.hold(part);
+                continue;
+            }
+            Ok(Outcome::Lost) => {
+                let lost = core.partitions.repairs.unreadable_attempts(part);
+                let pause = (pause * (1 << lost.min(DOUBLINGS_MAX))).max(Pace::REPEAT.pause_after(took));
+                core.partitions.repairs.end_unreadable(part, core.env.now().after(pause));
+                continue;
+            }
+            Err(_) => later,
+        };
+        core.partitions.repairs.end(part, next);
+    }
+}
+
+/// Whether the disks can be read from which the places of a partition move. If one has failed since its parts were queued, these lack chunks.
+fn has_sources(core: &Core, group: GroupId) -> bool {
+    let Some(partition) = group.as_partition() else { return true };
+    let topology = core.map.topology();
+    let is_missing = |(place, _): (u8, &Place)| core.map.may_be_missing(partition, place, 0);
+    !topology.partitions[usize::from(partition)].numbered_places().any(is_missing)
+}
+
+/// Queues the parts of all existing rows, when this core becomes the leader in this term. If they are too many, the queue keeps the most urgent
+/// ones.
+pub(crate) async fn rescan_repairs(core: &Rc<Core>, group: GroupId, term: u64) -> Result<(), Refusal> {
+    let mut next = Some(rows::all_repairs().start);
+    core.partitions.repairs.begin_count(group);
+    while let Some(from) = next {
+        let page = queue_rows(core, group, from).await?;
+        // In a later term, all rows are counted anew.
+        if core.host.leader_term(group) != Some(term) {
+            return Err(Refusal::NotLeader);
+        }
+        core.partitions.repairs.count_rows(group, page.bytes as i64);
+        next = page.next;
+    }
+    core.partitions.repairs.end_count(group, term);
+    Ok(())
+}
+
+/// A page of repair rows.
+struct Rows {
+    /// What has to be written for them.
+    bytes: u64,
+    /// Where to continue, unless it was the last one.
+    next: Option<Bytes>,
+}
+
+/// Queues the parts of one page of rows.
+async fn queue_rows(core: &Rc<Core>, group: GroupId, from: Bytes) -> Result<Rows, Refusal> {
+    let (lead, end) = (core.lead(group)?, rows::all_repairs().end);
+    let (found, next) = read_page(core, &lead, group, from..end, core.limits.queued_page_rows_max).await?;
+    let mut bytes = 0;
+    for (row, record) in found {
+        if let (Some(object), Ok(record)) = (rows::parse_part_of(&row), RepairRecord::decode(&record)) {
+            core.partitions.repairs.add_found(group, object, record.work);
+            bytes += record.work.bytes;
+        }
+        core.env.yield_if_needed().await;
+    }
+    Ok(Rows { bytes, next })
+}
+
+/// Queues parts that are missing in the queue, tries held moves again when they may go on, and measures how fast repairs are.
+/// Each scan continues where the previous one ended, so that all rows are reached.
+pub(crate) fn find_repairs(core: &Rc<Core>) {
+    let mut next: BTreeMap<GroupId, Bytes> = BTreeMap::new();
+    let (mut last_scan, mut held_in) = (core.env.now(), None);
+    core.work_every("repair queue", times::REPAIR_INTERVAL, async move |core| {
+        core.partitions.progress.repair_rate.note(core.counters.bytes_repaired.get(), core.env.now());
+        core.partitions.progress.recode_rate.note(core.counters.bytes_recoded.get(), core.env.now());
+        core.partitions.repairs.retain_counts(|group| core.host.leader_term(group).is_some());
+        let (topology, unix_ms) = (core.map.topology(), core.env.unix_millis());
+        let is_late = topology.moves_wait_until(unix_ms).is_some();
+        let now_in = Some((topology.generation, is_late, unix_ms / HOLD_MS_MAX));
+        if held_in != now_in {
+            held_in = now_in;
+            core.partitions.repairs.resume_moves();
+        }
+        let now = core.env.now();
+        if now.since(last_scan) < times::HOUSEKEEPING_INTERVAL && !core.partitions.repairs.wants_more(now) {
+            return;
+        }
+        last_scan = now;
+        core.partitions.repairs.begin_scan();
+        for group in core.led_groups() {
+            let from = next.remove(&group).unwrap_or_else(|| rows::all_repairs().start);
+            if let Ok(Rows { next: Some(following), .. }) = queue_rows(core, group, from).await {
+                next.insert(group, following);
+            }
+        }
+        next.retain(|group, _| core.host.leader_term(*group).is_some());
+        if !next.is_empty() {
+            core.partitions.repairs.set_incomplete();
+        }
+    });
+}
+
+/// The result of an attempt.
+enum Outcome {
+    /// The row is removed.
+    Done,
+    /// A disk is not in service, or has no space to spare.
+    Later,
+    /// A more urgent part comes first, and then this one.
+    GaveWay,
+    /// It lacks nothing, and this is not the time for moves.
+    Held,
+    /// Too few chunks are left although all disks are in service.
+    Lost,
+}
+
+async fn repair(
+    core: &Rc<Core>,
+    group: GroupId,
+    object: ObjectId,
+    pacer: &Pacer<'_>,
+) -> Result<Outcome, Refusal> {
+    let lead = core.lead(group)?;
+    let Some(record) = read_repair(core, &lead, group, object).await? else { return Ok(Outcome::Done) };
+    let latches = references::lock(core, group, &record.owner).await;
+    let found = find(core, &lead.view, group, &record.owner, object).await?;
+    drop(latches);
+    let Some(found) = found else {
+        return Ok(outcome_of(record_written(core, group, object, &record.owner, &[]).await?));
+    };
+    let part = found.part();
+    let wanted = part.placement.missing | record.bad_chunks;
+    let work = repair_work(core, part, wanted, record.is_damaged);
+    core.partitions.repairs.set_work((group, object), work);
+    // If only the K chunks are left that are needed to read it, it does not wait.
+    let may_wait =
+        !record.is_damaged && part.placement.k + work.lost_chunks < part.placement.disks.len() as u8;
+    let chunks: Vec<(u8, DiskIndex)> = (0..part.placement.disks.len() as u8)
+        .filter(|chunk| wanted >> chunk & 1 == 1)
+        .filter(|chunk| {
+            let place = part.placement.disks[usize::from(*chunk)];
+            !(may_wait && core.map.waits_for_space(&part.placement, place))
+        })
+        .filter_map(|chunk| Some((chunk, disk_of(core, part, chunk)?)))
+        .collect();
+    if chunks.is_empty() && wanted != 0 {
+        return Ok(Outcome::Later);
+    }
+    // If a place has moved, the former disk may still have the chunk; the new disk may have it, too, if an earlier row
+    // has requested it.
+    let moving = core.map.left_behind(&part.placement) & !part.placement.missing;
+    let is_waiting = core.map.topology().are_moves_waiting(part.placement.partition, core.env.unix_millis());
+    if is_waiting && !record.is_damaged && are_elsewhere(core, part, &chunks, moving).await {
+        // Lost chunks are written as soon as their disks accept them.
+        return Ok(if work.lost_chunks == 0 { Outcome::Held } else { Outcome::Later });
+    }
+    let (mut written, mut lacking) = (Vec::new(), Vec::new());
+    for (chunk, disk) in chunks.iter().copied() {
+        let name = ChunkId { object, number: chunk };
+        let confirm = Request::ChunkConfirm { disk, chunk: name };
+        // A disk that has the chunk does not know whether it is damaged. If the place moves back, the only good one may be on the other disk.
+        let has_it = moving >> chunk & 1 == 1
+            && core.ask_disk(disk, confirm).await.is_ok()
+            && is_intact(core, part, chunk, disk).await?;
+        match has_it {
+            true => written.push(chunk),
+            false => lacking.push((chunk, disk)),
+        }
+    }
+    let bytes_to_write = bytes_of(part, bits_of(lacking.iter().map(|(chunk, _)| *chunk)));
+    // Several parts may have begun when the throttle permitted one.
+    while bytes_to_write > 0 && !core.map.may_write(core.env.now()) {
+        if core.partitions.repairs.has_more_urgent(work.lost_chunks) {
+            return Ok(Outcome::GaveWay);
+        }
+        core.env.sleep(times::REPAIR_INTERVAL).await;
+    }
+    core.map.write_limit.take(bytes_to_write);
+    let owner = record.owner.encode();
+    let pacer = (work.lost_chunks == 0).then_some(pacer);
+    let reconstructed = match reconstruct(core, part, wanted & !moving, &lacking, owner.clone(), pacer).await
+    {
+        // The reported chunks may be intact, so read them, too; blocks are verified in any case.
+        Err(_) if record.bad_chunks != 0 => {
+            reconstruct(core, part, part.placement.missing, &lacking, owner, None).await
+        }
+        reconstructed => reconstructed,
+    };
+    let bytes_written =
+        reconstructed.as_ref().map_or(0, |chunks| bytes_of(part, bits_of(chunks.iter().copied())));
+    core.map.write_limit.give_back(bytes_to_write - bytes_written);
+    let reconstructed = match reconstructed {
+        Ok(reconstructed) => {
+            if !reconstructed.is_empty() {
+                core.partitions.repairs.note_readable((group, object));
+            }
+            reconstructed
+        }
+        Err(refusal) => match repair_some(core, group, &found, &record.owner, lacking, refusal).await? {
+            // Chunks that their disks already have are recorded first, or their moves would never end.
+            none if none.is_empty() && written.is_empty() => return Ok(Outcome::Lost),
+            some => some,
+        },
+    };
+    tracing::debug!(%group, %object, present = ?written, ?reconstructed, ?chunks, "repaired chunks of a part");
+    written.extend(reconstructed);
+    let bits = bits_of(written.iter().copied());
+    count(&core.counters.chunks_repaired, written.len() as u64);
+    count(&core.counters.bytes_repaired, bytes_of(part, bits));
+    let written: Vec<(u8, DiskIndex)> =
+        chunks.into_iter().filter(|(chunk, _)| bits >> chunk & 1 == 1).collect();
+    // If this fails, the chunks stay pending: their owner is checked later.
+    let left = record_written(core, group, object, &record.owner, &written).await?;
+    for (chunk, disk) in written {
+        let name = ChunkId { object, number: chunk };
+        if left.is_none() {
+            // Nothing refers to the part any more, and its garbage was removed before this write.
+            let _ = core.ask_disk(disk, Request::ChunkDrop { disk, chunk: name }).await;
+        } else if let Err(Refusal::ChunkMissing) =
+            core.ask_disk(disk, Request::ChunkConfirm { disk, chunk: name }).await
+        {
+            // Its disk was emptied meanwhile.
+            core.report_bad_chunk(&record.owner, object, chunk);
+        }
+    }
+    Ok(outcome_of(left))
+}
+
+/// Writes some of the chunks that a part lacks, although too few others can be read to write all of them. Returns which; none: too few are left for
+/// any. Fails with `refusal` while that may change by itself.
+async fn repair_some(
+    core: &Rc<Core>,
+    group: GroupId,
+    found: &Found,
+    owner: &ChunkOwner,
+    mut lacking: Vec<(u8, DiskIndex)>,
+    refusal: Refusal,
+) -> Result<Vec<u8>, Refusal> {
+    let part = found.part();
+    let Refusal::Object(ObjectError::Unavailable(why)) = &refusal else { return Err(refusal) };
+    let is_back_or_lost = |disk: DiskIndex| {
+        let mapped = core.map.disk(disk);
+        core.map.is_readable(disk) || mapped.is_lost() || mapped.is_removed()
+    };
+    // The part may have been removed while this waited for the throttle.
+    if !are_all_holders(core, part, is_back_or_lost)
+        || find(core, &core.lead(group)?.view, group, owner, part.object).await?.is_none()
+    {
+        return Err(refusal);
+    }
+    let what = format!("{}: {why}", found.describe(owner));
+    let strays = copy_strays(core, part, &lacking, owner.encode()).await?;
+    if !strays.is_empty() {
+        return Ok(strays);
+    }
+    if !are_holders_there(core, part) {
+        return Err(refusal);
+    }
+    let bits = bits_of(lacking.iter().map(|(chunk, _)| *chunk));
+    let unrepairable = find_unrepairable(core, part, bits).await?;
+    // A node that has just failed still counted as reachable before.
+    if !are_holders_there(core, part) {
+        return Err(refusal);
+    }
+    record_unrepairable(core, group, part.object, unrepairable).await?;
+    // The others can be written, but not together with these. If there are none of these, perhaps disks were only too busy to answer before.
+    lacking.retain(|(chunk, _)| unrepairable >> *chunk & 1 == 0);
+    let repaired = reconstruct(core, part, part.placement.missing, &lacking, owner.encode(), None).await;
+    // Enough can be read again, but the disks that lack chunks do not take them now.
+    if unrepairable == 0 && repaired.as_ref().is_ok_and(Vec::is_empty) {
+        return Err(refusal);
+    }
+    let repaired = repaired.unwrap_or_default();
+    if repaired.is_empty() {
+        core.partitions.repairs.note_unreadable((group, part.object), owner.bucket, what);
+    }
+    Ok(repaired)
+}
+
+/// The last resort: looks for the chunks on all disks. One that was declared lost while places moved to it may have returned with chunks that no
+/// other disk has. Returns those that are whole where they belong, or were copied there.
+async fn copy_strays(
+    core: &Rc<Core>,
+    part: &Part,
+    lacking: &[(u8, DiskIndex)],
+    owner: Bytes,
+) -> Result<Vec<u8>, Refusal> {
+    let readable = core.map.disks().map(|(disk, _)| disk).filter(|disk| core.map.is_readable(*disk));
+    let names: Vec<ChunkId> =
+        lacking.iter().map(|(number, _)| ChunkId { object: part.object, number: *number }).collect();
+    let found =
+        readable.map(async |disk| (disk, chunk_sizes(core, disk, names.clone()).await.unwrap_or_default()));
+    let (found, mut copied) = (join_all(found).await, Vec::new());
+    for (index, (number, to)) in lacking.iter().copied().enumerate() {
+        for (from, sizes) in &found {
+            let (from, is_there) = (*from, matches!(sizes.get(index), Some(Some(_))));
+            let is_whole = match from == to {
+                _ if !is_there => false,
+                true => is_intact(core, part, number, to).await?,
+                false => copy_chunk(core, part, number, [from, to], owner.clone()).await?,
+            };
+            if is_whole {
+                let disk = core.map.disk_name(from);
+                tracing::info!(object = %part.object, chunk = number, disk, "found a missing chunk on a disk that was lost");
+                copied.push(number);
+                break;
+            }
+        }
+    }
+    Ok(copied)
+}
+
+fn bits_of(chunks: impl Iterator<Item = u8>) -> u32 {
+    chunks.fold(0, |bits, chunk| bits | 1 << chunk)
+}
+
+/// Whether other disks have all of these chunks, so that writing them is only part of a move. `moving` are the chunks
+/// whose places have moved.
+async fn are_elsewhere(core: &Rc<Core>, part: &Part, chunks: &[(u8, DiskIndex)], moving: u32) -> bool {
+    let Placement { partition, generation, disks, .. } = &part.placement;
+    for (number, wanted) in chunks {
+        let holder = core.map.disk_with(*partition, disks[usize::from(*number)], *generation);
+        let is_other = |disk: &DiskIndex| disk != wanted && moving >> number & 1 == 1;
+        let Some(disk) = holder.filter(is_other) else { return false };
+        let chunk = ChunkId { object: part.object, number: *number };
+        if core.ask_disk(disk, Request::ChunkConfirm { disk, chunk }).await.is_err() {
+            return false;
+        }
+    }
+    !chunks.is_empty()
+}
+
+fn outcome_of(left: Option<u32>) -> Outcome {
+    match left {
+        Some(0) | None => Outcome::Done,
+        Some(_) => Outcome::Later,
+    }
+}
+
+/// Records that chunks are on these disks. Returns which chunks are still missing or bad; `None` if nothing refers to
+/// the part any more.
+async fn record_written(
+    core: &Rc<Core>,
+    group: GroupId,
+    object: ObjectId,
+    owner: &ChunkOwner,
+    written: &[(u8, DiskIndex)],
+) -> Result<Option<u32>, Refusal> {
+    let lead = core.lead(group)?;
+    let _latches = references::lock(core, group, owner).await;
+    let _row_latch = core.partitions.latches.lock(group, rows::repair(object)).await;
+    // With an older topology, a former disk would count as the present one.
+    check_generation(core, &lead, group).await?;
+    let before = read_repair(core, &lead, group, object).await?;
+    let mut change = Change::default();
+    let (mut left, mut work) = (None, None);
+    if let Some(mut found) = find(core, &lead.view, group, owner, object).await? {
+        let placement = &found.part().placement;
+        // The place may have moved meanwhile, to a disk that does not have the chunk.
+        let is_in_place = |(chunk, disk): &&(u8, DiskIndex)| place_of(core, placement, *chunk) == Some(*disk);
+        let written = written.iter().filter(is_in_place).fold(0, |bits, (chunk, _)| bits | 1 << chunk);
+        let missing = &mut found.part_mut().placement.missing;
+        let was_missing = *missing & written != 0;
+        *missing &= !written;
+        let missing = *missing;
+        let is_damaged = before.as_ref().is_some_and(|record| record.is_damaged);
+        let bad_chunks = before.as_ref().map_or(0, |record| record.bad_chunks) & !written;
+        left = Some(missing | bad_chunks);
+        if left != Some(0) {
+            let left_to_do = repair_work(core, found.part(), missing | bad_chunks, is_damaged);
+            // With what was written, the others may be repairable, too.
+            let unrepairable = 0;
+            let record =
+                RepairRecord { owner: owner.clone(), bad_chunks, is_damaged, unrepairable, work: left_to_do };
+            change.batch.put(rows::repair(object), record.encode());
+            work = Some(left_to_do);
+        }
+        if was_missing {
+            let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+            found.rewrite(&mut change, &key, owner);
+        }
+    }
+    if left.is_none_or(|left| left == 0) {
+        change.batch.delete(rows::repair(object));
+    }
+    change.commit(core, group, lead.term).await?;
+    core.partitions.repairs.count_rows(group, added_bytes(before.as_ref(), work));
+    Ok(left)
+}
+
+/// Records which chunks of a part cannot be written, so that neither moves nor rebuilds wait for them.
+async fn record_unrepairable(
+    core: &Rc<Core>,
+    group: GroupId,
+    object: ObjectId,
+    unrepairable: u32,
+) -> Result<(), Refusal> {
+    let _row_latch = core.partitions.latches.lock(group, rows::repair(object)).await;
+    let lead = core.lead(group)?;
+    if let Some(before) = read_repair(core, &lead, group, object).await?
+        && before.unrepairable != unrepairable
+    {
+        let mut batch = WriteBatch::new();
+        batch.put(rows::repair(object), RepairRecord { unrepairable, ..before }.encode());
+        core.propose(group, lead.term, batch).await?;
+    }
+    Ok(())
+}
+
+/// How many bytes more have to be written if a row requests this work instead; `None` if it is removed.
+pub(super) fn added_bytes(before: Option<&RepairRecord>, work: Option<RepairWork>) -> i64 {
+    let before = before.map_or(0, |record| record.work.bytes);
+    work.map_or(0, |work| work.bytes) as i64 - before as i64
+}
+
+/// The disk of a chunk, if it accepts writes.
+fn disk_of(core: &Core, part: &Part, chunk: u8) -> Option<DiskIndex> {
+    let takes = |disk: &DiskIndex| {
+        core.map.in_service(*disk) && !core.partitions.repairs.is_full(*disk, core.env.now())
+    };
+    place_of(core, &part.placement, chunk).filter(takes)
+}
+
+/// The disk of a chunk; `None` if this node does not know the topology yet with which the part was written: the place may have moved.
+fn place_of(core: &Core, placement: &Placement, chunk: u8) -> Option<DiskIndex> {
+    let place = *placement.disks.get(usize::from(chunk))?;
+    let is_known = u64::from(placement.generation) <= core.map.generation();
+    core.map.disk_at(placement.partition, place).filter(|_| is_known)
+}

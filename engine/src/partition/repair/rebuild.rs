@@ -1,0 +1,184 @@
+//! Finds the chunks that a disk lacks and queues them for repair: if the disk is new, has taken over a place, or had a
+//! damaged chunk table. This is the leader's side of [`crate::disks::rebuild`].
+//!
+//! What must hold: every part with a chunk that belongs on the disk gets a repair row, whatever moves meanwhile; later
+//! writes go to the disk itself.
+
+use super::added_bytes;
+use super::needed_chunks::{self, chunk_kept_on, chunk_on};
+use crate::chunk::lacked_by;
+use crate::core::Core;
+use crate::core::groups::{Lead, advance_members};
+use crate::map::DiskIndex;
+use crate::net::message::{Answer, ChunkId, Refusal, Reply};
+use crate::partition::change::repair_work;
+use crate::partition::scan::{is_damage, read_page, read_repair};
+use crate::partition::{moves, references};
+use crate::records::manifest::{ChunkOwner, Part, RepairRecord};
+use crate::records::rows;
+use crate::times;
+use buckets_index::WriteBatch;
+use buckets_ring::id::{GroupId, ObjectId};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// Queues what the disk lacks for repair, for one page of records: of the places that it took over in generation `before`, or
+/// of all, also those that it keeps until another disk has them. The reply says where to continue.
+pub(in crate::partition) async fn enqueue_repairs(
+    core: &Rc<Core>,
+    group: GroupId,
+    disk: DiskIndex,
+    before: Option<u32>,
+    from: Bytes,
+) -> Answer {
+    let lead = core.lead(group)?;
+    match before {
+        Some(before) => moves::record_generation(core, &lead, group, before).await?,
+        None => moves::check_generation(core, &lead, group).await?,
+    }
+    // A disk may have another place with the former erasure code, which lacks nothing.
+    let is_incoming = |part: &Part, chunk: u8, before: u32| {
+        let place = part.placement.disks[usize::from(chunk)];
+        let moving = core.map.place(part.placement.partition, place).and_then(|place| place.moving);
+        part.placement.generation < before && moving.is_some_and(|moving| moving.since == before)
+    };
+    let chunk_of = |part: &Part| match before {
+        Some(before) => chunk_on(core, part, disk).filter(|chunk| is_incoming(part, *chunk, before)),
+        None => chunk_kept_on(core, part, disk),
+    };
+    let (chunks, next) = needed_chunks::page(core, &lead, group, from, chunk_of).await?;
+    let found = chunks.into_iter().map(|(owner, part, chunk)| (part.object, (owner, part, chunk))).collect();
+    let lost = find_lost(core, &found).await;
+    add_repair_rows(core, &lead, group, found, &lost).await?;
+    Ok(Reply::NextPage(next))
+}
+
+/// Those of which no disk has the chunk, though its place only moves: the former disk may itself have been new, or away, when the part was
+/// written. They are repaired first.
+async fn find_lost(
+    core: &Rc<Core>,
+    found: &BTreeMap<ObjectId, (ChunkOwner, Part, u8)>,
+) -> BTreeSet<ObjectId> {
+    // By the former disk if it can be read, by the new disk, and by whether the place only moves.
+    let mut of_sources: BTreeMap<(Option<DiskIndex>, DiskIndex, bool), Vec<ChunkId>> = BTreeMap::new();
+    for (object, (_, Part { placement, .. }, number)) in found {
+        let place = placement.disks[usize::from(*number)];
+        let only_moves = core.map.only_moves(placement.partition, place);
+        let Some(place) = core.map.place(placement.partition, place) else { continue };
+        let Some(moving) = place.moving else { continue };
+        let source = moving.from.filter(|source| core.map.is_readable(*source));
+        // Without a former disk, the chunk counts as lost in any case, unless the place goes back.
+        if source.is_some() || moving.goes_back {
+            of_sources
+                .entry((source, place.disk, only_moves))
+                .or_default()
+                .push(ChunkId { object: *object, number: *number });
+        }
+    }
+    let mut lost = BTreeSet::new();
+    for ((source, disk, only_moves), chunks) in of_sources {
+        let on_neither = async {
+            let lacked = match source {
+                Some(source) => lacked_by(core, source, &chunks).await?,
+                None => chunks.clone(),
+            };
+            // The place may go back to a disk that has most of them.
+            lacked_by(core, disk, &lacked).await
+        };
+        let answer = core.env.timeout(times::DISK_QUESTION_TIMEOUT, on_neither).await;
+        // A disk that is slow has to be evacuated all the same.
+        let on_neither = match answer {
+            Some(Ok(on_neither)) => on_neither,
+            _ if only_moves => continue,
+            _ => chunks,
+        };
+        lost.extend(on_neither.into_iter().map(|chunk| chunk.object));
+    }
+    lost
+}
+
+/// Whether chunks that the disk lacks are still queued for repair, or the members of the group are still changing. If there
+/// are none in this page of repair rows, the reply says where to continue. What cannot be repaired does not count: a lock may forbid for years to
+/// delete its object.
+pub(in crate::partition) async fn are_repairs_pending(
+    core: &Rc<Core>,
+    group: GroupId,
+    disk: DiskIndex,
+    from: Bytes,
+) -> Answer {
+    let lead = core.lead(group)?;
+    moves::check_generation(core, &lead, group).await?;
+    if !advance_members(core, group) {
+        return Ok(Reply::Bool(true));
+    }
+    let rows = from..rows::all_repairs().end;
+    let (repairs, next) = read_page(core, &lead, group, rows, core.limits.page_rows_max).await?;
+    for (row, record) in repairs {
+        core.env.yield_if_needed().await;
+        let (Some(object), Ok(record)) = (rows::parse_part_of(&row), RepairRecord::decode(&record)) else {
+            continue;
+        };
+        let _latches = references::lock(core, group, &record.owner).await;
+        let found = match references::find(core, &lead.view, group, &record.owner, object).await {
+            // Nobody can write its chunks.
+            Err(refusal) if is_damage(&refusal) => continue,
+            found => found?,
+        };
+        if let Some(found) = found
+            && let Some(chunk) = chunk_on(core, found.part(), disk)
+            && ((record.bad_chunks | found.part().placement.missing) & !record.unrepairable) >> chunk & 1 == 1
+        {
+            return Ok(Reply::Bool(true));
+        }
+    }
+    // After this, no other leader can have added rows that are not visible here.
+    core.confirm_leader(group, lead.term).await?;
+    Ok(Reply::NextPage(next))
+}
+
+/// Adds repair rows, each for one chunk of a part.
+async fn add_repair_rows(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    found: BTreeMap<ObjectId, (ChunkOwner, Part, u8)>,
+    lost: &BTreeSet<ObjectId>,
+) -> Result<(), Refusal> {
+    let (mut batch, mut is_confirmed) = (WriteBatch::new(), false);
+    let mut latches = Vec::with_capacity(found.len());
+    let mut queued = Vec::with_capacity(found.len());
+    let mut bytes = 0;
+    // In ascending order, as always when several latches are held.
+    for (object, (owner, part, chunk)) in found {
+        latches.push(core.partitions.latches.lock(group, rows::repair(object)).await);
+        let before = read_repair(core, lead, group, object).await?;
+        let known = before.as_ref().map_or((0, false), |record| (record.bad_chunks, record.is_damaged));
+        let (bad_chunks, is_damaged) = (known.0 | 1 << chunk, known.1 || lost.contains(&object));
+        // The next repair decides again whether it can be written: the disk that its place leaves may have it.
+        let unrepairable = before.as_ref().map_or(0, |record| record.unrepairable & !(1 << chunk));
+        let work = repair_work(core, &part, part.placement.missing | bad_chunks, is_damaged);
+        let record = RepairRecord { owner, bad_chunks, is_damaged, unrepairable, work };
+        if before.as_ref() != Some(&record) {
+            batch.put(rows::repair(object), record.encode());
+            bytes += added_bytes(before.as_ref(), Some(work));
+        }
+        queued.push((object, work));
+        if batch.bytes() >= core.limits.proposal_bytes {
+            core.propose(group, lead.term, std::mem::take(&mut batch)).await?;
+            core.partitions.repairs.count_rows(group, std::mem::take(&mut bytes));
+            core.partitions.repairs.add(group, queued.drain(..));
+            latches.clear();
+            is_confirmed = true;
+        }
+    }
+    match batch.is_empty() {
+        // Confirms that no row of a newer leader was missed.
+        true if !is_confirmed => core.confirm_leader(group, lead.term).await?,
+        true => {}
+        false => drop(core.propose(group, lead.term, batch).await?),
+    }
+    core.partitions.repairs.count_rows(group, bytes);
+    core.partitions.repairs.add(group, queued);
+    Ok(())
+}

@@ -1,0 +1,530 @@
+//! Verifies that the records of a partition agree with the chunks on its disks, with the usage of buckets and with the
+//! other replicas, page by page. Of the root group, only the replicas are compared.
+//!
+//! What must hold:
+//! - The disks say which chunks they have; their data is not read. A chunk that was reported as damaged does not count as there until it is
+//!   repaired.
+//! - A chunk that its writer has left out counts as being repaired only if its repair is queued. Otherwise nobody would write it.
+//! - A record that cannot be decoded is named, and all others are verified.
+//! - A chunk that is not there is looked for again with a fresh record: its object may have been deleted meanwhile, or
+//!   its place may have moved.
+//! - Usages are compared with a count of the versions and of the parts of uploads in the same snapshot. A bucket that is larger than a page is
+//!   counted over several pages, and again in one snapshot if that differs.
+//! - A version whose body is in a pack is verified together with its pack, so that it is named if the pack is lost.
+//! - If another partition keeps the chunks of a version, that partition verifies them, and has them repaired. This one verifies that they are
+//!   kept and on their disks, because only it knows the present key.
+//! - Uploads are read before versions, then what is kept of renamed versions, and garbage last, as chunks move between them. So every chunk
+//!   that a record has referred to before the verification is referred to when it is read, or removed by then.
+
+use super::replicas;
+use crate::api::{ObjectError, Usage};
+use crate::chunk::{FoundChunks, Shortage, find_chunks};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::lifecycle::garbage;
+use crate::partition::ops::rename::find_kept;
+use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked};
+use crate::partition::scan::{is_damage, next_row, read_repair};
+use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
+use crate::partition::version::Key;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
+use crate::records::rows;
+use crate::stats::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
+use crate::times;
+use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::rc::Rc;
+
+const PAGE_PARTS_MAX: usize = 512;
+/// Number of requests to other partitions in parallel.
+const ASKED_AT_ONCE: usize = 32;
+
+const GARBAGE: &[u8] = b"g";
+
+/// Verifies one page.
+pub(in crate::partition) async fn verify(
+    core: &Rc<Core>,
+    group: GroupId,
+    from: Option<VerifyFrom>,
+    referenced_to: Option<ObjectId>,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let mut verify = Verify { core, lead, group, referenced_to, page: Verified::default() };
+    let first_page =
+        || if group == GroupId::ROOT { replicas::first_page() } else { references::first_page() };
+    if from.is_none() && group != GroupId::ROOT {
+        verify.usage_of_uploads().await?;
+    }
+    let VerifyFrom { row, counted } = from.unwrap_or_else(|| VerifyFrom::row(first_page()));
+    match row.first() {
+        Some(b'u') => verify.uploads(row).await?,
+        Some(b'v') => verify.versions(row, counted).await?,
+        Some(b'z') => verify.kept(row).await?,
+        Some(b'g') => verify.garbage(row).await?,
+        Some(&replicas::PAGES) => {
+            replicas::compare(core, &verify.lead, group, &row, &mut verify.page).await?
+        }
+        _ => return Err(ObjectError::Internal("a verification starts in no known rows".into()).into()),
+    }
+    core.confirm_leader(group, verify.lead.term).await?;
+    Ok(Reply::Verified(Box::new(verify.page)))
+}
+
+/// Verifies only that the chunks of one page of parts are there. Returns how many were missing, and where to continue.
+pub(in crate::partition) async fn verify_chunks(
+    core: &Rc<Core>,
+    group: GroupId,
+    from: Bytes,
+) -> Result<(u64, Option<Bytes>), Refusal> {
+    let lead = core.lead(group)?;
+    let mut verify = Verify { core, lead, group, referenced_to: None, page: Verified::default() };
+    let (_, next) = verify.parts(from).await?;
+    Ok((verify.page.missing_chunks, next))
+}
+
+struct Verify<'a> {
+    core: &'a Rc<Core>,
+    lead: Lead,
+    group: GroupId,
+    referenced_to: Option<ObjectId>,
+    page: Verified,
+}
+
+impl Verify<'_> {
+    async fn uploads(&mut self, from: Bytes) -> Result<(), Refusal> {
+        let (parts, next) = self.parts(from).await?;
+        self.page.upload_parts = parts;
+        self.page.next = next.map(VerifyFrom::row);
+        Ok(())
+    }
+
+    /// Compares what the buckets have in uploads in progress with their parts, in one snapshot.
+    async fn usage_of_uploads(&mut self) -> Result<(), Refusal> {
+        let (core, group, view) = (self.core, self.group, &self.lead.view);
+        let scan = |start, end| view.scan(Bound::Included(Bytes::from_static(start)), Bound::Excluded(end));
+        let (mut parts, mut usages) =
+            (scan(b"p", Bytes::from_static(b"q")), scan(b"q", rows::after_usages()));
+        // For each bucket: what is stored, and what is counted.
+        let mut bytes: BTreeMap<BucketId, (u64, u64)> = BTreeMap::new();
+        let began = core.env.now();
+        while let Some((row, record)) = next_row(core, group, &mut parts).await? {
+            // The length of a part with a damaged record is not known. It is named where the record is verified.
+            let (Some(bucket), Ok(record)) = (rows::parse_bucket(&row), PartRecord::decode(&record)) else {
+                return Ok(());
+            };
+            if core.env.now().since(began) > times::COUNT_TIME_MAX {
+                self.page.uncounted_buckets.push(bucket);
+                return Ok(());
+            }
+            bytes.entry(bucket).or_default().1 += record.part.body_len();
+            core.env.yield_if_needed().await;
+        }
+        while let Some((row, sums)) = next_row(core, group, &mut usages).await? {
+            if let Some(bucket) = rows::parse_bucket(&row) {
+                bytes.entry(bucket).or_default().0 = stored_usage(&sums).upload_bytes;
+            }
+            core.env.yield_if_needed().await;
+        }
+        for (bucket, (stored, counted)) in
+            bytes.into_iter().filter(|(_, (stored, counted))| stored != counted)
+        {
+            let [stored, counted] =
+                [stored, counted].map(|upload_bytes| Usage { upload_bytes, ..Usage::default() });
+            self.page.wrong_usages.push(WrongUsage { bucket, stored, counted });
+        }
+        Ok(())
+    }
+
+    /// `before`: what earlier pages have counted of the bucket in which this one starts.
+    async fn versions(&mut self, from: Bytes, before: Usage) -> Result<(), Refusal> {
+        let (core, group, view) = (self.core, self.group, self.lead.view.clone());
+        let failed = |error| core.index_refusal(group, &error);
+        let first = rows::parse_bucket(&from);
+        // Both see the same snapshot, because nothing is awaited in between.
+        let mut walk = Versions::of_partition(&view, from);
+        let usages_start = first.map_or(Bytes::from_static(b"q"), rows::usage);
+        let mut usages = view.scan(Bound::Included(usages_start), Bound::Excluded(rows::after_usages()));
+
+        let mut counted: BTreeMap<BucketId, Usage> = first.map(|first| (first, before)).into_iter().collect();
+        let (mut parts, mut inline, mut next) = (Vec::new(), Vec::new(), None);
+        let (mut packed, mut renamed, mut damaged) = (Vec::new(), Vec::new(), BTreeSet::new());
+        while let Some(Walked { row, record, is_current }) = walk.next().await.map_err(failed)? {
+            if self.page.versions == core.limits.long_page_rows_max as u64
+                || parts.len() + inline.len() >= PAGE_PARTS_MAX
+            {
+                next = Some(row);
+                break;
+            }
+            let Ok(manifest) = Manifest::decode(&record) else {
+                self.page.versions += 1;
+                self.page.damaged_records.extend(damaged_record(&row));
+                damaged.extend(rows::parse_bucket(&row));
+                continue;
+            };
+            let key = rows::parse_version(&row).and_then(|(key, _)| String::from_utf8(key).ok());
+            let (Some(bucket), Some(key)) = (rows::parse_bucket(&row), key) else { continue };
+            *counted.entry(bucket).or_default() += usage_of(manifest.size, is_current);
+            self.page.versions += 1;
+            let owner = ChunkOwner { bucket, key, version: manifest.object, upload: None };
+            match &manifest.body {
+                Body::Packed(PackedAt { pack, .. }) => packed.push((*pack, owner.clone())),
+                Body::Renamed(kept) => renamed.push(((**kept).clone(), owner.clone())),
+                Body::Inline if manifest.size > 0 => inline.push((manifest.order, owner.clone())),
+                Body::Inline | Body::Chunked(_) | Body::Deleted => {}
+            }
+            let with_chunks = manifest.parts().iter().filter(|part| part.size > 0);
+            parts.extend(with_chunks.map(|part| (owner.clone(), part.clone())));
+            core.env.yield_if_needed().await;
+        }
+
+        let end = next.as_ref().and_then(|next| rows::parse_bucket(next));
+        let of_end = end.and_then(|end| counted.remove(&end)).unwrap_or_default();
+        self.page.next = Some(match next {
+            Some(row) => VerifyFrom { row, counted: of_end },
+            None => VerifyFrom::row(Bytes::from_static(references::KEPT)),
+        });
+        let mut stored: BTreeMap<BucketId, Usage> = BTreeMap::new();
+        while let Some((row, value)) = usages.next().await.map_err(failed)?
+            && let Some(bucket) =
+                rows::parse_bucket(&row).filter(|bucket| end.is_none_or(|end| *bucket < end))
+        {
+            stored.insert(bucket, usage_of_versions(&value));
+            core.env.yield_if_needed().await;
+        }
+        let buckets: BTreeSet<BucketId> = counted.keys().chain(stored.keys()).copied().collect();
+        for bucket in buckets {
+            let of = |usages: &BTreeMap<BucketId, Usage>| usages.get(&bucket).copied().unwrap_or_default();
+            let (stored, counted) = (of(&stored), of(&counted));
+            match stored == counted {
+                true => {}
+                // The length of an object with a damaged record is not known.
+                false if damaged.contains(&bucket) => {}
+                // A part of it was counted earlier.
+                false if Some(bucket) == first => self.count_again(bucket).await?,
+                false => self.page.wrong_usages.push(WrongUsage { bucket, stored, counted }),
+            }
+        }
+        self.chunks_of(&parts).await?;
+        self.bodies_of(inline).await?;
+        self.packs_of(packed).await?;
+        self.are_kept(renamed).await
+    }
+
+    /// The chunks that this partition keeps for renamed objects.
+    async fn kept(&mut self, from: Bytes) -> Result<(), Refusal> {
+        let (_, next) = self.parts(from).await?;
+        self.page.next = Some(VerifyFrom::row(next.unwrap_or(Bytes::from_static(GARBAGE))));
+        Ok(())
+    }
+
+    /// The chunks of one page of parts. Returns the number of parts, and where to continue.
+    async fn parts(&mut self, from: Bytes) -> Result<(u64, Option<Bytes>), Refusal> {
+        let Page { parts, damaged, next, .. } =
+            references::page(self.core, &self.lead, self.group, from, |_| true, OnDamage::Skip).await?;
+        self.page.damaged_records.extend(damaged.iter().filter_map(|row| damaged_record(row)));
+        self.chunks_of(&parts).await?;
+        Ok((parts.len() as u64, next))
+    }
+
+    /// Verifies that the bodies of these versions are stored beside their records. Each comes with its order.
+    async fn bodies_of(&mut self, inline: Vec<(u64, ChunkOwner)>) -> Result<(), Refusal> {
+        let (core, group) = (self.core, self.group);
+        for (order, owner) in inline {
+            let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+            if key.has_body(owner.version, order).await? {
+                continue;
+            }
+            let _latches = references::lock(core, group, &owner).await;
+            // It may have been removed meanwhile, or its body has moved to a pack.
+            if let Some(version) = key.version_of_write(owner.version).await?
+                && matches!(version.manifest.body, Body::Inline)
+                && !key.has_body(owner.version, version.manifest.order).await?
+            {
+                let what = Found::OfVersion(Box::new(version), 0).describe(&owner);
+                self.page.bad_parts.push(BadPart {
+                    bucket: owner.bucket,
+                    what: format!("{what}, whose small body is missing"),
+                    needed: 1,
+                    present: 0,
+                    silent: 0,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies that other partitions keep the chunks of these renamed versions, and that these can be read.
+    async fn are_kept(&mut self, renamed: Vec<(ChunkOwner, ChunkOwner)>) -> Result<(), Refusal> {
+        let (core, group) = (self.core, self.group);
+        // Partitions that do not answer. They are not asked again.
+        let silent = &RefCell::new(BTreeSet::new());
+        let found = stream::iter(renamed).map(|(kept, owner)| async move {
+            let keeper = core.map.group_for(kept.bucket, &kept.key);
+            let not_kept = |silent| Some(Shortage { needed: 1, present: 0, silent });
+            if silent.borrow().contains(&keeper) {
+                return (not_kept(1), owner);
+            }
+            match core.env.timeout(times::QUESTION_TIMEOUT, find_kept(core, &kept)).await {
+                Some(Ok(Some(kept))) => {
+                    let parts = || kept.parts().iter().filter(|part| part.size > 0);
+                    let found = find_chunks(core, parts()).await;
+                    (parts().zip(found).find_map(|(part, chunks)| chunks.shortage(part)), owner)
+                }
+                Some(Ok(None)) => (not_kept(0), owner),
+                // Its record cannot be decoded.
+                Some(Err(refusal)) if is_damage(&refusal) => (not_kept(0), owner),
+                _ => {
+                    silent.borrow_mut().insert(keeper);
+                    (not_kept(1), owner)
+                }
+            }
+        });
+        let mut found = found.buffer_unordered(ASKED_AT_ONCE);
+        while let Some((shortage, owner)) = found.next().await {
+            let Some(Shortage { needed, present, silent }) = shortage else { continue };
+            let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+            // It may have been removed meanwhile. If it is still there, it has needed its chunks all the time.
+            if let Some(version) = key.version_of_write(owner.version).await? {
+                let what = Found::OfVersion(Box::new(version), 0).describe(&owner);
+                self.page.bad_parts.push(BadPart { bucket: owner.bucket, what, needed, present, silent });
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies that the packs can be read to which these versions refer.
+    async fn packs_of(&mut self, packed: Vec<(ObjectId, ChunkOwner)>) -> Result<(), Refusal> {
+        let unreadable = self.unreadable_packs(packed.iter().map(|(pack, _)| *pack).collect()).await?;
+        if unreadable.is_empty() {
+            return Ok(());
+        }
+        self.core.env.sleep(times::SECOND_LOOK_AFTER).await;
+        let (core, group) = (self.core, self.group);
+        let mut left = Vec::new();
+        for (_, owner) in packed.into_iter().filter(|(pack, _)| unreadable.contains_key(pack)) {
+            let _latches = references::lock(core, group, &owner).await;
+            let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+            // Its body may have moved to another pack.
+            if let Some(version) = key.version_of_write(owner.version).await?
+                && let Body::Packed(PackedAt { pack, .. }) = version.manifest.body
+            {
+                let what = Found::OfVersion(Box::new(version), 0).describe(&owner);
+                left.push((pack, owner.bucket, what));
+            }
+        }
+        let unreadable = self.unreadable_packs(left.iter().map(|(pack, _, _)| *pack).collect()).await?;
+        for (pack, bucket, what) in left {
+            if let Some(Shortage { needed, present, silent }) = unreadable.get(&pack).copied() {
+                self.page.bad_parts.push(BadPart { bucket, what, needed, present, silent });
+            }
+        }
+        Ok(())
+    }
+
+    /// Those of these packs that do not exist or have too few chunks.
+    async fn unreadable_packs(
+        &self,
+        packs: BTreeSet<ObjectId>,
+    ) -> Result<BTreeMap<ObjectId, Shortage>, Refusal> {
+        let (core, group) = (self.core, self.group);
+        let (mut parts, mut unreadable) = (Vec::new(), BTreeMap::new());
+        for pack in packs {
+            let name = pack.to_string();
+            let key = Key { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
+            let manifest = match key.current().await {
+                // Its record cannot be decoded.
+                Err(refusal) if is_damage(&refusal) => None,
+                found => found?,
+            };
+            match manifest.as_ref().map(Manifest::parts) {
+                Some([part]) => parts.push((pack, part.clone())),
+                _ => drop(unreadable.insert(pack, Shortage { needed: 1, present: 0, silent: 0 })),
+            }
+        }
+        let found = self.find_intact(parts.iter().map(|(_, part)| part)).await?;
+        for ((pack, part), chunks) in parts.iter().zip(found) {
+            unreadable.extend(chunks.shortage(part).map(|shortage| (*pack, shortage)));
+        }
+        Ok(unreadable)
+    }
+
+    /// Compares the usage of a bucket with its versions in one snapshot.
+    async fn count_again(&mut self, bucket: BucketId) -> Result<(), Refusal> {
+        let counting = Box::pin(compare_with_count(self.core, &self.lead, self.group, bucket));
+        let compared = self.core.env.timeout(times::COUNT_TIME_MAX, counting).await;
+        match compared {
+            Some(wrong) => self.page.wrong_usages.extend(wrong?),
+            None => self.page.uncounted_buckets.push(bucket),
+        }
+        Ok(())
+    }
+
+    /// Chunks that will be removed are referred to, too.
+    async fn garbage(&mut self, from: Bytes) -> Result<(), Refusal> {
+        // A damaged record is removed soon, and nothing refers to its chunks then.
+        let (parts, next) = garbage::page(self.core, &self.lead, self.group, from, OnDamage::Skip).await?;
+        self.refer_to(parts.iter()).await?;
+        self.page.next = Some(VerifyFrom::row(next.unwrap_or_else(replicas::first_page)));
+        Ok(())
+    }
+
+    /// Names the chunks of these parts, and the disks where they belong.
+    async fn refer_to<'a>(&mut self, parts: impl Iterator<Item = &'a Part>) -> Result<(), Refusal> {
+        let (Some(last), core) = (self.referenced_to, self.core) else { return Ok(()) };
+        for Part { object, placement, .. } in parts.filter(|part| part.object <= last) {
+            if u64::from(placement.generation) > core.map.generation() {
+                // Its writer knew a newer topology. This node will learn of it in a moment.
+                return Err(Refusal::NotLeader);
+            }
+            let mut chunks = Vec::with_capacity(placement.disks.len());
+            for (number, place) in (0u8..).zip(&placement.disks) {
+                if let Some(now) = core.map.place(placement.partition, *place) {
+                    let from = now.moving.and_then(|moving| moving.from);
+                    chunks.extend([Some(now.disk), from].into_iter().flatten().map(|disk| (number, disk)));
+                }
+            }
+            if read_repair(core, &self.lead, self.group, *object).await?.is_some() {
+                // All disks keep what they have of it: see `needed_chunks`.
+                chunks.clear();
+            }
+            self.page.referenced.push(PlacedPart { object: *object, chunks });
+        }
+        Ok(())
+    }
+
+    /// Verifies that the chunks of these parts are on their disks.
+    async fn chunks_of(&mut self, parts: &[(ChunkOwner, Part)]) -> Result<(), Refusal> {
+        self.refer_to(parts.iter().map(|(_, part)| part)).await?;
+        let found = self.find_intact(parts.iter().map(|(_, part)| part)).await?;
+        let mut suspects = Vec::new();
+        for ((owner, part), chunks) in parts.iter().zip(found) {
+            match chunks.lacking == 0 && chunks.shortage(part).is_none() {
+                true => self.note(part, &chunks, 0),
+                false => suspects.push((owner, part.object)),
+            }
+        }
+        if !suspects.is_empty() {
+            self.core.env.sleep(times::SECOND_LOOK_AFTER).await;
+            self.look_again(suspects).await?;
+        }
+        Ok(())
+    }
+
+    async fn look_again(&mut self, suspects: Vec<(&ChunkOwner, ObjectId)>) -> Result<(), Refusal> {
+        let (core, group) = (self.core, self.group);
+        let lead = core.lead(group)?;
+        let mut left: Vec<(&ChunkOwner, Found, u32)> = Vec::new();
+        for (owner, object) in suspects {
+            let _latches = references::lock(core, group, owner).await;
+            if let Some(found) = references::find(core, &lead.view, group, owner, object).await? {
+                let repair = read_repair(core, &lead, group, object).await?;
+                let queued = repair.map_or(0, |record| record.bad_chunks | found.part().placement.missing);
+                left.push((owner, found, queued));
+            }
+        }
+        let chunks = self.find_intact(left.iter().map(|(_, found, _)| found.part())).await?;
+        for ((owner, found, queued), chunks) in left.iter().zip(chunks) {
+            let part = found.part();
+            let missing = chunks.lacking & !queued & !being_rebuilt(core, part);
+            self.note(part, &chunks, missing);
+            if missing == 0 && chunks.shortage(part).is_none() {
+                continue;
+            }
+            let bad = BadPart {
+                bucket: owner.bucket,
+                what: found.describe(owner),
+                needed: part.placement.k,
+                present: chunks.present.count_ones() as u8,
+                silent: chunks.silent.count_ones() as u8,
+            };
+            match self.page.bad_parts.last_mut() {
+                // Another part of the same object: the worst one counts.
+                Some(last) if (last.bucket, &last.what) == (bad.bucket, &bad.what) => {
+                    if bad.present < last.present {
+                        *last = bad;
+                    }
+                }
+                _ => self.page.bad_parts.push(bad),
+            }
+            for number in (0..part.placement.disks.len() as u8).filter(|number| missing >> number & 1 == 1) {
+                core.report_bad_chunk(owner, part.object, number);
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`find_chunks`], for parts of this partition. Chunks that are known to be damaged do not count as present. Those that
+    /// were never written are lacking if nobody will do that.
+    async fn find_intact<'p>(
+        &self,
+        parts: impl Iterator<Item = &'p Part> + Clone,
+    ) -> Result<Vec<FoundChunks>, Refusal> {
+        let mut found = find_chunks(self.core, parts.clone()).await;
+        for (part, chunks) in parts.zip(&mut found) {
+            match read_repair(self.core, &self.lead, self.group, part.object).await? {
+                None => chunks.lacking |= part.placement.missing,
+                Some(row) if row.is_damaged => {
+                    // Chunks whose places have moved are in the same row, and intact on their former disks.
+                    let damaged = row.bad_chunks & !self.core.map.left_behind(&part.placement);
+                    chunks.damaged = chunks.present & damaged;
+                    chunks.present &= !damaged;
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(found)
+    }
+
+    /// Counts the chunks of a part. `missing`: those that nobody knew to be missing.
+    fn note(&mut self, part: &Part, chunks: &FoundChunks, missing: u32) {
+        let count = |chunks: u32| u64::from(chunks.count_ones());
+        self.page.chunks += part.placement.disks.len() as u64;
+        self.page.missing_chunks += count(missing);
+        self.page.repairing_chunks +=
+            count((part.placement.missing | chunks.lacking | chunks.damaged) & !missing);
+        self.page.silent_chunks += count(chunks.silent);
+    }
+}
+
+/// Some of the records that cannot be decoded, in the partitions that this core leads: the bucket, and what that means.
+pub(crate) fn damaged_records(core: &Core) -> Vec<(BucketId, String)> {
+    let rows = core.partitions.damaged_records.reported(&core.led_groups(), core.env.now());
+    let describe = |row: &Bytes| {
+        let DamagedRecord { bucket, what } = damaged_record(row)?;
+        let why = match row.first() {
+            Some(b'Z') => "the record of its rename is damaged, so it can only be read, replaced or deleted",
+            _ => "its record is damaged, and moves between disks cannot end until it is deleted",
+        };
+        Some((bucket, format!("{what}: {why}")))
+    };
+    rows.iter().filter_map(describe).collect()
+}
+
+/// Names the record in this row, which cannot be decoded.
+fn damaged_record(row: &[u8]) -> Option<DamagedRecord> {
+    let what = match row.first() {
+        Some(b'p') => {
+            let upload = UploadId::from_bytes(row.get(17..33)?.try_into().ok()?);
+            format!("part {} of upload {upload}", rows::parse_part(row)?)
+        }
+        Some(b'Z') => String::from_utf8_lossy(rows::parse_object(row)?).escape_debug().to_string(),
+        Some(b'z') => {
+            format!("{}, which was renamed", String::from_utf8_lossy(&rows::parse_kept(row)?).escape_debug())
+        }
+        _ => String::from_utf8_lossy(&rows::parse_version(row)?.0).escape_debug().to_string(),
+    };
+    Some(DamagedRecord { bucket: rows::parse_bucket(row)?, what })
+}
+
+/// The chunks of a part whose disks were lost and replaced, and which may not be rebuilt yet.
+fn being_rebuilt(core: &Core, part: &Part) -> u32 {
+    let Placement { partition, generation, disks, .. } = &part.placement;
+    let chunks = (0u8..).zip(disks);
+    let awaited = chunks.filter(|(_, place)| core.map.may_be_missing(*partition, **place, *generation));
+    awaited.fold(0, |chunks, (number, _)| chunks | 1 << number)
+}

@@ -1,0 +1,43 @@
+//! Keeps the chunks of objects that this core is reading.
+//!
+//! What must hold: the leader of a partition keeps replaced chunks for ten seconds. A longer read asks it repeatedly to
+//! keep them for longer. A reader that could not ask, because it was paused or cut off, may find chunks missing and
+//! fails; it never gets other bytes, because a checksum binds each block to its object.
+
+use crate::core::Core;
+use crate::net::message::{PartitionOp, Refusal};
+use crate::times;
+use buckets_ring::id::{GroupId, ObjectId};
+use futures::future::join_all;
+use std::rc::Rc;
+
+/// An open read; it ends when this is dropped.
+pub(crate) struct Reading {
+    core: Rc<Core>,
+    number: u64,
+}
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.core.open_reads.end(self.number);
+    }
+}
+
+/// Begins a read of a version of an object in this partition.
+pub(crate) fn begin(core: &Rc<Core>, group: GroupId, version: ObjectId) -> Reading {
+    let number = core.open_reads.begin(core.env.now(), group, version);
+    Reading { core: core.clone(), number }
+}
+
+/// Asks the leaders to keep what is being read.
+pub(crate) fn retain_open_reads(core: &Rc<Core>) {
+    core.work_every("open reads", times::RETAIN_INTERVAL, async move |core| {
+        let long = core.open_reads.long(core.env.now());
+        let requests = long.into_iter().map(|(group, versions)| async move {
+            let keep = PartitionOp::RetainVersions { versions: versions.into_iter().collect() };
+            let reply = core.env.timeout(times::QUESTION_TIMEOUT, core.ask_group(group, keep)).await;
+            core.attempted("keep objects that are being read", group, reply.unwrap_or(Err(Refusal::Unknown)));
+        });
+        join_all(requests.collect::<Vec<_>>()).await;
+    });
+}

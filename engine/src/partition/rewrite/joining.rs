@@ -1,0 +1,216 @@
+//! Joins the small parts that appends have added to an object. Each of them takes at least a page on 1+M disks, and a read of its own.
+//!
+//! What must hold:
+//! - Clients see the same parts as before, because the new part has their sizes ([`Part::joined_sizes`]).
+//! - It replaces the parts only if the record still has exactly these ([`rewrite_parts`]).
+//! - An append that leaves something to join writes a row `A` in its own batch. The row is removed only here, under the key's latch, when nothing
+//!   is left to join. So nothing else needs to know of it, and it still leads to the parts after the object was renamed.
+//! - Encrypted and compressed parts are never joined: each has its own key, or its own index of blocks.
+
+use super::{check_may_rewrite, read, rewrite_parts};
+use crate::api::ObjectError;
+use crate::chunk::write_part;
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::digest::BodyDigest;
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::scan::{decoded, read_rows};
+use crate::partition::version::Key;
+use crate::partition::{references, retain_reads};
+use crate::records::manifest::{ChunkOwner, Part};
+use crate::records::rows;
+use crate::times;
+use buckets_ring::id::{GroupId, ObjectId};
+use futures::future::join_all;
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A part of this size is not joined any more. So a joined part is less than twice as long.
+const FULL_BYTES: u64 = 1 << 20;
+/// A shorter part is joined with the next one however short that is, because much of its chunks is padding.
+const SHORT_BYTES: u64 = 128 << 10;
+/// Parts that are read at the same time.
+const READS_AT_ONCE: usize = 8;
+/// Rows `A` that are read at once.
+const ROWS_AT_ONCE: usize = 32;
+/// The name of this work where it fails.
+const WORK: &str = "join appended parts";
+
+/// Joins parts in the partitions that this core leads.
+pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
+    core.work_in_led_groups(
+        "join",
+        interval.clamp(times::ROUND_INTERVAL_MIN, times::REWRITE_INTERVAL_MAX),
+        WORK,
+        join_in,
+    );
+}
+
+/// Adds the row by which a version is found, if some of its parts are to be joined.
+pub(in crate::partition) fn schedule(core: &Core, change: &mut Change, owner: &ChunkOwner, parts: &[Part]) {
+    if core.options.joins_parts && !runs(parts).is_empty() {
+        change.batch.put(rows::to_join(owner.version), owner.encode());
+    }
+}
+
+/// The runs of adjacent parts that become one part each. Unless it is short, a part is only joined with what follows once that is more than half as
+/// long. So a byte is written again a logarithmic number of times while its object grows.
+fn runs(parts: &[Part]) -> Vec<Range<usize>> {
+    // Each with its size; `None` if it stays as it is.
+    let mut runs: Vec<(Range<usize>, Option<u64>)> = Vec::new();
+    for (at, part) in parts.iter().enumerate() {
+        let is_plain = part.encrypted_as.is_none() && part.uncompressed_len.is_none();
+        let (mut start, mut size) = (at, part.size);
+        while is_plain
+            && size < FULL_BYTES
+            && let Some((before, Some(size_before))) = runs.last().cloned()
+            && size_before < SHORT_BYTES.max(2 * size)
+        {
+            runs.pop();
+            (start, size) = (before.start, size_before + size);
+        }
+        runs.push((start..at + 1, (is_plain && size < FULL_BYTES).then_some(size)));
+    }
+    runs.into_iter().map(|(run, _)| run).filter(|run| run.len() > 1).collect()
+}
+
+async fn join_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let Range { start, end } = rows::all_to_join();
+    let mut start = Bound::Included(start);
+    loop {
+        let found = read_rows(core, &core.lead(group)?, group, start, &end, ROWS_AT_ONCE).await?;
+        let Some((last, _)) = found.last().cloned() else { return Ok(()) };
+        for (_, record) in found {
+            check_may_rewrite(core, group)?;
+            // The others do not wait for it.
+            if let Err(refusal) = join_version(core, group, &record).await {
+                core.note_failed_part(WORK, &group, &refusal);
+            }
+        }
+        start = Bound::Excluded(last);
+    }
+}
+
+/// Joins the parts that the version in a row `A` has now. Those that are added meanwhile wait for the next round.
+async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<(), Refusal> {
+    let owner = Rc::new(decoded(ChunkOwner::decode(record))?);
+    let lead = core.lead(group)?;
+    let parts = parts_of(core, &lead, group, &owner).await?;
+    for run in runs(&parts) {
+        // An object may have thousands of runs.
+        check_may_rewrite(core, group)?;
+        let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
+        let write = async |run: &[Part]| write(core, group, &owner, run).await;
+        let joined = rewrite_parts(core, group, &owner, [&parts[run]], write).await;
+        pacer.pause().await;
+        match joined {
+            // The version has changed or is gone, and so may the chunks of its other runs be.
+            Ok(joined) if joined.is_empty() => break,
+            Ok(_) => {}
+            // Later runs do not wait for one that cannot be read.
+            Err(refusal) => core.note_failed_part(WORK, &group, &refusal),
+        }
+    }
+    let _latches = references::lock(core, group, &owner).await;
+    if runs(&parts_of(core, &lead, group, &owner).await?).is_empty() {
+        let mut change = Change::default();
+        change.batch.delete(rows::to_join(owner.version));
+        change.commit(core, group, lead.term).await?;
+    }
+    Ok(())
+}
+
+/// The parts of a version, also if it was renamed; none if it is gone.
+async fn parts_of(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    owner: &ChunkOwner,
+) -> Result<Vec<Part>, Refusal> {
+    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let manifest = match key.version_of_write(owner.version).await? {
+        Some(version) => Some(version.manifest),
+        None => key.kept(owner.version).await?,
+    };
+    Ok(manifest.map(|manifest| manifest.parts().to_vec()).unwrap_or_default())
+}
+
+/// Reads all parts before it writes the new one: thousands take long, and chunks that wait too long for their record are removed as abandoned.
+async fn write(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &Rc<ChunkOwner>,
+    run: &[Part],
+) -> Result<Part, ObjectError> {
+    let size: u64 = run.iter().map(|part| part.size).sum();
+    let _memory = core.budgets.body_bytes.try_take(size as usize).ok_or(ObjectError::SlowDown)?;
+    let _reading = retain_reads::begin(core, group, owner.version);
+    let mut body = Vec::with_capacity(size as usize);
+    for some in run.chunks(READS_AT_ONCE) {
+        for bytes in join_all(some.iter().map(|part| read(core, part, 0..part.size, owner))).await {
+            body.extend_from_slice(&bytes?);
+        }
+        core.env.yield_if_needed().await;
+    }
+    let object = ObjectId::from_random(core.env.random_id());
+    let part =
+        write_part(core, object, owner, Some(size), &mut body.as_slice(), &mut BodyDigest::off()).await?;
+    // Each is shorter than `FULL_BYTES`.
+    let joined_sizes = run.iter().flat_map(Part::shown_sizes).map(|size| size as u32).collect();
+    Ok(Part { number: run[0].number, joined_sizes, ..part })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::manifest::Placement;
+
+    fn part(size: u64) -> Part {
+        let placement = Placement {
+            partition: 0,
+            generation: 1,
+            k: 1,
+            m: 1,
+            narrowed_by: 0,
+            block_bytes: 4096,
+            disks: vec![0, 1],
+            missing: 0,
+        };
+        let (object, joined_sizes) = (ObjectId::from_bytes([1; 16]), Vec::new());
+        Part { object, number: 1, size, encrypted_as: None, uncompressed_len: None, joined_sizes, placement }
+    }
+
+    #[test]
+    fn long_encrypted_and_compressed_parts_stay() {
+        let encrypted = Part { encrypted_as: Some(ObjectId::from_bytes([2; 16])), ..part(100) };
+        let compressed = Part { uncompressed_len: Some(20_000), ..part(100) };
+        for stays in [part(FULL_BYTES), encrypted, compressed] {
+            let parts = [part(100), part(100), stays.clone(), stays, part(100), part(100), part(100)];
+            assert_eq!(runs(&parts), [0..2, 4..7]);
+        }
+    }
+
+    /// The worst case: there is a round after each append.
+    #[test]
+    fn a_growing_object_has_few_parts_and_is_written_again_only_a_few_times() {
+        const APPENDS: u64 = 1000;
+        const ADDED: u64 = 32 << 10;
+        let (mut parts, mut written) = (Vec::new(), 0);
+        for appends in 1..=APPENDS {
+            parts.push(part(ADDED));
+            for run in runs(&parts).into_iter().rev() {
+                let size: u64 = parts[run.clone()].iter().map(|part| part.size).sum();
+                assert!(size < 2 * FULL_BYTES);
+                written += size;
+                parts.drain(run.start + 1..run.end);
+                parts[run.start] = part(size);
+            }
+            assert!(runs(&parts).is_empty());
+            assert!(parts.len() as u64 <= 4 * (1 + appends * ADDED / FULL_BYTES), "{} parts", parts.len());
+        }
+        assert!(written <= 8 * APPENDS * ADDED, "{written} bytes");
+    }
+}

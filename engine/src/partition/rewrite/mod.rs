@@ -1,0 +1,168 @@
+//! Replaces stored bytes by a copy in new parts: read, write, and commit if the record is unchanged.
+//!
+//! What must hold:
+//! - A copy never lowers the redundancy: it has M parity chunks, and all its chunks are durable before a record refers to it.
+//! - No latch is held while it is written. Then one batch changes the records under their latches, in the term in which they were compared, and
+//!   makes the former chunks garbage. Readers can keep those like the chunks of a replaced version.
+//! - No record refers to a copy that was abandoned, or that was placed with too old a topology.
+//! - A copy is removed if no record refers to it, but never while its batch may still be committed.
+
+pub(super) mod joining;
+pub(super) mod packing;
+pub(super) mod recode;
+
+use super::change::Change;
+use super::references::{self, Found};
+use super::version::Key;
+use super::{abandoned_parts, moves};
+use crate::api::ObjectError;
+use crate::body::block_reader::BlockReader;
+use crate::chunk::{PartStream, drop_part};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::net::message::Refusal;
+use crate::records::manifest::{Body, ChunkOwner, Part};
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// Fails while a disk that gets chunks with the present code is out of service. A copy would have fewer data chunks, and take more space for good.
+pub(super) fn check_disks(core: &Core, group: GroupId) -> Result<(), Refusal> {
+    let disks = core.map.disks_for(group.as_partition().unwrap_or_default()).disks;
+    let Some(disk) = disks.into_iter().find(|disk| !core.map.in_service(*disk)) else { return Ok(()) };
+    Err(ObjectError::Unavailable(format!("{} is not in service", core.map.disk_name(disk))).into())
+}
+
+/// Fails unless this core leads the partition, and its disks can take copies and their rows.
+pub(super) fn check_may_rewrite(core: &Core, group: GroupId) -> Result<(), Refusal> {
+    core.lead(group)?;
+    check_disks(core, group)?;
+    core.check_space(group)
+}
+
+/// Reads bytes of a part as they are stored.
+pub(super) async fn read(
+    core: &Rc<Core>,
+    part: &Part,
+    range: Range<u64>,
+    owner: &Rc<ChunkOwner>,
+) -> Result<Vec<u8>, ObjectError> {
+    if range.end > part.size {
+        return Err(ObjectError::Internal("a part is shorter than a record says".into()));
+    }
+    let bytes = (range.end - range.start) as usize;
+    BlockReader::new(PartStream::new(core, part, range, owner)?).read_exact(bytes).await
+}
+
+/// Replaces each run of adjacent parts of one record by the part that `write` makes of it. Returns the new parts that the record refers to.
+pub(super) async fn rewrite_parts<'a>(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    runs: impl IntoIterator<Item = &'a [Part]>,
+    mut write: impl AsyncFnMut(&[Part]) -> Result<Part, ObjectError>,
+) -> Result<Vec<Part>, Refusal> {
+    let (mut copied, mut copies) = (Vec::new(), Vec::new());
+    let written = async {
+        for run in runs {
+            // It may have been removed since the caller read the record.
+            if references::find(core, &core.lead(group)?.view, group, owner, run[0].object).await?.is_some() {
+                copies.push(write(run).await?);
+                copied.push(run);
+            }
+        }
+        Ok::<_, Refusal>(())
+    };
+    if let Err(refusal) = written.await {
+        settle(core, owner, &copies, &[]).await;
+        return Err(refusal);
+    }
+    let Some(first) = copied.first().map(|run| run[0].object) else { return Ok(Vec::new()) };
+    let refer = async |lead: &Lead, change: &mut Change| {
+        let found = references::find(core, &lead.view, group, owner, first).await?;
+        let Some(mut found) = found else { return Ok(Vec::new()) };
+        let was_to_be_packed =
+            matches!(&found, Found::OfVersion(version, _) if version.manifest.is_to_be_packed());
+        let (mut former, mut used) = (Vec::new(), Vec::new());
+        for (run, copy) in copied.iter().zip(&copies) {
+            if let Some(replaced) = replace_run(&mut found, run, copy) {
+                former.extend(replaced);
+                used.push(copy.clone());
+            }
+        }
+        let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+        found.rewrite(change, &key, owner);
+        if let Found::OfVersion(version, _) = &found
+            && owner.bucket != BucketId::PACKS
+        {
+            key.update_small_body(change, was_to_be_packed, &version.manifest);
+        }
+        change.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
+        Ok(used)
+    };
+    commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await
+}
+
+/// Returns what the record had instead of the copy; `None` if it does not have the run any more.
+fn replace_run(found: &mut Found, run: &[Part], copy: &Part) -> Option<Vec<Part>> {
+    let body = match (found, run) {
+        // Only its id and its placement change.
+        (found, [part]) => return found.replace_part(part.object, copy).map(|former| vec![former]),
+        // Several parts come from appends, which have removed the checksums of parts. So only the body changes.
+        (Found::OfVersion(version, _), _) => &mut version.manifest.body,
+        (Found::Kept(kept, _), _) => &mut kept.body,
+        (Found::OfUpload(_), _) => return None,
+    };
+    let Body::Chunked(parts) = body else { return None };
+    let at = parts.windows(run.len()).position(|there| there == run)?;
+    Some(parts.splice(at..at + run.len(), [copy.clone()]).collect())
+}
+
+/// Commits copies that were written for `owner`, and removes those that are not used. `lock` takes the latches of the owner and of all records
+/// that change. Under these, `refer` changes the records that still have what was copied, and returns the copies that they refer to. With none,
+/// nothing is committed.
+pub(super) async fn commit_copies(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    copies: &[Part],
+    lock: impl Future,
+    refer: impl AsyncFnOnce(&Lead, &mut Change) -> Result<Vec<Part>, Refusal>,
+) -> Result<Vec<Part>, Refusal> {
+    let commit = async {
+        // The code may have changed since the write began.
+        let planned = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
+        if copies.iter().any(|copy| copy.placement.missing != 0 || copy.placement.m < planned.m()) {
+            return Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into());
+        }
+        let _latches = lock.await;
+        let (lead, mut change) = (core.lead(group)?, Change::default());
+        let used = refer(&lead, &mut change).await?;
+        if !used.is_empty() {
+            abandoned_parts::check_not_abandoned(core, group, &lead, &used).await?;
+            moves::check_new_parts(core, &lead, group, &used).await?;
+            change.add_parts(&used, || owner.clone());
+            change.commit(core, group, lead.term).await?;
+        }
+        Ok::<_, Refusal>(used)
+    };
+    // Clients wait for the latches that it holds.
+    let used = core.env.with_long_slices(commit).await;
+    match &used {
+        Ok(used) => settle(core, owner, copies, used).await,
+        Err(refusal) if refusal.is_definite() => settle(core, owner, copies, &[]).await,
+        // The batch may be committed, so the chunks stay; `pending_chunks` decides about them later.
+        Err(_) => {}
+    }
+    used
+}
+
+/// Confirms the chunks of the copies that are used, and removes those of the others.
+async fn settle(core: &Rc<Core>, owner: &ChunkOwner, copies: &[Part], used: &[Part]) {
+    for copy in copies {
+        match used.iter().any(|used| used.object == copy.object) {
+            true => core.confirm_chunks(copy, owner),
+            false => drop(drop_part(core, copy).await),
+        }
+    }
+}

@@ -1,0 +1,413 @@
+//! Moves small bodies to packs: erasure-coded parts with many bodies each. Until then each voter has them in its index, or they are
+//! in chunks of their own that are mostly padding.
+//!
+//! A pack is stored like an object: in the bucket [`BucketId::PACKS`], with its id as its key. The id is chosen so that the key
+//! belongs to this partition. So repairs, rebuilds, moves, scrubs and `pending_chunks` need not know of packs.
+//!
+//! What must hold:
+//! - A version that is to be packed has a row `i`. One batch removes the row and changes the manifest, under the key's latch, and only
+//!   if the version still is what was copied ([`commit_copies`]). A copy has the bytes as they were stored, also if they are compressed or encrypted.
+//! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
+//! - Only new bodies do not wait, where there are many: before the first compaction, packing them costs less than all the compactions that they
+//!   would need. They are found among the newest rows of the index, so nothing is kept for each of them.
+//! - Deletes free space, also where all of it is taken: without room for another pack, what is left of one goes back to the index, which has
+//!   room of its own.
+
+mod cleaning;
+mod content;
+
+use super::{check_disks, commit_copies, read};
+use crate::api::ObjectError;
+use crate::chunk::write_part;
+use crate::core::Core;
+use crate::core::budget::Reservation;
+use crate::core::groups::Lead;
+use crate::core::latches::KeyLatch;
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::workers::Next;
+use crate::digest::BodyDigest;
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::scan::{is_damage, next_row, read_rows};
+use crate::partition::version::Key;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt};
+use crate::records::rows;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_env::Instant;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use content::{Content, PACK_BYTES_MAX};
+use futures::FutureExt;
+use std::collections::BTreeSet;
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::slice;
+use std::time::Duration;
+
+/// If the rows of a pack's bodies take more than so many proposals, because manifests are long, it is written again with fewer, and the others stay where
+/// they are.
+const ROWS_PROPOSALS_MAX: usize = 3;
+/// Rows with bodies that are read at once.
+const BODY_ROWS_MAX: usize = 32;
+/// New bodies are packed if they fill one part in so many of what a partition may have of them. Then most still exist.
+const NEW_SHARE_MIN: usize = 3;
+/// Bodies to pack are looked for every hour, or so many times until one is old enough: a node may be restarted more often than that.
+const SEARCHES: u32 = 24;
+/// The class of this work, except for new bodies.
+const CLASS: Class = Class::Maintenance(Pace::PACK_OR_JOIN);
+/// The names of this work where it fails.
+const PACKING: &str = "pack small bodies";
+const CLEANING: &str = "rewrite and remove packs";
+
+/// Packs bodies that are older than `after`, in the partitions that this core leads; `None`: only rewrites and removes packs. Where the disks are
+/// short of space for rows, it packs bodies of any age.
+pub(crate) fn pack_bodies(core: &Rc<Core>, after: Option<Duration>) {
+    // A search reads all bodies that are not packed, so it should find most of them old enough.
+    let age = after.unwrap_or(times::REWRITE_INTERVAL_MAX);
+    let search_every = age.clamp(times::ROUND_INTERVAL_MIN, times::PACK_SEARCH_INTERVAL.max(age / SEARCHES));
+    let pause = search_every.min(times::REWRITE_INTERVAL_MAX);
+    let now = core.env.now();
+    let mut rounds = Rounds { after, search_every, pause, waited: Duration::ZERO, last: now..now };
+    core.work_every("pack", pause, async move |core| {
+        rounds.run(core).await;
+        for group in core.led_groups() {
+            core.attempted(CLEANING, group, cleaning::clean_in(core, group, &mut rounds).await);
+            rounds.run_if_due(core).await;
+        }
+    });
+}
+
+/// The rounds in which old bodies are packed, in all partitions that this core leads.
+struct Rounds {
+    after: Option<Duration>,
+    search_every: Duration,
+    /// The time between two rounds.
+    pause: Duration,
+    /// The sum of the pauses since the last search.
+    waited: Duration,
+    /// When the last round began and ended.
+    last: Range<Instant>,
+}
+
+impl Rounds {
+    async fn run(&mut self, core: &Rc<Core>) {
+        let began = core.env.now();
+        self.waited += self.pause;
+        let is_search = self.waited >= self.search_every;
+        if is_search {
+            self.waited = Duration::ZERO;
+        }
+        for group in core.led_groups() {
+            let age = match self.after {
+                Some(_) if core.check_space(group).is_err() => Some(Duration::ZERO),
+                after => after.filter(|_| is_search),
+            };
+            if let Some(age) = age {
+                core.attempted(PACKING, group, pack_old_in(core, group, age).await);
+            }
+        }
+        self.last = began..core.env.now();
+    }
+
+    /// Whether cleaning has to make way for a round. It first gets as much time as the last one took: while clients write more bodies than can be
+    /// packed, each round takes hours.
+    fn is_due(&self, now: Instant) -> bool {
+        now.since(self.last.end) >= self.pause.max(self.last.end.since(self.last.start))
+    }
+
+    async fn run_if_due(&mut self, core: &Rc<Core>) {
+        if self.is_due(core.env.now()) {
+            self.run(core).await;
+        }
+    }
+}
+
+/// Packs new bodies of the partitions that this core leads, when one has many.
+pub(crate) fn pack_new_bodies(core: &Rc<Core>) {
+    core.start_worker("pack new bodies", Next::at_once(), async |core| {
+        if let Some(group) = core.partitions.unpacked_bodies.take_next() {
+            // What is not packed as fast as clients write it has to be compacted.
+            let packed = core.env.with_long_slices(pack_new_in(core, group)).await;
+            core.attempted("pack new bodies", group, packed);
+        }
+        let core = core.clone();
+        Next::When(Box::pin(async move { core.partitions.unpacked_bodies.until_exceeded().await }))
+    });
+}
+
+async fn pack_new_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    // If the partition is being packed, the next bodies are early enough for these.
+    let Some(_latch) = packing_latch(core, group).now_or_never() else { return Ok(()) };
+    let Some(mut packer) = Packer::begin(core, group, Class::Clients)? else { return Ok(()) };
+    packer.pack_new(core.partitions.unpacked_bodies.bytes_max() / NEW_SHARE_MIN).await
+}
+
+/// One task at a time packs the bodies of a partition that are in no pack yet.
+async fn packing_latch(core: &Core, group: GroupId) -> KeyLatch {
+    core.partitions.latches.lock(group, rows::all_small_bodies().start).await
+}
+
+async fn pack_old_in(core: &Rc<Core>, group: GroupId, age: Duration) -> Result<(), Refusal> {
+    let _latch = packing_latch(core, group).await;
+    let Some(mut packer) = Packer::begin(core, group, CLASS)? else { return Ok(()) };
+    // Waiting for a disk is no failure. It would still be reported when the disk is back, and another core leads the partition again.
+    // Space is not checked: where rows have none left, packs are what frees some.
+    if check_disks(core, group).is_err() {
+        return Ok(());
+    }
+    let added = packer.add_old(age.as_millis() as u64).await;
+    let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
+    if packer.next.is_worth_a_pack(coding, core.limits.pack_chunk_bytes_min) {
+        packer.write().await?;
+    }
+    added
+}
+
+/// The version in the row of a body that is to be packed, and the body. That is empty if it is in chunks.
+fn parse_body_row(row: &[u8], value: &Bytes) -> Option<(PackEntry, Bytes)> {
+    let version = ObjectId::from_bytes(*value.first_chunk::<16>()?);
+    let key = String::from_utf8(rows::parse_version(row)?.0).ok()?;
+    Some((PackEntry { bucket: rows::parse_bucket(row)?, key, version, offset: 0, len: 0 }, value.slice(16..)))
+}
+
+/// Packs the bodies of one partition.
+struct Packer<'a> {
+    core: &'a Rc<Core>,
+    group: GroupId,
+    lead: Lead,
+    next: Content,
+    pacer: Pacer<'a>,
+    _memory: Reservation,
+}
+
+impl<'a> Packer<'a> {
+    /// `None`: too little memory is free.
+    fn begin(core: &'a Rc<Core>, group: GroupId, class: Class) -> Result<Option<Packer<'a>>, Refusal> {
+        let Some(memory) = core.budgets.body_bytes.try_take(PACK_BYTES_MAX) else { return Ok(None) };
+        let (lead, next) = (core.lead(group)?, Content::default());
+        Ok(Some(Packer { core, group, lead, next, pacer: Pacer::begin(core, class), _memory: memory }))
+    }
+
+    /// Packs the inline bodies among the newest rows, if those of each pack take at least `bytes_min` with their rows.
+    async fn pack_new(&mut self, bytes_min: usize) -> Result<(), Refusal> {
+        check_disks(self.core, self.group)?;
+        let Range { start, end } = rows::all_small_bodies();
+        let mut start = Some(start);
+        while let Some(from) = start {
+            start = self.add_new(from, &end).await?;
+            // Most were replaced or deleted since.
+            if self.next.body_bytes + self.next.row_bytes < bytes_min {
+                return Ok(());
+            }
+            self.write().await?;
+        }
+        Ok(())
+    }
+
+    /// Adds inline bodies among the newest rows, from this row on. Returns where to continue if the pack is full: the scan must not last while that is
+    /// written, because it keeps former values in memory.
+    async fn add_new(&mut self, from: Bytes, end: &Bytes) -> Result<Option<Bytes>, Refusal> {
+        let (core, group) = (self.core, self.group);
+        let mut scan = self.lead.view.scan_newest(Bound::Included(from), Bound::Excluded(end.clone()));
+        while let Some((row, value)) = next_row(core, group, &mut scan).await? {
+            core.env.yield_if_needed().await;
+            let Some((entry, inline)) = parse_body_row(&row, &value) else {
+                continue;
+            };
+            // The others are in chunks of their own, and no compaction writes these again.
+            if !inline.is_empty() {
+                if !self.next.has_room(&self.core.limits, &entry.key, inline.len()) {
+                    return Ok(Some(row));
+                }
+                self.next.add(entry, inline, Body::Inline);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds the bodies that are older than this.
+    async fn add_old(&mut self, age_ms: u64) -> Result<(), Refusal> {
+        let (core, group, view) = (self.core, self.group, self.lead.view.clone());
+        let Range { start, end } = rows::all_small_bodies();
+        let mut start = Bound::Included(start);
+        loop {
+            let found = read_rows(core, &self.lead, group, start, &end, BODY_ROWS_MAX).await?;
+            let Some((last, _)) = found.last().cloned() else { return Ok(()) };
+            for (row, value) in found {
+                let Some((entry, inline)) = parse_body_row(&row, &value) else {
+                    continue;
+                };
+                let PackEntry { bucket, ref key, version, .. } = entry;
+                let versions = Key { core, group, view: &view, bucket, key };
+                let found = match versions.version_of_write(version).await {
+                    // The others do not wait for it.
+                    Err(refusal) if is_damage(&refusal) => continue,
+                    found => found?,
+                };
+                // Wall clocks decide only when a body moves.
+                let is_old = |manifest: &Manifest| {
+                    core.env.unix_millis().abs_diff(manifest.modified_unix_ms) >= age_ms
+                };
+                core.env.yield_if_needed().await;
+                let Some(manifest) = found.map(|found| found.manifest).filter(is_old) else { continue };
+                let body = match manifest.parts() {
+                    [part] => {
+                        let owner = ChunkOwner { bucket, key: key.clone(), version, upload: None };
+                        read(core, part, 0..part.size, &Rc::new(owner)).await.map(Bytes::from)
+                    }
+                    _ => Ok(inline),
+                };
+                match body {
+                    Ok(body) if manifest.is_to_be_packed() && body.len() as u64 == manifest.small_len() => {
+                        self.add(entry, body, manifest.body).await?;
+                    }
+                    Ok(_) => {}
+                    // The others do not wait for it.
+                    Err(refusal) => core.note_failed_part(PACKING, &group, &refusal),
+                }
+            }
+            start = Bound::Excluded(last);
+        }
+    }
+
+    /// Adds a body to the next pack, which is written first if it is full. `from`: where the version has the body.
+    async fn add(&mut self, entry: PackEntry, body: Bytes, from: Body) -> Result<(), Refusal> {
+        if !self.next.has_room(&self.core.limits, &entry.key, body.len()) {
+            self.write().await?;
+        }
+        self.next.add(entry, body, from);
+        Ok(())
+    }
+
+    /// Writes the pack, then pauses for that and the work before it.
+    async fn write(&mut self) -> Result<(), Refusal> {
+        let mut content = std::mem::take(&mut self.next);
+        if content.entries.is_empty() {
+            return Ok(());
+        }
+        let mut written = loop {
+            match self.write_pack(&mut content).await {
+                Ok(Some(bodies_max)) => content.truncate(bodies_max),
+                written => break written.map(drop),
+            }
+        };
+        // If all disks are in service and some chunks could not be written, some disks are probably full.
+        let is_unavailable = matches!(&written, Err(Refusal::Object(ObjectError::Unavailable(_))));
+        if written.as_ref().is_err_and(is_no_space)
+            || is_unavailable && check_disks(self.core, self.group).is_ok()
+        {
+            written = self.unpack(&content).await.and(Err(Refusal::NoSpace));
+        }
+        self.pacer.pause().await;
+        written
+    }
+
+    /// Writes a pack, and points the versions to it that are still what was copied. `Some`: it is not used, because only the rows of so many bodies
+    /// fit into one proposal. The others would take space in it for good.
+    async fn write_pack(&self, content: &mut Content) -> Result<Option<usize>, Refusal> {
+        let (core, group, pack) = (self.core, self.group, self.new_id());
+        let owner = owner_of(pack);
+        let mut pieces = content.lay_out(&core.limits);
+        let length = Some(pieces.bytes() as u64);
+        let part = write_part(core, pack, &owner, length, &mut pieces, &mut BodyDigest::off()).await?;
+        let pack_row = rows::object(owner.bucket, owner.key.as_bytes());
+        let (mut bodies, mut bodies_max) = (0, None);
+        let refer = async |lead: &Lead, change: &mut Change| {
+            let mut size = 0;
+            for (at, (entry, (_, from))) in content.entries.iter().zip(&content.bodies).enumerate() {
+                if change.batch.bytes() > ROWS_PROPOSALS_MAX * core.limits.proposal_bytes {
+                    (bodies, bodies_max) = (0, Some(at));
+                    break;
+                }
+                let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
+                let bytes = u64::from(entry.len) + PackEntry::bytes(&entry.key) as u64;
+                size += bytes;
+                match key.move_body(change, entry, from, PackedAt { pack, offset: entry.offset }).await? {
+                    true => bodies += 1,
+                    // Cleaning looks only at packs with a row `y`, and this one may be sparse already.
+                    false => change.release(pack, entry.version, bytes),
+                }
+                core.env.yield_if_needed().await;
+            }
+            if bodies == 0 {
+                return Ok(Vec::new());
+            }
+            let usage = change.usage(BucketId::PACKS);
+            (usage.objects, usage.bytes) = (1, size as i64);
+            let manifest = Manifest::of_pack(pack, size, &part, core.env.unix_millis());
+            change.batch.put(pack_row.clone(), manifest.encode());
+            Ok(vec![part.clone()])
+        };
+        let lock = self.lock(pack_row.clone(), &content.entries);
+        commit_copies(core, group, &owner, slice::from_ref(&part), lock, refer).await?;
+        count(&core.counters.bodies_packed, bodies);
+        Ok(bodies_max)
+    }
+
+    /// Takes the latches of a pack and its bodies, in ascending order, as always when several are held. Also of keys that are just being changed: the
+    /// versions of one that always is could never be packed otherwise.
+    async fn lock(&self, pack_row: Bytes, entries: &[PackEntry]) -> Vec<KeyLatch> {
+        let keys = entries.iter().map(|entry| rows::object(entry.bucket, entry.key.as_bytes()));
+        let mut latches = Vec::with_capacity(entries.len() + 1);
+        for key in keys.chain([pack_row]).collect::<BTreeSet<Bytes>>() {
+            latches.push(self.core.partitions.latches.lock(self.group, key).await);
+            self.core.env.yield_if_needed().await;
+        }
+        latches
+    }
+
+    /// Moves bodies from packs back to the index.
+    async fn unpack(&self, content: &Content) -> Result<(), Refusal> {
+        let (core, group) = (self.core, self.group);
+        core.check_space(group)?;
+        let bodies = content.entries.iter().zip(&content.bodies);
+        for (entry, (body, from)) in bodies.filter(|(_, (_, from))| matches!(from, Body::Packed(_))) {
+            let _latch =
+                core.partitions.latches.lock(group, rows::object(entry.bucket, entry.key.as_bytes())).await;
+            let lead = core.lead(group)?;
+            let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
+            let version = key.version_of_write(entry.version).await?;
+            if let Some(version) = version.filter(|version| version.manifest.body == *from) {
+                let mut change = Change::default();
+                key.make_inline(&mut change, version, body);
+                change.commit(core, group, lead.term).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An id whose text belongs to this partition.
+    fn new_id(&self) -> ObjectId {
+        loop {
+            let id = ObjectId::from_random(self.core.env.random_id());
+            if self.core.map.group_for(BucketId::PACKS, &id.to_string()) == self.group {
+                return id;
+            }
+        }
+    }
+}
+
+fn is_no_space(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::NoSpace | Refusal::Object(ObjectError::NoSpace))
+}
+
+fn owner_of(pack: ObjectId) -> ChunkOwner {
+    ChunkOwner { bucket: BucketId::PACKS, key: pack.to_string(), version: pack, upload: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cleaning_gets_as_much_time_as_a_long_round_of_packing_took() {
+        let at = |seconds| Instant(0).after(Duration::from_secs(seconds));
+        let pause = Duration::from_secs(180);
+        let rounds =
+            |last| Rounds { after: Some(pause), search_every: pause, pause, waited: Duration::ZERO, last };
+        let (short, long) = (rounds(at(0)..at(10)), rounds(at(0)..at(3600)));
+        assert!(!short.is_due(at(189)) && short.is_due(at(190)));
+        assert!(!long.is_due(at(7199)) && long.is_due(at(7200)));
+    }
+}

@@ -1,0 +1,239 @@
+//! Rewrites the packs of which less than half is needed, and removes those of which nothing is.
+//!
+//! What must hold:
+//! - The size in the manifest of a pack, less its rows `y`, is what versions still need of it. Whatever removes or moves a packed
+//!   body adds such a row in its own batch. So does the batch that adds a pack, for versions that have changed since they were copied.
+//! - A version begins to refer to a pack only in the batch that adds the pack. So a pack can be removed once each of the bodies in
+//!   its directory was looked up under its key's latch and none was needed. If its directory is lost, the size decides. If its record is
+//!   damaged, a search of all versions does.
+//! - Bodies do not wait until all sparse packs are emptied, which takes hours after many deletes: they are packed between two of these. Cleaning
+//!   still gets as much time as they take, so it frees space however many bodies clients write.
+
+use super::content::read_directory;
+use super::{CLASS, CLEANING, Packer, Rounds, is_no_space, owner_of};
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::holders::are_holders_there;
+use crate::partition::references::{Versions, Walked};
+use crate::partition::rewrite::read;
+use crate::partition::scan::{decoded, is_damage, read_rows};
+use crate::partition::version::{FoundVersion, Key};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, decode_number};
+use crate::records::rows;
+use crate::stats::counters::count;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+
+/// Rewrites and removes the sparse packs of a partition. Needs no [`super::packing_latch`], because it copies only bodies that are in packs already.
+pub(super) async fn clean_in(core: &Rc<Core>, group: GroupId, rounds: &mut Rounds) -> Result<(), Refusal> {
+    let Some(mut packer) = Packer::begin(core, group, CLASS)? else { return Ok(()) };
+    for pack in packer.subtract_released().await? {
+        match packer.empty(pack).await {
+            // The next pass begins with the packs of which nothing is needed any more.
+            Err(refusal) if is_no_space(&refusal) => return Err(refusal),
+            Err(refusal) => core.note_failed_part(CLEANING, &group, &refusal),
+            Ok(()) => {}
+        }
+        // After each pack: otherwise one pause would be as long as all removals before it, and rounds would wait for it.
+        packer.pacer.pause().await;
+        rounds.run_if_due(core).await;
+        // A round makes its own pauses.
+        packer.pacer = Pacer::begin(core, CLASS);
+    }
+    // However few bodies it has: their former packs can be removed only after this.
+    packer.write().await
+}
+
+impl Packer<'_> {
+    /// Subtracts from the packs what is not needed of them any more. Returns the packs of which less than half is needed, those
+    /// of which least is needed first, and then those with a damaged record; they keep their rows.
+    async fn subtract_released(&self) -> Result<Vec<ObjectId>, Refusal> {
+        let (core, group) = (self.core, self.group);
+        let Range { start, end } = rows::all_released();
+        let (mut start, mut sparse) = (Bound::Included(start), BTreeMap::new());
+        loop {
+            let found =
+                read_rows(core, &self.lead, group, start, &end, core.limits.released_rows_max).await?;
+            let Some((last, _)) = found.last().cloned() else {
+                let mut sparse: Vec<(ObjectId, u64)> = sparse.into_iter().collect();
+                sparse.sort_by_key(|(_, needed)| *needed);
+                return Ok(sparse.into_iter().map(|(pack, _)| pack).collect());
+            };
+            // One proposal for all of them: among many packs, nearly each deleted body was in another one.
+            let (mut change, mut latches) = (Change::default(), Vec::new());
+            for of_pack in
+                found.chunk_by(|(one, _), (next, _)| rows::parse_released(one) == rows::parse_released(next))
+            {
+                let Some(pack) = rows::parse_released(&of_pack[0].0) else { continue };
+                // Its first rows were on an earlier page, and have made it sparse already.
+                if let Some(needed) = sparse.get_mut(&pack) {
+                    *needed = u64::saturating_sub(*needed, sum(of_pack).unwrap_or(0));
+                    continue;
+                }
+                // In ascending order, as always when several latches are held.
+                let row = rows::object(BucketId::PACKS, pack.to_string().as_bytes());
+                latches.push(core.partitions.latches.lock(group, row).await);
+                match self.subtract(&mut change, pack, of_pack).await {
+                    Err(refusal) if is_damage(&refusal) => drop(sparse.insert(pack, u64::MAX)),
+                    needed => sparse.extend(needed?.map(|needed| (pack, needed))),
+                }
+                core.env.yield_if_needed().await;
+            }
+            if !change.batch.is_empty() {
+                change.commit(core, group, self.lead.term).await?;
+            }
+            start = Bound::Excluded(last);
+        }
+    }
+
+    /// Adds the new size of a pack to `change`, under the pack's latch. Returns how much of it is needed if that is less than half. Then nothing is
+    /// added, nor after an error.
+    async fn subtract(
+        &self,
+        change: &mut Change,
+        pack: ObjectId,
+        released: &[(Bytes, Bytes)],
+    ) -> Result<Option<u64>, Refusal> {
+        let (core, group, name) = (self.core, self.group, pack.to_string());
+        let key = Key { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
+        // A row without a pack is of a body that was removed together with it.
+        if let Some(mut manifest) = key.current().await? {
+            // If a row is damaged, the directory says what is needed.
+            let needed = sum(released).map_or(0, |released| manifest.size.saturating_sub(released));
+            if needed * 2 < manifest.parts().iter().map(|part| part.size).sum::<u64>() {
+                return Ok(Some(needed));
+            }
+            change.usage(BucketId::PACKS).bytes += needed as i64 - manifest.size as i64;
+            manifest.size = needed;
+            key.rewrite(change, &FoundVersion { manifest, is_current: true });
+        }
+        released.iter().for_each(|(row, _)| change.batch.delete(row.clone()));
+        Ok(None)
+    }
+
+    /// Adds what is needed of a pack to the next one. Removes the pack if that is nothing.
+    async fn empty(&mut self, pack: ObjectId) -> Result<(), Refusal> {
+        let (core, group, view) = (self.core, self.group, self.lead.view.clone());
+        let owner = Rc::new(owner_of(pack));
+        let key = Key { core, group, view: &view, bucket: owner.bucket, key: &owner.key };
+        let manifest = match key.current().await {
+            Err(refusal) if is_damage(&refusal) => return self.remove_damaged(&owner).await,
+            manifest => manifest?,
+        };
+        let Some(manifest) = manifest else { return Ok(()) };
+        let [part] = manifest.parts() else {
+            return Err(ObjectError::Internal("a pack does not have one part".into()).into());
+        };
+        let directory = match read_directory(core, part, &owner).await {
+            Err(refusal) => {
+                let released = sum(&self.released_of(pack).await?)?;
+                if released < manifest.size || !are_holders_there(core, part) {
+                    return Err(refusal);
+                }
+                tracing::info!(%group, %pack, "the chunks of a pack are lost, but no object needs them any more");
+                Vec::new()
+            }
+            directory => directory?,
+        };
+        let look_up = async {
+            let mut needed = Vec::new();
+            for entry in directory {
+                let PackEntry { bucket, key, version, offset, .. } = &entry;
+                let versions = Key { core, group, view: &view, bucket: *bucket, key };
+                let latch = core.partitions.latches.lock(group, rows::object(*bucket, key.as_bytes())).await;
+                let version = versions.version_of_write(*version).await?;
+                drop(latch);
+                let is_here = Body::Packed(PackedAt { pack, offset: *offset });
+                if version.is_some_and(|version| version.manifest.body == is_here) {
+                    needed.push(entry);
+                }
+                core.env.yield_if_needed().await;
+            }
+            Ok::<_, Refusal>(needed)
+        };
+        let needed = core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), look_up).await?;
+        if needed.is_empty() {
+            return self.remove(&owner).await;
+        }
+        // It is removed in a later round, once the next pack has these bodies.
+        for entry in needed {
+            let (start, from) = (u64::from(entry.offset), PackedAt { pack, offset: entry.offset });
+            let body = read(core, part, start..start + u64::from(entry.len), &owner).await?;
+            self.add(entry, body.into(), Body::Packed(from)).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
+        let (core, group) = (self.core, self.group);
+        let _latch =
+            core.partitions.latches.lock(group, rows::object(owner.bucket, owner.key.as_bytes())).await;
+        let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+        let Some(manifest) = key.current().await? else { return Ok(()) };
+        let mut change = Change::default();
+        change.add_garbage(manifest.object, manifest.parts());
+        let usage = change.usage(owner.bucket);
+        (usage.objects, usage.bytes) = (-1, -(manifest.size as i64));
+        self.commit_removal(owner, change).await
+    }
+
+    /// Removes the damaged record of a pack, unless a version may need it. Its chunks are removed like others that nothing refers to.
+    async fn remove_damaged(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
+        let (core, group) = (self.core, self.group);
+        let search = self.may_be_needed(owner.version);
+        if core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), search).await? {
+            return Ok(());
+        }
+        let _latch =
+            core.partitions.latches.lock(group, rows::object(owner.bucket, owner.key.as_bytes())).await;
+        let mut change = Change::default();
+        change.batch.put(rows::deleted_damage(owner.bucket, owner.key.as_bytes()), Bytes::new());
+        change.removes_damage = true;
+        self.commit_removal(owner, change).await
+    }
+
+    /// Deletes the rows of a pack together with `change`. The caller holds the pack's latch.
+    async fn commit_removal(&self, owner: &ChunkOwner, mut change: Change) -> Result<(), Refusal> {
+        change.batch.delete(rows::object(owner.bucket, owner.key.as_bytes()));
+        for (row, _) in self.released_of(owner.version).await? {
+            change.batch.delete(row);
+        }
+        change.commit(self.core, self.group, self.lead.term).await?;
+        count(&self.core.counters.packs_removed, 1);
+        Ok(())
+    }
+
+    /// Whether a version of the partition has its body in this pack. One with a damaged record may have, unless it is a pack itself.
+    async fn may_be_needed(&self, pack: ObjectId) -> Result<bool, Refusal> {
+        let (core, group) = (self.core, self.group);
+        let failed = |error| core.index_refusal(group, &error);
+        let mut versions = Versions::of_partition(&self.lead.view, Bytes::from_static(b"v"));
+        while let Some(Walked { row, record, .. }) = versions.next().await.map_err(failed)? {
+            let may_refer = match Manifest::decode(&record) {
+                Ok(manifest) => matches!(manifest.body, Body::Packed(at) if at.pack == pack),
+                Err(_) => rows::parse_bucket(&row) != Some(BucketId::PACKS),
+            };
+            if may_refer {
+                return Ok(true);
+            }
+            core.env.yield_if_needed().await;
+        }
+        Ok(false)
+    }
+
+    /// The rows with what is not needed of a pack any more.
+    async fn released_of(&self, pack: ObjectId) -> Result<Vec<(Bytes, Bytes)>, Refusal> {
+        let [first, last] = [[0; 16], [0xff; 16]].map(|id| rows::released(pack, ObjectId::from_bytes(id)));
+        read_rows(self.core, &self.lead, self.group, Bound::Included(first), &last, usize::MAX).await
+    }
+}
+
+fn sum(released: &[(Bytes, Bytes)]) -> Result<u64, Refusal> {
+    released.iter().map(|(_, bytes)| decoded(decode_number("released body", bytes))).sum()
+}

@@ -1,0 +1,229 @@
+//! The bytes of a pack: the length of its directory, the directory, and the bodies.
+
+use crate::api::{BodySource, Filling};
+use crate::core::Core;
+use crate::limits::Limits;
+use crate::net::message::Refusal;
+use crate::partition::{change::row_bytes, rewrite::read, scan::decoded};
+use crate::records::manifest::{Body, ChunkOwner, PackEntry, Part};
+use buckets_env::ALIGNMENT;
+use buckets_ring::coding::Coding;
+use bytes::{Buf, Bytes};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+/// Maximum size of the bodies in a pack, in bytes. Their rows must also fit into one proposal.
+pub(super) const PACK_BYTES_MAX: usize = 4 << 20;
+/// The length of the directory, at the beginning of a pack.
+const LENGTH_BYTES: usize = 4;
+/// See [`Content::lay_out`].
+static PADDING: &[u8] = &[0; Limits::USUAL.pack_block_bytes as usize / 2];
+/// The padding between the bodies of a pack is at most one part in so many of their size.
+const PADDING_SHARE_MAX: usize = 16;
+
+/// What a pack will contain.
+#[derive(Default)]
+pub(super) struct Content {
+    pub(super) entries: Vec<PackEntry>,
+    /// For each entry its bytes, and where its version has them.
+    pub(super) bodies: Vec<(Bytes, Body)>,
+    pub(super) body_bytes: usize,
+    /// Size of the rows that change with it.
+    pub(super) row_bytes: usize,
+}
+
+impl Content {
+    pub(super) fn has_room(&self, limits: &Limits, key: &str, body_bytes: usize) -> bool {
+        self.body_bytes + body_bytes <= PACK_BYTES_MAX
+            && self.row_bytes + row_bytes(key) <= limits.proposal_bytes
+    }
+
+    /// `from`: where the version has the body.
+    pub(super) fn add(&mut self, entry: PackEntry, body: Bytes, from: Body) {
+        self.body_bytes += body.len();
+        self.row_bytes += row_bytes(&entry.key);
+        self.entries.push(PackEntry { offset: 0, len: body.len() as u32, ..entry });
+        self.bodies.push((body, from));
+    }
+
+    /// Keeps only so many of the first bodies.
+    pub(super) fn truncate(&mut self, bodies: usize) {
+        for (entry, (body, _)) in self.entries.drain(bodies..).zip(self.bodies.drain(bodies..)) {
+            self.body_bytes -= body.len();
+            self.row_bytes -= row_bytes(&entry.key);
+        }
+    }
+
+    /// Whether the bodies take at least `bytes_min` for each disk. One in chunks counts with all their pages, because it may be compressed to a
+    /// few bytes. An inline one counts with what it would take in a pack.
+    pub(super) fn is_worth_a_pack(&self, coding: Coding, bytes_min: usize) -> bool {
+        let (k, n) = (usize::from(coding.k()), usize::from(coding.n()));
+        let in_chunks = |Part { size, placement, .. }: &Part| {
+            let chunk_bytes = (*size as usize).div_ceil(usize::from(placement.k));
+            chunk_bytes.next_multiple_of(ALIGNMENT) * placement.disks.len()
+        };
+        let mut bytes = 0;
+        for (body, from) in &self.bodies {
+            bytes += match from {
+                Body::Chunked(parts) => parts.iter().map(in_chunks).sum::<usize>(),
+                _ => (body.len() * n).div_ceil(k),
+            };
+        }
+        bytes >= n * bytes_min
+    }
+
+    /// The bytes of the pack. Sets the offsets of the entries.
+    pub(super) fn lay_out(&mut self, limits: &Limits) -> Pieces {
+        let block = limits.pack_block_bytes as usize;
+        let mut at = LENGTH_BYTES + PackEntry::encode_all(&self.entries).len();
+        let mut padding_left = self.body_bytes / PADDING_SHARE_MAX;
+        for (entry, (body, _)) in self.entries.iter_mut().zip(&self.bodies) {
+            // So that most reads need one block. (Those of the last stripe are shorter.)
+            let left = block - at % block;
+            if left <= padding_left.min(body.len() / 2) && body.len() <= block {
+                at += left;
+                padding_left -= left;
+            }
+            entry.offset = at as u32;
+            at += body.len();
+        }
+        let directory = PackEntry::encode_all(&self.entries);
+        let mut end = LENGTH_BYTES + directory.len();
+        let length = Bytes::copy_from_slice(&(directory.len() as u32).to_le_bytes());
+        let mut pieces = VecDeque::from([length, directory]);
+        for (entry, (body, _)) in self.entries.iter().zip(&self.bodies) {
+            pieces.push_back(Bytes::from_static(&PADDING[..entry.offset as usize - end]));
+            pieces.push_back(body.clone());
+            end = entry.offset as usize + body.len();
+        }
+        Pieces(pieces)
+    }
+}
+
+/// The bytes of a pack, in the memory of its bodies.
+pub(super) struct Pieces(VecDeque<Bytes>);
+
+impl Pieces {
+    pub(super) fn bytes(&self) -> usize {
+        self.0.iter().map(Bytes::len).sum()
+    }
+}
+
+impl BodySource for Pieces {
+    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(async move {
+            let mut filled = 0;
+            while filled < buf.len()
+                && let Some(piece) = self.0.front_mut()
+            {
+                let end = buf.len().min(filled + piece.len());
+                piece.copy_to_slice(&mut buf[filled..end]);
+                filled = end;
+                if piece.is_empty() {
+                    self.0.pop_front();
+                }
+            }
+            Ok(filled)
+        })
+    }
+}
+
+pub(super) async fn read_directory(
+    core: &Rc<Core>,
+    part: &Part,
+    owner: &Rc<ChunkOwner>,
+) -> Result<Vec<PackEntry>, Refusal> {
+    let start = LENGTH_BYTES as u64;
+    let mut length = [0; LENGTH_BYTES];
+    length.copy_from_slice(&read(core, part, 0..start, owner).await?);
+    let end = start + u64::from(u32::from_le_bytes(length));
+    decoded(PackEntry::decode_all(&read(core, part, start..end, owner).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::manifest::Placement;
+    use buckets_ring::id::{BucketId, ObjectId};
+    use futures::FutureExt;
+
+    /// Sixty bodies, each of the length for its number.
+    fn content_with(len: impl Fn(usize) -> usize) -> Content {
+        let mut content = Content::default();
+        for number in 0..60u8 {
+            let (bucket, version) = (BucketId::from_bytes([1; 16]), ObjectId::from_bytes([number; 16]));
+            let body = Bytes::from(vec![number; len(usize::from(number))]);
+            let entry = PackEntry { bucket, key: format!("key-{number}"), version, offset: 0, len: 0 };
+            content.add(entry, body, Body::Inline);
+        }
+        content
+    }
+
+    /// In chunks of their own, sixty bodies of a hundred bytes take more than a mebibyte.
+    #[test]
+    fn tiny_bodies_are_worth_a_pack_only_if_they_are_in_chunks() {
+        let is_worth = |content: &Content| content.is_worth_a_pack(Coding::new(8, 4).unwrap(), 32 << 10);
+        assert!(!is_worth(&content_with(|_| 4300)) && is_worth(&content_with(|_| 4400)));
+        let mut content = content_with(|_| 100);
+        assert!(!is_worth(&content));
+        let placement = Placement {
+            partition: 0,
+            generation: 1,
+            k: 1,
+            m: 4,
+            narrowed_by: 7,
+            block_bytes: 4096,
+            disks: (0..5).collect(),
+            missing: 0,
+        };
+        let (object, uncompressed_len) = (ObjectId::from_bytes([1; 16]), Some(20_000));
+        let part = Part {
+            object,
+            number: 0,
+            size: 100,
+            encrypted_as: None,
+            uncompressed_len,
+            joined_sizes: Vec::new(),
+            placement,
+        };
+        for (_, from) in &mut content.bodies {
+            *from = Body::Chunked(vec![part.clone()]);
+        }
+        assert!(is_worth(&content));
+        content.bodies.truncate(19);
+        assert!(!is_worth(&content));
+    }
+
+    /// A body of two thirds of a block would get a whole one.
+    #[test]
+    fn a_pack_has_little_padding_whatever_the_size_of_its_bodies() {
+        for percent in 1..=120 {
+            let mut content = content_with(|_| Limits::SMALL.pack_block_bytes as usize * percent / 100);
+            let bytes = content.lay_out(&Limits::SMALL).bytes()
+                - LENGTH_BYTES
+                - PackEntry::encode_all(&content.entries).len();
+            assert!(bytes * 100 <= content.body_bytes * 107, "bodies of {percent} % of a block");
+        }
+    }
+
+    #[test]
+    fn bodies_are_where_the_directory_says_and_most_in_one_block() {
+        let mut content = content_with(|number| if number == 7 { 0 } else { 5000 + 50 * number });
+        let mut pieces = content.lay_out(&Limits::SMALL);
+        let mut pack = vec![1; pieces.bytes()];
+        for part in pack.chunks_mut(1000) {
+            assert_eq!(pieces.fill(part).now_or_never().unwrap().unwrap(), part.len());
+        }
+        let end = LENGTH_BYTES + u32::from_le_bytes(pack[..4].try_into().unwrap()) as usize;
+        let directory = PackEntry::decode_all(&pack[LENGTH_BYTES..end]).unwrap();
+        assert_eq!(directory, content.entries);
+        let padding_left = content.body_bytes / PADDING_SHARE_MAX - (pack.len() - end - content.body_bytes);
+        for (entry, (body, _)) in directory.iter().zip(&content.bodies) {
+            let range = entry.offset as usize..(entry.offset + entry.len) as usize;
+            assert!(range.start >= end && pack[range.clone()] == body[..]);
+            let block = Limits::SMALL.pack_block_bytes as usize;
+            let left = block - range.start % block;
+            assert!(range.len() <= left || left > padding_left.min(range.len() / 2), "{range:?}");
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! Writes parts again whose partition has another erasure code now.
+//!
+//! What must hold:
+//! - A version stays what it is; only the placement of its parts changes ([`rewrite_parts`]).
+//! - A copy has all its chunks, because the part that it replaces may have all of its own. So nothing is written again in a partition while one of
+//!   its disks is out of service.
+//! - A small part is narrow, as if a client had written it. Its places say that it has the new code, not the number of its chunks.
+//! - The former places are given up only when nothing is stored there. First the Raft group gets its new voters ([`crate::disks::replicas`]). Then
+//!   all parts are written again, while writers that have begun earlier may still add some. Then the topology refuses those
+//!   ([`check_placement`](crate::partition::change::check_placement)), the partition records that its leaders must know this topology, and passes go on until one
+//!   finds no part. So none can be left, whatever crashed meanwhile.
+//! - No progress is recorded, because a part says itself how it is stored. Any leader goes on with what is left.
+
+use super::{check_disks, check_may_rewrite, rewrite_parts};
+use crate::api::Usage;
+use crate::chunk::{Wanted, copy_part};
+use crate::core::Core;
+use crate::core::groups::{Lead, advance_members};
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::map::FormerCode;
+use crate::net::message::{EndedPhase, Refusal, RootOp};
+use crate::partition::moves;
+use crate::partition::references::{self, OnDamage, Page};
+use crate::partition::scan::{decoded, next_row};
+use crate::records::manifest::{ChunkOwner, GarbageRecord, Part};
+use crate::records::rows;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_env::Instant;
+use buckets_meta::parse_sums;
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::RecodePhase;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::pin::pin;
+use std::rc::Rc;
+
+/// Number of versions that one core writes again in parallel.
+const AT_ONCE: usize = 4;
+/// Maximum number of parts that one batch replaces: several, because the record of an object with many parts is large.
+const PARTS_AT_ONCE: usize = 8;
+/// A batch of several parts has at most so many bytes. Copies that wait too long for their record are removed as abandoned.
+const BATCH_BYTES: u64 = 64 << 20;
+/// For the same reason, it has no more than the throttle permits in so many seconds.
+const BATCH_SECONDS: u64 = 30;
+
+/// What a leader has done for one phase.
+struct Progress {
+    code: FormerCode,
+    term: u64,
+    /// Writers that began later use the new code.
+    known_since: Instant,
+    next_pass: Instant,
+    is_written: bool,
+    /// When it was logged that some objects cannot be written.
+    reported: Option<Instant>,
+}
+
+/// Writes parts again in the partitions that this core leads, one partition after the other.
+pub(crate) fn recode_parts(core: &Rc<Core>) {
+    let mut all: BTreeMap<GroupId, Progress> = BTreeMap::new();
+    core.work_every("recode", times::POLL, async move |core| {
+        let recoding = &core.partitions.progress.recoding;
+        let code_of = |group: GroupId| {
+            let code = core.map.former_code(group.as_partition()?)?;
+            // Its voters change first ([`crate::disks::replicas`]).
+            (code.phase != RecodePhase::Joining).then_some((group, code))
+        };
+        let led: Vec<(GroupId, FormerCode)> = core.led_groups().into_iter().filter_map(code_of).collect();
+        all.retain(|group, _| led.iter().any(|(led, _)| led == group));
+        recoding.borrow_mut().retain(|group, _| led.iter().any(|(led, _)| led == group));
+        for (group, code) in &led {
+            if !recoding.borrow().contains_key(group)
+                && let Ok(bytes) = stored_bytes(core, *group).await
+            {
+                recoding.borrow_mut().insert(*group, bytes);
+            }
+            // It may have been a long time since the list was made.
+            if core.map.former_code(group.as_partition().unwrap_or_default()) != Some(*code) {
+                continue;
+            }
+            let advanced = advance(core, *group, *code, &mut all).await;
+            core.attempted("rewrite objects with a new erasure code", group, advanced);
+        }
+    });
+}
+
+/// Makes progress with one phase, and ends it if nothing is left to do.
+async fn advance(
+    core: &Rc<Core>,
+    group: GroupId,
+    code: FormerCode,
+    all: &mut BTreeMap<GroupId, Progress>,
+) -> Result<(), Refusal> {
+    let (lead, is_ending) = (core.lead(group)?, code.phase == RecodePhase::Ending);
+    if !all.get(&group).is_some_and(|known| known.code == code && known.term == lead.term) {
+        // Parts that were committed before this record are found by a pass. Later ones come from leaders that know this topology.
+        moves::record_generation(core, &lead, group, core.map.generation() as u32).await?;
+        let now = core.env.now();
+        let known_since = now.after(times::TOPOLOGY_KNOWN_AFTER);
+        let begun = Progress {
+            code,
+            term: lead.term,
+            known_since,
+            next_pass: now,
+            is_written: false,
+            reported: None,
+        };
+        all.insert(group, begun);
+    }
+    let Some(progress) = all.get_mut(&group) else { return Ok(()) };
+    if !progress.is_written {
+        if core.env.now() < progress.next_pass {
+            return Ok(());
+        }
+        let began = core.env.now();
+        let pass = write_again(core, group, code).await;
+        // A pass reads all records of the partition, so one that could not write all is not repeated at once.
+        if matches!(pass, Err(Refusal::NoSpace) | Ok(Pass { failed: 1.., .. })) {
+            progress.next_pass = core.env.now().after(Pace::REPEAT.pause_after(core.env.now().since(began)));
+        }
+        let Pass { found, failed, why } = pass?;
+        if let Some(refusal) = why
+            && progress
+                .reported
+                .is_none_or(|at| core.env.now().since(at) >= times::RECODE_FAILURE_LOG_INTERVAL)
+        {
+            progress.reported = Some(core.env.now());
+            tracing::warn!(%group, objects = failed, %refusal, "some objects cannot get the new erasure code yet");
+        }
+        progress.is_written = if is_ending { found == 0 } else { failed == 0 };
+        if !progress.is_written {
+            return Ok(());
+        }
+    }
+    let partition = group.as_partition().unwrap_or_default();
+    let is_over = match is_ending {
+        true => advance_members(core, group) && !has_garbage(core, group, code).await?,
+        false => {
+            core.env.now().since(progress.known_since)
+                >= core.options.disk_sizes.long_wait(times::FIRST_STRIPE_TIMEOUT)
+                && moves::have_writers_ended(core, partition, progress.known_since).await
+        }
+    };
+    if is_over {
+        core.confirm_leader(group, lead.term).await?;
+        let ended = EndedPhase::Recode { partition, since: code.since, phase: code.phase };
+        core.ask_root(RootOp::EndPhases(vec![ended])).await?;
+    }
+    Ok(())
+}
+
+/// What a pass over all records has found.
+#[derive(Default)]
+struct Pass {
+    /// Parts with the former code.
+    found: u64,
+    /// Records whose parts could not all be written again.
+    failed: u64,
+    /// Why the first of them could not.
+    why: Option<Refusal>,
+}
+
+/// Writes all parts again that have the former code.
+async fn write_again(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Result<Pass, Refusal> {
+    check_disks(core, group)?;
+    let mut pass = Pass::default();
+    let mut left = stored_bytes(core, group).await?;
+    let mut next = Some(references::first_page());
+    while let Some(from) = next {
+        let lead = core.lead(group)?;
+        let is_former = |part: &Part| code.is_of(&part.placement);
+        let Page { parts, bytes, damaged, next: following } =
+            references::page(core, &lead, group, from, is_former, OnDamage::Skip).await?;
+        // The places of what a damaged record refers to must not be given up.
+        pass.found += (parts.len() + damaged.len()) as u64;
+        pass.failed += damaged.len() as u64;
+        let mut of_records: Vec<(ChunkOwner, Vec<Part>)> = Vec::new();
+        for (owner, part) in parts {
+            match of_records.last_mut() {
+                Some((last, parts)) if *last == owner && has_room(core, parts, &part) => parts.push(part),
+                _ => of_records.push((owner, vec![part])),
+            }
+        }
+        let written = stream::iter(of_records).map(async |(owner, parts)| {
+            wait_for_turn(core, group, code).await?;
+            let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
+            let written = write_parts(core, group, &owner, &parts, &pacer).await;
+            pacer.pause().await;
+            written
+        });
+        let mut written = pin!(written.buffer_unordered(AT_ONCE));
+        let mut refusals = Vec::new();
+        while let Some(written) = written.next().await {
+            refusals.extend(written.err());
+        }
+        if !refusals.is_empty() {
+            // Ends the pass if no record can be written now. Not before all have ended: they hold latches.
+            wait_for_turn(core, group, code).await?;
+        }
+        for refusal in refusals {
+            pass.failed += 1;
+            pass.why.get_or_insert(refusal);
+        }
+        left = left.saturating_sub(bytes);
+        core.partitions.progress.recoding.borrow_mut().insert(group, left);
+        next = following;
+    }
+    Ok(pass)
+}
+
+/// Whether the batch takes another part.
+fn has_room(core: &Core, parts: &[Part], next: &Part) -> bool {
+    let limit = core.map.throttle().unwrap_or(u64::MAX);
+    let bytes: u64 = parts.iter().chain([next]).map(|part| part.size).sum();
+    parts.len() < PARTS_AT_ONCE && bytes <= BATCH_BYTES.min(limit.saturating_mul(BATCH_SECONDS))
+}
+
+/// Writes parts of one record again.
+async fn write_parts(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    parts: &[Part],
+    pacer: &Pacer<'_>,
+) -> Result<(), Refusal> {
+    let coding = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
+    let bytes_of = |part: &Part| part.size.div_ceil(u64::from(coding.k())) * u64::from(coding.n());
+    // Before the first wait, so that no other record takes the same turn.
+    let mut unwritten: u64 = parts.iter().map(bytes_of).sum();
+    core.map.write_limit.take(unwritten);
+    let write = async |run: &[Part]| {
+        let copy = copy_part(core, &run[0], owner, &[], Wanted::All, pacer).await;
+        copy.inspect(|copy| unwritten -= bytes_of(copy))
+    };
+    let used = rewrite_parts(core, group, owner, parts.chunks(1), write).await;
+    core.map.write_limit.give_back(unwritten);
+    count(&core.counters.bytes_recoded, used?.iter().map(|part| part.size).sum());
+    Ok(())
+}
+
+/// Waits as long as moves are paused or limited. Fails if this core need not go on.
+async fn wait_for_turn(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Result<(), Refusal> {
+    loop {
+        if core.map.former_code(group.as_partition().unwrap_or_default()) != Some(code) {
+            return Err(Refusal::NotLeader);
+        }
+        check_may_rewrite(core, group)?;
+        if !core.map.topology().throttle.paused && core.map.may_write(core.env.now()) {
+            return Ok(());
+        }
+        core.env.sleep(times::POLL_FAST).await;
+    }
+}
+
+/// Whether chunks with the former code still have to be removed.
+async fn has_garbage(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Result<bool, Refusal> {
+    let lead = core.lead(group)?;
+    let garbage = rows::all_garbage();
+    let mut scan = lead.view.scan(Bound::Included(garbage.start), Bound::Excluded(garbage.end));
+    while let Some((_, record)) = next_row(core, group, &mut scan).await? {
+        let record = decoded(GarbageRecord::decode(&record))?;
+        if record.parts.iter().any(|part| part.size > 0 && code.is_of(&part.placement)) {
+            return Ok(true);
+        }
+        core.env.yield_if_needed().await;
+    }
+    Ok(false)
+}
+
+/// The length of all versions in a partition.
+async fn stored_bytes(core: &Rc<Core>, group: GroupId) -> Result<u64, Refusal> {
+    let Lead { view, .. } = core.lead(group)?;
+    let start = Bound::Included(Bytes::from_static(b"q"));
+    let mut scan = view.scan(start, Bound::Excluded(rows::after_usages()));
+    let mut bytes = 0;
+    while let Some((_, sums)) = next_row(core, group, &mut scan).await? {
+        bytes += parse_sums(&sums).map(Usage::from).unwrap_or_default().bytes;
+        core.env.yield_if_needed().await;
+    }
+    Ok(bytes)
+}

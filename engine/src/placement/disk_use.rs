@@ -1,0 +1,84 @@
+//! How full the disks are, and how large the partitions: what plans for moves start from.
+
+use crate::api::{ObjectError, Usage};
+use crate::core::Core;
+use crate::map::{DiskIndex, DiskState};
+use crate::net::message::{PartitionOp, Refusal, Reply, USAGES_MAX};
+use crate::stats::report::NodeReport;
+use buckets_env::DiskSpace;
+use buckets_ring::id::{BucketId, GroupId};
+use buckets_ring::plan::{DiskUse, Stored};
+use buckets_ring::topology::TopologyJson;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The disks that may take part in moves: those that are in service, are not lost, and whose space is in the report.
+pub(crate) fn usable_disks(
+    core: &Core,
+    topology: &TopologyJson,
+    report: &NodeReport,
+) -> BTreeMap<DiskIndex, DiskUse> {
+    let takes_part = |disk: DiskIndex| {
+        topology.disk(disk).is_some_and(|disk| !disk.is_lost)
+            && core.map.disk(disk).state() == DiskState::InService
+    };
+    let spaces = report.spaces.iter().filter(|(disk, _)| takes_part(**disk));
+    spaces.map(|(disk, space)| (*disk, used(core, *space))).collect()
+}
+
+/// Estimates what each partition takes on these disks, and makes a plan from that. On another thread: with thousands of disks, it takes longer
+/// than a core may be busy.
+pub(crate) async fn plan_with_sizes<T: Send + 'static>(
+    core: &Rc<Core>,
+    topology: Arc<TopologyJson>,
+    disks: BTreeMap<DiskIndex, DiskUse>,
+    plan: impl FnOnce(&TopologyJson, &Stored) -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    let mut bytes = Vec::new();
+    for group in core.map.all_partitions() {
+        bytes.push(bytes_in(core, group).await?);
+    }
+    let stored = Stored::estimate(&topology, disks, &bytes);
+    core.env.compute(0, move || plan(&topology, &stored)).await.map_err(|_| Refusal::Overloaded)
+}
+
+/// How full a disk is with objects: what an empty one takes does not count.
+fn used(core: &Core, DiskSpace { free_bytes, total_bytes }: DiskSpace) -> DiskUse {
+    let total_bytes = total_bytes.saturating_sub(core.options.disk_sizes.overhead_bytes(total_bytes));
+    DiskUse { used_bytes: total_bytes.saturating_sub(free_bytes), total_bytes }
+}
+
+/// The length of all bodies in a partition, also of those that are parts of uploads in progress.
+async fn bytes_in(core: &Rc<Core>, group: GroupId) -> Result<u64, Refusal> {
+    let (mut sum, mut after) = (0, None);
+    loop {
+        let Reply::Usages(page) = core.ask_group(group, PartitionOp::GetUsages { only: None, after }).await?
+        else {
+            return Err(ObjectError::Internal("unexpected reply to GetUsages".into()).into());
+        };
+        sum += length_of_bodies(&page);
+        after = page.last().map(|(bucket, _)| *bucket);
+        if page.len() < USAGES_MAX {
+            return Ok(sum);
+        }
+    }
+}
+
+/// Bodies in packs count in the buckets of their objects, so the packs do not count.
+fn length_of_bodies(usages: &[(BucketId, Usage)]) -> u64 {
+    let of_clients = usages.iter().filter(|(bucket, _)| *bucket != BucketId::PACKS);
+    of_clients.map(|(_, usage)| usage.bytes + usage.upload_bytes).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bodies_in_packs_count_once() {
+        let usage = |bytes, upload_bytes| Usage { bytes, upload_bytes, ..Usage::default() };
+        let usages = [(BucketId::PACKS, usage(900, 0)), (BucketId::from_random([1; 16]), usage(1000, 50))];
+        assert_eq!(length_of_bodies(&usages), 1050);
+    }
+}

@@ -1,0 +1,10 @@
+//! Where data belongs: what the leader of the root group decides when disks are added, lost or full.
+
+pub(crate) mod disk_use;
+pub(crate) mod divert;
+pub(crate) mod level_sets;
+pub(crate) mod lost_disks;
+pub(crate) mod rebalance;
+pub(crate) mod reconciler;
+pub(crate) mod recovery;
+pub mod reserve;

@@ -1,0 +1,167 @@
+//! Moves places of partitions so that the disks of each set are evenly full. [`buckets_ring::plan`] says which.
+//!
+//! What must hold:
+//! - Nothing starts while anything else moves, unless new disks wait for the end of that, nor in a set with a disk that is out of service.
+//! - Moves that nobody has asked for start, and go on, only at the times that [`Throttle::rebalance`] names. If an operator takes moves back, that is
+//!   never, until it is set again. Moves to new disks that wait for other moves are asked for by whoever has added the disks.
+//! - They are few at a time: each disk takes part in one at most. Then what is on the disks is compared again, so a wrong estimate does little harm.
+//! - A place that has moved stays for a week, while the root group keeps its leader. So the sizes of partitions may be as wrong as they like, and
+//!   nothing moves back and forth.
+//!
+//! [`Throttle::rebalance`]: buckets_ring::topology::Throttle::rebalance
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::map::NodeState;
+use crate::placement::disk_use::{plan_with_sizes, usable_disks};
+use crate::times;
+use buckets_env::Instant;
+use buckets_ring::plan::{self, Change, PlaceMove, Rebalancing, Step};
+use buckets_ring::topology::TopologyJson;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Where nothing can be done about a difference, the next look is so many times later.
+const IDLE_INTERVALS: u32 = 6;
+
+/// Decides when the leader of the root group compares the disks.
+pub(crate) struct Rebalancer {
+    every: Duration,
+    state: State,
+    /// When places have last moved, by partition and place.
+    moved: BTreeMap<(u16, u8), Instant>,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Waiting { until: Instant },
+    Moving { since: Instant },
+}
+
+impl Rebalancer {
+    pub(crate) fn new(every: Duration, now: Instant) -> Rebalancer {
+        Rebalancer { every, state: State::Waiting { until: now.after(every) }, moved: BTreeMap::new() }
+    }
+
+    /// Begins moves if that is due. `leads`: whether this core leads the root group.
+    pub(crate) async fn check(&mut self, core: &Rc<Core>, leads: bool) {
+        let now = core.env.now();
+        let wait = |pause| State::Waiting { until: core.env.now().after(pause) };
+        self.state = match self.state {
+            State::Moving { since } if are_awaited(&core.map.topology(), now.since(since), self.every) => {
+                return;
+            }
+            State::Moving { .. } => wait(times::REBALANCE_SETTLE_PAUSE),
+            State::Waiting { until } if now < until => return,
+            State::Waiting { .. } if !leads || !may_begin(core) => wait(self.every),
+            State::Waiting { .. } => match self.begin_moves(core, now).await {
+                Some(0) if !core.map.topology().is_rebalancing() => wait(self.every * IDLE_INTERVALS),
+                Some(_) => State::Moving { since: now },
+                None => wait(self.every),
+            },
+        };
+    }
+
+    /// Returns their number; `None` if nothing may move now.
+    async fn begin_moves(&mut self, core: &Rc<Core>, now: Instant) -> Option<usize> {
+        self.moved.retain(|_, at| now.since(*at) < times::REBALANCE_REST);
+        let begun = begin(core, &self.moved.keys().copied().collect()).await;
+        if let Err(ObjectError::Conflict(why)) = begun {
+            tracing::debug!(why, "disks are not levelled out now");
+            return None;
+        }
+        let moves = core.attempted("rebalance disks", "", begun)?;
+        self.moved.extend(moves.iter().map(|moved| ((moved.partition, moved.place), now)));
+        Some(moves.len())
+    }
+}
+
+/// Whether other moves wait for the last ones, which have taken so long. If these lack space, they may never end without new disks, which wait for that.
+fn are_awaited(topology: &TopologyJson, took: Duration, every: Duration) -> bool {
+    topology.is_rebalancing() && (took < every || topology.waiting_disks().is_empty())
+}
+
+/// Whether this is a time for moves.
+fn may_begin(core: &Core) -> bool {
+    let topology = core.map.topology();
+    let is_their_time = topology.throttle.rebalance.include(core.env.unix_millis());
+    // A drained node will be stopped. While it is away, nothing moves in its sets.
+    let mut up = core.map.nodes().filter(|(_, node)| node.state() == NodeState::Up);
+    !topology.throttle.paused
+        && (is_their_time || topology.relieves_full_disks())
+        && !up.any(|(_, node)| node.is_draining())
+}
+
+/// Begins the first moves of a plan.
+async fn begin(core: &Rc<Core>, resting: &BTreeSet<(u16, u8)>) -> Result<Vec<PlaceMove>, ObjectError> {
+    let is_automatic = !core.map.topology().relieves_full_disks();
+    let (generation, steps) = plan(core, resting).await?;
+    let moves = plan::first_moves(steps);
+    if !moves.is_empty() {
+        let plan = Rebalancing { generation, is_automatic, moves: moves.clone() };
+        core.change_topology(Change::Rebalance(plan)).await?;
+        let bytes: u64 = moves.iter().map(|moved| moved.bytes).sum();
+        tracing::info!(places = moves.len(), bytes, "data moves from fuller disks to emptier ones");
+    }
+    Ok(moves)
+}
+
+/// Steps that make disks evenly full, and the generation that they are for. Errors: why nothing may move now.
+pub(crate) async fn plan(
+    core: &Rc<Core>,
+    resting: &BTreeSet<(u16, u8)>,
+) -> Result<(u64, Vec<Step>), ObjectError> {
+    let refused = |why: String| Err(ObjectError::Conflict(why));
+    let topology = core.map.topology();
+    let generation = topology.generation;
+    let nothing = Rebalancing { generation, is_automatic: false, moves: Vec::new() };
+    if let Err(error) = topology.after(&Change::Rebalance(nothing)) {
+        return refused(error.to_string());
+    }
+    let disks = usable_disks(core, &topology, &core.deployment_report().await?);
+    // Its set is left alone.
+    let unknown = topology.disks().filter(|(.., disk)| !disk.is_lost && !disks.contains_key(&disk.number));
+    let unknown = unknown.last().map(|(.., disk)| core.map.disk_name(disk.number));
+    let mut steps = Vec::new();
+    if !topology.is_level(&disks) {
+        let resting = resting.clone();
+        steps = plan_with_sizes(core, topology, disks, move |topology, stored| {
+            topology.rebalance(stored, &resting)
+        })
+        .await?;
+    }
+    match unknown.filter(|_| steps.is_empty()) {
+        Some(name) => refused(format!(
+            "{name} is not in service, or its node did not answer, so nothing moves in its set, and nothing has to move in others; \
+             wait until it is in service, or remove it"
+        )),
+        None => Ok((generation, steps)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_ring::id::{DeploymentId, DiskUuid};
+    use buckets_ring::topology::{NewDisk, TopologySet};
+
+    #[test]
+    fn new_disks_do_not_wait_for_ever_until_full_ones_are_level() {
+        const EVERY: Duration = Duration::from_secs(600);
+        let disk = |number: u8| NewDisk {
+            uuid: DiskUuid::from_bytes([number; 16]),
+            endpoint: format!("/d{number}").parse().unwrap(),
+            capacity_bytes: 0,
+        };
+        let set = TopologySet::new(0, "1+1".parse().unwrap(), (0..3).map(disk).collect());
+        let founded = TopologyJson::found(DeploymentId::from_bytes([1; 16]), vec![set], Some(8));
+        let [from, other] = [0, 1].map(|place: usize| founded.partitions[0].places[place].disk);
+        let moved = PlaceMove { partition: 0, place: 0, from, to: 3 - from - other, bytes: 1 };
+        let plan = Rebalancing { generation: 1, is_automatic: true, moves: vec![moved] };
+        let moving = founded.after(&Change::Rebalance(plan)).unwrap();
+        assert!(are_awaited(&moving, EVERY * 9, EVERY) && !are_awaited(&founded, Duration::ZERO, EVERY));
+        let waiting = moving.after(&Change::AddDisks { set: 0, disks: vec![disk(3)] }).unwrap();
+        assert!(are_awaited(&waiting, EVERY / 2, EVERY) && !are_awaited(&waiting, EVERY, EVERY));
+    }
+}

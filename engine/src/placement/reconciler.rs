@@ -1,0 +1,62 @@
+//! Decides where data belongs. The leader of the root group compares the topology with the disks as they are, and takes the next step.
+//!
+//! What must hold: this is the only worker that begins moves, and it does so in the order of urgency: lost disks, moves that lack space, disks
+//! without their share, disks that are fuller than others. [`buckets_ring::plan`] says what moves where.
+
+use crate::core::Core;
+use crate::net::message::Refusal;
+use crate::placement::divert::Diverter;
+use crate::placement::level_sets::level_sets;
+use crate::placement::lost_disks::GoneDisks;
+use crate::placement::rebalance::Rebalancer;
+use crate::times;
+use buckets_ring::id::GroupId;
+use buckets_ring::plan::Change;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// `heal_after`: how long a disk may be gone; `None`: only an operator declares disks lost. `rebalance_every`: how often it is compared how
+/// full the disks are; `None`: never.
+pub(crate) fn reconcile(core: &Rc<Core>, heal_after: Option<Duration>, rebalance_every: Option<Duration>) {
+    let mut gone = GoneDisks::new(heal_after);
+    let mut diverter = Diverter::default();
+    let mut rebalancer = rebalance_every.map(|every| Rebalancer::new(every, core.env.now()));
+    let interval =
+        heal_after.into_iter().chain(rebalance_every).fold(times::RECONCILE_INTERVAL, Duration::min);
+    core.work_every("reconciler", interval, async move |core| {
+        // Every core knows since when disks are gone, because it may lead the root group next.
+        gone.observe(&core.map, core.env.now());
+        let leads = || core.host.leader_term(GroupId::ROOT).is_some();
+        if leads() {
+            core.attempted("record the sizes of disks", "", record_sizes(core).await);
+            gone.declare_lost(core).await;
+            // Otherwise a partition that has returned from a full disk would move there again.
+            if diverter.check(core).await {
+                return;
+            }
+            level_sets(core).await;
+        }
+        if let Some(rebalancer) = &mut rebalancer {
+            rebalancer.check(core, leads()).await;
+        }
+    });
+}
+
+/// Records the sizes of the founding disks. A cluster file does not contain them, and each node only sees its own disks. As long as one size is
+/// missing, all disks count alike when data is spread.
+async fn record_sizes(core: &Rc<Core>) -> Result<(), Refusal> {
+    let topology = core.map.topology();
+    let without_size = topology.disks().map(|(.., disk)| disk).filter(|disk| disk.capacity_bytes == 0);
+    let missing: Vec<u16> =
+        without_size.map(|disk| disk.number).filter(|disk| core.map.in_service(*disk)).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let report = core.deployment_report().await?;
+    let size = |disk: u16| Some((disk, report.spaces.get(&disk)?.total_bytes));
+    let sizes: Vec<(u16, u64)> = missing.into_iter().filter_map(size).collect();
+    if !sizes.is_empty() {
+        core.change_topology(Change::NoteSizes { sizes }).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,125 @@
+//! Continues groups that have permanently lost half of their voters ([`buckets_meta::Recovery`] explains how).
+//!
+//! What must hold: an operator declares disks lost, and the topology records it. The root group, which holds the
+//! topology, recovers first; all others follow from the topology, whatever crashes meanwhile. Replicas that were
+//! declared lost never found a second group, even if all that know of the recovery are gone.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::core::eras::next_era;
+use crate::map::{DiskIndex, DiskState, MappedDisk, Voters};
+use crate::net::message::{Refusal, Reply, Request, RootOp};
+use crate::times;
+use buckets_meta::Recovery;
+use buckets_ring::id::GroupId;
+use buckets_ring::plan::Change;
+use futures::future::join_all;
+use std::rc::Rc;
+
+/// Declares disks lost that are out of service. If the root group has no majority to record that, it is recovered first.
+pub(crate) async fn lose_disks(core: &Rc<Core>, disks: Vec<DiskIndex>) -> Result<(), ObjectError> {
+    let op = RootOp::ChangeTopology(Box::new(Change::LoseDisks { disks: disks.clone() }));
+    if core.map.surely_has_majority(GroupId::ROOT) {
+        match core.ask_root(op.clone()).await {
+            // A disk that replaces another one counts as a voter before it is one.
+            Err(Refusal::Object(ObjectError::Unavailable(_))) => {}
+            answer => return answer.map(drop).map_err(ObjectError::from),
+        }
+    }
+    let began = core.env.now();
+    loop {
+        let voters = core.map.possible_voters(GroupId::ROOT);
+        let mut refused = None;
+        for disk in &voters {
+            if let Err(refusal) = core.ask_owner(*disk, Request::RecoverRoot { lost: disks.clone() }).await {
+                refused = Some(refusal);
+            }
+        }
+        for disk in &voters {
+            // Sent directly, because as far as this node knows there is no majority.
+            match core
+                .ask_leader(GroupId::ROOT, *disk, Request::Root(op.clone()), times::DEPOSED_LEADER_TIMEOUT)
+                .await
+            {
+                Ok(_) => return Ok(()),
+                Err(Refusal::Object(error @ ObjectError::Conflict(_))) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        if core.env.now().since(began) > times::ROOT_LEADER_TIMEOUT {
+            let Voters { in_service, all, .. } = core.map.voters_in_service(GroupId::ROOT);
+            // New disks wait for each other, and say for which.
+            let mut disks = core.map.disks().map(|(_, disk)| disk);
+            let starting = disks.find(|disk| disk.state() == DiskState::Starting).map(MappedDisk::reason);
+            let why = refused.map(|refusal| refusal.to_string()).or(starting).filter(|why| !why.is_empty());
+            let why = why.unwrap_or_else(|| "it has no leader yet".to_owned());
+            let what = format!("the root group cannot continue with {in_service} of its {all} voters: {why}");
+            return Err(ObjectError::Unavailable(what));
+        }
+        core.env.sleep(times::RECOVERY_RETRY).await;
+    }
+}
+
+/// Continues a group without its replicas on these and on removed disks, if this core can do that.
+pub(crate) async fn recover(core: &Rc<Core>, group: GroupId, lost: &[DiskIndex]) -> Result<(), Refusal> {
+    let gone = core.map.former_voters();
+    let uuids = lost.iter().chain(&gone).filter_map(|disk| core.map.uuid_of(*disk)).collect();
+    let next = async |present| match group.as_partition() {
+        Some(partition) => next_era(core, partition, present).await,
+        None => next_root_era(core, present, lost).await,
+    };
+    match core.host.recover(group, &uuids, next).await {
+        Ok(Recovery::Begun { voters }) => {
+            tracing::info!(%group, voters, "continuing without permanently lost voters");
+            Ok(())
+        }
+        Ok(Recovery::NotNeeded | Recovery::Elsewhere) => Ok(()),
+        Err(error) => Err(ObjectError::Unavailable(error.to_string()).into()),
+    }
+}
+
+/// The next era of the root group. No other group can vouch for it, so every disk that is not lost must confirm that it
+/// knows no later era. The number is random: if each half of the group was told that the other one is lost, the two
+/// must not mistake each other for the same group.
+async fn next_root_era(core: &Rc<Core>, present: u64, lost: &[DiskIndex]) -> Result<u64, String> {
+    const SKIPPED_MAX: u64 = 1 << 10;
+    let others = core
+        .map
+        .disks()
+        .filter(|(number, disk)| !lost.contains(number) && !disk.is_lost() && !disk.is_removed());
+    let requests = others.map(|(disk, _)| async move {
+        (
+            disk,
+            core.ask_owner(disk, Request::KnowsLaterEra { disk, group: GroupId::ROOT, era: present }).await,
+        )
+    });
+    let (mut silent, mut later) = (Vec::new(), Vec::new());
+    for (disk, answer) in join_all(requests).await {
+        match answer {
+            Ok(Reply::Bool(false)) => {}
+            Ok(_) => later.push(core.map.disk_name(disk)),
+            Err(_) => silent.push(core.map.disk_name(disk)),
+        }
+    }
+    match (later.is_empty(), silent.is_empty()) {
+        (false, _) => Err(format!("it has already continued on these disks: {}", later.join(", "))),
+        (_, false) => Err(format!(
+            "these disks may know a later state and do not reply: {}; start their nodes or declare them lost, too",
+            silent.join(", ")
+        )),
+        _ => Ok(present + 1 + core.env.random_u64() % SKIPPED_MAX),
+    }
+}
+
+/// Tries to recover the groups of this core that have no leader, if disks are lost.
+pub(crate) async fn recover_all(core: &Rc<Core>) {
+    let mut leaderless = core.host.groups();
+    leaderless.retain(|group| core.host.leader(*group).is_none());
+    if leaderless.is_empty() || core.map.former_voters().is_empty() {
+        return;
+    }
+    let recovering = leaderless.into_iter().map(|group| async move {
+        core.attempted("continue without lost voters", group, recover(core, group, &[]).await);
+    });
+    join_all(recovering).await;
+}

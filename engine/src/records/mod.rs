@@ -1,0 +1,8 @@
+//! What is stored in the indexes: the keys of rows, and the records in them. Nothing here does I/O.
+
+pub(crate) mod format_level;
+pub mod lifecycle_rules;
+pub mod manifest;
+pub(crate) mod packages;
+pub(crate) mod root_state;
+pub mod rows;

@@ -1,0 +1,114 @@
+//! Operations on a bucket that involve the root group and all partitions: removal, and changes of settings.
+
+use crate::api::{BucketSettings, ObjectError, SettingsChange};
+use crate::core::Core;
+use crate::net::message::{PartitionOp, Removal, Reply, RootOp};
+use crate::records::root_state::records::BucketRecord;
+use buckets_ring::id::BucketId;
+use futures::future::join_all;
+use std::rc::Rc;
+
+impl Core {
+    /// Begins an attempt to remove a bucket; ends an earlier one.
+    pub(crate) async fn begin_removal(
+        self: &Rc<Self>,
+        name: &str,
+        id: BucketId,
+    ) -> Result<Removal, ObjectError> {
+        match self.ask_root(RootOp::MarkDeleting { name: name.to_owned(), id }).await? {
+            Reply::Attempt(attempt) => Ok(Removal { name: name.to_owned(), id, attempt }),
+            _ => Err(ObjectError::Internal("unexpected reply to MarkDeleting".into())),
+        }
+    }
+
+    /// Seals a bucket in every partition. Fails with `BucketNotEmpty`.
+    pub(crate) async fn seal_everywhere(self: &Rc<Self>, removal: &Removal) -> Result<(), ObjectError> {
+        let groups = self.map.all_partitions();
+        let (bucket, attempt) = (removal.id, removal.attempt);
+        let seals = groups.iter().map(|group| self.ask_group(*group, PartitionOp::Seal { bucket, attempt }));
+        let answers = join_all(seals).await;
+        answers.into_iter().try_for_each(|answer| answer.map(drop)).map_err(ObjectError::from)
+    }
+
+    /// Cancels a removal. Seals are removed first, so that an available bucket accepts writes everywhere.
+    pub(crate) async fn reopen_bucket(self: &Rc<Self>, removal: Removal) -> Result<(), ObjectError> {
+        let (groups, bucket, attempt) = (self.map.all_partitions(), removal.id, removal.attempt);
+        let unseals =
+            groups.iter().map(|group| self.ask_group(*group, PartitionOp::Unseal { bucket, attempt }));
+        for answer in join_all(unseals).await {
+            answer?;
+        }
+        self.ask_root(RootOp::UnmarkDeleting(removal)).await?;
+        Ok(())
+    }
+
+    /// Cancels removals that were interrupted by a crash.
+    pub(crate) async fn reopen_buckets(self: &Rc<Self>) {
+        let root = self.root.state.load_full();
+        for record in root.buckets.values().filter(|record| record.deleting.is_some()) {
+            let reopened = match self.begin_removal(&record.info.name, record.info.id).await {
+                Ok(removal) => self.reopen_bucket(removal).await,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = reopened {
+                tracing::warn!(bucket = record.info.name, %error, "cannot cancel an interrupted removal of a bucket yet");
+            }
+        }
+    }
+
+    /// Changes the settings of a bucket: the root group records the new settings, then every partition does, then the
+    /// root group shows them. Every request that begins after this returns uses the new settings.
+    pub(crate) async fn change_settings(
+        self: &Rc<Self>,
+        name: &str,
+        id: BucketId,
+        change: SettingsChange,
+    ) -> Result<(), ObjectError> {
+        match self.ask_root(RootOp::BeginSettings { name: name.to_owned(), id, change }).await? {
+            Reply::Begun(number, settings) => self.spread_settings(name, id, number, settings).await,
+            _ => Err(ObjectError::Internal("unexpected reply to BeginSettings".into())),
+        }
+    }
+
+    async fn spread_settings(
+        self: &Rc<Self>,
+        name: &str,
+        id: BucketId,
+        number: u64,
+        settings: BucketSettings,
+    ) -> Result<(), ObjectError> {
+        let groups = self.map.all_partitions();
+        let answers = join_all(groups.iter().map(|group| {
+            let settings = settings.clone();
+            self.ask_group(*group, PartitionOp::SetSettings { bucket: id, number, settings })
+        }));
+        for answer in answers.await {
+            answer?;
+        }
+        self.ask_root(RootOp::EndSettings { name: name.to_owned(), id, number }).await?;
+        Ok(())
+    }
+
+    /// Finishes changes of settings that were interrupted by a crash.
+    pub(crate) async fn finish_settings(self: &Rc<Self>) {
+        let root = self.root.state.load_full();
+        for record in root.buckets.values().filter(|record| record.deleting.is_none()) {
+            if let Err(error) = self.finish_settings_of(record).await {
+                tracing::warn!(bucket = record.info.name, %error, "cannot finish a change of the bucket's settings yet");
+            }
+        }
+    }
+
+    /// Sends recorded new settings of a bucket to its partitions. The client that changed them may be doing the same.
+    pub(crate) async fn finish_settings_of(
+        self: &Rc<Self>,
+        record: &BucketRecord,
+    ) -> Result<(), ObjectError> {
+        let Some((number, settings)) = record.changing.clone() else { return Ok(()) };
+        match self.spread_settings(&record.info.name, record.info.id, number, settings).await {
+            // A later change has begun, or the bucket was removed.
+            Err(ObjectError::OperationAborted | ObjectError::NoSuchBucket) => Ok(()),
+            finished => finished,
+        }
+    }
+}

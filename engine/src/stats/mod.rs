@@ -1,0 +1,8 @@
+//! What a node counts and measures, and the reports in which operators get it.
+
+pub mod activity;
+pub mod counters;
+pub mod report;
+pub mod slow_commits;
+pub mod timings;
+pub mod verified;

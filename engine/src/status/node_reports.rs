@@ -1,0 +1,201 @@
+//! Collects the reports of this node's cores and of the other nodes.
+//!
+//! What must hold: reports are made only on request; a node that does not reply in time is left out; a node is believed
+//! only about its own disks, except for how far voters on other disks are behind.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
+use crate::net::message::{Refusal, Reply, Request};
+use crate::partition::{damaged_records, waiting_events};
+use crate::stats::counters::RefusedConnections;
+use crate::stats::report::{DiskLatency, FileSystem, Machine, NodeReport};
+use crate::stats::verified::PACKS_NAME;
+use crate::times;
+use buckets_disk::Disk;
+use buckets_env::{DiskSpace, Instant};
+use buckets_meta::{GroupStatus, Role};
+use buckets_ring::id::BucketId;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+impl Core {
+    /// The report of this core.
+    pub(crate) async fn core_report(&self) -> NodeReport {
+        let (map, now) = (&self.map, self.env.now());
+        let mut report =
+            NodeReport { counters: self.read_counters(), links: self.nodes.links(), ..NodeReport::default() };
+        for (node, link) in &mut report.links {
+            link.round_trip = self.nodes.round_trips.borrow().recent(*node);
+        }
+        if let Some(server) = &*self.nodes.server.borrow() {
+            report.refused = RefusedConnections(server.counts().refused.into());
+        }
+        if let Some(count) = &*self.hooks.activity.borrow() {
+            report.activity = count();
+            report.activity.uptime_ms =
+                u64::try_from(now.since(self.started).as_millis()).unwrap_or(u64::MAX);
+        }
+        for set in &map.topology().sets {
+            let disks: Vec<DiskIndex> = set.disks.iter().map(|disk| disk.number).collect();
+            report.slow.extend(self.latencies.reads.slow_among(&disks, now));
+            report.slow.extend(self.latencies.writes.slow_among(&disks, now));
+        }
+        let statuses = self.host.statuses();
+        report.latencies = self.disk_latencies(&statuses);
+        report.version = env!("CARGO_PKG_VERSION").to_owned();
+        report.machine = Some(self.machine());
+        report.leads = Some(statuses.iter().filter(|status| status.role == Role::Leader).count() as u64);
+        report.cpu_us = Some(u64::try_from(self.env.cpu_time().as_micros()).unwrap_or(u64::MAX));
+        report.is_draining = map.own_node().is_draining();
+        report.is_node_slow = map.own_node().is_node_slow();
+        report.clock_error_ms = map.own_node().clock_error_ms();
+        report.master_keys =
+            self.keys.master.get().map_or_else(|_| BTreeSet::new(), |keys| keys.fingerprints());
+        report.secret = self.keys.secrets.fingerprint();
+        report.key_service_failure = self.keys.service.as_ref().and_then(|service| service.failure());
+        for voter in statuses.into_iter().flat_map(|status| status.voters) {
+            let Some(disk) = map.disk_of(voter.disk) else { continue };
+            if voter.slow_at.is_some_and(|at| now.since(at) < times::SLOW_FLUSH_REPORTED_FOR) {
+                report.slow.insert(disk);
+            }
+            if let Some(lag) = voter.lag.filter(|lag| *lag > 0) {
+                *report.behind.entry(disk).or_default() += lag;
+            }
+        }
+        let root = self.root.state.load();
+        let unreadable = self.partitions.repairs.unreadable(&self.led_groups());
+        for (bucket, what) in unreadable.into_iter().chain(damaged_records(self)) {
+            let mut buckets = root.buckets.iter();
+            let named = buckets.find(|(_, record)| record.info.id == bucket);
+            let name = match named {
+                Some((name, _)) => name.clone(),
+                None if bucket == BucketId::PACKS => PACKS_NAME.to_owned(),
+                None => bucket.to_string(),
+            };
+            report.unreadable.push(format!("{name}/{what}"));
+        }
+        report.events = waiting_events(self).await;
+        report.workers = self.workers.report(now);
+        report.failing = self.failures.report(now);
+        report.scrubs = self.scrub_progress();
+        let disks = self.disks.borrow().clone();
+        let readable = disks.iter().filter(|(index, _)| map.is_readable(**index));
+        let spaces = join_all(readable.map(async |(index, disk)| {
+            let answers = async {
+                let file_system = self.env.file_system_id(&self.map.disk(*index).path).await;
+                (self.space_of(*index, disk).await.ok(), file_system.ok())
+            };
+            (*index, disk, self.env.timeout(times::SPACE_TIMEOUT, answers).await.unwrap_or_default())
+        }));
+        for (index, disk, (space, file_system)) in spaces.await {
+            report.health.insert(index, self.env.disk_health(&map.disk(index).path));
+            report.stored.insert(index, disk.chunks().used_bytes());
+            report.spaces.extend(space.map(|space| (index, space)));
+            let own_free_bytes = disk.chunks().free_bytes();
+            report.file_systems.extend(file_system.map(|id| (index, FileSystem { id, own_free_bytes })));
+        }
+        report
+    }
+
+    fn machine(&self) -> Machine {
+        let io = self.env.io_report();
+        let concessions = [self.options.sizing.concessions.clone(), io.concessions].concat();
+        Machine { io: io.backend, io_reason: io.reason, concessions }
+    }
+
+    /// How long the disks take that this core has used lately.
+    fn disk_latencies(&self, statuses: &[GroupStatus]) -> BTreeMap<DiskIndex, DiskLatency> {
+        let now = self.env.now();
+        let mut latencies: BTreeMap<DiskIndex, DiskLatency> = BTreeMap::new();
+        for (disk, average) in self.latencies.reads.averages(now) {
+            latencies.entry(disk).or_default().read = Some(average);
+        }
+        for (disk, average) in self.latencies.writes.averages(now) {
+            latencies.entry(disk).or_default().write = Some(average);
+        }
+        // Each group has its own average. The latest one counts.
+        let mut flushes: BTreeMap<DiskIndex, (Instant, Duration)> = BTreeMap::new();
+        for voter in statuses.iter().flat_map(|status| &status.voters) {
+            if let Some((average, at)) = voter.flush
+                && now.since(at) < times::LATENCY_REPORTED_FOR
+                && let Some(disk) = self.map.disk_of(voter.disk)
+            {
+                let latest = flushes.entry(disk).or_default();
+                *latest = (*latest).max((at, average));
+            }
+        }
+        for (disk, (_, average)) in flushes {
+            latencies.entry(disk).or_default().flush = Some(average);
+        }
+        latencies
+    }
+
+    /// The size of a disk, and what is free for objects.
+    pub(crate) async fn space_of(&self, index: DiskIndex, disk: &Disk) -> io::Result<DiskSpace> {
+        let mapped = self.map.disk(index);
+        let total_bytes = self.env.disk_space(&mapped.path).await?.total_bytes;
+        let free_bytes = if mapped.state().is_in_service() { disk.free_for_chunks().await? } else { 0 };
+        Ok(DiskSpace { free_bytes, total_bytes })
+    }
+
+    /// The report of this node, over all its cores.
+    pub(crate) async fn node_report(self: &Rc<Self>) -> Result<NodeReport, Refusal> {
+        let mut sum = NodeReport::default();
+        for core in 0..self.cores() {
+            if let Reply::NodeReport(report) = self.ask(core, Request::NodeReport).await? {
+                sum.add(*report);
+            }
+        }
+        Ok(sum)
+    }
+
+    /// The reports of the other nodes that reply.
+    pub(crate) async fn other_node_reports(self: &Rc<Self>) -> BTreeMap<NodeIndex, NodeReport> {
+        let map = &self.map;
+        let up = map.other_nodes().filter(|node| map.node(*node).state() == NodeState::Up);
+        let requests = up.map(|node| async move {
+            match self
+                .nodes
+                .ask(CoreId { node, core: 0 }, &Request::NodeReport, times::QUESTION_TIMEOUT)
+                .await
+            {
+                Ok(Reply::NodeReport(report)) => {
+                    Some((node, report.only_of(|disk| map.is_disk_of(disk, node))))
+                }
+                _ => None,
+            }
+        });
+        join_all(requests.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+    }
+
+    /// The reports of all other nodes. Gives a node that has just started some time to be found, and then fails with `Conflict`.
+    pub(crate) async fn all_other_node_reports(
+        self: &Rc<Self>,
+    ) -> Result<BTreeMap<NodeIndex, NodeReport>, ObjectError> {
+        let end = self.env.now().after(times::NODE_FOUND_AFTER_MAX);
+        loop {
+            let reports = self.other_node_reports().await;
+            let Some(silent) = self.map.other_nodes().find(|node| !reports.contains_key(node)) else {
+                return Ok(reports);
+            };
+            if self.env.now() >= end {
+                return Err(ObjectError::Conflict(format!(
+                    "node {} does not answer: start it, or remove it from the deployment (bucketsctl node remove)",
+                    self.map.node(silent).name
+                )));
+            }
+            self.env.sleep(times::REPORT_RETRY_INTERVAL).await;
+        }
+    }
+
+    /// The sum of the reports of this node and of the others that reply.
+    pub(crate) async fn deployment_report(self: &Rc<Self>) -> Result<NodeReport, Refusal> {
+        let mut sum = self.node_report().await?;
+        self.other_node_reports().await.into_values().for_each(|other| sum.add(other));
+        Ok(sum)
+    }
+}

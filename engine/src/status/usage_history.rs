@@ -1,0 +1,95 @@
+//! Records what buckets hold, once an hour, so that operators see how they grow.
+//!
+//! What must hold: there is at most one sample an hour, whichever node leads the root group. After a week only the first of each day is left,
+//! and after 400 days none.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::core::workers::Next;
+use crate::net::message::RootOp;
+use crate::object::store::Store;
+use crate::records::root_state::records::UsageSample;
+use buckets_ring::id::{BucketId, GroupId};
+use std::cmp::Reverse;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The largest buckets are in each sample.
+const BUCKETS_MAX: usize = 1000;
+const SAMPLES_PER_DAY: u64 = 24;
+/// Also where a day is shorter, for a test.
+const INTERVAL_MS_MIN: u64 = 1000;
+const ALL_FOR_DAYS: u64 = 7;
+const DAILY_FOR_DAYS: u64 = 400;
+/// Most samples that are removed at once: a wrong clock does not take all of them.
+const OUTDATED_MAX: usize = 2;
+
+/// Records the usage of all buckets while this core leads the root group.
+pub(crate) fn record_usage(core: &Rc<Core>) {
+    let interval_ms = (core.options.day_ms / SAMPLES_PER_DAY).max(INTERVAL_MS_MIN);
+    let [pause, retry] = [60, 6].map(|part| Duration::from_millis(interval_ms / part));
+    let mut recorded = None;
+    core.start_worker("usage history", Next::After(pause), async move |core| {
+        let unix_ms = core.wall_unix_ms() / interval_ms * interval_ms;
+        if core.host.leader_term(GroupId::ROOT).is_some() && recorded != Some(unix_ms) {
+            match core.attempted("record the usage of buckets", "", record(core, unix_ms).await) {
+                Some(()) => recorded = Some(unix_ms),
+                None => return Next::After(retry),
+            }
+        }
+        Next::After(pause)
+    });
+}
+
+/// Does nothing if another leader has recorded this sample.
+async fn record(core: &Rc<Core>, unix_ms: u64) -> Result<(), ObjectError> {
+    let store = Store::new(core.clone());
+    let mut known: Vec<u64> = store.usage_history(None).await?.iter().map(|(at, _)| *at).collect();
+    if known.contains(&unix_ms) {
+        return Ok(());
+    }
+    known.push(unix_ms);
+    let mut sample = UsageSample::default();
+    // The bodies in packs count in the buckets of their objects.
+    let buckets = store.usage_of_all().await?.into_iter().filter(|(bucket, _)| *bucket != BucketId::PACKS);
+    sample.buckets = buckets.inspect(|(_, usage)| sample.total += *usage).collect();
+    sample.buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
+    sample.buckets.truncate(BUCKETS_MAX);
+    let outdated = outdated(&known, unix_ms, core.options.day_ms);
+    core.ask_root(RootOp::RecordUsage { unix_ms, sample: sample.encode(), outdated }).await?;
+    Ok(())
+}
+
+/// Which samples to remove. Those from the future are there because a clock was wrong.
+fn outdated(known: &[u64], now: u64, day_ms: u64) -> Vec<u64> {
+    let mut day = None;
+    let is_outdated = |at: &u64| {
+        let is_first_of_day = day.replace(at / day_ms) != Some(at / day_ms);
+        let age = now.saturating_sub(*at);
+        *at > now + day_ms || age > DAILY_FOR_DAYS * day_ms || age > ALL_FOR_DAYS * day_ms && !is_first_of_day
+    };
+    known.iter().copied().filter(is_outdated).take(OUTDATED_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_samples_are_thinned_out() {
+        let (mut known, mut after_a_week) = (Vec::new(), 0);
+        // One of the 24 samples of each day is missing.
+        for now in (0..500 * 24).filter(|hour| hour % 24 != hour / 24 % 24) {
+            known.push(now);
+            let outdated = outdated(&known, now, 24);
+            known.retain(|at| !outdated.contains(at));
+            if now < 7 * 24 {
+                after_a_week = known.len();
+            }
+        }
+        assert_eq!(after_a_week, 7 * 23);
+        assert!((393 + 7 * 23..=394 + 7 * 23).contains(&known.len()), "{}", known.len());
+        assert_eq!(outdated(&[5, 6, 1_000_000], 30, 24), [1_000_000]);
+        assert_eq!(outdated(&(0..200).collect::<Vec<_>>(), 1_000_000, 24), [0, 1]);
+    }
+}

@@ -1,10 +1,10 @@
 //! Entry points for benches (feature `bench`): parsing a request's head and verifying its signature.
 
-use crate::http::head::Head;
-use crate::http::target::Target;
-use crate::s3::auth::signing::SigningKey;
-use crate::s3::auth::{self, Expected};
-use crate::s3::error::Code;
+use crate::protocol::http::head::Head;
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth::signing::SigningKey;
+use crate::protocol::s3::auth::{self, Expected};
+use crate::protocol::s3::error::Code;
 
 /// The buffers that a connection reuses, and the signing key that a core remembers.
 #[derive(Default)]

@@ -1,13 +1,14 @@
 //! Entry points for fuzzing (feature `fuzz`): each takes any bytes and panics where an invariant does not hold.
 
-use crate::http::body::{Chunked, Framer, FramingError};
-use crate::http::head::Head;
-use crate::http::target::Target;
-use crate::s3::auth::signing::{ChunkSigner, SigningKey, hex};
-use crate::s3::auth::{self, Expected};
-use crate::s3::aws_chunked::AwsChunked;
-use crate::s3::xml::reader;
-use crate::{date, server};
+use crate::protocol::date;
+use crate::protocol::http::body::{Chunked, Framer, FramingError};
+use crate::protocol::http::head::Head;
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth::signing::{ChunkSigner, SigningKey, hex};
+use crate::protocol::s3::auth::{self, Expected};
+use crate::protocol::s3::aws_chunked::AwsChunked;
+use crate::protocol::s3::xml::reader;
+use crate::server;
 
 const UNIX_SECONDS: i64 = 1_700_000_000;
 
@@ -111,6 +112,6 @@ pub fn xml(data: &[u8]) {
         depth = depth.max(path.split('/').count());
         Ok(())
     });
-    assert!(depth <= crate::limits::XML_DEPTH_MAX);
+    assert!(depth <= crate::protocol::limits::XML_DEPTH_MAX);
     server::op::fuzz_documents(data);
 }

@@ -10,18 +10,14 @@
 #[cfg(feature = "bench")]
 #[doc(hidden)]
 pub mod bench;
-mod date;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
 pub mod fuzz;
-mod http;
-mod json;
-mod limits;
 pub mod pem_file;
-mod s3;
+mod protocol;
 pub mod server;
 pub mod text_file;
 
 pub use buckets_policy::Network;
-pub use s3::auth::outgoing;
+pub use protocol::s3::auth::outgoing;
 pub use server::op::bucket_lifecycle::{parse_lifecycle_xml, write_lifecycle_xml};

@@ -1,16 +1,16 @@
 //! Who sent a request, by any of the signatures that clients use.
 
 use super::call::{Call, SignatureInfo, SignaturePlace};
-use super::refused_signatures;
+use super::logs::refused_signatures;
 use super::request_body::RequestBody;
-use crate::http::head::{Framing, Head, Method};
-use crate::http::target::Target;
-use crate::s3::auth::{
+use crate::protocol::http::head::{Framing, Head, Method};
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth::{
     self, Authenticated, Expected, Payload, SignatureScheme, metrics_token, simple, version2,
 };
-use crate::s3::error::{Code, S3Result};
-use crate::s3::names::{MINIO_BUCKET, Resource};
-use crate::s3::route::Operation;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::names::{MINIO_BUCKET, Resource};
+use crate::protocol::s3::route::Operation;
 
 /// Finds out who sent a request, and what of its body is signed. Unsigned requests are from nobody, who may do what everybody may.
 pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S3Result<()> {

@@ -6,12 +6,12 @@
 
 use super::Shared;
 use super::call::Call;
-use super::gzip::{GzipStream, accepts_gzip};
 use super::response::{Response, ResponseBody, StreamedBody};
-use crate::http::head::Head;
-use crate::http::response::ResponseHead;
-use crate::s3::error::S3Result;
-use crate::s3::route::Operation;
+use super::streams::gzip::{GzipStream, accepts_gzip};
+use crate::protocol::http::head::Head;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::s3::error::S3Result;
+use crate::protocol::s3::route::Operation;
 use buckets_engine::api::BodyBlock;
 use std::ops::RangeInclusive;
 

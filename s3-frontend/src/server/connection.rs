@@ -11,29 +11,28 @@
 //! What must hold: pipelined requests are answered in order; a response is sent completely or the connection is
 //! closed; after an error that hides where the next request starts, the connection is closed.
 
-use super::Shared;
+use super::admin::control;
 use super::admission::{
     LongResponse, RequestPermit, SHORT_RESPONSE_BYTES_MAX, SenderId, Throttle, sender_of,
 };
-use super::audit;
-use super::connection_table::{ConnectionState, TableEntry};
-use super::control;
-use super::dispatch;
 use super::early_response::EarlyResponse;
-use super::outcome::Outcome;
-use super::proxy::behind_proxy;
-use super::read_buffer::ReadBuffer;
-use super::record::record;
+use super::logs::audit;
+use super::logs::outcome::Outcome;
+use super::logs::record::record;
 use super::request_body::{RequestBody, UnreadBody};
 use super::response::{RequestContext, Response, error_response};
 use super::response_writer::{ResponseWriter, SendFailed};
-use super::transport::Transport;
-use crate::http::head::Head;
-use crate::http::target::Target;
-use crate::limits::HEAD_BYTES_MAX;
-use crate::s3::error::{Code, S3Error};
-use crate::s3::names::Resource;
-use crate::s3::route::Operation;
+use super::socket::connection_table::{ConnectionState, TableEntry};
+use super::socket::proxy::behind_proxy;
+use super::socket::read_buffer::ReadBuffer;
+use super::socket::transport::Transport;
+use super::{Shared, dispatch};
+use crate::protocol::http::head::Head;
+use crate::protocol::http::target::Target;
+use crate::protocol::limits::HEAD_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error};
+use crate::protocol::s3::names::Resource;
+use crate::protocol::s3::route::Operation;
 use buckets_engine::timings::Timings;
 use buckets_env::Instant;
 use std::cell::{Cell, RefCell};

@@ -1,35 +1,29 @@
 //! Handles a request from its head on: target, endpoint, route, signature, names, operation.
 
-use super::Shared;
-use super::admin;
+use super::admin::aws_query::{self, Service};
+use super::admin::{self, control, minio};
 use super::admission::{LimitHolder, RequestPermit, pace, sender_of};
-use super::audit;
-use super::audit_log::AuditLog;
 use super::authenticate::{authenticate, is_signed};
 use super::authorize::permissions::depend_on_body;
-use super::aws_query::{self, Service};
 use super::call::{Call, CallState};
 use super::compressed_pages::{compress_answer, may_compress_answer};
-use super::connection_table::TrackedConnection;
-use super::control;
-use super::minio;
-use super::minio_spelling;
+use super::console::{self, sign_in};
+use super::logs::outcome::Outcome;
+use super::logs::{audit, refused_signatures};
 use super::op::{self, bucket_cors};
 use super::options::{Options, Serves};
-use super::outcome::Outcome;
-use super::quota;
-use super::refused_signatures;
 use super::request_body::RequestBody;
 use super::response::{RequestContext, Response};
-use super::website;
-use super::{console, console_sign_in};
-use crate::http::head::{Head, Method};
-use crate::http::target::Target;
-use crate::s3::auth::query_headers;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::{MINIO_BUCKET, RESERVED_BUCKET, Resource};
-use crate::s3::request_headers;
-use crate::s3::route::{Operation, route};
+use super::socket::connection_table::TrackedConnection;
+use super::telemetry::audit_log::AuditLog;
+use super::{Shared, minio_spelling, quota, website};
+use crate::protocol::http::head::{Head, Method};
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth::query_headers;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::{MINIO_BUCKET, RESERVED_BUCKET, Resource};
+use crate::protocol::s3::request_headers;
+use crate::protocol::s3::route::{Operation, route};
 use buckets_engine::api::{BucketDocument, BucketInfo};
 use buckets_policy::Action;
 
@@ -105,7 +99,7 @@ pub(super) async fn dispatch<'a>(
         }
         Endpoint::Console => {
             let result = match &shared.options.console {
-                Some(files) => match console_sign_in::serve(shared, head, target, context).await {
+                Some(files) => match sign_in::serve(shared, head, target, context).await {
                     Some(response) => Ok(response),
                     None => console::serve(&**files, head, target.path(), context),
                 },

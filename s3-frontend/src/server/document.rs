@@ -2,8 +2,8 @@
 //!
 //! What must hold: memory is allocated for bytes that have arrived, not for the announced length.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
 use std::cell::Cell;
 
 /// Bytes zeroed for one read: more would take long.

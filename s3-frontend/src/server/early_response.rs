@@ -1,11 +1,11 @@
 //! Responses to operations that may take longer than clients wait. As at AWS, status 200 is sent first, then spaces
 //! while the operation runs, then the document. It may be that of an error: SDKs check for that.
 
-use super::connection_table::{ConnectionState, TrackedConnection};
 use super::response::RequestContext;
-use super::transport::Transport;
-use crate::http::head::Head;
-use crate::s3::xml::writer::DECLARATION;
+use super::socket::connection_table::{ConnectionState, TrackedConnection};
+use super::socket::transport::Transport;
+use crate::protocol::http::head::Head;
+use crate::protocol::s3::xml::writer::DECLARATION;
 use buckets_env::Env;
 use futures::future::{Either, select};
 use std::pin::pin;

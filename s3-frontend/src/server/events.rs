@@ -1,10 +1,10 @@
 //! Knows which targets the rules of buckets name for an event, and tells them.
 
 use super::Shared;
-use super::event_record::{Recipient, document};
 use super::replication::{self, Change};
-use crate::date::parse_iso8601_millis;
-use crate::s3::notification::{NotificationRules, target_of};
+use super::streams::event_record::{Recipient, document};
+use crate::protocol::date::parse_iso8601_millis;
+use crate::protocol::s3::notification::{NotificationRules, target_of};
 use buckets_engine::api::{
     BucketDocument, BucketInfo, ConfirmLead, DocumentId, Event, EventHandler, Notifications,
 };

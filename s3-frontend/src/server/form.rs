@@ -3,8 +3,8 @@
 //! What must hold: the fields before the file are held in memory, up to a limit; the file is not.
 
 use super::request_body::RequestBody;
-use crate::limits::{FORM_BOUNDARY_BYTES_MAX, FORM_BUFFER_BYTES, FORM_FIELDS_BYTES_MAX};
-use crate::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::limits::{FORM_BOUNDARY_BYTES_MAX, FORM_BUFFER_BYTES, FORM_FIELDS_BYTES_MAX};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_engine::api::{BodyError, BodySource, Filling};
 use memchr::memmem;
 use std::ops::RangeInclusive;

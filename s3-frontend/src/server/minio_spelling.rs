@@ -6,16 +6,18 @@
 
 use super::Shared;
 use super::call::{Call, FormSender};
-use crate::http::head::Head;
-use crate::http::target::Target;
-use crate::s3::auth;
-use crate::s3::boolean::is_true;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::names::{CopySourceSyntax, Resource, check_key, is_bucket_name, without_leading_slashes};
-use crate::s3::object_headers::{MIGRATED_FROM, is_replica};
-use crate::s3::request_headers::FORCE_DELETE;
-use crate::s3::route::Operation;
-use crate::s3::upload_id::parse_upload_id;
+use crate::protocol::http::head::Head;
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth;
+use crate::protocol::s3::boolean::is_true;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::names::{
+    CopySourceSyntax, Resource, check_key, is_bucket_name, without_leading_slashes,
+};
+use crate::protocol::s3::object_headers::{MIGRATED_FROM, is_replica};
+use crate::protocol::s3::request_headers::FORCE_DELETE;
+use crate::protocol::s3::route::Operation;
+use crate::protocol::s3::upload_id::parse_upload_id;
 use buckets_engine::api::{BucketDocument, BucketInfo, ObjectError};
 
 /// Removes the grants that a signature does not cover, where signed ones would be ignored, too. Elsewhere the request is refused.

@@ -1,85 +1,54 @@
 //! The S3 server of one core: it accepts connections, enforces the limits, and drains before a shutdown.
 
 pub(crate) mod access;
-mod access_log;
 pub(crate) mod admin;
 pub(crate) mod admission;
-mod audit;
-mod audit_log;
 mod authenticate;
 pub(crate) mod authorize;
-mod aws_query;
 mod batch;
 pub(crate) mod call;
 mod compressed_pages;
 mod connection;
-mod connection_table;
 mod console;
-mod console_sign_in;
-mod control;
 mod dispatch;
 pub(crate) mod document;
 mod early_response;
-mod event_record;
-mod event_stream;
 mod events;
 pub(crate) mod form;
-mod gzip;
-mod identity_change;
-mod last_uses;
-mod live_requests;
-mod live_streams;
-mod log_limit;
-mod metrics;
-mod minio;
+mod logs;
 mod minio_spelling;
 mod node_admin;
 pub(crate) mod op;
 mod options;
-mod outcome;
-mod proxy;
 mod quota;
-mod read_buffer;
-mod receiver;
-mod record;
-mod refused_signatures;
 pub(crate) mod replication;
-mod replication_failure;
-mod replication_response;
-mod replication_target;
 mod request_body;
-mod requester;
 mod response;
 mod response_writer;
-mod session_key;
-mod slow_requests;
-mod span_queue;
-mod spans;
-mod tar;
-mod trace;
-mod transport;
+mod socket;
+mod streams;
+mod telemetry;
 mod website;
 
 pub use admin::verify::answer_verification;
 pub use admission::NodeUsage;
-pub use audit_log::{AuditEntries, AuditEntry, AuditLog, AuditScope};
 pub use buckets_admin_api::EventTarget;
 pub use console::ConsoleFiles;
 pub use events::{Delivered, EventTargets, Undelivered};
-pub use metrics::{Metrics, duration_bounds, metric_header};
 pub use node_admin::NodeAdmin;
 pub use options::{Compatibility, Limits, Options, Process, RootKey, Serves};
-pub use replication_response::HttpResponse;
-pub use replication_target::{HttpClient, HttpRequest, Replication, ReplicationTarget};
-pub use span_queue::Spans;
-pub use trace::Trace;
+pub use replication::response::HttpResponse;
+pub use replication::target::{HttpClient, HttpRequest, Replication, ReplicationTarget};
+pub use telemetry::audit_log::{AuditEntries, AuditEntry, AuditLog, AuditScope};
+pub use telemetry::metrics::{Metrics, duration_bounds, metric_header};
+pub use telemetry::span_queue::Spans;
+pub use telemetry::trace::Trace;
 
-use crate::date::{self, DateText};
-use crate::s3::route::Operation;
+use crate::protocol::date::{self, DateText};
+use crate::protocol::s3::route::Operation;
 use access::Access;
-use access_log::AccessLog;
+use admin::aws_query::ReadingBodies;
 use admission::{Admission, Turns};
-use aws_query::ReadingBodies;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_engine::core::Next;
@@ -88,24 +57,25 @@ use buckets_env::panics::{self, Panic};
 use buckets_env::{Env, Listener};
 use buckets_tls::ServedCertificates;
 use connection::Connection;
-use connection_table::{ConnectionTable, SWEEP_INTERVAL};
 use document::DocumentBudget;
 use events::{EventSender, KnownRules};
 use futures::FutureExt;
 use futures::future::join_all;
-use gzip::GzipStreams;
-use live_streams::LiveStreams;
-use log_limit::LogLimit;
-use metrics::CoreMetrics;
-use read_buffer::ReadBufferPool;
-use slow_requests::TimingsPool;
+use logs::access_log::AccessLog;
+use socket::connection_table::{ConnectionTable, SWEEP_INTERVAL};
+use socket::read_buffer::ReadBufferPool;
+use socket::transport::Transport;
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tar::TarStreams;
-use transport::Transport;
+use streams::gzip::GzipStreams;
+use streams::live_streams::LiveStreams;
+use streams::tar::TarStreams;
+use telemetry::log_limit::LogLimit;
+use telemetry::metrics::CoreMetrics;
+use telemetry::slow_requests::TimingsPool;
 
 /// The S3 operations, each with every action that some request for it needs. Operations that ask for more by themselves, such as copies for
 /// their source, have only the others.
@@ -254,8 +224,8 @@ impl Server {
             shared.store.read_trace_with(Rc::new(move |query| trace.answer(query, &env)));
         }
         if shared.options.serves != Serves::Metrics {
-            access_log::write_logs(&shared);
-            last_uses::report_last_uses(&shared);
+            logs::access_log::write_logs(&shared);
+            access::last_uses::report_last_uses(&shared);
         }
         sweep_deadlines(&shared);
         Server { shared }
@@ -345,8 +315,8 @@ impl Server {
             shared.env.sleep(DRAIN_INTERVAL).await;
         }
         let are_closed = shared.connections.get() == 0;
-        access_log::write_last(shared).await;
-        last_uses::report_at_end(shared).await;
+        logs::access_log::write_last(shared).await;
+        access::last_uses::report_at_end(shared).await;
         are_closed
     }
 

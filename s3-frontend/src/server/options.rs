@@ -1,14 +1,14 @@
 //! The options of a server and their defaults.
 
 use super::admission::NodeUsage;
-use super::audit_log::AuditLog;
 use super::console::ConsoleFiles;
 use super::events::EventTargets;
-use super::replication_target::Replication;
-use super::span_queue::Spans;
-use super::trace::Trace;
-use crate::http::head::Head;
-use crate::s3::names::{bucket_of_host, host_name};
+use super::replication::target::Replication;
+use super::telemetry::audit_log::AuditLog;
+use super::telemetry::span_queue::Spans;
+use super::telemetry::trace::Trace;
+use crate::protocol::http::head::Head;
+use crate::protocol::s3::names::{bucket_of_host, host_name};
 use arc_swap::ArcSwap;
 use buckets_engine::api::BucketInfo;
 use buckets_identity::IdentityProviders;

@@ -4,9 +4,9 @@ use super::access::Access;
 use super::access::bucket::BucketAccess;
 use super::access::usage::QuotaHolder;
 use super::call::Call;
-use super::metrics::metric_header;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::route::Operation;
+use super::telemetry::metrics::metric_header;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::route::Operation;
 use buckets_admin_api::{BucketUsage, Compression, ETags, Quota, UserUsage};
 use buckets_engine::api::{
     AccountId, BucketDocument, BucketInfo, DocumentId, ETagDigest, ObjectError, Usage,

@@ -6,21 +6,21 @@
 //! - The end of the body (0 bytes) is only reported after its length, hash and signatures were verified.
 
 use super::admission::Throttle;
-use super::connection_table::{ConnectionState, TrackedConnection};
 use super::document::{Document, DocumentBudget};
 use super::early_response::EarlyResponse;
 use super::options::Limits;
-use super::read_buffer::ReadBuffer;
 use super::response::RequestContext;
-use super::transport::Transport;
-use crate::http::body::{Chunked, Framer, FramingError, Length};
-use crate::http::head::{Framing, Head};
-use crate::http::response::CONTINUE;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::auth::{Payload, signing};
-use crate::s3::aws_chunked::AwsChunked;
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
+use super::socket::connection_table::{ConnectionState, TrackedConnection};
+use super::socket::read_buffer::ReadBuffer;
+use super::socket::transport::Transport;
+use crate::protocol::http::body::{Chunked, Framer, FramingError, Length};
+use crate::protocol::http::head::{Framing, Head};
+use crate::protocol::http::response::CONTINUE;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::auth::{Payload, signing};
+use crate::protocol::s3::aws_chunked::AwsChunked;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, Filling};
 use buckets_engine::timings::{Timings, Wait};
 use buckets_env::{Env, Instant};

@@ -1,13 +1,13 @@
 //! The response to one request, as an operation makes it and the connection sends it.
 
-use crate::date::DateText;
-use crate::http::response::ResponseHead;
-use crate::s3::error::{Code, S3Error};
+use crate::protocol::date::DateText;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::s3::error::{Code, S3Error};
 use crate::server::Shared;
-use crate::server::event_stream::EventStream;
-use crate::server::gzip::GzipStream;
-use crate::server::live_requests::RequestStream;
-use crate::server::tar::TarStream;
+use crate::server::streams::event_stream::EventStream;
+use crate::server::streams::gzip::GzipStream;
+use crate::server::streams::live_requests::RequestStream;
+use crate::server::streams::tar::TarStream;
 use buckets_engine::api::{BodyBlock, ObjectError};
 use buckets_engine::object::get::BodyStream;
 use std::borrow::Cow;

@@ -1,12 +1,11 @@
 //! Writes a response to its connection.
 
-use super::Shared;
 use super::admission::Throttle;
-use super::connection_table::{ConnectionState, TableEntry, TimedOut};
-use super::early_response;
 use super::response::{Response, ResponseBody, StreamedBody};
-use super::transport::Transport;
-use crate::http::head::{Head, Method};
+use super::socket::connection_table::{ConnectionState, TableEntry, TimedOut};
+use super::socket::transport::Transport;
+use super::{Shared, early_response};
+use crate::protocol::http::head::{Head, Method};
 use buckets_engine::api::BodyBlock;
 use buckets_engine::object::get::BodyStream;
 use buckets_engine::timings::{Timings, Wait};

@@ -5,23 +5,23 @@
 
 use super::Shared;
 use super::admission::{LimitHolder, RequestPermit};
-use super::audit;
 use super::call::{Call, CallState};
 use super::compressed_pages::compress;
-use super::connection_table::TrackedConnection;
+use super::logs::audit;
+use super::logs::outcome::Outcome;
 use super::op::bucket_cors::{add_cors_headers, preflight};
 use super::op::get_object::{get_object, head_object};
-use super::outcome::Outcome;
 use super::response::{RequestContext, Response, ResponseBody, error_head};
-use crate::http::head::{Head, Method};
-use crate::http::response::reason;
-use crate::http::target::Target;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::{Resource, check_key};
-use crate::s3::object_headers::REDIRECT_LOCATION;
-use crate::s3::route::Operation;
-use crate::s3::website::{Redirection, location};
-use crate::s3::xml::writer::XmlWriter;
+use super::socket::connection_table::TrackedConnection;
+use crate::protocol::http::head::{Head, Method};
+use crate::protocol::http::response::reason;
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::{Resource, check_key};
+use crate::protocol::s3::object_headers::REDIRECT_LOCATION;
+use crate::protocol::s3::route::Operation;
+use crate::protocol::s3::website::{Redirection, location};
+use crate::protocol::s3::xml::writer::XmlWriter;
 
 /// Answers a request. Errors are pages, too.
 pub(super) async fn serve<'a>(

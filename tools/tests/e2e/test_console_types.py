@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[3]
-RUST = [*ROOT.glob("tools/admin-api/src/*.rs"), *ROOT.glob("ring/src/*.rs")]
+RUST = [*ROOT.glob("s3-frontend/admin-api/src/*.rs"), *ROOT.glob("ring/src/*.rs")]
 TYPESCRIPT = (ROOT / "tools/console/src/admin/types.ts").read_text()
 OBJECTS = dict(re.findall(r"^export interface (\w+) \{\n(.*?)^\}", TYPESCRIPT, re.M | re.S))
 VALUES = dict(re.findall(r'^export type (\w+) =((?:[\s|]*"[\w-]+")+);', TYPESCRIPT, re.M))

@@ -3,10 +3,10 @@
 //! They are decided as policies: each grant becomes a statement of the bucket's owner, with the actions that S3 documents for it:
 //! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#permissions>.
 
-use crate::http::head::Head;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::http::head::Head;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use buckets_engine::api::AccountId;
 use buckets_identity::canonical_id;
 use buckets_policy::{Document, PolicyKind};

@@ -1,12 +1,12 @@
 //! What the documents of a bucket say about access to it.
 
 use super::acl::Acl;
-use crate::limits::BUCKET_POLICIES_MAX;
-use crate::s3::cors::CorsRules;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::logging::Logging;
-use crate::s3::tags::Tags;
-use crate::s3::website::Website;
+use crate::protocol::limits::BUCKET_POLICIES_MAX;
+use crate::protocol::s3::cors::CorsRules;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::logging::Logging;
+use crate::protocol::s3::tags::Tags;
+use crate::protocol::s3::website::Website;
 use buckets_admin_api::{Compression, ETags, Quota};
 use buckets_engine::api::{
     BucketDocument, BucketInfo, CompressionRules, DocumentId, ETagDigest, ObjectError,

@@ -6,11 +6,11 @@
 
 use super::parsing::ParsingLimit;
 use super::usage::QuotaHolder;
-use crate::limits::{CALLER_POLICIES_BYTES_MAX, CALLERS_MAX};
-use crate::s3::auth::signing::SigningKey;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::server::log_limit::{Line, LogLimit};
+use crate::protocol::limits::{CALLER_POLICIES_BYTES_MAX, CALLERS_MAX};
+use crate::protocol::s3::auth::signing::SigningKey;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::server::options::RootKey;
+use crate::server::telemetry::log_limit::{Line, LogLimit};
 use arc_swap::ArcSwap;
 use buckets_admin_api::Quota;
 use buckets_engine::api::{AccountId, IdentityRecords};

@@ -4,11 +4,12 @@ pub(crate) mod acl;
 pub(crate) mod bucket;
 pub(crate) mod callers;
 pub(crate) mod initiator;
+pub(super) mod last_uses;
 mod parsing;
 pub(crate) mod usage;
 
-use super::log_limit::LogLimit;
 use super::options::RootKey;
+use super::telemetry::log_limit::LogLimit;
 use arc_swap::ArcSwap;
 use bucket::BucketAccessCache;
 use buckets_engine::object::store::Store;

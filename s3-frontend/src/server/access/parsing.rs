@@ -4,8 +4,8 @@
 //! policies, and those of other accounts, are never refused because of it. Any account can make a core forget all callers, so long policies
 //! stay parsed after that: otherwise it could use up the rates of the others.
 
-use crate::limits::CALLER_POLICIES_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::limits::CALLER_POLICIES_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
 use buckets_env::Instant;
 use buckets_identity::{Caller, CallerError, parse_at_most};
 use std::cell::RefCell;

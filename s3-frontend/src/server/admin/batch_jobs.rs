@@ -1,17 +1,17 @@
 //! The part of the admin API for batch jobs.
 
 use super::{AdminResult, Refused, check_deployment, missing, read_json};
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::Resource;
-use crate::s3::tags::Tags;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::Resource;
+use crate::protocol::s3::tags::Tags;
+use crate::server::admin::session_key::seal_session;
 use crate::server::authorize::Subject;
 use crate::server::batch::record::{JobRecord, NEW_BYTES_MAX, NamedKeys, Position, update};
 use crate::server::call::{Call, NewValues};
 use crate::server::op::bucket_notification::present_rules;
 use crate::server::op::encryption;
 use crate::server::request_body::RequestBody;
-use crate::server::session_key::seal_session;
 use buckets_admin_api::{BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ObjectName};
 use buckets_engine::api::JOBS_MAX;
 use buckets_identity::{NewSession, SessionPolicies};

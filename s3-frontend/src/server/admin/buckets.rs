@@ -1,8 +1,8 @@
 //! The part of the admin API that is about what buckets hold.
 
 use super::{AdminResult, Refused};
-use crate::json::to_json;
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::json::to_json;
+use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::access::bucket::BucketAccess;
 use crate::server::call::Call;
 use crate::server::quota;

@@ -1,8 +1,8 @@
 //! The part of the admin API that changes nodes, disks and what applies to the whole deployment.
 
 use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, read_json};
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use buckets_admin_api::{

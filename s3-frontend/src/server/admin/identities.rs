@@ -2,15 +2,15 @@
 
 use super::limits::{from_record, limit};
 use super::{AdminResult, Refused, definitions, missing, read_json};
-use crate::json::to_json;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::Code;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::Code;
+use crate::server::admin::identity_change::{ChangeError, change};
+use crate::server::admin::session_key::seal_session;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};
-use crate::server::identity_change::{ChangeError, change};
 use crate::server::quota;
 use crate::server::request_body::RequestBody;
-use crate::server::session_key::seal_session;
 use buckets_admin_api::{
     AccountInfo, AccountUsage, CreatedKey, GroupInfo, IdentityRequest, KeyInfo, LimitHolder, PolicyDraft,
     PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, Simulation, UserInfo,

@@ -1,9 +1,9 @@
 //! The part of the admin API that is about limits of users, accounts and buckets.
 
 use super::{AdminResult, Refused};
-use crate::json::to_json;
+use crate::protocol::json::to_json;
+use crate::server::admin::identity_change::change;
 use crate::server::call::Call;
-use crate::server::identity_change::change;
 use buckets_admin_api::{LimitHolder, RateLimits};
 use buckets_engine::api::BucketDocument;
 use buckets_identity::{Account, User, get, get_of_account};

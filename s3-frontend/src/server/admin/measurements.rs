@@ -1,7 +1,7 @@
 //! The part of the admin API for whoever looks for a problem: the newest warnings, how fast the disks and the network are, and what the CPUs do.
 
 use super::AdminResult;
-use crate::s3::error::Code;
+use crate::protocol::s3::error::Code;
 use crate::server::call::Call;
 use buckets_admin_api::{
     BYTES_PARAMETER, DiskSpeed, LogWarning, NODE_PARAMETER, NetworkSpeed, PROFILE_SECONDS,

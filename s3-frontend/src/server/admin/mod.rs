@@ -1,28 +1,32 @@
 //! Serves the admin API ([`buckets_admin_api`]). Requests are signed like any S3 request; errors have the codes of S3 and IAM.
 
+pub(super) mod aws_query;
 mod batch_jobs;
 mod buckets;
+pub(super) mod control;
 mod definitions;
 mod deployment;
 mod identities;
+pub(super) mod identity_change;
 mod limits;
 mod measurements;
+pub(super) mod minio;
 mod permissions;
 mod presign;
 mod requests;
 mod secrets;
+pub(super) mod session_key;
 mod users;
 pub(super) mod verify;
 
 use super::call::Call;
-use super::identity_change::ChangeError;
 use super::request_body::RequestBody;
 use super::response::Response;
-use crate::http::head::{Framing, Method};
-use crate::json::to_json;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::RESERVED_BUCKET;
+use crate::protocol::http::head::{Framing, Method};
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::RESERVED_BUCKET;
 use buckets_admin_api::{
     ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
     BYTES_PARAMETER, COMPRESSION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH,
@@ -35,6 +39,7 @@ use buckets_admin_api::{
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
+use identity_change::ChangeError;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Signs URLs for clients that cannot do it.
 
-use crate::limits::PRESIGN_SECONDS_MAX;
-use crate::s3::auth::presign::PresignedRequest;
-use crate::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::limits::PRESIGN_SECONDS_MAX;
+use crate::protocol::s3::auth::presign::PresignedRequest;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::server::call::Call;
 use buckets_admin_api::PresignedUrl;
 

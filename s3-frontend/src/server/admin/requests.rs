@@ -1,10 +1,10 @@
 //! The part of the admin API that shows requests live.
 
 use super::AdminResult;
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::call::Call;
-use crate::server::live_requests::{self, Positions};
-use crate::server::slow_requests;
+use crate::server::streams::live_requests::{self, Positions};
+use crate::server::telemetry::slow_requests;
 use buckets_admin_api::{
     AFTER_PARAMETER, FILTER_PARAMETER, LiveRequests, REQUEST_PARAMETER, SlowRequest, TraceFilter,
 };

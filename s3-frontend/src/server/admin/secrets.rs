@@ -1,8 +1,8 @@
 //! The part of the admin API that is about the secrets and master keys of the deployment.
 
 use super::{AdminResult, check_deployment};
+use crate::server::admin::identity_change::change;
 use crate::server::call::Call;
-use crate::server::identity_change::change;
 use buckets_admin_api::{DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey};
 use buckets_engine::api::{DeploymentKeyStatus, ReplacedKey};
 use buckets_identity::keys_to_renew;

@@ -3,10 +3,10 @@
 //! What must hold: each request is one of [`super::identities`], with its permissions and its log.
 
 use super::{AdminResult, identities, read_json};
-use crate::http::head::Method;
-use crate::json::to_json;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error};
+use crate::protocol::http::head::Method;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error};
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use buckets_admin_api::{ACCESS_KEY_PARAMETER, IdentityRequest, UserInfo};

@@ -1,8 +1,8 @@
 //! The part of the admin API that verifies whether everything that was stored is there.
 
 use super::{AdminResult, Refused};
-use crate::json::to_json;
-use crate::s3::error::Code;
+use crate::protocol::json::to_json;
+use crate::protocol::s3::error::Code;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{

@@ -16,8 +16,8 @@ pub(crate) use usage::LimitHolder;
 pub use usage::NodeUsage;
 
 use super::Shared;
-use super::connection_table::{ConnectionState, TrackedConnection};
-use crate::s3::error::{Code, S3Error, S3Result};
+use super::socket::connection_table::{ConnectionState, TrackedConnection};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use adaptive_limit::AdaptiveLimit;
 use buckets_env::{Env, Instant};
 use buckets_identity::{Caller, RateLimits};

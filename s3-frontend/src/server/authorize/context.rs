@@ -1,13 +1,13 @@
 //! What the conditions of policies ask of an S3 request.
 
-use crate::date;
-use crate::http::conditions::unquoted;
-use crate::limits::LIST_KEYS_MAX;
-use crate::s3::auth::SignatureScheme;
-use crate::s3::lock_headers::{hold_name, mode_name};
-use crate::s3::object_headers::{AES256, REDIRECT_LOCATION, header_of, kms_method, write_offset};
-use crate::s3::route::Operation;
-use crate::s3::tags::Tags;
+use crate::protocol::date;
+use crate::protocol::http::conditions::unquoted;
+use crate::protocol::limits::LIST_KEYS_MAX;
+use crate::protocol::s3::auth::SignatureScheme;
+use crate::protocol::s3::lock_headers::{hold_name, mode_name};
+use crate::protocol::s3::object_headers::{AES256, REDIRECT_LOCATION, header_of, kms_method, write_offset};
+use crate::protocol::s3::route::Operation;
+use crate::protocol::s3::tags::Tags;
 use crate::server::call::{Call, SignaturePlace};
 use buckets_engine::api::{EncryptionScheme, ObjectHeaders, UploadSettings, VersionId};
 use buckets_policy::{Action, ConditionKey, Context, KeyName, Value};

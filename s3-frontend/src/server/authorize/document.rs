@@ -1,8 +1,8 @@
 //! Documents in the bodies of requests.
 
 use super::permissions;
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::call::Call;
 use crate::server::document::Document;
 use crate::server::request_body::RequestBody;

@@ -1,7 +1,7 @@
 //! Whether a request to STS or IAM may do what it asks for.
 
 use super::{RequestKeys, access_denied};
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::call::Call;
 use buckets_identity::Caller;
 use buckets_policy::{

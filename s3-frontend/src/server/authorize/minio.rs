@@ -4,8 +4,8 @@
 //! permissions that MinIO does not ask for, and never one for a write that a statement denies. So switching it off allows nothing new.
 
 use super::Subject;
-use crate::s3::object_headers::write_offset;
-use crate::s3::route::Operation;
+use crate::protocol::s3::object_headers::write_offset;
+use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use crate::server::options::Compatibility;
 use buckets_identity::IdentityError;

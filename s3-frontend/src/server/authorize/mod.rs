@@ -10,11 +10,11 @@ pub(crate) mod identity;
 mod minio;
 pub(crate) mod permissions;
 
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_error::error_of_object;
-use crate::s3::object_headers::header_of;
-use crate::s3::route::Operation;
-use crate::s3::upload_id::parse_upload_id;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_error::error_of_object;
+use crate::protocol::s3::object_headers::header_of;
+use crate::protocol::s3::route::Operation;
+use crate::protocol::s3::upload_id::parse_upload_id;
 use crate::server::access::acl::{Acl, AclOf};
 use crate::server::access::bucket::BucketAccess;
 use crate::server::access::initiator::Initiator;

@@ -1,11 +1,11 @@
 //! The actions that a request needs permission for, by its operation, as S3 documents them:
 //! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/using-with-s3-policy-actions.html>.
 
-use crate::http::conditions::unquoted;
-use crate::s3::object_headers::{
+use crate::protocol::http::conditions::unquoted;
+use crate::protocol::s3::object_headers::{
     MIGRATED_FROM, bypasses_governance, enables_object_lock, is_replica, write_offset,
 };
-use crate::s3::route::Operation;
+use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use buckets_policy::Action;
 

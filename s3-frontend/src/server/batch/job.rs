@@ -1,16 +1,15 @@
 //! A batch job on the core that works on it: its requests, each as whoever started the job could send it.
 
 use super::record::JobRecord;
-use crate::http::head::Head;
-use crate::http::target::{Slash, Target, encode};
-use crate::s3::auth::SignatureScheme;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::Resource;
-use crate::s3::route::Operation;
+use crate::protocol::http::head::Head;
+use crate::protocol::http::target::{Slash, Target, encode};
+use crate::protocol::s3::auth::SignatureScheme;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::Resource;
+use crate::protocol::s3::route::Operation;
 use crate::server::Shared;
-use crate::server::access_log;
-use crate::server::audit;
 use crate::server::call::{Call, CallState, SignatureInfo, SignaturePlace};
+use crate::server::logs::{access_log, audit};
 use crate::server::quota::check_quota;
 use crate::server::response::RequestContext;
 use buckets_admin_api::BatchTask;

@@ -2,10 +2,10 @@
 
 use super::job::{Job, read_full};
 use super::record::{NamedKeys, Position};
-use crate::limits::KEY_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::Resource;
-use crate::s3::route::Operation;
+use crate::protocol::limits::KEY_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::Resource;
+use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use crate::server::op::encryption::check_key as check_key_of_body;
 use crate::text_file::{HEAD_BYTES, Layout, Line, MARK};

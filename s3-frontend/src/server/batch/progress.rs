@@ -1,7 +1,7 @@
 //! What a step of a batch job has done, and how its record changes with it.
 
 use super::record::{ERROR_CHARS_MAX, JobRecord, PROBLEMS_BYTES_MAX, Position};
-use crate::s3::error::S3Error;
+use crate::protocol::s3::error::S3Error;
 use buckets_admin_api::{BatchOutcome, BatchResult, BatchState};
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 //!
 //! What must hold: a record changes only from what its writer has seen, so that two nodes never count the same step.
 
-use crate::json::to_json;
-use crate::limits::KEY_BYTES_MAX;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::KEY_BYTES_MAX;
 use buckets_admin_api::{BatchJob, BatchState};
 use buckets_engine::api::{JOB_BYTES_MAX, ObjectError, ObjectInfo};
 use buckets_engine::object::store::Store;

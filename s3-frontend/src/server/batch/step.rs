@@ -3,10 +3,10 @@
 use super::job::{Job, is_temporary};
 use super::objects::Found;
 use super::progress::{Progress, describe};
-use crate::json::to_json;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::names::Resource;
-use crate::s3::route::Operation;
+use crate::protocol::json::to_json;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::names::Resource;
+use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use crate::server::op::put_object::new_object;
 use buckets_admin_api::{BatchOutcome, Objects};

@@ -6,20 +6,20 @@
 use super::job::{Job, is_of_key, is_temporary, read_full};
 use super::objects::{Item, object, suspicion};
 use super::progress::describe;
-use crate::http::target::{Slash, encode};
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::{Resource, check_key};
-use crate::s3::notification::NotificationRules;
-use crate::s3::object_headers::header_of;
-use crate::s3::route::Operation;
-use crate::s3::tags::Tags;
+use crate::protocol::http::target::{Slash, encode};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::{Resource, check_key};
+use crate::protocol::s3::notification::NotificationRules;
+use crate::protocol::s3::object_headers::header_of;
+use crate::protocol::s3::route::Operation;
+use crate::protocol::s3::tags::Tags;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};
+use crate::server::logs::requester::requester;
 use crate::server::op::bucket_notification::present_rules;
 use crate::server::op::copy_object::{copy_object_if, is_ever_copied};
 use crate::server::op::encryption::check_key as check_key_of_body;
 use crate::server::replication::{copy_missing, is_away};
-use crate::server::requester::requester;
 use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult, Objects};
 use buckets_engine::api::{
     BucketDocument, ChangeableHeader, Deletion, ListRequest, ListedVersion, ObjectError, ObjectInfo,

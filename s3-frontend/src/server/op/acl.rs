@@ -1,8 +1,8 @@
 //! Access control lists: GetBucketAcl, PutBucketAcl, GetObjectAcl, PutObjectAcl, and the headers of requests that write something.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::header_of;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::header_of;
 use crate::server::access::acl::Acl;
 use crate::server::access::bucket::{BucketAccess, Ownership};
 use crate::server::call::{Call, version_header};

@@ -1,7 +1,7 @@
 //! What AWS refuses to unsigned requests, whatever policies allow. MinIO leaves it to the policies.
 
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::route::Operation;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 
 fn is_restricted(call: &Call<'_>) -> bool {

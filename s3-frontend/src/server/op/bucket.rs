@@ -1,7 +1,7 @@
 //! HeadBucket, DeleteBucket and GetBucketLocation.
 
-use crate::s3::error::{Code, S3Result};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::op::force_delete;
 use crate::server::response::Response;

@@ -2,10 +2,10 @@
 //!
 //! AWS refuses PutBucketTagging for such a bucket: it gets its tags by TagResource. Here both work.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;

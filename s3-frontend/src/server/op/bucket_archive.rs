@@ -1,11 +1,11 @@
 //! `GET /BUCKET?archive=tar&prefix=PREFIX`: many objects in one response. An extension; S3 has nothing like it.
 
-use crate::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::server::authorize::Subject;
 use crate::server::call::Call;
-use crate::server::receiver::CheckedObject;
 use crate::server::response::{Response, ResponseBody, StreamedBody};
-use crate::server::tar::TarStream;
+use crate::server::streams::receiver::CheckedObject;
+use crate::server::streams::tar::TarStream;
 use buckets_engine::api::{ListEntry, ListRequest};
 use buckets_policy::Action;
 

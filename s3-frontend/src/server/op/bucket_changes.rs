@@ -1,7 +1,7 @@
 //! `GET /BUCKET?changes`: the change feed of a bucket. An extension; S3 has nothing like it.
 
-use crate::date::iso8601_millis;
-use crate::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::date::iso8601_millis;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::server::call::Call;
 use crate::server::op::list_parts::number;
 use crate::server::response::Response;

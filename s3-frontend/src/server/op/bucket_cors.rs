@@ -1,10 +1,10 @@
 //! GetBucketCors and PutBucketCors, and the requests with which browsers ask before others.
 
-use crate::http::head::Head;
-use crate::json::to_json;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::cors::CorsRules;
-use crate::s3::error::{Code, S3Result};
+use crate::protocol::http::head::Head;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::cors::CorsRules;
+use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::Shared;
 use crate::server::access::Access;
 use crate::server::call::Call;

@@ -1,11 +1,11 @@
 //! GetBucketEncryption, PutBucketEncryption, DeleteBucketEncryption.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::boolean::parse_boolean;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::object_headers::{AES256, KMS, KMS_DSSE, kms_method};
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::boolean::parse_boolean;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::object_headers::{AES256, KMS, KMS_DSSE, kms_method};
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::bucket::BlockedEncryption;
 use crate::server::call::Call;
 use crate::server::op::encryption::KMS_KEY_BYTES_MAX;

@@ -1,16 +1,16 @@
 //! GetBucketLifecycleConfiguration, PutBucketLifecycleConfiguration, DeleteBucketLifecycle, and the headers that say
 //! when an object or an upload expires.
 
-use crate::date;
-use crate::http::response::ResponseHead;
-use crate::http::target::{Slash, encode};
-use crate::limits::RULES_XML_BYTES_MAX;
-use crate::s3::boolean::parse_boolean;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::header_of;
-use crate::s3::tags::Tags;
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::date;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::http::target::{Slash, encode};
+use crate::protocol::limits::RULES_XML_BYTES_MAX;
+use crate::protocol::s3::boolean::parse_boolean;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::header_of;
+use crate::protocol::s3::tags::Tags;
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::options::Compatibility;
 use crate::server::request_body::RequestBody;

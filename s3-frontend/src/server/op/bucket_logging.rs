@@ -1,9 +1,9 @@
 //! GetBucketLogging and PutBucketLogging.
 
-use crate::json::to_json;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::logging::Logging;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::logging::Logging;
 use crate::server::authorize::Subject;
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;

@@ -1,9 +1,9 @@
 //! GetBucketPolicy, PutBucketPolicy and GetBucketPolicyStatus.
 
-use crate::json::to_json;
-use crate::limits::BUCKET_POLICY_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::BUCKET_POLICY_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;

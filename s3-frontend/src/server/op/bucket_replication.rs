@@ -1,9 +1,9 @@
 //! GetBucketReplication, PutBucketReplication and DeleteBucketReplication.
 
-use crate::limits::RULES_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::object_headers::{PENDING, header_of, is_replica};
-use crate::s3::replication::ReplicationRules;
+use crate::protocol::limits::RULES_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::object_headers::{PENDING, header_of, is_replica};
+use crate::protocol::s3::replication::ReplicationRules;
 use crate::server::call::Call;
 use crate::server::op::bucket_notification::{change_rules, present_rules};
 use crate::server::request_body::RequestBody;

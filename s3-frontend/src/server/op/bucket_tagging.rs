@@ -1,9 +1,9 @@
 //! The tags of buckets: GetBucketTagging and PutBucketTagging of S3, and ListTagsForResource, TagResource and UntagResource of S3 Control.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::tags::{BUCKET_TAGS_MAX, Tags};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::tags::{BUCKET_TAGS_MAX, Tags};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};
 use crate::server::request_body::RequestBody;

@@ -1,9 +1,9 @@
 //! GetBucketVersioning and PutBucketVersioning.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::op::bucket_notification::present_rules;
 use crate::server::request_body::RequestBody;

@@ -1,9 +1,9 @@
 //! GetBucketWebsite and PutBucketWebsite.
 
-use crate::json::to_json;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::website::Website;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::website::Website;
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;

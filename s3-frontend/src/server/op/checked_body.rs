@@ -1,6 +1,6 @@
 //! The body of an upload whose sender and quota are checked again at its end: it may take days to arrive, and need not say how long it is.
 
-use crate::s3::error::{S3Error, S3Result};
+use crate::protocol::s3::error::{S3Error, S3Result};
 use crate::server::call::Call;
 use crate::server::quota::{check_quota, has_quota};
 use buckets_engine::api::{BodyError, BodySource, ChecksumAlgorithm, Filling, ObjectError};

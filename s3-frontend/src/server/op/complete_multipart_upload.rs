@@ -1,21 +1,19 @@
 //! CompleteMultipartUpload: the listed parts become the object.
 
-use crate::http::conditions::unquoted;
-use crate::http::target::Slash;
-use crate::limits::{COMPLETE_XML_BYTES_MAX, LIST_KEYS_MAX, PART_NUMBER_MAX, SMALL_XML_BYTES_MAX};
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::http::conditions::unquoted;
+use crate::protocol::http::target::Slash;
+use crate::protocol::limits::{COMPLETE_XML_BYTES_MAX, LIST_KEYS_MAX, PART_NUMBER_MAX, SMALL_XML_BYTES_MAX};
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, new_version_header};
-use crate::server::op::bucket_cors;
+use crate::server::logs::requester::requester;
 use crate::server::op::bucket_lifecycle::add_expiration_of_current;
 use crate::server::op::create_multipart_upload::requested_upload;
-use crate::server::op::encryption;
-use crate::server::op::write_condition;
+use crate::server::op::{bucket_cors, encryption, write_condition};
 use crate::server::quota::{check_room_for, has_quota};
 use crate::server::request_body::RequestBody;
-use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{ChecksumKind, CompletePart, CompleteUploadRequest, ObjectError, PartInfo};
 use buckets_ring::id::UploadId;

@@ -1,21 +1,22 @@
 //! CopyObject: stores an existing object under another key.
 
-use crate::http::response::ResponseHead;
-use crate::limits::PUT_BYTES_MAX;
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::{self, MIGRATED_FROM, REDIRECT_LOCATION, REPLICATION_STATUS, SOURCE_VERSION};
-use crate::s3::tags::Tags;
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::limits::PUT_BYTES_MAX;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::{
+    self, MIGRATED_FROM, REDIRECT_LOCATION, REPLICATION_STATUS, SOURCE_VERSION,
+};
+use crate::protocol::s3::tags::Tags;
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues, version_header};
+use crate::server::logs::requester::requester;
 use crate::server::op::bucket_lifecycle::expiration_header;
 use crate::server::op::bucket_replication::add_targets;
 use crate::server::op::copy_source::CopySource;
-use crate::server::op::encryption;
-use crate::server::op::{acl, object_lock, write_condition};
+use crate::server::op::{acl, encryption, object_lock, write_condition};
 use crate::server::quota::check_quota;
-use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{
     ACL, Checksum, ChecksumRequest, Created, Encryption, EncryptionScheme, ObjectError, ObjectHeaders,

@@ -1,9 +1,9 @@
 //! The source of a copy and the conditions on it.
 
-use crate::http::conditions::{ConditionResult, Conditions};
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::{CopySourceSyntax, Resource, check_key, is_bucket_name, split_copy_source};
-use crate::s3::object_error::error_of_object;
+use crate::protocol::http::conditions::{ConditionResult, Conditions};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::{CopySourceSyntax, Resource, check_key, is_bucket_name, split_copy_source};
+use crate::protocol::s3::object_error::error_of_object;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, parse_version};
 use crate::server::op::{encryption, write_condition};

@@ -1,10 +1,10 @@
 //! CreateBucket.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::enables_object_lock;
-use crate::s3::tags::Tags;
-use crate::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::enables_object_lock;
+use crate::protocol::s3::tags::Tags;
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::access::bucket::Ownership;
 use crate::server::authorize::permissions::{self, Feature};
 use crate::server::call::{Call, NewValues};

@@ -1,18 +1,14 @@
 //! CreateMultipartUpload and AbortMultipartUpload.
 
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::object_headers;
-use crate::s3::upload_id::{format_upload_id, parse_upload_id};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::upload_id::{format_upload_id, parse_upload_id};
+use crate::protocol::s3::xml::writer::XmlWriter;
+use crate::protocol::s3::{checksum, object_headers};
 use crate::server::access::initiator::Initiator;
 use crate::server::call::Call;
-use crate::server::op::acl;
 use crate::server::op::bucket_lifecycle::abort_headers;
 use crate::server::op::bucket_replication::add_targets;
-use crate::server::op::encryption;
-use crate::server::op::object_lock;
-use crate::server::op::write_condition;
+use crate::server::op::{acl, encryption, object_lock, write_condition};
 use crate::server::response::Response;
 use buckets_engine::api::{CreateUploadRequest, ObjectError, WriteCondition};
 use buckets_ring::id::UploadId;

@@ -1,11 +1,11 @@
 //! DeleteObject.
 
-use crate::s3::error::S3Result;
-use crate::s3::object_error::error_of_object;
-use crate::s3::object_headers::bypasses_governance;
+use crate::protocol::s3::error::S3Result;
+use crate::protocol::s3::object_error::error_of_object;
+use crate::protocol::s3::object_headers::bypasses_governance;
 use crate::server::call::{Call, version_header};
+use crate::server::logs::requester::requester;
 use crate::server::op::{force_delete, write_condition};
-use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{Deletion, ObjectError};
 

@@ -1,19 +1,19 @@
 //! DeleteObjects: up to a thousand keys; each has its own result.
 
-use crate::http::conditions::unquoted;
-use crate::limits::DELETE_XML_BYTES_MAX;
-use crate::s3::boolean::parse_boolean;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::check_key;
-use crate::s3::object_headers::bypasses_governance;
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::http::conditions::unquoted;
+use crate::protocol::limits::DELETE_XML_BYTES_MAX;
+use crate::protocol::s3::boolean::parse_boolean;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::check_key;
+use crate::protocol::s3::object_headers::bypasses_governance;
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::authorize::Subject;
 use crate::server::authorize::permissions::{self, Feature};
 use crate::server::call::Call;
+use crate::server::logs::requester::requester;
 use crate::server::op::write_condition;
 use crate::server::request_body::RequestBody;
-use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{Deleted, Deletion, ObjectError, VersionId, WriteCondition};
 use buckets_engine::object::store::Store;
@@ -196,7 +196,7 @@ pub(super) async fn read_deletion(document: &[u8], pause: impl AsyncFn()) -> S3R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::DELETE_KEYS_MAX;
+    use crate::protocol::limits::DELETE_KEYS_MAX;
     use futures::FutureExt;
 
     fn read(text: &str) -> Result<(bool, Vec<DeleteEntry>), Code> {

@@ -2,12 +2,12 @@
 //!
 //! What must hold: a request with a key is an error where the object was encrypted with another key, or not at all.
 
-use crate::http::head::Head;
-use crate::http::response::ResponseHead;
-use crate::s3::boolean::parse_boolean;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::{AES256, KMS, KMS_DSSE, kms_method};
-use crate::s3::route::Operation;
+use crate::protocol::http::head::Head;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::s3::boolean::parse_boolean;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::{AES256, KMS, KMS_DSSE, kms_method};
+use crate::protocol::s3::route::Operation;
 use crate::server::access::bucket::BlockedEncryption;
 use crate::server::call::Call;
 use crate::server::op::anonymous;

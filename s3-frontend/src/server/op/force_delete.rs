@@ -3,15 +3,15 @@
 //! What must hold: nothing is deleted unless the caller may delete all of it. The oldest version of a key goes first, so that an
 //! interruption makes no old version current.
 
-use crate::limits::{DELETE_KEYS_MAX, FORCE_DELETE_VERSIONS_MAX, LIST_KEYS_MAX};
-use crate::s3::auth;
-use crate::s3::boolean::is_true;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::request_headers::FORCE_DELETE;
+use crate::protocol::limits::{DELETE_KEYS_MAX, FORCE_DELETE_VERSIONS_MAX, LIST_KEYS_MAX};
+use crate::protocol::s3::auth;
+use crate::protocol::s3::boolean::is_true;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::request_headers::FORCE_DELETE;
 use crate::server::authorize::Subject;
 use crate::server::call::Call;
+use crate::server::logs::requester::requester;
 use crate::server::op::write_condition;
-use crate::server::requester::requester;
 use buckets_engine::api::{Deletion, ListEntry, ListRequest, VersionId, Versioning, WriteCondition};
 use buckets_policy::Action;
 use serde_json::json;

@@ -1,16 +1,16 @@
 //! GetObject and HeadObject: conditions, then the range, then the headers, then verified bytes.
 
-use crate::http::conditions::{ConditionResult, Conditions, if_range_matches};
-use crate::http::range::ByteRange;
-use crate::http::response::ResponseHead;
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::lock_headers::add_lock;
-use crate::s3::object_error::error_of_object;
-use crate::s3::object_headers::{
+use crate::protocol::http::conditions::{ConditionResult, Conditions, if_range_matches};
+use crate::protocol::http::range::ByteRange;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::lock_headers::add_lock;
+use crate::protocol::s3::object_error::error_of_object;
+use crate::protocol::s3::object_headers::{
     self, ORIGINAL, REDIRECT_LOCATION, REPLICATION_STATUS, header_of, is_replica, status_of_copies,
 };
-use crate::s3::tags::Tags;
+use crate::protocol::s3::tags::Tags;
 use crate::server::authorize::VisibleDetails;
 use crate::server::call::{Call, last_modified, version_header};
 use crate::server::console;

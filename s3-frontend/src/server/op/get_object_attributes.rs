@@ -1,10 +1,10 @@
 //! GetObjectAttributes.
 
-use crate::http::conditions::{ConditionResult, Conditions};
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::storage_class;
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::http::conditions::{ConditionResult, Conditions};
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::storage_class;
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, last_modified, version_header};
 use crate::server::op::encryption;
 use crate::server::response::{Response, ResponseBody};

@@ -1,7 +1,7 @@
 //! ListBuckets.
 
-use crate::s3::error::{S3Error, S3Result};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::s3::error::{S3Error, S3Result};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Owner;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};

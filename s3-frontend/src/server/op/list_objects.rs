@@ -1,11 +1,11 @@
 //! ListObjects, versions 1 and 2, and ListObjectVersions: one listing in three documents.
 
-use crate::limits::LIST_KEYS_MAX;
-use crate::s3::boolean::is_true;
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::{USER_METADATA, capitalized, header_of, storage_class};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::LIST_KEYS_MAX;
+use crate::protocol::s3::boolean::is_true;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::{USER_METADATA, capitalized, header_of, storage_class};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Owner;
 use crate::server::call::{Call, parse_version};
 use crate::server::op::list_parts::number;

@@ -1,11 +1,11 @@
 //! ListParts.
 
-use crate::limits::LIST_KEYS_MAX;
-use crate::s3::checksum;
-use crate::s3::error::{S3Error, S3Result};
-use crate::s3::object_headers::{header_of, storage_class};
-use crate::s3::upload_id::format_upload_id;
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::LIST_KEYS_MAX;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{S3Error, S3Result};
+use crate::protocol::s3::object_headers::{header_of, storage_class};
+use crate::protocol::s3::upload_id::format_upload_id;
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Owner;
 use crate::server::access::initiator::Initiator;
 use crate::server::call::Call;

@@ -1,11 +1,11 @@
 //! `GET /BUCKET?events=EVENT&prefix=&suffix=`: the events of a bucket as they happen. An operation of MinIO, for `mc watch` and its SDKs.
 
-use crate::s3::error::{Code, S3Result};
-use crate::s3::notification::NotificationRule;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::notification::NotificationRule;
 use crate::server::call::Call;
-use crate::server::event_stream::{EventStream, Listener};
 use crate::server::op::bucket_notification::change_rules;
 use crate::server::response::{Response, ResponseBody, StreamedBody};
+use crate::server::streams::event_stream::{EventStream, Listener};
 use buckets_engine::api::{BucketInfo, FeedPosition};
 
 pub(crate) async fn listen_bucket_notification(call: &Call<'_>) -> S3Result<Response> {

@@ -43,8 +43,8 @@ pub(crate) mod settings;
 pub(crate) mod upload_part;
 pub(crate) mod write_condition;
 
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::route::Operation;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::route::Operation;
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
@@ -198,7 +198,7 @@ async fn delete_document(call: &Call<'_>, document: BucketDocument) -> S3Result<
 /// Parses a document as each operation with a document does.
 #[cfg(feature = "fuzz")]
 pub(crate) fn fuzz_documents(document: &[u8]) {
-    use crate::s3::tags;
+    use crate::protocol::s3::tags;
     use futures::FutureExt;
     let _ = bucket_encryption::read_encryption(document);
     let _ = bucket_lifecycle::read_lifecycle(document, super::Compatibility::Minio);
@@ -210,7 +210,7 @@ pub(crate) fn fuzz_documents(document: &[u8]) {
     let _ = create_bucket::read_configuration(document);
     let _ = bucket_abac::read_abac(document);
     let _ = public_access::read_ownership(document);
-    let _ = crate::s3::cors::CorsRules::from_xml(document);
+    let _ = crate::protocol::s3::cors::CorsRules::from_xml(document);
     let _ = public_access::read_public_access_block(document);
     let _ = delete_objects::read_deletion(document, async || {}).now_or_never();
     let _ = tags::Tags::from_xml(document, tags::BUCKET_TAGS_MAX);

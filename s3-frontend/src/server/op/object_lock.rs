@@ -1,14 +1,14 @@
 //! Object lock: the configuration of a bucket, retention and legal hold of versions, and their headers.
 
-use crate::date;
-use crate::http::head::Head;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::lock_headers::{LEGAL_HOLD, MODE, UNTIL, hold_name, mode_name, mode_named};
-use crate::s3::object_error::error_of_object;
-use crate::s3::object_headers::bypasses_governance;
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::date;
+use crate::protocol::http::head::Head;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::lock_headers::{LEGAL_HOLD, MODE, UNTIL, hold_name, mode_name, mode_named};
+use crate::protocol::s3::object_error::error_of_object;
+use crate::protocol::s3::object_headers::bypasses_governance;
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, NewValues};
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;

@@ -1,12 +1,12 @@
 //! GetObjectTagging, PutObjectTagging, DeleteObjectTagging.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::object_error::error_of_object;
-use crate::s3::tags::{OBJECT_TAGS_MAX, Tags};
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::object_error::error_of_object;
+use crate::protocol::s3::tags::{OBJECT_TAGS_MAX, Tags};
 use crate::server::call::{Call, NewValues, version_header};
+use crate::server::logs::requester::requester;
 use crate::server::request_body::RequestBody;
-use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{ChangeableHeader, ObjectError, ObjectInfo, WriteCondition};
 

@@ -1,20 +1,19 @@
 //! PostObject: an upload by a form in a web page. The form has the signature of its policy instead of one of the request.
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>
 
-use crate::date;
-use crate::http::head::Head;
-use crate::http::target::{Slash, encode};
-use crate::limits::{CLOCK_SKEW_SECONDS_MAX, FORM_FIELDS_BYTES_MAX};
-use crate::s3::auth::signing::{SigningKey, is_same};
-use crate::s3::auth::{SignatureScheme, version2};
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::{Resource, check_key};
-use crate::s3::object_headers;
-use crate::s3::post_policy::PostPolicy;
-use crate::s3::request_headers;
-use crate::s3::route::Operation;
-use crate::s3::tags::{OBJECT_TAGS_MAX, Tags};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::date;
+use crate::protocol::http::head::Head;
+use crate::protocol::http::target::{Slash, encode};
+use crate::protocol::limits::{CLOCK_SKEW_SECONDS_MAX, FORM_FIELDS_BYTES_MAX};
+use crate::protocol::s3::auth::signing::{SigningKey, is_same};
+use crate::protocol::s3::auth::{SignatureScheme, version2};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::{Resource, check_key};
+use crate::protocol::s3::post_policy::PostPolicy;
+use crate::protocol::s3::route::Operation;
+use crate::protocol::s3::tags::{OBJECT_TAGS_MAX, Tags};
+use crate::protocol::s3::xml::writer::XmlWriter;
+use crate::protocol::s3::{object_headers, request_headers};
 use crate::server::call::{Call, FormSender, SignatureInfo, SignaturePlace, new_version_header};
 use crate::server::form::{Fields, Form};
 use crate::server::op::checked_body::CheckedBody;

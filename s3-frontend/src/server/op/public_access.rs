@@ -1,11 +1,11 @@
 //! Who owns the objects of a bucket, and which public access is blocked: the operations for OwnershipControls and PublicAccessBlock.
 
-use crate::json::to_json;
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::boolean::parse_boolean;
-use crate::s3::error::{Code, S3Result};
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::boolean::parse_boolean;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::access::acl::Acl;
 use crate::server::access::bucket::Ownership;
 use crate::server::call::Call;

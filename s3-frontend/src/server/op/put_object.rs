@@ -1,20 +1,19 @@
 //! PutObject: the body is read from the socket into the engine's buffers; the response is sent once it is durable.
 
-use crate::http::response::ResponseHead;
-use crate::limits::PUT_BYTES_MAX;
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::{self, USER_METADATA};
-use crate::s3::tags::Tags;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::limits::PUT_BYTES_MAX;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::{self, USER_METADATA};
+use crate::protocol::s3::tags::Tags;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues, new_version_header};
+use crate::server::logs::requester::requester;
 use crate::server::op::bucket_lifecycle::{add_expiration_of_current, expiration_header};
 use crate::server::op::bucket_replication::add_targets;
 use crate::server::op::checked_body::CheckedBody;
-use crate::server::op::encryption;
-use crate::server::op::{acl, object_lock, write_condition};
+use crate::server::op::{acl, encryption, object_lock, write_condition};
 use crate::server::request_body::RequestBody;
-use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{Checksum, Created, ObjectError, PutOutcome, PutRequest, TAGGING, WriteCondition};
 use buckets_policy::Action;

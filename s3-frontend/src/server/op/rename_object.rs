@@ -1,13 +1,13 @@
 //! RenameObject: an object gets another key in its bucket.
 
-use crate::http::conditions::{ConditionResult, Conditions, EtagList};
-use crate::http::target::decode_key;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::names::check_key;
+use crate::protocol::http::conditions::{ConditionResult, Conditions, EtagList};
+use crate::protocol::http::target::decode_key;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::check_key;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};
+use crate::server::logs::requester::requester;
 use crate::server::op::{encryption, write_condition};
-use crate::server::requester::requester;
 use crate::server::response::Response;
 use buckets_engine::api::{ObjectError, ObjectInfo, RenameRequest, WriteCondition};
 use buckets_policy::Action;

@@ -3,12 +3,12 @@
 //! Clients read them by default (`s3cmd info`, SDKs, backup tools). Each gets the response of S3 for a bucket where
 //! nothing was ever set. A change is accepted only if it sets what is so already, as Terraform does when it resets a bucket.
 
-use crate::limits::SMALL_XML_BYTES_MAX;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::object_headers::storage_class;
-use crate::s3::route::BUCKET_SETTINGS;
-use crate::s3::xml::reader::{self, MalformedXml};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::storage_class;
+use crate::protocol::s3::route::BUCKET_SETTINGS;
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;

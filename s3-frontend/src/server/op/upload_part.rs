@@ -1,9 +1,9 @@
 //! UploadPart and UploadPartCopy: one part of an upload, from the client or from an object of this store.
 
-use crate::limits::PART_NUMBER_MAX;
-use crate::s3::checksum;
-use crate::s3::error::{Code, S3Error, S3Result};
-use crate::s3::xml::writer::XmlWriter;
+use crate::protocol::limits::PART_NUMBER_MAX;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
 use crate::server::op::checked_body::CheckedBody;
 use crate::server::op::copy_object::{check_copied_bytes, copy_result, source_version_header};

@@ -3,10 +3,10 @@
 //! What must hold: a write happens only if its conditions hold at that moment. Those that a partition does not know, which only MinIO has,
 //! are checked against the current object first, and the write then demands that very ETag.
 
-use crate::date;
-use crate::http::conditions::unquoted;
-use crate::http::head::Head;
-use crate::s3::error::{S3Error, S3Result};
+use crate::protocol::date;
+use crate::protocol::http::conditions::unquoted;
+use crate::protocol::http::head::Head;
+use crate::protocol::s3::error::{S3Error, S3Result};
 use crate::server::call::Call;
 use buckets_engine::api::{ObjectError, WriteCondition};
 use buckets_engine::object::store::Store;
@@ -168,7 +168,7 @@ pub(crate) fn time(name: &str, text: &str) -> S3Result<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::s3::error::Code;
+    use crate::protocol::s3::error::Code;
 
     #[test]
     fn a_condition_that_is_not_utf_8_is_not_ignored() {

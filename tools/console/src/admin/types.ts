@@ -1,4 +1,4 @@
-/** The types of the admin API, as `tools/admin-api` documents them. They have its names, because a test compares them; what is not used here is left out. */
+/** The types of the admin API, as `s3-frontend/admin-api` documents them. They have its names, because a test compares them; what is not used here is left out. */
 
 export type Verdict = "safe" | "degraded" | "at-risk";
 export type NodeCondition = "up" | "draining" | "awaited" | "unreachable" | "unknown";

@@ -1,0 +1,155 @@
+//! The canonical request of Signature Version 4.
+
+use super::authorization::{Authorization, Source};
+use crate::protocol::http::head::{Framing, Head};
+use crate::protocol::http::target::{Slash, Target, encode_into};
+use std::ops::Range;
+
+/// Headers that proxies replace or leave out, with the value that clients sign. None of them changes what a request does.
+const CHANGED_BY_PROXIES: [(&str, &[u8]); 4] = [
+    (ACCEPT_ENCODING, b"identity"),
+    (CONTENT_LENGTH, b"0"),
+    ("expect", b"100-continue"),
+    ("transfer-encoding", b"chunked"),
+];
+const ACCEPT_ENCODING: &str = "accept-encoding";
+const CONTENT_LENGTH: &str = "content-length";
+const HOST: &str = "host";
+
+/// What a client may have signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Variant {
+    /// The request as it was received, its parameters sorted by name and value.
+    AsSpecified,
+    /// The headers as they probably were before a proxy changed them.
+    BeforeProxies,
+    /// The parameters sorted by name only, as minio-go does it.
+    SortedByName,
+    /// The host without its port, as git-annex does it.
+    WithoutPort,
+}
+
+/// What may have been signed other than [`Variant::AsSpecified`].
+pub(super) fn other_variants(
+    head: &Head,
+    target: &Target,
+    authorization: &Authorization<'_>,
+) -> impl Iterator<Item = Variant> {
+    let signs_what_proxies_change = CHANGED_BY_PROXIES.iter().any(|(name, _)| authorization.signs(name));
+    let mut names: Vec<&str> = target.query_pairs().map(|(name, _)| name).collect();
+    names.sort_unstable();
+    let repeats_a_name = names.windows(2).any(|pair| pair[0] == pair[1]);
+    let has_port = head.header_bytes(HOST).is_some_and(|host| without_port(host).len() < host.len());
+    [
+        (signs_what_proxies_change, Variant::BeforeProxies),
+        (repeats_a_name, Variant::SortedByName),
+        (has_port, Variant::WithoutPort),
+    ]
+    .into_iter()
+    .filter_map(|(is_possible, variant)| is_possible.then_some(variant))
+}
+
+/// Removes one port, and nothing else: with other text behind it, the host would no longer name the bucket that was signed.
+fn without_port(host: &[u8]) -> &[u8] {
+    // An IPv6 address has colons in brackets.
+    let after_brackets = memchr::memrchr(b']', host).unwrap_or(0);
+    match memchr::memchr(b':', &host[after_brackets..]).map(|at| after_brackets + at) {
+        Some(at) if host[at + 1..].iter().all(u8::is_ascii_digit) => &host[..at],
+        _ => host,
+    }
+}
+
+/// Method, path, query, signed headers, their names, and the hash of the payload or what stands for it, a line each.
+pub(super) fn request(
+    head: &Head,
+    target: &Target,
+    authorization: &Authorization<'_>,
+    variant: Variant,
+    payload: &[u8],
+) -> Vec<u8> {
+    let mut out = Vec::with_capacity(1024);
+    out.extend_from_slice(head.method_text().as_bytes());
+    out.push(b'\n');
+    encode_into(target.path(), Slash::Keep, &mut out);
+    out.push(b'\n');
+    query(target, authorization.source, variant, &mut out);
+    out.push(b'\n');
+    for name in authorization.signed_names() {
+        header(head, name, variant, &mut out);
+    }
+    out.push(b'\n');
+    out.extend_from_slice(authorization.signed_headers.as_bytes());
+    out.push(b'\n');
+    out.extend_from_slice(payload);
+    out
+}
+
+/// All parameters but the signature, encoded and sorted.
+fn query(target: &Target, source: Source, variant: Variant, out: &mut Vec<u8>) {
+    if target.query_is_empty() {
+        return;
+    }
+    let mut text = Vec::with_capacity(256);
+    let mut pairs: Vec<(Range<usize>, Range<usize>)> = Vec::with_capacity(16);
+    for (name, value) in target.query_pairs() {
+        if name == "X-Amz-Signature" && source != Source::Header {
+            continue;
+        }
+        let start = text.len();
+        encode_into(name, Slash::Encode, &mut text);
+        let middle = text.len();
+        encode_into(value, Slash::Encode, &mut text);
+        pairs.push((start..middle, middle..text.len()));
+    }
+    match variant {
+        Variant::SortedByName => pairs.sort_by_key(|(name, _)| &text[name.clone()]),
+        _ => pairs.sort_by_key(|(name, value)| (&text[name.clone()], &text[value.clone()])),
+    }
+    for (at, (name, value)) in pairs.into_iter().enumerate() {
+        if at > 0 {
+            out.push(b'&');
+        }
+        out.extend_from_slice(&text[name]);
+        out.push(b'=');
+        out.extend_from_slice(&text[value]);
+    }
+}
+
+/// `name:value`, values of the same name joined by commas, runs of spaces made one.
+fn header(head: &Head, name: &[u8], variant: Variant, out: &mut Vec<u8>) {
+    let start = out.len();
+    out.extend_from_slice(name);
+    out[start..].make_ascii_lowercase();
+    out.push(b':');
+    if variant == Variant::BeforeProxies
+        && let Some(value) = before_proxies(head, name)
+    {
+        out.extend_from_slice(value);
+        out.push(b'\n');
+        return;
+    }
+    for (at, value) in head.values(name).enumerate() {
+        if at > 0 {
+            out.push(b',');
+        }
+        let words = value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
+        for (at, word) in words.enumerate() {
+            if at > 0 {
+                out.push(b' ');
+            }
+            let is_host = variant == Variant::WithoutPort && name.eq_ignore_ascii_case(HOST.as_bytes());
+            out.extend_from_slice(if is_host { without_port(word) } else { word });
+        }
+    }
+    out.push(b'\n');
+}
+
+/// What the client has signed, if a proxy has changed this header.
+fn before_proxies(head: &Head, name: &[u8]) -> Option<&'static [u8]> {
+    let (name, value) =
+        CHANGED_BY_PROXIES.iter().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name))?;
+    // The others are left out, or are as they were sent. A body of unknown length is not one of length 0.
+    let is_left_out =
+        head.header_bytes(name).is_none() && (*name != CONTENT_LENGTH || head.framing() == Framing::None);
+    (*name == ACCEPT_ENCODING || is_left_out).then_some(value)
+}

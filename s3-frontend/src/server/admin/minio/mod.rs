@@ -1,0 +1,134 @@
+//! MinIO's admin protocol, version 3, so that `mc admin` and MinIO's admin SDKs work.
+//!
+//! What must hold: requests are signed like those of S3, their bodies included. The policies of the sender must allow them by the names that
+//! MinIO gives the actions. Everything is about the account of the sender.
+
+mod access_keys;
+mod account;
+mod answer;
+mod audit;
+mod encrypted_body;
+mod encryption;
+mod groups;
+mod identity_providers;
+mod info;
+mod instead;
+mod owner;
+mod policies;
+mod quota;
+mod service;
+mod trace;
+mod users;
+
+use crate::protocol::http::head::Method::{Delete, Get, Post, Put};
+use crate::protocol::s3::error::S3Error;
+use crate::server::call::Call;
+use crate::server::request_body::RequestBody;
+use crate::server::response::{RequestContext, Response, ResponseBody, StreamedBody};
+use answer::{Answer, MinioResult, Refusal, VERSION_MISMATCH};
+
+/// Where the protocol begins, inside the bucket name that is kept for MinIO's paths.
+pub(crate) const KEY_PREFIX: &str = "admin/";
+
+/// The requests of version 3.
+const VERSION_PREFIX: &str = "admin/v3/";
+
+/// Where the requests about encryption keys begin.
+pub(crate) const KMS_PREFIX: &str = "kms/v1/";
+
+/// Answers a request of somebody whose signature is valid.
+pub(crate) async fn admin(call: &Call<'_>, body: &mut RequestBody<'_>) -> Response {
+    let answered = match perform(call, body).await {
+        Ok(Answer::Done) => return call.empty(200),
+        Ok(Answer::NoContent) => return call.empty(204),
+        Ok(Answer::Requests(stream)) => {
+            let mut head = call.start_response(200);
+            head.header("Content-Type", "text/event-stream");
+            return Response { head, body: ResponseBody::Streamed(StreamedBody::Requests(stream)) };
+        }
+        Ok(Answer::Json(json)) => Ok((json, "application/json")),
+        Ok(Answer::Encrypted(json, key)) => {
+            let encrypted = encrypted_body::encrypt(call, key, &json).await;
+            encrypted.map(|document| (document, "application/octet-stream"))
+        }
+        Err(refusal) => Err(refusal),
+    };
+    match answered {
+        Ok((document, content_type)) => Response::document(call.start_response(200), content_type, document),
+        Err(refusal) => refusal.response(call.context, call.target.path()),
+    }
+}
+
+/// The response to a request whose sender is not known.
+pub(crate) fn refuse(context: &RequestContext<'_>, error: S3Error, path: &str) -> Response {
+    Refusal::from(error).response(context, path)
+}
+
+async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    if call.key().starts_with(KMS_PREFIX) {
+        return Err(instead::of_keys());
+    }
+    let Some(request) = call.key().strip_prefix(VERSION_PREFIX) else {
+        let message = "Buckets supports version 3 of the admin protocol: /minio/admin/v3/.";
+        return Err(VERSION_MISMATCH.with_message(message));
+    };
+    audit::note(call, b"");
+    let answer = match (call.head.method(), request) {
+        (Get, "info") => info::info(call).await,
+        (Get, "storageinfo") => info::storage(call).await,
+        (Get, "datausageinfo") => info::data_usage(call).await,
+        (Get, "get-bucket-quota") => quota::get(call).await,
+        (Put, "set-bucket-quota") => quota::set(call, body).await,
+        (Get, "accountinfo") => account::info(call).await,
+        (Get, "trace") => trace::trace(call),
+        (Post, "service") if call.query("action") == Some("restart") => service::restart(call).await,
+
+        (Get, "list-users") => users::list(call).await,
+        (Get, "user-info") => users::info(call).await,
+        (Put, "add-user") => users::add(call, body).await,
+        (Put, "set-user-status") => users::set_status(call).await,
+        (Delete, "remove-user") => users::remove(call).await,
+
+        (Get, "groups") => groups::list(call),
+        (Get, "group") => groups::info(call).await,
+        (Put, "update-group-members") => groups::update_members(call, body).await,
+        (Put, "set-group-status") => groups::set_status(call).await,
+
+        (Get, "list-canned-policies") => policies::list(call).await,
+        (Get, "info-canned-policy") => policies::info(call),
+        (Put, "add-canned-policy") => policies::put(call, body).await,
+        (Delete, "remove-canned-policy") => policies::remove(call).await,
+        (Put, "set-user-or-group-policy") => policies::replace(call).await,
+        (Post, "idp/builtin/policy/attach") => policies::associate(call, body, true).await,
+        (Post, "idp/builtin/policy/detach") => policies::associate(call, body, false).await,
+        (Get, "idp/builtin/policy-entities") => policies::entities(call),
+
+        (Get, request) if request.starts_with(identity_providers::PREFIX) => {
+            identity_providers::get(call, request)
+        }
+
+        (Get, "list-service-accounts") => access_keys::list_of_owner(call).await,
+        (Get, "list-access-keys-bulk") => access_keys::list_of_many(call).await,
+        (Get, "info-service-account") => access_keys::info(call).await,
+        (Get, "info-access-key") => access_keys::info_of_any(call).await,
+        (Put, "add-service-account") => access_keys::add(call, body).await,
+        (Post, "update-service-account") => access_keys::update(call, body).await,
+        (Delete, "delete-service-account") => access_keys::remove(call).await,
+
+        (Get, "get-config-kv") if call.query("key") == Some("subnet") => Err(instead::of_support()),
+        _ => Err(instead::refusal(request)),
+    };
+    if answer.is_ok() && call.head.method() != Get {
+        let client = call.context.client.map(tracing::field::display);
+        // A body may have secrets; what the query names has none.
+        let of = ["accessKey", "userOrGroup", "group", "name"].iter().find_map(|name| call.query(name));
+        tracing::info!(
+            by = call.caller_name(),
+            client,
+            change = request,
+            of,
+            "an administrator made a change"
+        );
+    }
+    answer
+}

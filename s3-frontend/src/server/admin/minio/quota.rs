@@ -1,0 +1,47 @@
+//! `mc quota`: how much a bucket may hold.
+
+use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, parse};
+use super::audit;
+use super::users::required;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::server::admin;
+use crate::server::call::Call;
+use crate::server::request_body::RequestBody;
+use buckets_policy::Action;
+use serde::Deserialize;
+use serde_json::json;
+
+/// 0: no limit. Older clients know only `quota`.
+#[derive(Deserialize)]
+struct NewQuota {
+    #[serde(default)]
+    quota: u64,
+    #[serde(default)]
+    size: u64,
+    #[serde(default)]
+    rate: u64,
+    #[serde(default)]
+    requests: u64,
+}
+
+pub(super) async fn get(call: &Call<'_>) -> MinioResult {
+    call.check_admin(Action::GetBucketQuota)?;
+    let bucket = call.bucket_access(required(call, "bucket")?).await?;
+    call.check_admin_in(bucket.info.owner.as_str(), Action::GetBucketQuota)?;
+    let bytes = bucket.quota.bytes.unwrap_or(0);
+    let kind = if bytes > 0 { "hard" } else { "" };
+    Ok(Answer::json(&json!({ "quota": bytes, "size": bytes, "rate": 0, "requests": 0, "quotatype": kind })))
+}
+
+pub(super) async fn set(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    let document = body.read_document(SMALL_XML_BYTES_MAX).await?;
+    audit::note(call, &document);
+    let NewQuota { quota, size, rate, requests } = parse(&document)?;
+    if rate > 0 || requests > 0 {
+        return Err(INVALID_ARGUMENT.with_message("Limit requests with `bucketsctl bucket limit`."));
+    }
+    let call = &call.with_newest_caller()?;
+    required(call, "bucket")?;
+    admin::set_quota_bytes(call, Some(size.max(quota)).filter(|bytes| *bytes > 0)).await?;
+    Ok(Answer::Done)
+}

@@ -1,0 +1,73 @@
+//! Who sent a request that came through a proxy.
+
+use crate::protocol::http::head::Head;
+use buckets_policy::Network;
+use std::net::{IpAddr, SocketAddr};
+
+/// The address of the client, and whether it uses TLS. A trusted proxy says that in headers.
+pub(in crate::server) fn behind_proxy(
+    head: &Head,
+    trusted: &[Network],
+    peer: Option<SocketAddr>,
+    is_encrypted: bool,
+) -> (Option<SocketAddr>, bool) {
+    if !peer.is_some_and(|peer| trusted.iter().any(|proxies| proxies.contains(peer.ip()))) {
+        return (peer, is_encrypted);
+    }
+    // The last value is the proxy's own: the others may be what the client has sent, and need not be text.
+    let last = |wanted: &str| {
+        let values = head.sent_headers().filter(|(name, _)| *name == wanted);
+        values.last()?.1.rsplit(|byte| *byte == b',').next().map(<[u8]>::trim_ascii)
+    };
+    let client = match last("x-forwarded-for") {
+        // Not the address of the proxy if it is unknown: policies may allow more to that.
+        Some(text) => address_in(text).map(|address| SocketAddr::new(address, 0)),
+        None => peer,
+    };
+    let is_encrypted = last("x-forwarded-proto").map_or(is_encrypted, |scheme| scheme == b"https");
+    (client, is_encrypted)
+}
+
+/// Some proxies add the port: `192.0.2.1:5000`, `[2001:db8::1]:5000`.
+fn address_in(text: &[u8]) -> Option<IpAddr> {
+    let text = std::str::from_utf8(text).ok()?;
+    text.parse().ok().or_else(|| text.parse::<SocketAddr>().ok().map(|address| address.ip()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_trusted_proxies_name_the_client() {
+        let mut head = Head::default();
+        let text = "GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 1.1.1.1, 2.2.2.2\r\nX-Forwarded-For: 3.3.3.3\r\n\
+                    X-Forwarded-Proto: https\r\n\r\n";
+        head.parse(text.as_bytes()).unwrap();
+        let trusted = [Network::parse("10.0.0.0/24").unwrap()];
+        let seen = |peer: &str| {
+            let (client, is_encrypted) = behind_proxy(&head, &trusted, Some(peer.parse().unwrap()), false);
+            (client.unwrap().ip().to_string(), is_encrypted)
+        };
+        assert_eq!(seen("10.0.0.7:5000"), ("3.3.3.3".to_owned(), true));
+        assert_eq!(seen("10.0.1.7:5000"), ("10.0.1.7".to_owned(), false));
+    }
+
+    #[test]
+    fn nobody_seems_to_have_the_address_of_the_proxy() {
+        let trusted = [Network::parse("10.0.0.0/24").unwrap()];
+        let peer: SocketAddr = "10.0.0.7:5000".parse().unwrap();
+        let client = |forwarded: &[u8]| {
+            let mut head = Head::default();
+            let begin = &b"GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: "[..];
+            head.parse(&[begin, forwarded, b"\r\n\r\n"].concat()).unwrap();
+            let (client, _) = behind_proxy(&head, &trusted, Some(peer), false);
+            client.map(|client| client.ip().to_string())
+        };
+        // What the client has sent is before the comma.
+        assert_eq!(client(b"\xff, 2.2.2.2").as_deref(), Some("2.2.2.2"));
+        assert_eq!(client(b"1.1.1.1, 2.2.2.2:5000").as_deref(), Some("2.2.2.2"));
+        assert_eq!(client(b"[2001:db8::1]:5000").as_deref(), Some("2001:db8::1"));
+        assert_eq!(client(b"unknown"), None);
+    }
+}

@@ -1,0 +1,9 @@
+//! Bodies of responses that are made while they are sent.
+
+pub(super) mod event_record;
+pub(super) mod event_stream;
+pub(super) mod gzip;
+pub(super) mod live_requests;
+pub(super) mod live_streams;
+pub(super) mod receiver;
+pub(super) mod tar;

@@ -4,7 +4,7 @@
 //! Invariants: the same key, version and seed give the same size and bytes in every run. A body is a window into a pattern that repeats after a prime
 //! number of bytes, so that swapped blocks or stripes are detected. Bodies are neither copied for sending nor for checking.
 
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::io::IoSlice;

@@ -149,7 +149,7 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
 /// What a command writes for people.
 pub(crate) fn written(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> String {
     let mut out = Vec::new();
-    write(&mut crate::escape::Escaped(&mut out)).unwrap();
+    write(&mut crate::text::escape::Escaped(&mut out)).unwrap();
     String::from_utf8(out).unwrap()
 }
 

@@ -11,10 +11,10 @@ pub mod add;
 pub mod cluster;
 pub mod replace;
 
-use crate::escape::tell;
 use crate::local_disks::{self, DirectoryState, DiskLock, LockError};
 use crate::random;
-use crate::size::ByteSize;
+use crate::text::escape::tell;
+use crate::text::size::ByteSize;
 use buckets_disk::FormatMode;
 use buckets_engine::format;
 use buckets_engine::format::DiskSizes;
@@ -31,14 +31,12 @@ use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, Uid, chownat, fchown, open, op
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fmt;
-use std::fs;
-use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
+use std::{fmt, fs, io};
 
 /// The user id of root.
 const ROOT: u32 = 0;
@@ -539,7 +537,7 @@ fn failed(disk: &PlannedDisk, error: &dyn std::error::Error) -> FormatDisksError
 /// The sizes for a new disk of a deployment without a cluster file. One that `bucketsd server` has founded may be on small volumes.
 fn sizes_beside(assembly: &buckets_ring::assembly::Assembly) -> DiskSizes {
     let mut systems = assembly.members.iter().map(|member| local_disks::system_dir(&member.endpoint));
-    match systems.any(|system| system.join(crate::master_keys::MASTER_KEYS_FILE).exists()) {
+    match systems.any(|system| system.join(crate::keys::master_keys::MASTER_KEYS_FILE).exists()) {
         true => DiskSizes::OnDemand,
         false => DiskSizes::Full,
     }

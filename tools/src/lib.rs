@@ -5,45 +5,34 @@
 
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
-pub mod age;
-mod attention;
 pub mod audit;
 pub mod cluster;
 pub mod config;
 pub mod content;
 pub mod cores;
-pub mod credentials;
 pub mod ctl;
 pub mod daemon;
-pub mod escape;
 #[cfg(test)]
 mod fixture;
 pub mod format;
-pub mod https;
-mod last_answer;
+mod keys;
 pub mod local;
 pub mod local_disks;
-pub mod master_keys;
-mod metrics;
-mod node_admin;
-pub mod node_loss;
 pub mod offline;
 mod random;
-mod recode;
 mod resolve;
 pub mod server;
-mod server_info;
-pub mod size;
-mod stop_check;
+mod status;
 pub mod telemetry;
-pub mod tls;
-pub mod toml_file;
-mod topology_change;
+mod text;
+mod topology;
 pub mod torture;
 pub mod verdict;
 mod verification;
-mod workers;
 
 pub use buckets_client as admin_client;
 pub use buckets_client::{sigv4, stream as client_stream};
 pub use buckets_s3::text_file;
+pub use keys::{credentials, https, master_keys, tls};
+pub use text::{age, escape, size, toml_file};
+pub use topology::node_loss;

@@ -20,8 +20,7 @@ use buckets_s3::server::answer_verification;
 use serde::de::DeserializeOwned;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 /// Time limit until the root group is known. Without enough disks it never is, and the verification says so.

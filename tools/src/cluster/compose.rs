@@ -1,7 +1,7 @@
 //! Writes new cluster files.
 
 use super::SECRET_BYTES;
-use crate::credentials::Credentials;
+use crate::keys::credentials::Credentials;
 use crate::random;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

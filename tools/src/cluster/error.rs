@@ -1,6 +1,6 @@
 //! Errors around the cluster file.
 
-use crate::toml_file::TomlFileError;
+use crate::text::toml_file::TomlFileError;
 use buckets_ring::assembly::AssemblyError;
 use buckets_ring::id::DeploymentId;
 use std::path::PathBuf;

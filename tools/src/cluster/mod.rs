@@ -18,7 +18,7 @@ pub(crate) use compose::{LocalDeployment, compose_pools};
 pub use compose::{NewCluster, write_new};
 pub use error::ClusterError;
 
-use crate::credentials::CredentialsSection;
+use crate::keys::credentials::CredentialsSection;
 use buckets_engine::format::DiskSizes;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::{DeploymentId, DiskUuid};

@@ -1,8 +1,8 @@
 //! Reads and checks the cluster file.
 
 use super::{ClusterError, ClusterFile, SECRET_BYTES};
-use crate::credentials::CredentialsSection;
-use crate::toml_file;
+use crate::keys::credentials::CredentialsSection;
+use crate::text::toml_file;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::format::DiskSizes;

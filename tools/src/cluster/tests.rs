@@ -2,7 +2,7 @@
 
 use super::nodes::is_this_machine;
 use super::*;
-use crate::credentials::Credentials;
+use crate::keys::credentials::Credentials;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_ring::assembly::{Assembly, FoundDisk, FoundFile};

@@ -2,10 +2,10 @@
 
 use super::error::ConfigError;
 use super::file::{ConfigFile, LimitsSection, LogFormat, LogSection};
-use crate::age::AgeLimit;
-use crate::https::CertificateFiles;
-use crate::size::ByteSize;
-use crate::tls::TlsSection;
+use crate::keys::https::CertificateFiles;
+use crate::keys::tls::TlsSection;
+use crate::text::age::AgeLimit;
+use crate::text::size::ByteSize;
 use buckets_env::real::IoSetting;
 use buckets_s3::server::Compatibility;
 use std::path::PathBuf;

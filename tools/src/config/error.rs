@@ -2,8 +2,8 @@
 
 use super::CORES_MAX;
 use crate::cluster::ClusterError;
-use crate::size::ByteSize;
-use crate::toml_file::TomlFileError;
+use crate::text::size::ByteSize;
+use crate::text::toml_file::TomlFileError;
 use buckets_engine::map::INLINE_BYTES_MAX;
 use buckets_ring::endpoint::EndpointError;
 use std::path::PathBuf;

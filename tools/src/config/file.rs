@@ -4,15 +4,15 @@
 
 use super::disks::DiskSettings;
 use super::error::ConfigError;
-use crate::age::AgeLimit;
 use crate::audit::AuditSection;
 use crate::cluster::ClusterFile;
-use crate::credentials::CredentialsSection;
-use crate::https::CertificateFiles;
-use crate::size::ByteSize;
+use crate::keys::credentials::CredentialsSection;
+use crate::keys::https::CertificateFiles;
+use crate::keys::tls::TlsSection;
 use crate::telemetry::TelemetrySection;
-use crate::tls::TlsSection;
-use crate::toml_file;
+use crate::text::age::AgeLimit;
+use crate::text::size::ByteSize;
+use crate::text::toml_file;
 use buckets_env::real::IoSetting;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
 use buckets_s3::server::Compatibility;

@@ -16,14 +16,14 @@ pub use disks::{DiskSettings, NodeCluster, directories};
 pub use error::ConfigError;
 pub use file::{ConfigFile, LimitsSection, LogFormat, LogSection, WebsitesSection};
 
-use crate::age::AgeLimit;
 use crate::audit::AuditSection;
-use crate::credentials::{self, CREDENTIALS_FILE, CredentialsSection};
-use crate::https::CertificateFiles;
-use crate::master_keys::{KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
-use crate::size::ByteSize;
+use crate::keys::credentials::{self, CREDENTIALS_FILE, CredentialsSection};
+use crate::keys::https::CertificateFiles;
+use crate::keys::master_keys::{KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
+use crate::keys::tls::{TlsFiles, TlsSection};
 use crate::telemetry::TelemetrySection;
-use crate::tls::{TlsFiles, TlsSection};
+use crate::text::age::AgeLimit;
+use crate::text::size::ByteSize;
 use buckets_engine::map::{INLINE_BYTES_DEFAULT, INLINE_BYTES_MAX};
 use buckets_engine::node::{DAY, ScrubOptions};
 use buckets_env::real::IoSetting;
@@ -101,7 +101,7 @@ pub struct NodeConfig {
     pub access_control_lists: bool,
     /// Proxies whose headers name the client.
     pub trusted_proxies: Vec<Network>,
-    /// Source of the master keys for server-side encryption; `None`: see [`crate::master_keys::load_own`].
+    /// Source of the master keys for server-side encryption; `None`: see [`crate::keys::master_keys::load_own`].
     pub master_keys: Option<KeySource>,
     /// Whether clients may send encryption keys over plain HTTP.
     pub sse_c_over_http: bool,

@@ -5,7 +5,7 @@ use super::key_list::{KeyList, KeysFormat};
 use super::listing::{Listing, Page};
 use super::progress::{interruption, show_progress};
 use super::{Consent, CtlError, Output, ServerArgs, read_bytes};
-use crate::escape::tell;
+use crate::text::escape::tell;
 use crate::verdict::Exit;
 use buckets_admin_api::{BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ObjectName, Objects};
 use buckets_client::sigv4::escape_path;

@@ -5,8 +5,8 @@ use super::progress::{pace, seconds_left};
 use super::table::Table;
 use super::terminal::Look;
 use super::watch::RepairRate;
-use crate::age::duration;
-use crate::size::ByteSize;
+use crate::text::age::duration;
+use crate::text::size::ByteSize;
 use buckets_admin_api::{
     DiskCondition, DiskInfo, DomainFailures, FullnessInfo, NodeCondition, NodeFailures, NodeInfo, RecodedSet,
     RepairInfo, ServerInfo,

@@ -5,7 +5,7 @@
 
 use super::{CtlError, Output, ServerArgs, endpoint_of, installed_config};
 use crate::config::ConfigFile;
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_client::{AdminClient, AdminClientError};
 use serde::Serialize;

@@ -3,8 +3,8 @@
 use super::terminal::{self, Look};
 use super::watch::{RepairRate, View};
 use super::{CtlError, Output, ServerArgs, describe};
-use crate::age::duration;
-use crate::size::ByteSize;
+use crate::text::age::duration;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{AfterLoss, Concern, MachineInfo, ServerInfo, SetInfo, Severity, Verdict};
 use buckets_client::{AdminClient, AdminClientError};
@@ -79,7 +79,7 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
     )?;
     write_machines(out, &info.machines)?;
     if let Some(key) = &info.deployment_key {
-        writeln!(out, "encryption: {}", super::master_key::describe(key, crate::age::unix_ms()))?;
+        writeln!(out, "encryption: {}", super::master_key::describe(key, crate::text::age::unix_ms()))?;
     }
     if let Some(repairs) = &info.repairs {
         writeln!(out, "repairs: {}", describe::repairs(repairs, describe::is_rebuilding(info), rate))?;
@@ -225,8 +225,8 @@ fn loss_line(info: &ServerInfo, set: &SetInfo) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::attention;
     use crate::fixture::{info, written};
+    use crate::status::attention;
     use buckets_admin_api::{DiskCondition, FullnessInfo};
 
     fn text(info: ServerInfo) -> String {

@@ -8,8 +8,8 @@ use super::scrub::{self, ScrubSummary};
 use super::table::Table;
 use super::watch::{RepairRate, ViewArgs};
 use super::{CtlError, Output, ServerArgs, describe, or_unknown};
-use crate::age::unix_ms;
-use crate::size::{ByteSize, ByteSizeError};
+use crate::text::age::unix_ms;
+use crate::text::size::{ByteSize, ByteSizeError};
 use crate::verdict::Exit;
 use buckets_admin_api::{
     BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ExpirationInfo, RecodedSet, ScrubState,

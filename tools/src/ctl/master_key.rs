@@ -1,7 +1,7 @@
 //! `bucketsctl master-key`
 
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs};
-use crate::age::duration;
+use crate::text::age::duration;
 use crate::verdict::Exit;
 use buckets_admin_api::{DeploymentKeyInfo, ReplacedDeploymentKey};
 use std::io::{self, Write};

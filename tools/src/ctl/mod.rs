@@ -47,8 +47,8 @@ mod watch;
 mod why;
 mod worker;
 
-use crate::escape::{self, tell};
 use crate::format::FormatDisksError;
+use crate::text::escape::{self, tell};
 use crate::verdict::Exit;
 use buckets_s3::text_file;
 use clap::{Parser, Subcommand};
@@ -206,7 +206,7 @@ enum CtlError {
     #[error(transparent)]
     Config(#[from] crate::config::ConfigError),
     #[error(transparent)]
-    Credentials(#[from] crate::credentials::CredentialsError),
+    Credentials(#[from] crate::keys::credentials::CredentialsError),
     #[error(transparent)]
     Format(#[from] crate::format::FormatDisksError),
     #[error(transparent)]

@@ -3,11 +3,10 @@
 use super::change::ChangeArgs;
 use super::{AccessArgs, CtlError, Output, OwnDisksArgs, own_disks, start_command};
 use crate::cluster::ClusterFile;
-use crate::config;
-use crate::escape::tell;
 use crate::format::{self, FormatPlan};
-use crate::local_disks;
+use crate::text::escape::tell;
 use crate::verdict::Exit;
+use crate::{config, local_disks};
 use buckets_admin_api::{AddedDisk, NodeCondition, NodeInfo, TopologyChange};
 use buckets_client::AdminClient;
 use buckets_ring::Endpoint;

@@ -8,7 +8,7 @@ use super::change::ChangeArgs;
 use super::describe::{self, DiskRow};
 use super::watch::{View, ViewArgs};
 use super::{CtlError, Output, ServerArgs, or_unknown};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{DiskInfo, NodeInfo, ServerInfo, SetInfo, TopologyChange};
 use buckets_ring::topology::NodeLabels;

@@ -2,7 +2,7 @@
 
 use super::terminal::width;
 use super::{CtlError, watch};
-use crate::escape::Escaped;
+use crate::text::escape::Escaped;
 use crate::verdict::Exit;
 use rustix::termios::tcgetwinsize;
 use std::fmt;

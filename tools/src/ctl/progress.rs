@@ -1,8 +1,8 @@
 //! Commands that take long. On a terminal, a line on standard error shows what is done, how fast it goes and, if that is known, when it will be
 //! done. Otherwise there is only the result.
 
-use crate::age::duration;
-use crate::escape;
+use crate::text::age::duration;
+use crate::text::escape;
 use rustix::termios::tcgetwinsize;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};

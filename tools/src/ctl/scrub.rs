@@ -5,7 +5,7 @@ use super::progress::end;
 use super::table::Table;
 use super::watch::ViewArgs;
 use super::{CtlError, Output, ServerArgs, or_unknown};
-use crate::age::{duration, unix_ms};
+use crate::text::age::{duration, unix_ms};
 use crate::verdict::Exit;
 use buckets_admin_api::{ScrubChange, ScrubInfo, ScrubState, ServerInfo};
 use serde::Serialize;

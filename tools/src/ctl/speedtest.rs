@@ -10,7 +10,7 @@ use super::progress::{interruption, show_progress};
 use super::table::Table;
 use super::{CtlError, Output, ServerArgs};
 use crate::random;
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

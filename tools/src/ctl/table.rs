@@ -1,7 +1,7 @@
 //! Text tables.
 
 use super::terminal::{self, Look};
-use crate::escape;
+use crate::text::escape;
 use std::io::{self, Write};
 
 /// Between two columns.

@@ -3,7 +3,7 @@
 use super::CtlError;
 use crate::cluster::ClusterFile;
 use crate::config::{ConfigFile, DiskSettings, NodeCluster};
-use crate::credentials::{self, ACCESS_KEY_VARIABLE, CredentialsError, CredentialsSection, Origin};
+use crate::keys::credentials::{self, ACCESS_KEY_VARIABLE, CredentialsError, CredentialsSection, Origin};
 use crate::server::{self, Environment};
 use buckets_client::AdminClient;
 use buckets_ring::Endpoint;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: without [`detect`], which only the program calls, all text is plain. So tests see what scripts get.
 
-use crate::escape;
+use crate::text::escape;
 use buckets_admin_api::Verdict;
 use rustix::termios::tcgetwinsize;
 use std::env;

@@ -5,8 +5,8 @@
 use super::table::Table;
 use super::terminal::alert;
 use super::{CtlError, Output, ServerArgs};
-use crate::escape::tell;
-use crate::size::ByteSize;
+use crate::text::escape::tell;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{Activity, LatencyCount, NodeActivity};
 use buckets_client::AdminClientError;

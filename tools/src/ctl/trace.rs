@@ -3,8 +3,8 @@
 use super::describe::{millis, subject};
 use super::terminal::Look;
 use super::{CtlError, Output, ServerArgs, watch};
-use crate::escape::tell;
-use crate::size::ByteSize;
+use crate::text::escape::tell;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{LIVE_REQUESTS_MAX, LiveRequest, TraceFilter};
 use buckets_client::AdminClientError;
@@ -145,7 +145,7 @@ mod tests {
         };
         let expected = "2026-12-21T15:00:00.000Z 404   201.2 ms        0 B NoSuchKey GetObject photos\\u{1b}/a\\nb \
                         (read metadata 201.0 ms, everything else 0.3 ms) alice 10.0.0.7:5000 00000000000000FF";
-        assert_eq!(crate::escape::line(&line(&request)), expected);
+        assert_eq!(crate::text::escape::line(&line(&request)), expected);
         request.status = 403;
         let decided = Value::from("no statement of the identity's policies allows it");
         request.other.insert("decidedBy".to_owned(), decided);

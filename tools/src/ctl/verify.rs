@@ -5,10 +5,10 @@
 
 use super::progress::{pace, seconds_left, show_progress};
 use super::{CtlError, Output, OwnDisksArgs, ServerArgs};
-use crate::age::{duration, unix_ms};
-use crate::escape::tell;
 use crate::offline::OfflineEngine;
-use crate::size::ByteSize;
+use crate::text::age::{duration, unix_ms};
+use crate::text::escape::tell;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use crate::verification::{COMPARED_CHUNKS_MAX, KEPT_MAX, Report, Verifier, data_read, verify};
 use buckets_admin_api::{BadObject, Verdict, VerifyPlan, WrongUsage};

@@ -5,7 +5,7 @@ mod restore;
 use super::listing::{Listing, Page, Version};
 use super::table::Table;
 use super::{Confirmation, CtlError, Output, ServerArgs, bucket_name};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, element};
@@ -272,8 +272,8 @@ fn versions(client: &AdminClient, bucket: &str, key: &str) -> Result<Vec<Version
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::credentials::Credentials;
     use crate::fixture::{serve, written};
+    use crate::keys::credentials::Credentials;
 
     #[test]
     fn an_object_that_has_replaced_the_delete_marker_null_is_not_removed() {

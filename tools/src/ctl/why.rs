@@ -3,7 +3,7 @@
 use super::describe::{millis, subject};
 use super::table::Table;
 use super::{CtlError, Output, ServerArgs};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{DiskTime, PartitionTime, SlowRequest, WaitKind};
 use std::io::{self, Write};

@@ -2,7 +2,7 @@
 
 use super::table::Table;
 use super::{CtlError, Output, ServerArgs};
-use crate::age::duration;
+use crate::text::age::duration;
 use crate::verdict::Exit;
 use buckets_admin_api::{WorkerError, WorkerState, Workers};
 use std::io::{self, Write};

@@ -1,8 +1,8 @@
 //! What `bucketsd` prints when it is ready.
 
 use crate::config::{LogFormat, NodeConfig};
-use crate::credentials::{self, Origin};
-use crate::escape::{self, Escaped};
+use crate::keys::credentials::{self, Origin};
+use crate::text::escape::{self, Escaped};
 use serde::Serialize;
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;

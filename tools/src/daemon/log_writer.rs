@@ -4,7 +4,7 @@
 //! says how much that was.
 //! Each event is one escaped line: with a text that is logged, anybody could otherwise add lines that look like others, or control a terminal.
 
-use crate::escape;
+use crate::text::escape;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::{self, Write};
 use std::os::fd::AsFd;

@@ -2,12 +2,12 @@
 //!
 //! What must hold: if something cannot be read again, the former one stays in use.
 
-use crate::age::unix_ms;
 use crate::cluster::ClusterFile;
 use crate::config::{ConfigFile, NodeCluster, NodeConfig};
-use crate::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
-use crate::https::{self, CertificateFiles, HttpsFilesError};
-use crate::tls::TlsFilesError;
+use crate::keys::credentials::{self, Credentials, CredentialsError, CredentialsSection, Origin};
+use crate::keys::https::{self, CertificateFiles, HttpsFilesError};
+use crate::keys::tls::TlsFilesError;
+use crate::text::age::unix_ms;
 use arc_swap::ArcSwap;
 use buckets_peer::{SharedSecrets, Tls};
 use buckets_s3::server::RootKey;

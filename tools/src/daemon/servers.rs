@@ -2,7 +2,7 @@
 
 use super::DaemonError;
 use crate::cores::Cores;
-use crate::node_admin::{StoreAdmin, StoreAdminOptions};
+use crate::status::node_admin::{StoreAdmin, StoreAdminOptions};
 use buckets_engine::api::ObjectError;
 use buckets_engine::map::NodeMap;
 use buckets_engine::node::{self, CoreSetup, NodeOptions};

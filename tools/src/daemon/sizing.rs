@@ -3,7 +3,7 @@
 //! Invariant: what the operator has configured is not changed.
 
 use crate::config::NodeConfig;
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use buckets_engine::sizing::{CORE_BYTES_MIN, Sizing};
 use buckets_env::{buffer, real};
 use buckets_s3::server::Limits;

@@ -40,7 +40,7 @@ fn of_width(width: usize, nodes: usize) -> Option<Coding> {
 mod tests {
     use super::*;
     use crate::cluster::{ClusterFile, NewCluster};
-    use crate::node_loss::{self, Loss};
+    use crate::topology::node_loss::{self, Loss};
     use buckets_engine::format::DiskSizes;
     use buckets_ring::BlockChecksum;
     use std::path::Path;

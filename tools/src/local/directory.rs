@@ -18,7 +18,7 @@
 
 use super::{LocalError, at, coding};
 use crate::cluster::{self, ClusterFile, NewCluster};
-use crate::toml_file;
+use crate::text::toml_file;
 use buckets_engine::format::DiskSizes;
 use buckets_ring::endpoint::{NodeAddress, Scheme};
 use buckets_ring::{BlockChecksum, Coding, Endpoint};

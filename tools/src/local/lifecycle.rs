@@ -9,9 +9,8 @@ use super::status::{LocalStatus, ProcessState};
 use super::{LocalError, at};
 use crate::config::SHUTDOWN_DEFAULT;
 use crate::format::{self, cluster::ClusterFormatRequest};
-use std::fs;
-use std::io;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 /// Time limit for nodes to get ready. An optimized build needs seconds.
 const READY_MAX: Duration = Duration::from_secs(180);

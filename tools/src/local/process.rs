@@ -74,9 +74,9 @@ pub fn spawn(cluster: &LocalCluster, node: &LocalNode, daemon: &Path) -> Result<
         command.arg("--disk-faults").arg(disk_faults);
     }
     // So that the node uses the credentials and the secret of the cluster file.
-    command.env_remove(crate::credentials::ACCESS_KEY_VARIABLE);
-    command.env_remove(crate::credentials::SECRET_KEY_VARIABLE);
-    command.env_remove(crate::master_keys::MASTER_KEYS_VARIABLE);
+    command.env_remove(crate::keys::credentials::ACCESS_KEY_VARIABLE);
+    command.env_remove(crate::keys::credentials::SECRET_KEY_VARIABLE);
+    command.env_remove(crate::keys::master_keys::MASTER_KEYS_VARIABLE);
     command.stdin(Stdio::null()).stdout(output.0).stderr(output.1);
     // A process group of its own, so that Ctrl-C and the end of the terminal do not affect it.
     command.process_group(0).current_dir("/");

@@ -6,7 +6,7 @@ use super::directory::{LocalCluster, LocalNode};
 use super::process::{self, Found};
 use super::{LocalError, readiness};
 use crate::local_disks;
-use crate::node_loss::live_sets;
+use crate::topology::node_loss::live_sets;
 use crate::verdict::{SetHealth, overall};
 use buckets_admin_api::Verdict;
 use buckets_ring::{Endpoint, TopologyJson};

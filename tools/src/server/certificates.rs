@@ -1,8 +1,8 @@
 //! MinIO's folder of certificates: `public.crt` and `private.key`, more such pairs in subfolders, and `CAs`.
 
 use super::error::ServerError;
-use crate::https::CertificateFiles;
-use crate::tls::TlsSection;
+use crate::keys::https::CertificateFiles;
+use crate::keys::tls::TlsSection;
 use buckets_s3::pem_file;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 //! Invariants: an empty variable counts as not set. No error quotes a key or a line of a file.
 
 use super::error::ServerError;
-use crate::credentials::{Credentials, CredentialsError};
+use crate::keys::credentials::{Credentials, CredentialsError};
 use buckets_s3::text_file;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

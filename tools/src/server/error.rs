@@ -2,8 +2,8 @@
 
 use crate::cluster::ClusterError;
 use crate::config::ConfigError;
-use crate::credentials::CredentialsError;
 use crate::format::FormatDisksError;
+use crate::keys::credentials::CredentialsError;
 use crate::local_disks::LockError;
 use buckets_ring::endpoint::EndpointError;
 use std::io;

@@ -4,9 +4,9 @@
 
 use super::error::ServerError;
 use crate::cluster::ClusterFile;
-use crate::credentials::{CREDENTIALS_FILE, Credentials, write_secret};
+use crate::keys::credentials::{CREDENTIALS_FILE, Credentials, write_secret};
+use crate::keys::master_keys::{self, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
-use crate::master_keys::{self, MASTER_KEYS_FILE};
 use buckets_engine::map::NodeMap;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;

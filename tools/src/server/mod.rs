@@ -27,9 +27,9 @@ pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks};
 pub(crate) use settings::{Server, local_access};
 
 use crate::config::{DiskSettings, NodeConfig, tls_files};
-use crate::credentials::{self, CREDENTIALS_FILE, Credentials, CredentialsError, Origin};
+use crate::keys::credentials::{self, CREDENTIALS_FILE, Credentials, CredentialsError, Origin};
+use crate::keys::master_keys::MASTER_KEYS_FILE;
 use crate::local_disks::system_dir;
-use crate::master_keys::MASTER_KEYS_FILE;
 use buckets_engine::format::DiskSizes;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;

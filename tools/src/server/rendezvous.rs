@@ -15,7 +15,7 @@
 //! A running node closes the connection, because the question is not a handshake.
 
 use super::error::ServerError;
-use crate::credentials;
+use crate::keys::credentials;
 use crate::random;
 use buckets_client::stream::connect;
 use buckets_ring::endpoint::NodeAddress;

@@ -1,7 +1,7 @@
 //! The secret between the nodes of a new deployment. It is derived from root's keys once, and then stored.
 
 use crate::cluster::SECRET_BYTES;
-use crate::credentials::Credentials;
+use crate::keys::credentials::Credentials;
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use sha2::{Digest, Sha256};
 

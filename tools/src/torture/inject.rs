@@ -3,14 +3,13 @@
 //! Invariant: what a fault has changed is undone by [`Injector::end`], except for data that the cluster itself has to repair.
 
 use super::plan::{Fault, FaultKind};
-use crate::age::unix_ms;
 use crate::config;
 use crate::content::Random;
 use crate::format::{self, FormatDisksError, replace::ReplaceError};
-use crate::local::LocalError;
 use crate::local::directory::{LocalCluster, LocalNode};
-use crate::local::lifecycle;
 use crate::local::process::{self, Found};
+use crate::local::{LocalError, lifecycle};
+use crate::text::age::unix_ms;
 use buckets_admin_api::{
     AddedDisk, DiskCondition, DiskInfo, NodeCondition, ScrubChange, ServerInfo, TopologyChange,
 };

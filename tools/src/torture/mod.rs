@@ -22,10 +22,10 @@ pub use meter::{Period, Totals};
 pub use plan::FaultKind;
 
 use crate::config::REGION_DEFAULT;
-use crate::credentials::{self, CredentialsError};
+use crate::keys::credentials::{self, CredentialsError};
 use crate::local::directory::{LocalCluster, Wanted};
 use crate::local::{LocalError, lifecycle, process};
-use crate::node_loss;
+use crate::topology::node_loss;
 use crate::verdict::Exit;
 use crate::verification::verify;
 use buckets_admin_api::Verdict;
@@ -35,12 +35,10 @@ use inject::Injector;
 use meter::millis;
 use plan::{Fault, Planner, Shape};
 use serde::Serialize;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
 const CLIENTS: usize = 8;
 /// A client changes the node if it gets no answer for this long.

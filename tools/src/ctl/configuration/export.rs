@@ -329,14 +329,14 @@ fn read_setting(client: &AdminClient, path: &str, setting: &str) -> Result<Optio
 
 /// Warns about what the file does not contain.
 pub(super) fn note(text: &str) {
-    crate::escape::tell(format_args!("bucketsctl: {text}"));
+    crate::text::escape::tell(format_args!("bucketsctl: {text}"));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::credentials::Credentials;
     use crate::fixture::{ok, serve};
+    use crate::keys::credentials::Credentials;
 
     #[test]
     fn a_request_that_fails_does_not_mean_that_nothing_is_set() {

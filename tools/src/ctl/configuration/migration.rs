@@ -270,9 +270,9 @@ fn make(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::credentials::Credentials;
     use crate::ctl::configuration::SETTINGS;
     use crate::fixture::{ok, serve};
+    use crate::keys::credentials::Credentials;
 
     /// The settings of MinIO would be copied as they are, and mean something else here.
     #[test]

@@ -2,15 +2,14 @@
 
 use super::super::change::{write_course, write_moves};
 use super::super::{AccessArgs, CtlError, Output, OwnDisksArgs, or_unknown};
-use crate::config;
-use crate::escape::tell;
 use crate::format::replace::{self, ReplaceError};
 use crate::format::{self, FormatPlan};
-use crate::local_disks;
-use crate::recode::FULL_PERCENT_MAX;
-use crate::size::ByteSize;
-use crate::topology_change::{check_readable, moves_to_replacements};
+use crate::text::escape::tell;
+use crate::text::size::ByteSize;
+use crate::topology::change::{check_readable, moves_to_replacements};
+use crate::topology::recode::FULL_PERCENT_MAX;
 use crate::verdict::Exit;
+use crate::{config, local_disks};
 use buckets_admin_api::{DiskCondition, DiskInfo, ServerInfo, TopologyMoves};
 use buckets_client::AdminClient;
 use buckets_ring::id::{DeploymentId, DiskUuid};

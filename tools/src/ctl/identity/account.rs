@@ -5,7 +5,7 @@ use super::quota::{NewQuota, describe};
 use super::{change, create_key, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{AccountInfo, AccountUsage, IdentityRequest, LimitHolder, PublicAccessBlock, Quota};
 

@@ -7,7 +7,7 @@ use super::quota::{NewQuota, describe};
 use super::{ServerArgs, date};
 use crate::ctl::table::Table;
 use crate::ctl::{Confirmation, CtlError, Output, Switch, bucket_name};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder};
 use buckets_client::sigv4::escape_path;

@@ -1,10 +1,10 @@
 //! `bucketsctl key`
 
 use super::{IdentityArgs, change, create_key, date, read_policy, read_secret, remove};
-use crate::age::{AgeLimit, unix_ms};
-use crate::credentials::{Credentials, hmac};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
+use crate::keys::credentials::{Credentials, hmac};
+use crate::text::age::{AgeLimit, unix_ms};
 use crate::verdict::Exit;
 use buckets_admin_api::{IdentityRequest, KeyInfo, UserInfo};
 use serde::Serialize;

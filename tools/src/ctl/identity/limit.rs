@@ -2,7 +2,7 @@
 
 use super::IdentityArgs;
 use crate::ctl::{CtlError, Output};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{IdentityRequest, LimitHolder, RateLimits};
 use std::num::{NonZeroU32, NonZeroU64};
@@ -35,7 +35,8 @@ fn request_limit(text: &str) -> Result<NonZeroU32, String> {
 }
 
 fn bytes_per_second(text: &str) -> Result<NonZeroU64, String> {
-    let ByteSize(bytes) = text.parse().map_err(|error: crate::size::ByteSizeError| error.to_string())?;
+    let ByteSize(bytes) =
+        text.parse().map_err(|error: crate::text::size::ByteSizeError| error.to_string())?;
     NonZeroU64::new(bytes)
         .ok_or_else(|| "a limit of 0 would block all transfers; --unlimited removes the limits".to_owned())
 }

@@ -1,6 +1,6 @@
 //! What `bucketsctl bucket quota`, `user quota` and `account quota` have in common.
 
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use buckets_admin_api::Quota;
 
 #[derive(Debug, clap::Args)]

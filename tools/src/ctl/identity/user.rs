@@ -5,7 +5,7 @@ use super::quota::{NewQuota, describe};
 use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::{IdentityRequest, LimitHolder, UserInfo, UserUsage};
 use std::io::Write;

@@ -14,9 +14,9 @@ mod survey;
 use super::configuration::{Outcome, SourceBucket, copy_users, source_buckets};
 use super::progress::{interruption, pace, show_progress};
 use super::{CtlError, Output, ServerArgs, bucket_name};
-use crate::age::duration;
-use crate::credentials::{self, CredentialsError};
-use crate::size::ByteSize;
+use crate::keys::credentials::{self, CredentialsError};
+use crate::text::age::duration;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, retry};
@@ -190,7 +190,7 @@ impl<'a> Migration<'a> {
     fn report(&self, name: &str, why: impl Display) {
         self.tally.problems.fetch_add(1, Ordering::Relaxed);
         show_progress("");
-        crate::escape::tell(format_args!("bucketsctl: {name}: {why}"));
+        crate::text::escape::tell(format_args!("bucketsctl: {name}: {why}"));
     }
 
     fn show(&self, outcomes: Vec<Outcome>, out: &mut Output<'_>) -> Result<(), CtlError> {

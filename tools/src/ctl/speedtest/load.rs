@@ -3,7 +3,7 @@
 //! Invariants: only successful requests count. Objects are overwritten, so that few have to be deleted.
 
 use super::super::progress::{pace, show_progress};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use buckets_client::{AdminClient, AdminClientError, S3Connection};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;

@@ -7,7 +7,7 @@ use super::super::format::growth;
 use super::super::table::Table;
 use super::super::{CtlError, Output, describe, start_command, terminal};
 use crate::cluster::{self, ClusterError, ClusterFile, NewCluster};
-use crate::node_loss::{self, Loss, NodeShare};
+use crate::topology::node_loss::{self, Loss, NodeShare};
 use crate::verdict::Exit;
 use buckets_admin_api::NodeFailures;
 use buckets_engine::format::DiskSizes;

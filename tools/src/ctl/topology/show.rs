@@ -3,8 +3,8 @@
 use super::super::table::Table;
 use super::super::{CtlError, Output, OwnDisksArgs, describe, terminal};
 use crate::local_disks;
-use crate::node_loss::live_sets;
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
+use crate::topology::node_loss::live_sets;
 use crate::verdict::{self, Exit, SetHealth};
 use buckets_admin_api::Verdict;
 use buckets_ring::assembly::{self, Assembly, FoundDisk};

@@ -138,8 +138,8 @@ fn copy_parts(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::credentials::Credentials;
     use crate::fixture::{ok, serve};
+    use crate::keys::credentials::Credentials;
 
     #[test]
     fn a_version_too_large_for_one_request_is_copied_in_parts() {

@@ -1,7 +1,7 @@
 //! Clients against a server that tells the truth, and one that forgets.
 
 use super::*;
-use crate::credentials::Credentials;
+use crate::keys::credentials::Credentials;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

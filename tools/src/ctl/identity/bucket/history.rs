@@ -3,7 +3,7 @@
 use crate::ctl::identity::{ServerArgs, date};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
 use crate::verdict::Exit;
 use buckets_admin_api::UsageSample;
 use std::io::{self, Write};

@@ -257,7 +257,7 @@ fn read_private<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Creden
     // The parser's message would quote the line with the secret.
     let malformed = |error| CredentialsError::Malformed {
         path: path.to_owned(),
-        what: crate::toml_file::pasted(&error, &text).unwrap_or_else(|| {
+        what: crate::text::toml_file::pasted(&error, &text).unwrap_or_else(|| {
             "two lines of TOML are expected: access_key = \"...\" and secret_key = \"...\"".to_owned()
         }),
     };

@@ -2,9 +2,9 @@
 //!
 //! Invariant: everything follows from the other fields of [`ServerInfo`]. No I/O.
 
-use crate::age::duration;
-use crate::size::ByteSize;
-use crate::stop_check::stop_check;
+use crate::status::stop_check::stop_check;
+use crate::text::age::duration;
+use crate::text::size::ByteSize;
 use buckets_admin_api::{
     AfterLoss, Concern, DiskCondition, DiskInfo, DrainState, FailingWork, FullnessInfo, HealDelay,
     LateTarget, NodeCondition, NodeInfo, ServerInfo, SetInfo, Severity, StopCheck, Verdict,

@@ -1,7 +1,7 @@
 //! What it means for a set to get another erasure code, for operators.
 
-use crate::node_loss;
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
+use crate::topology::node_loss;
 use buckets_admin_api::RecodedSet;
 use buckets_env::DiskSpace;
 use buckets_ring::id::DiskUuid;

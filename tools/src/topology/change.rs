@@ -1,8 +1,8 @@
 //! Converts topology changes between the admin API and the planner ([`buckets_ring::plan`]).
 
-use crate::node_loss::{self, FailureDomains, live_sets};
-use crate::recode::{FULL_PERCENT_MAX, recoded_sets};
-use crate::size::ByteSize;
+use crate::text::size::ByteSize;
+use crate::topology::node_loss::{self, FailureDomains, live_sets};
+use crate::topology::recode::{FULL_PERCENT_MAX, recoded_sets};
 use buckets_admin_api::{
     AddedDisk, DiskMoves, DomainFailures, NodeFailures, Outcome, Placements, TopologyChange, TopologyMoves,
 };

@@ -5,10 +5,9 @@
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use std::fmt;
-use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 /// Longest file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;

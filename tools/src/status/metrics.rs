@@ -2,7 +2,7 @@
 //!
 //! Invariant: counters are those of this node only, so that they can be summed over all nodes.
 
-use crate::server_info::{round_trip, server_info};
+use crate::status::server_info::{round_trip, server_info};
 use buckets_disk::CounterValues;
 use buckets_engine::counters::CoreCounters;
 use buckets_engine::map::NodeState;

@@ -1,9 +1,10 @@
 //! What the front end asks of the node besides objects: readiness, metrics, and what operators see and change with the admin API.
 
-use crate::last_answer::{Answer, Asker, LastAnswer};
-use crate::metrics::{certificate_expiry, metrics};
-use crate::server_info::{awaits_only_leaders, disk_usages, server_info};
-use crate::{attention, recode, stop_check, topology_change, workers};
+use crate::status::last_answer::{Answer, Asker, LastAnswer};
+use crate::status::metrics::{certificate_expiry, metrics};
+use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
+use crate::status::{attention, stop_check, workers};
+use crate::topology::{change, recode};
 use buckets_admin_api::{
     Activity, LatencyCount, NodeActivity, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
     TopologyMoves, Verdict, Workers,
@@ -51,7 +52,7 @@ pub(crate) struct StoreAdmin {
 
 impl StoreAdmin {
     pub(crate) fn new(store: Store, options: StoreAdminOptions) -> StoreAdmin {
-        store.check_space_with(topology_change::check_space);
+        store.check_space_with(change::check_space);
         StoreAdmin { store, statuses: Asker::new(options.last_status.clone()), options }
     }
 
@@ -230,7 +231,7 @@ impl NodeAdmin for StoreAdmin {
     fn moves(&self) -> LocalBoxFuture<'_, TopologyMoves> {
         async {
             let disks = self.disks().await.unwrap_or_default();
-            topology_change::moves_left(&self.store.topology(), &stored_bytes(&disks))
+            change::moves_left(&self.store.topology(), &stored_bytes(&disks))
         }
         .boxed_local()
     }
@@ -250,7 +251,7 @@ impl NodeAdmin for StoreAdmin {
                 matches!(state, DiskState::Absent | DiskState::Fenced | DiskState::Rebuilding)
             });
             let missing = numbers(|state| !state.is_in_service());
-            topology_change::check_given_up(&change, &self.store.topology(), &silent)
+            change::check_given_up(&change, &self.store.topology(), &silent)
                 .map_err(ObjectError::Conflict)?;
             let change = match change {
                 TopologyChange::Rebalance {} => Change::Rebalance(self.store.plan_rebalancing().await?),
@@ -259,21 +260,20 @@ impl NodeAdmin for StoreAdmin {
                 }
                 change => {
                     let throttle = self.store.topology().throttle;
-                    topology_change::planned(change, throttle).map_err(ObjectError::Conflict)?
+                    change::planned(change, throttle).map_err(ObjectError::Conflict)?
                 }
             };
             let before = self.store.topology();
             let after = before.after(&change).map_err(|error| ObjectError::Conflict(error.to_string()))?;
             recode::check_space(&before, &after, &spaces).map_err(ObjectError::Conflict)?;
-            topology_change::check_reserve(&change, &before, &after, &disk_usages(&before, &disks))
+            change::check_reserve(&change, &before, &after, &disk_usages(&before, &disks))
                 .map_err(ObjectError::Conflict)?;
             let mut moves = match &change {
-                Change::Rebalance(plan) => topology_change::moves_of_plan(&after, plan, &missing),
-                _ => topology_change::moves_of_change(&after, &stored, &missing),
+                Change::Rebalance(plan) => change::moves_of_plan(&after, plan, &missing),
+                _ => change::moves_of_change(&after, &stored, &missing),
             };
-            topology_change::check_moves(&change, &moves, &after, &spaces, &missing)
-                .map_err(ObjectError::Conflict)?;
-            moves.outcome = topology_change::outcome(&change, &before, &after);
+            change::check_moves(&change, &moves, &after, &spaces, &missing).map_err(ObjectError::Conflict)?;
+            moves.outcome = change::outcome(&change, &before, &after);
             match is_dry_run {
                 true => self.store.check_change(&change)?,
                 // The root group may have made other changes first, or found nothing to change.

@@ -5,19 +5,18 @@
 //! Invariants: no error and no log line contains a key. A configured file that others can read is refused. If the key service hangs or
 //! fails, the node still serves everything that needs no key.
 
-use crate::credentials::write_secret;
+use crate::keys::credentials::write_secret;
 use crate::random;
 use buckets_engine::encryption::MasterKeys;
 use buckets_s3::text_file;
 use rustix::process::{Pid, Signal, kill_process_group};
-use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, OnceLock, mpsc};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 use zeroize::Zeroizing;
 
 pub const MASTER_KEYS_VARIABLE: &str = "BUCKETS_MASTER_KEYS";

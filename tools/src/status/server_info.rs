@@ -2,8 +2,8 @@
 //!
 //! Invariant: nothing is reported as well that is not known to be well.
 
-use crate::node_loss::FailureDomains;
-use crate::recode::recoded_sets;
+use crate::topology::node_loss::FailureDomains;
+use crate::topology::recode::recoded_sets;
 use crate::verdict::{SetHealth, accepts_writes, overall};
 use buckets_admin_api::{
     AfterLoss, ConnectionsInfo, DamageInfo, DeploymentKeyInfo, DiskCondition, DiskInfo, ExpirationInfo,
@@ -39,7 +39,7 @@ const NORMAL_LAG_ENTRIES: u64 = 1000;
 /// Events may wait so long: a target that was only restarted has accepted them by then.
 const NORMAL_WAIT_MS: u64 = 60_000;
 
-/// The state of the deployment, without what [`crate::attention::explained`] adds.
+/// The state of the deployment, without what [`crate::status::attention::explained`] adds.
 pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
     let topology = &*status.topology;
     let repairs = repairs(status, topology);
@@ -582,7 +582,7 @@ fn disk_damage(disk: &DiskStatus) -> u64 {
 mod tests {
     use super::*;
     use crate::fixture::{self, new_disk};
-    use crate::metrics::metrics;
+    use crate::status::metrics::metrics;
     use buckets_engine::map::Voters;
     use buckets_engine::object::status::GroupVoters;
     use buckets_engine::report::LinkStats;
@@ -674,7 +674,7 @@ mod tests {
     fn other_files_on_a_disk_are_not_taken_for_objects() {
         let disks = &status(NodeState::Up, None).sets[0].disks;
         let space = DiskSpace { free_bytes: GIB, total_bytes: GIB + GIB / 2 };
-        assert!(crate::node_admin::spaces_for_chunks(disks).into_values().eq([space; 4]));
+        assert!(crate::status::node_admin::spaces_for_chunks(disks).into_values().eq([space; 4]));
     }
 
     #[test]
@@ -787,7 +787,7 @@ mod tests {
         unread.nodes[0].report = Some(NodeReport::default());
         assert!(awaits_only_leaders(&unread));
         assert!(!awaits_only_leaders(&status(NodeState::Up, Some(NodeReport::default()))));
-        let unread = crate::attention::explained(server_info(&unread));
+        let unread = crate::status::attention::explained(server_info(&unread));
         assert_eq!(unread.verdict, Verdict::Degraded);
         assert!(
             unread.summary.ends_with(", but 4 partitions did not report yet whether objects lack chunks")
@@ -796,7 +796,7 @@ mod tests {
         let info = |places_unlisted, places_only_moving| {
             let counters = CoreCounters { places_unlisted, places_only_moving, ..CoreCounters::default() };
             let status = status(NodeState::Up, Some(NodeReport { counters, ..NodeReport::default() }));
-            crate::attention::explained(server_info(&status))
+            crate::status::attention::explained(server_info(&status))
         };
         // No disk is listed as lost: it was replaced or removed.
         let in_doubt = info(2, 1);
@@ -908,10 +908,10 @@ mod tests {
         let mut status = status(NodeState::Up, Some(failing(2, "partition 7", 600, "a record is damaged")));
         status.own = failing(1, "partition 1", 70, "the disk is full");
         status.nodes[0].report = Some(status.own.clone());
-        let info = crate::attention::explained(server_info(&status));
+        let info = crate::status::attention::explained(server_info(&status));
         let concern = info.attention.iter().find(|concern| concern.title.starts_with("background")).unwrap();
         assert_eq!(concern.title, "background work cannot end renames (partition 7 and 2 more)");
-        let (node, time) = (&status.nodes[1].name, crate::age::duration(600));
+        let (node, time) = (&status.nodes[1].name, crate::text::age::duration(600));
         assert_eq!(
             concern.detail,
             format!("it has been failing on node {node} for {time}, and is tried again: a record is damaged")

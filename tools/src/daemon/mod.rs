@@ -25,17 +25,16 @@ use crate::cluster::ClusterError;
 use crate::config::{
     ConfigError, LogFormat, NodeArgs, NodeCluster, NodeConfig, SHUTDOWN_DEFAULT, WebsitesConfig,
 };
-use crate::credentials::{CredentialsError, Origin};
 use crate::format::FormatDisksError;
-use crate::https::HttpsFilesError;
-use crate::last_answer::LastAnswer;
+use crate::keys::credentials::{CredentialsError, Origin};
+use crate::keys::https::HttpsFilesError;
+use crate::keys::master_keys::{self, MASTER_KEYS_VARIABLE, MasterKeysError};
+use crate::keys::tls::TlsFilesError;
 use crate::local_disks::LockError;
-use crate::master_keys::{self, MASTER_KEYS_VARIABLE, MasterKeysError};
-use crate::node_admin::StoreAdminOptions;
-use crate::random;
-use crate::resolve;
 use crate::server::{self, Environment, Server, ServerError};
-use crate::tls::TlsFilesError;
+use crate::status::last_answer::LastAnswer;
+use crate::status::node_admin::StoreAdminOptions;
+use crate::{random, resolve};
 use addresses::{Setting, free_address};
 use arc_swap::ArcSwap;
 use buckets_engine::format::DiskSizes;

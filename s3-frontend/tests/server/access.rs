@@ -731,7 +731,7 @@ fn policies_ask_for_the_tags_of_buckets() {
     });
 }
 
-/// As docs/s3.md says.
+/// As docs/permissions.md says.
 #[test]
 fn a_policy_can_protect_a_tag_of_a_bucket() {
     with_bucket(|fixture, mut root| async move {

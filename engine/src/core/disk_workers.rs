@@ -6,6 +6,7 @@ use super::{Core, Next};
 use crate::map::DiskIndex;
 use crate::times;
 use buckets_disk::Disk;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -23,12 +24,26 @@ impl Core {
                 return Next::End;
             }
             let Some(pause) = step(core, &disk).await else { return Next::End };
-            let (core, disk, until) = (core.clone(), disk.clone(), core.env.now().after(pause));
+            let (core, disk) = (core.clone(), disk.clone());
             Next::When(Box::pin(async move {
-                while core.is_open(index, &disk) && core.env.now() < until {
-                    core.env.sleep(until.since(core.env.now()).min(times::POLL)).await;
-                }
+                core.while_open(index, &disk, core.env.sleep(pause)).await;
             }))
         });
+    }
+
+    /// Waits for a pause or a reply. `None` if the disk is closed first.
+    pub(crate) async fn while_open<T>(
+        &self,
+        index: DiskIndex,
+        disk: &Disk,
+        wait: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut wait = pin!(wait);
+        while self.is_open(index, disk) {
+            if let Some(result) = self.env.timeout(times::POLL, wait.as_mut()).await {
+                return Some(result);
+            }
+        }
+        None
     }
 }

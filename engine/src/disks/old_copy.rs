@@ -10,7 +10,6 @@ use crate::core::Core;
 use crate::disks::rebuild::are_repairs_pending;
 use crate::format::format_disk;
 use crate::map::{DiskIndex, DiskState, NodeMap};
-use crate::times;
 use buckets_disk::{Disk, FormatMode};
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DiskUuid, GroupId};

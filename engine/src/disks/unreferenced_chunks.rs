@@ -138,12 +138,11 @@ impl Section<'_> {
         let mut is_needed = vec![false; chunks.len()];
         for group in groups {
             let mut scan = PagedScan::of_records(*group, Class::Maintenance(Pace::CHUNK_SEARCH));
-            while let Some(reply) = scan.next_page(self.core, request).await? {
+            while let Some(reply) = self.while_open(scan.next_page(self.core, request)).await?? {
                 let Reply::Needed { chunks: needed, .. } = reply else { return Err(Refusal::Unknown) };
                 for found in needed.iter().filter_map(|chunk| chunks.binary_search(chunk).ok()) {
                     is_needed[found] = true;
                 }
-                self.check_open()?;
             }
         }
         let mut is_needed = is_needed.into_iter();
@@ -163,14 +162,17 @@ impl Section<'_> {
             *removed += u64::from(is_removed);
             count(&core.counters.unreferenced_chunks_removed, is_removed.into());
         }
-        core.env.sleep(Pace::CHUNK_SEARCH.pause_after(core.env.now().since(began))).await;
-        Ok(())
+        self.while_open(core.env.sleep(Pace::CHUNK_SEARCH.pause_after(core.env.now().since(began)))).await
     }
 
     /// Whether the replies of the partitions still hold.
     fn may_remove(&self) -> bool {
         let map = &self.core.map;
         map.generation() == self.generation && map.incoming_moves(self.index).is_empty()
+    }
+
+    async fn while_open<T>(&self, wait: impl Future<Output = T>) -> Result<T, Refusal> {
+        self.core.while_open(self.index, self.disk, wait).await.ok_or(Refusal::DiskFailed)
     }
 
     fn check_open(&self) -> Result<(), Refusal> {

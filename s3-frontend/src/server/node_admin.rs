@@ -15,12 +15,15 @@ pub trait NodeAdmin {
     fn info(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<ServerInfo, ObjectError>>;
     /// What clients ask all nodes for; `age_max` as above.
     fn activity(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<Activity, ObjectError>>;
-    /// The background workers of one node or of all; `age_max` as above. Errors: `Conflict` where there is no such node.
+    /// The background workers of one node or of all; `age_max` as above. Errors: `Conflict` where there is no such node. By default,
+    /// none are reported.
     fn workers<'a>(
         &'a self,
-        node: Option<&'a str>,
-        age_max: Duration,
-    ) -> LocalBoxFuture<'a, Result<Workers, ObjectError>>;
+        _node: Option<&'a str>,
+        _age_max: Duration,
+    ) -> LocalBoxFuture<'a, Result<Workers, ObjectError>> {
+        Box::pin(async { Ok(Workers::default()) })
+    }
     /// Makes the node of this name lead nothing, so that it can be stopped; or (false) lead again what it should. Errors:
     /// `Conflict` where there is no such node.
     fn drain<'a>(&'a self, node: &'a str, draining: bool) -> LocalBoxFuture<'a, Result<(), ObjectError>>;

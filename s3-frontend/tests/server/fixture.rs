@@ -4,7 +4,7 @@ use crate::client::Client;
 use arc_swap::ArcSwap;
 use buckets_admin_api::{
     Activity, DrainState, NodeInfo, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
-    TopologyMoves, Verdict, Workers,
+    TopologyMoves, Verdict,
 };
 use buckets_disk::FormatMode;
 use buckets_engine::api::ObjectError;
@@ -116,13 +116,6 @@ impl NodeAdmin for SharedReport {
     fn activity(&self, age_max: Duration) -> LocalBoxFuture<'_, Result<Activity, ObjectError>> {
         let activity = Activity { age_ms: age_max.as_millis() as u64, ..Activity::default() };
         async { Ok(activity) }.boxed_local()
-    }
-    fn workers<'a>(
-        &'a self,
-        _: Option<&'a str>,
-        _: Duration,
-    ) -> LocalBoxFuture<'a, Result<Workers, ObjectError>> {
-        async { Ok(Workers::default()) }.boxed_local()
     }
     fn drain<'a>(&'a self, node: &'a str, draining: bool) -> LocalBoxFuture<'a, Result<(), ObjectError>> {
         async move {

@@ -51,7 +51,8 @@ impl PagedScan {
             Reply::Bool(true) if asks_for_repairs => None,
             _ => return Err(Refusal::Unknown),
         };
-        if !self.has_ended() {
+        // Also after the last page, because the scan of another partition may follow.
+        if !self.has_ended() || !asks_for_repairs {
             let pause = core.pace_of(self.class).map(|pace| pace.pause_after(core.env.now().since(began)));
             core.env.sleep(pause.unwrap_or_default().max(times::PAGE_PAUSE)).await;
         }

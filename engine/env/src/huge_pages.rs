@@ -23,8 +23,8 @@ const SIZES: usize = (PIECE_BYTES_MAX / PIECE_BYTES_MIN).trailing_zeros() as usi
 const PAGE_BYTES: usize = 2 << 20;
 /// Addresses are requested in such steps, because Linux limits the number of mappings.
 const REGION_BYTES: usize = 64 << 20;
-/// Limit on the free pieces of each size, in bytes. Small in debug builds, so that tests reach it.
-const FREE_BYTES_MAX: usize = if cfg!(debug_assertions) { 4 << 20 } else { 32 << 20 };
+/// Limit on the free pieces of each size, in bytes.
+const FREE_BYTES_MAX: usize = 32 << 20;
 
 /// The memory of this process.
 pub(crate) static HUGE_PAGES: HugePages = HugePages::new();
@@ -257,11 +257,13 @@ mod tests {
 
     #[test]
     fn pieces_in_use_keep_their_content() {
+        const KEPT_BYTES: usize = 4 << 20;
         let pages = HugePages::new();
+        pages.lock().bytes_max = KEPT_BYTES;
         let mut used: Vec<(NonNull<u8>, usize, u8)> = Vec::new();
         for round in 1..=6_u8 {
             let bytes = PIECE_BYTES_MIN << (round % 3);
-            for _ in 0..4 * FREE_BYTES_MAX / bytes {
+            for _ in 0..4 * KEPT_BYTES / bytes {
                 let piece = pages.take(bytes);
                 // SAFETY: `bytes` of memory that only this test uses.
                 unsafe { piece.write_bytes(round, bytes) };

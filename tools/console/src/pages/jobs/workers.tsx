@@ -34,7 +34,7 @@ export function WorkerSection() {
               </Table.Tr>
             </Table.Thead>
             <Table.Tbody>
-              {data.workers.map((worker) => (
+              {data.workers.map(worker => (
                 <WorkerRow key={worker.name} worker={worker} />
               ))}
             </Table.Tbody>

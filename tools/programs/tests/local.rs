@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests, where a panic is the report")]
 
-use buckets_client::{AdminClient, AdminClientError};
+use buckets_tools::admin_client::{AdminClient, AdminClientError};
 use buckets_tools::credentials::Credentials;
 use serde_json::Value;
 use std::fs;

@@ -551,7 +551,8 @@ fn background_work_that_is_urgent_yields_but_does_not_pause() {
         let work = async {
             for _ in 0..20 {
                 let before = turns.get();
-                compute(Duration::from_millis(1));
+                // More than the longest slice, which urgent work gets if the thread was interrupted during the turn of the other task.
+                compute(Duration::from_millis(6));
                 env.yield_if_needed().await;
                 assert!(turns.get() > before);
                 is_urgent.set(true);

@@ -33,7 +33,7 @@ const TIPS: [(&[&str], &str); 18] = [
         &["layout", "decommission", "pool"],
         "add and remove single nodes, disks and sets: `bucketsctl node remove`, `bucketsctl disk add`, `bucketsctl set add`",
     ),
-    (&["worker", "resync"], "`bucketsctl job list` shows the work in the background"),
+    (&["resync"], "`bucketsctl job list` shows the work in the background"),
     (
         &["service", "restart", "stop"],
         "`bucketsctl node drain` prepares a node, then `systemctl restart bucketsd` there restarts it",

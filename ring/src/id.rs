@@ -113,7 +113,8 @@ fn key_mark(key: &str) -> [u8; 2] {
     (xxh3_64(key.as_bytes()) as u16).to_le_bytes()
 }
 
-/// A Raft group: the root group, or that of a partition.
+/// A Raft group: the root group, or that of a partition. A partition gets another group when it splits, or is founded again after its
+/// loss. So a group has the same keys as long as it exists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct GroupId(pub u32);
@@ -122,14 +123,24 @@ impl GroupId {
     /// The group that stores topology, buckets, users and jobs.
     pub const ROOT: GroupId = GroupId(0);
 
-    /// The group of a partition.
+    /// The group that a partition had when the deployment was founded.
     pub fn partition(partition: u16) -> GroupId {
         GroupId(1 + u32::from(partition))
     }
 
+    /// A later group of a partition.
+    pub fn incarnation(partition: u16, incarnation: u16) -> GroupId {
+        GroupId(u32::from(incarnation) << 16 | GroupId::partition(partition).0)
+    }
+
+    /// What tells it from other groups of its partition; 0 for the first one.
+    pub fn as_incarnation(self) -> u16 {
+        (self.0 >> 16) as u16
+    }
+
     /// The partition of the group. `None` for the root group.
     pub fn as_partition(self) -> Option<u16> {
-        u16::try_from(self.0.checked_sub(1)?).ok()
+        (self.0 as u16).checked_sub(1)
     }
 }
 
@@ -155,13 +166,14 @@ mod tests {
 
     #[test]
     fn group_ids_and_partitions_are_converted_both_ways() {
-        for partition in [0, 1, 255, 256, u16::MAX] {
+        for partition in [0, 1, 255, 256, u16::MAX - 1] {
             assert_eq!(GroupId::partition(partition).as_partition(), Some(partition));
         }
         assert_eq!(GroupId::ROOT.as_partition(), None);
         assert_eq!(GroupId::partition(4).to_string(), "partition 4");
         assert_eq!(GroupId::ROOT.to_string(), "the root group");
-        assert_eq!(GroupId(u32::MAX).as_partition(), None);
+        let later = GroupId::incarnation(4, 9);
+        assert_eq!((later.0, later.as_partition(), later.as_incarnation()), (0x9_0005, Some(4), 9));
     }
 
     #[test]

@@ -23,9 +23,102 @@ impl KeyHash {
     }
 }
 
+/// Which partition has which hashes.
+///
+/// A partition splits in the middle: the lower half keeps its number, and the upper half gets the next free one. Partitions split in the order
+/// of their numbers, in *rounds* that double their count. So two numbers say everything, as in linear hashing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyRanges {
+    /// The number of partitions with which the deployment was founded.
+    pub founded: u16,
+    /// Their number now.
+    pub count: u16,
+}
+
+impl KeyRanges {
+    /// The partition of a key.
+    pub fn partition(self, hash: KeyHash) -> u16 {
+        let mut partition = u32::from(hash.partition(self.founded));
+        // Where the hash lies within the range of that partition.
+        let mut within = hash.0.wrapping_mul(self.founded.into());
+        let mut round = u32::from(self.founded);
+        while partition + round < u32::from(self.count) {
+            partition += round * (within >> 63) as u32;
+            (within, round) = (within << 1, 2 * round);
+        }
+        partition as u16
+    }
+
+    /// The number of partitions at the start of the round in which there are `count`.
+    fn round_of(self, count: u16) -> u16 {
+        self.founded << (count / self.founded).ilog2()
+    }
+
+    /// The partition that splits next.
+    pub fn next_to_split(self) -> u16 {
+        self.count - self.round_of(self.count)
+    }
+
+    /// The number of partitions after the present round; `None` if there cannot be so many.
+    pub fn after_round(self) -> Option<u16> {
+        self.round_of(self.count).checked_mul(2)
+    }
+
+    /// The number that the upper half of a partition gets; `None` if it does not split in the rest of this round.
+    pub fn upper_half(self, partition: u16) -> Option<u16> {
+        let round = self.round_of(self.count);
+        (self.next_to_split()..round).contains(&partition).then(|| round.checked_add(partition))?
+    }
+
+    /// The partition whose upper half this one was, or will be; `None` for one of the founding ones.
+    pub fn parent(self, partition: u16) -> Option<u16> {
+        (partition >= self.founded).then(|| partition - self.round_of(partition))
+    }
+
+    /// A partition, then those that had its keys before, down to one of the founding ones.
+    pub fn lineage(self, partition: u16) -> impl Iterator<Item = u16> {
+        std::iter::successors(Some(partition), move |partition| self.parent(*partition))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_split_moves_the_upper_half_of_one_partition_and_no_other_key() {
+        let bucket = BucketId::from_bytes([7; 16]);
+        let hashes: Vec<KeyHash> =
+            (0..20_000u32).map(|key| KeyHash::new(bucket, &key.to_le_bytes())).collect();
+        for founded in [1, 3, 4] {
+            for count in founded..8 * founded {
+                let (before, after) = (KeyRanges { founded, count }, KeyRanges { founded, count: count + 1 });
+                let split = before.next_to_split();
+                assert_eq!((before.upper_half(split), after.parent(count)), (Some(count), Some(split)));
+                let (moved, stayed): (Vec<KeyHash>, Vec<KeyHash>) =
+                    hashes.iter().partition(|hash| before.partition(**hash) != after.partition(**hash));
+                assert!(
+                    moved
+                        .iter()
+                        .all(|hash| (before.partition(*hash), after.partition(*hash)) == (split, count))
+                );
+                let lower: Vec<KeyHash> =
+                    stayed.into_iter().filter(|hash| after.partition(*hash) == split).collect();
+                assert!(lower.iter().max() < moved.iter().min());
+                assert!(lower.len().abs_diff(moved.len()) < lower.len() / 4);
+            }
+        }
+    }
+
+    #[test]
+    fn the_partitions_of_split_ranges_never_change() {
+        let of = |count| {
+            [0, 0x2aaa_aaaa_aaaa_aaab, 1 << 63, u64::MAX]
+                .map(|hash| KeyRanges { founded: 3, count }.partition(KeyHash(hash)))
+        };
+        assert_eq!([of(3), of(4), of(6), of(12)], [[0, 0, 1, 2], [0, 3, 1, 2], [0, 3, 4, 5], [0, 3, 4, 11]]);
+        assert_eq!(KeyRanges { founded: 3, count: 12 }.lineage(11).collect::<Vec<_>>(), [11, 5, 2]);
+    }
 
     #[test]
     fn the_partition_of_a_key_never_changes() {

@@ -21,7 +21,7 @@ pub mod topology;
 pub use coding::Coding;
 pub use endpoint::Endpoint;
 pub use format::{BlockChecksum, FormatJson};
-pub use key::KeyHash;
+pub use key::{KeyHash, KeyRanges};
 pub use placement::{Slots, place, preferred_leader, voters};
 pub use plan::{Change, PlanError};
 pub use sealed_json::SealError;

@@ -10,22 +10,27 @@
 //!   ones ([`Change::Rebalance`]). A new set takes partitions meanwhile, because the others may lack the space that these occupy
 //!   ([`TopologyJson::can_take_more`]).
 //! - [`recode`] says what happens if a set gets another erasure code.
+//! - If there are too few partitions for new disks, these wait until they have [`split`].
 
 mod cancel;
 mod divert;
 mod error;
 mod lost_disks;
+mod lost_partitions;
 mod rebalance;
 mod recode;
 mod shares;
+mod split;
 
 use crate::coding::Coding;
 use crate::endpoint::NodeAddress;
+use crate::id::GroupId;
 use crate::id::{DeploymentId, DiskUuid};
 use crate::topology::{
     DISKS_MAX, LEVEL_NEWEST, MemberState, Move, MovePhase, NewDisk, NodeLabels, Partition, Place, SETS_MAX,
     Throttle, TopologyDisk, TopologyJson, TopologySet, partitions_default,
 };
+use crate::topology::{Groups, LEVEL_OF_SPLITS, Splits};
 pub use error::PlanError;
 pub use rebalance::{DiskUse, PlaceMove, Rebalancing, Step, Stored, first_moves};
 use std::collections::{BTreeMap, BTreeSet};
@@ -168,6 +173,40 @@ pub enum Change {
         /// The set; `None`: the partition is moving, and first returns to its former disks.
         set: Option<u16>,
     },
+    /// Begins a round of splits, because the partitions are large.
+    SplitPartitions {
+        /// How many there are. Nothing changes if there are more by now.
+        partitions: u16,
+    },
+    /// Gives a partition two new groups for its halves, in place of those of an earlier attempt.
+    BeginSplit {
+        /// Its present group.
+        group: GroupId,
+        /// The term of that group's leader.
+        term: u64,
+    },
+    /// Makes sure that no earlier attempt to split a partition is finished. Fails if one was.
+    CancelSplit {
+        /// Its present group.
+        group: GroupId,
+    },
+    /// The halves of a partition take its keys.
+    FinishSplit {
+        /// The group of the lower half.
+        lower: GroupId,
+    },
+    /// The root group gets its [`TopologyJson::wanted_root_partitions`].
+    SpreadRoot,
+    /// Gives up all objects of partitions that have lost too many voters, so that their keys can be written again.
+    RefoundPartitions {
+        /// Their groups.
+        groups: Vec<GroupId>,
+    },
+    /// The new group of such a partition has its voters and the settings of all buckets, and serves requests from now on.
+    OpenGroup {
+        /// The group.
+        group: GroupId,
+    },
 }
 
 impl TopologyJson {
@@ -192,6 +231,7 @@ impl TopologyJson {
             settled: 1,
             emptied: 1,
             former: None,
+            incarnation: 0,
         };
         let partitions = vec![unplaced; count];
         let throttle = Throttle::default();
@@ -209,6 +249,8 @@ impl TopologyJson {
             labels: BTreeMap::new(),
             maintained: BTreeSet::new(),
             eras: BTreeMap::new(),
+            splits: Splits::default(),
+            groups: Groups::default(),
         };
         if topology.check_sets().is_err() {
             return topology;
@@ -318,15 +360,28 @@ impl TopologyJson {
             Change::RaiseLevel { level } => next.level = *level,
             Change::Rebalance(rebalancing) => next.move_places(rebalancing)?,
             Change::Divert { generation, partition, set } => next.divert(*generation, *partition, *set)?,
+            Change::SplitPartitions { partitions } => next.split_for_size(*partitions),
+            Change::BeginSplit { group, term } => next.begin_split(*group, *term)?,
+            Change::CancelSplit { group } => drop(next.cancel_split(*group)?),
+            Change::FinishSplit { lower } => next.finish_split(*lower)?,
+            Change::SpreadRoot
+                if self.level < LEVEL_OF_SPLITS
+                    || self.wanted_root_partitions() == self.root_partitions() => {}
+            Change::SpreadRoot => next.groups.root = self.wanted_root_partitions(),
+            Change::RefoundPartitions { groups } => next.refound(groups)?,
+            Change::OpenGroup { group } => {
+                next.groups.new.retain(|new| new.group != *group || !self.is_current(*group))
+            }
         }
         let codes = self.partitions.iter().zip(&next.partitions).map(|(was, now)| (was.coding, now.coding));
-        if !matches!(change, Change::Recode { .. })
+        if !matches!(change, Change::Recode { .. } | Change::RefoundPartitions { .. })
             && let Some((partition, (from, to))) = codes.enumerate().find(|(_, (from, to))| from != to)
         {
             return Err(PlanError::OtherCode { partition, from, to });
         }
         next.remove_drained();
         next.note_emptied();
+        next.end_disturbed_splits(self);
         let nodes: BTreeSet<String> =
             next.disks().filter_map(|(.., disk)| disk.endpoint.node()).map(NodeAddress::name).collect();
         next.maintained.retain(|node| nodes.contains(node));
@@ -353,6 +408,13 @@ impl TopologyJson {
             | Change::RaiseLevel { .. }
             | Change::KeepReserve(_)
             | Change::NoteFull { .. }
+            | Change::SplitPartitions { .. }
+            | Change::BeginSplit { .. }
+            | Change::CancelSplit { .. }
+            | Change::FinishSplit { .. }
+            | Change::SpreadRoot
+            | Change::RefoundPartitions { .. }
+            | Change::OpenGroup { .. }
             | Change::SetThrottle(_) => true,
             Change::RemoveDisks { disks } => self.are_lost(disks) || self.are_waiting(disks),
             _ => false,
@@ -460,9 +522,11 @@ impl TopologyJson {
 
     /// Gives the new disks of a set their share, unless they have to wait.
     fn grow_or_wait(&mut self, set: usize, is_moving: bool) -> Result<(), PlanError> {
-        if !is_moving {
+        self.want_enough_partitions();
+        if !is_moving && !self.is_splitting() {
             match self.grow(set) {
                 Err(PlanError::Lost(_)) => {}
+
                 grown => return grown,
             }
         }
@@ -471,14 +535,14 @@ impl TopologyJson {
         self.check_waiting()
     }
 
-    /// Errors: disks that wait would not get their share when all moves have ended and no disk is lost any more.
+    /// Errors: disks that wait would not get their share when all moves and splits have ended and no disk is lost any more.
     fn check_waiting(&self) -> Result<(), PlanError> {
         let at_rest = |mut topology: TopologyJson| {
             let places = topology.partitions.iter_mut().flat_map(Partition::all_places_mut);
             places.for_each(|place| place.moving = None);
             topology
         };
-        let (mut later, waiting) = (at_rest(self.clone()), self.waiting_disks());
+        let (mut later, waiting) = (at_rest(self.after_splits()), self.waiting_disks());
         for set in 0..self.sets.len() as u16 {
             if self.disks_of(set).iter().any(|disk| waiting.contains(disk)) {
                 later = match later.after(&Change::LevelSet { set }) {

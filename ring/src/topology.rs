@@ -2,13 +2,17 @@
 //!
 //! What must hold:
 //! - The root group commits each change as a new generation, one higher than before. Every disk has a copy in this file.
-//! - Numbers of sets and disks are never reused. The number of partitions never changes.
+//! - Numbers of sets and disks are never reused. Partitions split, and never merge.
 //! - A partition has places on K+M different disks of one set. Disks from which places are moving are not among these.
 //! - If the erasure code of a partition changes, it gets new places with other numbers. It keeps the former ones as long as parts are stored there. So
 //!   the numbers in a part always name the right disks.
 //! - A [`TopologyJson`] in memory satisfies [`TopologyJson::check`].
 
+mod groups;
+mod rows;
 mod v2;
+
+pub use groups::{Groups, NewGroup, ROOT_VOTERS_MAX, Splits};
 
 use crate::coding::Coding;
 use crate::endpoint::{Endpoint, NodeAddress};
@@ -30,24 +34,28 @@ pub const DISKS_MAX: usize = u16::MAX as usize;
 /// Most places of one erasure code in a partition.
 pub const PLACES_MAX: u8 = SLOTS_MAX as u8;
 /// Most partitions of a deployment.
-pub const PARTITIONS_MAX: usize = 8192;
+pub const PARTITIONS_MAX: usize = u16::MAX as usize;
+/// Most partitions with which a deployment is founded.
+const FOUNDED_PARTITIONS_MAX: usize = 8192;
 /// Most partitions of a new deployment, unless it has more disks. With more, the record of the topology would be too long while
 /// everything moves that was on half of the disks.
 const PARTITIONS_OF_FEW_DISKS_MAX: usize = 512;
 /// The newest format level that this build understands, and the newest version of the protocol between nodes that it speaks: one number for
 /// both. It goes up with the first record or request that the build before cannot read.
-pub const LEVEL_NEWEST: u16 = 3;
+pub const LEVEL_NEWEST: u16 = 4;
+/// From this level on, partitions get new groups, the root group has voters in several sets, and the topology is stored as rows.
+pub const LEVEL_OF_SPLITS: u16 = 4;
 
 /// Most partitions of a new deployment with so many disks.
 pub fn partitions_max(disks: usize) -> usize {
-    disks.clamp(PARTITIONS_OF_FEW_DISKS_MAX, PARTITIONS_MAX)
+    disks.clamp(PARTITIONS_OF_FEW_DISKS_MAX, FOUNDED_PARTITIONS_MAX)
 }
 
 /// Partitions of a new deployment with so many disks, unless the operator chooses their number: one for each disk, so that all
 /// disks lead as many, and all sets fill alike. With twice as many, a PUT of 4 KiB takes a fifth more CPU time, because fewer of them
 /// share log writes and Raft messages, and LIST has to ask more of them.
 pub fn partitions_default(disks: usize) -> usize {
-    disks.min(PARTITIONS_MAX)
+    disks.min(FOUNDED_PARTITIONS_MAX)
 }
 
 /// The state of a set or disk.
@@ -211,6 +219,8 @@ pub struct Partition {
     pub emptied: u64,
     /// The places of the former code, while parts are stored there.
     pub former: Option<FormerPlaces>,
+    /// Of its Raft group: see [`crate::id::GroupId::incarnation`].
+    pub incarnation: u16,
 }
 
 /// Where the parts of a partition are that have to be written again, because its erasure code has changed.
@@ -391,6 +401,10 @@ pub struct TopologyJson {
     pub maintained: BTreeSet<String>,
     /// The eras of partitions whose Raft groups continued without lost voters.
     pub eras: BTreeMap<u16, Eras>,
+    /// How many partitions have split, and how many are to.
+    pub splits: Splits,
+    /// The Raft groups that are being founded, and where the root group votes.
+    pub groups: Groups,
 }
 
 impl TopologyJson {
@@ -430,6 +444,7 @@ impl TopologyJson {
         self.check_sets()?;
         self.check_disks()?;
         self.check_partitions()?;
+        self.check_groups()?;
         if self.generation == 1 && self.founding != self.founding_hash() {
             return Err(contradiction("its founding is not that of its disks and partitions"));
         }

@@ -3,6 +3,7 @@
 use crate::coding::Coding;
 use crate::endpoint::Endpoint;
 use crate::id::DiskUuid;
+use crate::topology::LEVEL_OF_SPLITS;
 use crate::topology::{DISKS_MAX, SETS_MAX, TopologyError};
 
 /// Why a change was rejected.
@@ -171,12 +172,33 @@ pub enum PlanError {
     LastSet(u16),
     /// There are too few partitions for the new disks.
     #[error(
-        "the deployment has {partitions} partitions, too few for more disks: some would store nothing; their number is fixed when a \
-         deployment is created (`partitions`); replace disks with larger ones instead"
+        "the deployment has {partitions} partitions, too few for more disks: some would store nothing; partitions split from format level \
+         {LEVEL_OF_SPLITS} on: run `bucketsctl upgrade finish` first"
     )]
     TooFewPartitions {
         /// Number of partitions.
         partitions: usize,
+    },
+    /// An attempt to split a partition cannot begin or go on.
+    #[error("partition {0} has changed, and does not split now")]
+    NoSplit(u16),
+    /// A partition that is to be given up has enough voters.
+    #[error("partition {0} is not lost")]
+    NotLost(u16),
+    /// Lost partitions cannot be placed anywhere.
+    #[error(
+        "no set has enough disks left for the lost partitions: replace the lost disks first, or add a set"
+    )]
+    NoSetLeft,
+    /// The change needs a later format level.
+    #[error(
+        "{what} needs format level {level}: when all nodes and gateways run this version, run `bucketsctl upgrade finish`"
+    )]
+    NeedsLevel {
+        /// The change.
+        what: &'static str,
+        /// The level.
+        level: u16,
     },
     /// A bug: the planned topology is not valid.
     #[error("the change cannot be made, which is a bug: {0}")]

@@ -45,7 +45,9 @@ impl TopologyJson {
             }
             self.check_idle()?;
         }
-        if count.max(share) * u128::from(self.sets[set].coding.n()) < self.active_disks(set).count() as u128 {
+        let places = count.max(share) * u128::from(self.sets[set].coding.n());
+        // After splits, the set gets the rest of its share.
+        if places < self.active_disks(set).count() as u128 && self.splits.left == 0 {
             return Err(PlanError::TooFewPartitions { partitions: homes.len() });
         }
         taken.into_iter().for_each(|partition| homes[partition] = set);

@@ -1,6 +1,8 @@
 mod divert;
+mod lost_partitions;
 mod nodes;
 mod space;
+mod splits;
 
 use super::*;
 use crate::id::DeploymentId;
@@ -29,6 +31,16 @@ pub(crate) fn topology(sets: u8) -> TopologyJson {
     let set =
         |set| TopologySet::new(0, "2+2".parse().unwrap(), (0..4).map(|disk| new_disk(set, disk)).collect());
     TopologyJson::found(deployment(), (0..sets).map(set).collect(), Some(4 * u16::from(sets)))
+}
+
+/// A topology of the last format level at which partitions do not split. New disks get their share at once.
+pub(crate) fn found_fixed(sets: Vec<TopologySet>, partitions: Option<u16>) -> TopologyJson {
+    TopologyJson { level: LEVEL_OF_SPLITS - 1, ..TopologyJson::found(deployment(), sets, partitions) }
+}
+
+/// [`topology`] at that level.
+fn fixed(sets: u8) -> TopologyJson {
+    found_fixed(topology(sets).sets, Some(4 * u16::from(sets)))
 }
 
 /// The disks of a partition, by place.
@@ -91,7 +103,7 @@ fn changed(topology: &TopologyJson, change: Change) -> TopologyJson {
 
 #[test]
 fn replacing_a_disk_that_is_copied_leaves_the_others_their_sources() {
-    let mut moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let mut moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let partition = usize::from(moving.moves().next().unwrap().0);
     let before = moving.partitions[partition].clone();
     let source = |topology: &TopologyJson, place: usize| {
@@ -121,14 +133,14 @@ fn replacing_a_disk_that_is_copied_leaves_the_others_their_sources() {
 
 #[test]
 fn the_first_topology_never_changes() {
-    let of_two_sets = topology(2);
+    let of_two_sets = fixed(2);
     assert_eq!(of_two_sets.check(), Ok(()));
     for partition in 0..8 {
         let expected = if partition < 4 { [0, 1, 2, 3] } else { [4, 5, 6, 7] };
         assert_eq!(disks(&of_two_sets, partition), expected);
     }
     let set = |set, count| TopologySet::new(0, "2+2".parse().unwrap(), new_disks(set, 0..count));
-    let uneven = TopologyJson::found(deployment(), vec![set(0, 6), set(1, 4)], Some(10));
+    let uneven = found_fixed(vec![set(0, 6), set(1, 4)], Some(10));
     assert_eq!(uneven.check(), Ok(()));
     let expected =
         [[0, 1, 2, 3], [0, 1, 4, 5], [2, 3, 4, 5], [0, 1, 2, 3], [5, 0, 1, 4], [5, 2, 3, 4], [6, 7, 8, 9]];
@@ -141,16 +153,16 @@ fn the_first_topology_never_changes() {
 fn what_cannot_be_founded_is_found_out_by_its_check() {
     let small = TopologySet::new(0, "2+2".parse().unwrap(), new_disks(0, 0..3));
     let cannot = [
-        TopologyJson::found(deployment(), Vec::new(), None),
-        TopologyJson::found(deployment(), vec![small], None),
-        TopologyJson::found(deployment(), topology(1).sets, Some(0)),
+        found_fixed(Vec::new(), None),
+        found_fixed(vec![small], None),
+        found_fixed(topology(1).sets, Some(0)),
     ];
     assert!(cannot.iter().all(|topology| topology.check().is_err()));
 }
 
 #[test]
 fn a_new_set_takes_its_share_and_leaders_stay_spread() {
-    let before = topology(2);
+    let before = fixed(2);
     let next = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
     let moved: Vec<usize> = (0..8).filter(|p| next.partitions[*p] != before.partitions[*p]).collect();
     // A third of eight partitions, of each set one.
@@ -171,7 +183,7 @@ fn a_new_set_takes_its_share_and_leaders_stay_spread() {
 fn a_set_that_is_added_to_n_gets_one_in_n_plus_one_partitions() {
     for sets in 1..=6u8 {
         for partitions in [12, 25, 39] {
-            let before = TopologyJson::found(deployment(), topology(sets).sets, Some(partitions));
+            let before = found_fixed(topology(sets).sets, Some(partitions));
             let next = before.after(&Change::AddSet { disks: new_disks(sets, 0..4) }).unwrap();
             let pairs = before.partitions.iter().zip(&next.partitions);
             let moved = pairs.filter(|(was, now)| was != now).count();
@@ -185,7 +197,7 @@ fn a_set_that_is_added_to_n_gets_one_in_n_plus_one_partitions() {
 
 #[test]
 fn a_place_that_stays_keeps_its_slot() {
-    let before = topology(1);
+    let before = fixed(1);
     let next = before.after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..5) }).unwrap();
     // 16 places on five disks.
     assert_eq!(next.moves().count(), 3);
@@ -203,7 +215,7 @@ fn a_place_that_stays_keeps_its_slot() {
 fn a_set_of_larger_disks_gets_more_once_all_sizes_are_known() {
     let disk = |number| NewDisk { capacity_bytes: 0, ..new_disk(0, number) };
     let set = TopologySet::new(0, "2+2".parse().unwrap(), (0..4).map(disk).collect());
-    let founded = TopologyJson::found(deployment(), vec![set], Some(10));
+    let founded = found_fixed(vec![set], Some(10));
     let larger = || (0..4).map(|number| NewDisk { capacity_bytes: 16 << 40, ..new_disk(1, number) });
     let share = |topology: &TopologyJson| {
         let added = topology.after(&Change::AddSet { disks: larger().collect() }).unwrap();
@@ -223,7 +235,7 @@ fn the_smallest_disks_limit_what_fits() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "2+1".parse().unwrap(), (0..4).map(disk).collect());
-    let topology = TopologyJson::found(deployment(), vec![set], Some(4));
+    let topology = found_fixed(vec![set], Some(4));
     let numbered = |space: &[u64]| -> BTreeMap<u16, u64> { (0..).zip(space.iter().copied()).collect() };
     // Each disk has three places of four partitions.
     let fits = |space: &[u64]| topology.fitting_bytes(&numbered(space))[0];
@@ -242,8 +254,8 @@ fn a_set_is_full_only_as_long_as_a_reserve_is_kept() {
     let note = |sets: &[u16]| Change::NoteFull { sets: sets.to_vec() };
     let full =
         |topology: &TopologyJson| -> Vec<bool> { topology.sets.iter().map(|set| set.is_full).collect() };
-    assert_eq!(full(&topology(2).after(&note(&[1])).unwrap()), [false, false]);
-    let kept = topology(2).after(&Change::KeepReserve(true)).unwrap();
+    assert_eq!(full(&fixed(2).after(&note(&[1])).unwrap()), [false, false]);
+    let kept = fixed(2).after(&Change::KeepReserve(true)).unwrap();
     let noted = kept.after(&note(&[1])).unwrap();
     assert_eq!(TopologyJson::parse(&noted.to_bytes()), Ok(noted.clone()));
     assert_eq!(
@@ -295,7 +307,7 @@ fn added_disks_never_reduce_the_usable_space() {
     ];
     for (coding, nodes, new, expected) in table {
         let set = TopologySet::new(0, coding.parse().unwrap(), disks_at(nodes, 0));
-        let before = TopologyJson::found(deployment(), vec![set], Some(24));
+        let before = found_fixed(vec![set], Some(24));
         let add = Change::AddDisks { set: 0, disks: disks_at(new, 50) };
         let after = changed(&before, add.clone());
         assert!(usable_gib(&after) >= usable_gib(&before), "{coding} {nodes:?} {new:?}");
@@ -312,7 +324,7 @@ fn added_disks_never_reduce_the_usable_space() {
 #[test]
 fn disks_that_leave_again_leave_the_places_as_they_were() {
     let set = TopologySet::new(0, "2+2".parse().unwrap(), disks_at(&[1; 8], 0));
-    let founded = TopologyJson::found(deployment(), vec![set], Some(24));
+    let founded = found_fixed(vec![set], Some(24));
     let small = changed(&founded, Change::AddDisks { set: 0, disks: disks_at(&[2; 2], 8) });
     let growing = small.after(&Change::AddDisks { set: 0, disks: disks_at(&[2; 6], 10) }).unwrap();
     assert_eq!(most_at_a_node(&growing), 2);
@@ -326,7 +338,7 @@ fn disks_that_leave_again_leave_the_places_as_they_were() {
 fn labels_of_single_nodes_cost_little_space() {
     let nodes: Vec<u8> = (0..20).map(|disk| disk / 2).collect();
     let set = TopologySet::new(0, "4+2".parse().unwrap(), disks_at(&nodes, 0));
-    let founded = TopologyJson::found(deployment(), vec![set], Some(30));
+    let founded = found_fixed(vec![set], Some(30));
     let mut topology = founded.clone();
     for node in 0..10 {
         let rack = Some(format!("r{}", node / 5));
@@ -345,7 +357,7 @@ fn labels_of_single_nodes_cost_little_space() {
 
 #[test]
 fn a_drained_disk_is_removed_when_nothing_is_left_on_it() {
-    let five = changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..5) });
+    let five = changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..5) });
     let mut next = five.after(&Change::RemoveDisks { disks: vec![1] }).unwrap();
     let since = next.generation;
     while let Some((partition, place, moving)) = next.clone().moves().next() {
@@ -363,7 +375,7 @@ fn a_drained_disk_is_removed_when_nothing_is_left_on_it() {
 
 #[test]
 fn partitions_of_a_removed_set_go_to_the_others() {
-    let before = topology(3);
+    let before = fixed(3);
     let next = before.after(&Change::RemoveSet { set: 1 }).unwrap();
     assert_eq!(next.sets[1].state, MemberState::Draining);
     assert_eq!(next.moves().count(), 16);
@@ -376,7 +388,7 @@ fn partitions_of_a_removed_set_go_to_the_others() {
 /// It fails while data moves from it to another set, and so never removes what has moved.
 #[test]
 fn a_set_with_a_failed_disk_can_be_removed() {
-    let growing = topology(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
     let remove = Change::RemoveSet { set: 0 };
     assert!(matches!(growing.after(&remove), Err(PlanError::Moving { .. })));
     let mut stuck = growing.clone();
@@ -397,7 +409,7 @@ fn a_set_with_a_failed_disk_can_be_removed() {
 
 #[test]
 fn a_lost_disk_is_replaced_while_its_places_move() {
-    let before = topology(2);
+    let before = fixed(2);
     let growing = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
     let replace = |old, new| Change::ReplaceDisk { old, new };
     // Towards the lost disk: the former one still has everything.
@@ -423,7 +435,7 @@ fn a_lost_disk_is_replaced_while_its_places_move() {
 
 #[test]
 fn a_lost_disk_is_found_again_or_replaced() {
-    let growing = topology(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let growing = fixed(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
     let lost = growing.after(&Change::LoseDisks { disks: vec![1, 6] }).unwrap();
     let of = |topology: &TopologyJson| [1, 6].map(|disk| topology.disk(disk).unwrap().is_lost);
     // Four disks are needed, and no set has more.
@@ -438,7 +450,7 @@ fn a_lost_disk_is_found_again_or_replaced() {
 
 #[test]
 fn others_take_the_places_of_a_lost_disk_until_it_is_back() {
-    let before = changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
+    let before = changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
     let held: Vec<usize> = (0..4).filter(|partition| disks(&before, *partition).contains(&1)).collect();
     let lost = before.after(&Change::LoseDisks { disks: vec![1] }).unwrap();
     let moves: Vec<_> = lost.moves().collect();
@@ -520,7 +532,7 @@ fn a_move_may_lack_chunks_once_its_new_disk_was_lost() {
 /// Disk 0 has returned, and disk 4 stood in for it. Meanwhile another place has begun to move from disk 1 to disk 5.
 #[test]
 fn objects_of_all_times_need_their_disks_while_places_move() {
-    let mut topology = changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
+    let mut topology = changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) });
     let moving = |from, since, goes_back| Some(Move { goes_back, ..Move::begin(Some(from), since) });
     let places = [(0, moving(4, 9, true)), (5, moving(1, 8, false)), (2, None), (3, None)];
     topology.partitions.truncate(1);
@@ -541,7 +553,7 @@ fn objects_of_all_times_need_their_disks_while_places_move() {
 fn what_a_replaced_disk_had_counts_as_lost_until_it_is_written_again() {
     let shortage = |topology: &TopologyJson, gone: &[u16]| topology.shortage_without(gone, &BTreeSet::new());
     // Partitions move to a new set, and one of its disks is lost with what was written there meanwhile.
-    let moving = topology(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let moving = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
     assert_eq!(shortage(&moving, &[5, 6]), None);
     let replaced = moving.after(&Change::ReplaceDisk { old: disk_uuid(1, 0), new: new_disk(1, 9) }).unwrap();
     assert_eq!([shortage(&replaced, &[5]), shortage(&replaced, &[5, 6])], [None, Some((1, 2))]);
@@ -587,7 +599,7 @@ fn partitions_are_spread_again_after_a_lost_node_has_returned() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "4+2".parse().unwrap(), (0..12).map(disk).collect());
-    let founded = TopologyJson::found(deployment(), vec![set], Some(12));
+    let founded = found_fixed(vec![set], Some(12));
     let lost = founded.after(&Change::LoseDisks { disks: (8..12).collect() }).unwrap();
     // With two nodes it cannot be otherwise.
     assert_eq!([&founded, &lost].map(most_at_a_node), [2, 3]);
@@ -615,7 +627,7 @@ fn a_place_goes_back_where_no_other_disk_is_free() {
         range.map(disk).collect()
     };
     let set = TopologySet::new(0, "2+2".parse().unwrap(), on_nodes(0..4));
-    let founded = TopologyJson::found(deployment(), vec![set], Some(4));
+    let founded = found_fixed(vec![set], Some(4));
     // Twice as many disks: of some partitions each has a place, or had one.
     let growing = founded.after(&Change::AddDisks { set: 0, disks: on_nodes(4..8) }).unwrap();
     let of = |topology: &TopologyJson, partition: usize, disk: u16| {
@@ -649,7 +661,7 @@ fn partitions_are_spread_over_zones_and_racks_where_one_of_them_may_be_lost() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "2+2".parse().unwrap(), (0..8).map(disk).collect());
-    let founded = TopologyJson::found(deployment(), vec![set], Some(16));
+    let founded = found_fixed(vec![set], Some(16));
     // Nodes 0 to 3 stand in one rack, and so on.
     let label = |topology: TopologyJson, node: u8, zone: &str, rack: &str| {
         let labels = NodeLabels { zone: Some(zone.to_owned()), rack: Some(rack.to_owned()) };
@@ -670,7 +682,7 @@ fn partitions_are_spread_over_zones_and_racks_where_one_of_them_may_be_lost() {
     assert!(most(&racks, 0..4) <= 2);
     assert_eq!(TopologyJson::parse(&racks.to_bytes()), Ok(racks));
     // With a lost disk a set may have too few for all places.
-    let lost = topology(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
+    let lost = fixed(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
     let refused = lost.after(&Change::LabelNode { node: "n1:9100".into(), labels: NodeLabels::default() });
     assert!(matches!(refused, Err(PlanError::TooFewLeft { .. })), "{refused:?}");
 }
@@ -678,7 +690,7 @@ fn partitions_are_spread_over_zones_and_racks_where_one_of_them_may_be_lost() {
 #[test]
 fn local_disks_become_those_of_a_node_and_nothing_moves() {
     let node = |name: &str| name.parse::<NodeAddress>().unwrap();
-    let growing = topology(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
     let named = growing.after(&Change::NameNode { node: node("n1:9100") }).unwrap();
     assert_eq!((&named.partitions, named.founding), (&growing.partitions, growing.founding));
     assert!(named.disks().all(|(.., disk)| disk.endpoint.to_string().starts_with("http://n1:9100/disk")));
@@ -696,7 +708,7 @@ fn a_later_era_is_begun_from_the_last_that_was_written_in() {
     let begin = |from, era| Change::BeginEra { partition: 1, from, era };
     let write = |era| Change::NoteEra { partition: 1, era };
     let refused = Err(PlanError::LaterEra(1));
-    let first = topology(1).after(&begin(0, 1)).unwrap();
+    let first = fixed(1).after(&begin(0, 1)).unwrap();
     assert_eq!(first.after(&begin(0, 1)), refused, "somebody else has begun it");
     // Nobody has written there yet: those of the era before may begin another one, and then nothing can be written in the first.
     let second = first.after(&begin(0, 2)).unwrap();
@@ -710,7 +722,7 @@ fn a_later_era_is_begun_from_the_last_that_was_written_in() {
 
 #[test]
 fn who_is_drained_is_known_until_it_leaves() {
-    let named = topology(2).after(&Change::NameNode { node: "n1:9100".parse().unwrap() }).unwrap();
+    let named = fixed(2).after(&Change::NameNode { node: "n1:9100".parse().unwrap() }).unwrap();
     let drain = |node: &str, is_drained| Change::MaintainNode { node: node.to_owned(), is_drained };
     let drained = named.after(&drain("n1:9100", true)).unwrap();
     assert_eq!(TopologyJson::parse(&drained.to_bytes()), Ok(drained.clone()));
@@ -722,7 +734,7 @@ fn who_is_drained_is_known_until_it_leaves() {
 #[test]
 fn the_level_only_goes_up_also_while_disks_move() {
     let raise = |level| Change::RaiseLevel { level };
-    let founded = TopologyJson { level: 3, ..topology(2) };
+    let founded = fixed(2);
     let growing = founded.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
     let raised = growing.after(&raise(5)).unwrap();
     assert_eq!(TopologyJson { generation: 2, level: 3, ..raised.clone() }, growing);
@@ -733,7 +745,7 @@ fn the_level_only_goes_up_also_while_disks_move() {
 /// Partitions were moving to a set, and two of its disks are lost for good. No other machine has their names.
 #[test]
 fn new_disks_take_what_lost_ones_were_getting() {
-    let moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let lost = moving.after(&Change::LoseDisks { disks: vec![4, 5] }).unwrap();
     let add = |disks| lost.after(&Change::AddDisks { set: 1, disks: new_disks(1, disks) });
     assert!(matches!(add(4..5), Err(PlanError::TooFewLeft { .. })));
@@ -752,7 +764,7 @@ fn new_disks_take_what_lost_ones_were_getting() {
 /// Its former disk keeps the chunks as long as other places of the partition are copied.
 #[test]
 fn what_was_complete_on_a_lost_disk_is_taken_from_its_former_disk() {
-    let moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let is_new = |(.., moving): &(u16, u8, Move)| moving.phase == MovePhase::Copying;
     let (partition, place, Move { from, since, phase, .. }) = moving.moves().find(is_new).unwrap();
     let place_of =
@@ -773,7 +785,7 @@ fn what_was_complete_on_a_lost_disk_is_taken_from_its_former_disk() {
 
 #[test]
 fn disks_are_added_though_every_partition_has_half_moved_to_lost_ones() {
-    let mut growing = topology(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let mut growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
     for (partition, place, moving) in growing.moves().collect::<Vec<_>>() {
         if growing.partitions[usize::from(partition)].place(place).unwrap().disk == 4 {
             growing = growing.after_phase(partition, place, moving.since, moving.phase).unwrap();
@@ -787,7 +799,7 @@ fn disks_are_added_though_every_partition_has_half_moved_to_lost_ones() {
 
 #[test]
 fn a_new_set_is_cancelled_with_the_disks_that_it_got_since() {
-    let growing = topology(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
+    let growing = fixed(1).after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
     let waiting = growing.after(&Change::AddDisks { set: 1, disks: new_disks(1, 4..5) }).unwrap();
     let ended = finished(waiting.after(&Change::CancelMoves).unwrap(), 1);
     assert_eq!(ended.sets[1].state, MemberState::Removed);
@@ -795,7 +807,7 @@ fn a_new_set_is_cancelled_with_the_disks_that_it_got_since() {
 
 #[test]
 fn a_replaced_disk_gets_nothing_from_one_that_is_being_emptied() {
-    let mut moving = topology(2).after(&Change::RemoveSet { set: 0 }).unwrap();
+    let mut moving = fixed(2).after(&Change::RemoveSet { set: 0 }).unwrap();
     let partition = moving.moves().next().unwrap().0;
     let places = moving.partitions[usize::from(partition)].places.clone();
     for (place, left) in (0..places.len()).zip((0..places.len()).rev()) {
@@ -812,7 +824,7 @@ fn a_replaced_disk_gets_nothing_from_one_that_is_being_emptied() {
 
 #[test]
 fn a_disk_that_is_lost_for_good_leaves_while_others_move() {
-    let growing = topology(1).after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..9) }).unwrap();
+    let growing = fixed(1).after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..9) }).unwrap();
     let refused = growing.after(&Change::RemoveDisks { disks: vec![2] });
     assert!(matches!(refused, Err(PlanError::Moving { .. })));
     let lost = growing.after(&Change::LoseDisks { disks: vec![2] }).unwrap();
@@ -824,7 +836,7 @@ fn a_disk_that_is_lost_for_good_leaves_while_others_move() {
 
 #[test]
 fn new_disks_get_their_share_when_nothing_else_moves() {
-    let founded = TopologyJson::found(deployment(), topology(2).sets, Some(16));
+    let founded = found_fixed(topology(2).sets, Some(16));
     let busy = founded.after(&Change::RemoveDisks { disks: vec![1] });
     assert!(matches!(busy, Err(PlanError::TooFewLeft { .. })));
     let busy = founded.after(&Change::AddDisks { set: 0, disks: new_disks(0, 4..5) }).unwrap();
@@ -856,7 +868,7 @@ fn new_disks_get_their_share_when_nothing_else_moves() {
 /// Otherwise it would not help a full set whose moves lack space, and wait for their end.
 #[test]
 fn a_new_set_gets_what_does_not_move_while_other_data_moves() {
-    let founded = TopologyJson::found(deployment(), topology(1).sets, Some(10));
+    let founded = found_fixed(topology(1).sets, Some(10));
     let five = changed(&founded, Change::AddDisks { set: 0, disks: new_disks(0, 4..5) });
     // Two of the partitions have no place on this disk.
     let busy = five.after(&Change::RemoveDisks { disks: vec![0] }).unwrap();
@@ -880,7 +892,7 @@ fn a_new_set_gets_what_does_not_move_while_other_data_moves() {
 /// Six disks of 2+2, of which two are being removed, so that every partition moves. A new set waits.
 fn all_moving(new: std::ops::Range<u8>) -> TopologyJson {
     let set = TopologySet::new(0, "2+2".parse().unwrap(), new_disks(0, 0..6));
-    let founded = TopologyJson::found(deployment(), vec![set], Some(12));
+    let founded = found_fixed(vec![set], Some(12));
     let busy = founded.after(&Change::RemoveDisks { disks: vec![0, 3] }).unwrap();
     let moving: BTreeSet<u16> = busy.moves().map(|(partition, ..)| partition).collect();
     assert_eq!(moving.len(), 12);
@@ -958,7 +970,7 @@ fn a_new_set_that_is_cancelled_keeps_no_empty_disks() {
 /// After the loss of a node with disks of both sets, these are replaced one after the other.
 #[test]
 fn a_set_keeps_its_partitions_while_its_lost_disk_is_not_replaced() {
-    let lost = topology(2).after(&Change::LoseDisks { disks: vec![3, 7] }).unwrap();
+    let lost = fixed(2).after(&Change::LoseDisks { disks: vec![3, 7] }).unwrap();
     let replaced = changed(&lost, Change::ReplaceDisk { old: disk_uuid(0, 3), new: new_disk(0, 9) });
     assert!(replaced.sets[0].is_uneven);
     assert_eq!(changed(&replaced, Change::LevelSet { set: 0 }).homes(), lost.homes());
@@ -966,7 +978,7 @@ fn a_set_keeps_its_partitions_while_its_lost_disk_is_not_replaced() {
 
 #[test]
 fn a_phase_ends_once() {
-    let growing = topology(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let growing = fixed(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
     let (partition, place, moving) = growing.moves().next().unwrap();
     let dropping = growing.after_phase(partition, place, moving.since, MovePhase::Copying).unwrap();
     assert_eq!(dropping.after_phase(partition, place, moving.since, MovePhase::Copying), None);
@@ -978,9 +990,9 @@ fn a_phase_ends_once() {
 
 #[test]
 fn what_cannot_be_is_refused_with_what_to_do() {
-    let growing = topology(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
+    let growing = fixed(2).after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
     let add = |disks| Change::AddDisks { set: 0, disks };
-    let two = || topology(2);
+    let two = || fixed(2);
     let table = [
         (growing, Change::RemoveSet { set: 0 }, "8 pieces of data still have to move"),
         (two(), add(Vec::new()), "name at least one"),
@@ -1009,8 +1021,8 @@ fn what_cannot_be_is_refused_with_what_to_do() {
             Change::RemoveDisks { disks: vec![0, 1] },
             "2 disks left, and 2+2 needs 4; add 2 to it first",
         ),
-        (topology(1), Change::RemoveSet { set: 0 }, "add another set first"),
-        (topology(1), add(new_disks(0, 4..17)), "4 partitions, too few"),
+        (fixed(1), Change::RemoveSet { set: 0 }, "add another set first"),
+        (fixed(1), add(new_disks(0, 4..17)), "4 partitions, too few"),
     ];
     for (topology, change, what) in table {
         let refused = topology.after(&change).unwrap_err().to_string();
@@ -1020,7 +1032,7 @@ fn what_cannot_be_is_refused_with_what_to_do() {
 
 #[test]
 fn what_is_cancelled_goes_back_and_what_has_moved_stays() {
-    let before = topology(2);
+    let before = fixed(2);
     assert_eq!(before.after(&Change::CancelMoves), Err(PlanError::NothingToCancel));
     // Two of eight partitions move to the new set. One of them gets there.
     let mut growing = before.after(&Change::AddSet { disks: new_disks(2, 0..4) }).unwrap();
@@ -1063,7 +1075,7 @@ fn what_is_cancelled_goes_back_and_what_has_moved_stays() {
 
 /// Six disks in one set of 2+2.
 fn six_disks() -> TopologyJson {
-    changed(&topology(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) })
+    changed(&fixed(1), Change::AddDisks { set: 0, disks: new_disks(0, 4..6) })
 }
 
 fn recode(coding: &str) -> Change {
@@ -1153,7 +1165,7 @@ fn finished_moves(mut topology: TopologyJson) -> TopologyJson {
 #[test]
 fn partitions_do_not_move_between_sets_with_different_codes() {
     let narrow = Change::Recode { set: Some(1), coding: "2+1".parse().unwrap() };
-    let mixed = finished(topology(2).after(&narrow).unwrap(), 0);
+    let mixed = finished(fixed(2).after(&narrow).unwrap(), 0);
     assert_eq!([0, 4].map(|partition| disks(&mixed, partition).len()), [4, 3]);
     let refused = mixed.after(&Change::RemoveSet { set: 0 }).unwrap_err();
     assert!(matches!(refused, PlanError::OtherCode { .. }), "{refused}");
@@ -1175,7 +1187,7 @@ fn partitions_do_not_move_between_sets_with_different_codes() {
 
 #[test]
 fn a_new_set_takes_over_from_one_that_has_too_few_disks_left() {
-    let lost = topology(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
+    let lost = fixed(1).after(&Change::LoseDisks { disks: vec![1] }).unwrap();
     let grown = lost.after(&Change::AddSet { disks: new_disks(1, 0..4) }).unwrap();
     assert!(grown.homes().iter().all(|home| *home == 1), "{:?}", grown.homes());
 }
@@ -1189,7 +1201,7 @@ fn former_places_on_lost_disks_go_to_nodes_without_a_chunk() {
         ..new_disk(0, number)
     };
     let set = TopologySet::new(0, "5+1".parse().unwrap(), (0..8).map(disk).collect());
-    let recoded = TopologyJson::found(deployment(), vec![set], Some(8)).after(&recode("4+2")).unwrap();
+    let recoded = found_fixed(vec![set], Some(8)).after(&recode("4+2")).unwrap();
     for lost in 0..8 {
         let next = recoded.after(&Change::LoseDisks { disks: vec![lost] }).unwrap();
         for partition in &next.partitions {
@@ -1204,7 +1216,7 @@ fn former_places_on_lost_disks_go_to_nodes_without_a_chunk() {
 #[test]
 fn a_former_place_does_not_move_to_a_removed_disk_for_ever() {
     let set = TopologySet::new(0, "5+1".parse().unwrap(), new_disks(0, 0..7));
-    let recoded = TopologyJson::found(deployment(), vec![set], Some(7)).after(&recode("2+1")).unwrap();
+    let recoded = found_fixed(vec![set], Some(7)).after(&recode("2+1")).unwrap();
     let mut now = recoded.after(&Change::LoseDisks { disks: vec![0] }).unwrap();
     for lost in 1..3 {
         now = now.after(&Change::LoseDisks { disks: vec![lost] }).unwrap();
@@ -1225,10 +1237,10 @@ fn codes_that_a_set_cannot_carry_are_refused_with_what_is_needed() {
             ..new_disk(0, number)
         };
         let set = TopologySet::new(0, "2+2".parse().unwrap(), (0..disks).map(disk).collect());
-        TopologyJson::found(deployment(), vec![set], Some(disks.into()))
+        found_fixed(vec![set], Some(disks.into()))
     };
     let refused = |topology: &TopologyJson, coding| topology.after(&recode(coding)).unwrap_err().to_string();
-    let few = refused(&topology(1), "4+2");
+    let few = refused(&fixed(1), "4+2");
     assert!(
         few.starts_with("4+2 needs 6 disks, and set 0 has 4 that can be used; add 2 to it first"),
         "{few}"
@@ -1249,10 +1261,10 @@ fn disks_have_nodes_where_the_others_have() {
         endpoint: format!("http://n1:9100{}", disk.endpoint.path()).parse().unwrap(),
         ..disk
     };
-    let local = topology(1);
+    let local = fixed(1);
     let disks = (0..4).map(|disk| at_node(new_disk(0, disk))).collect();
     let set = TopologySet::new(0, "2+2".parse().unwrap(), disks);
-    let of_nodes = TopologyJson::found(deployment(), vec![set], None);
+    let of_nodes = found_fixed(vec![set], None);
     let new = new_disk(0, 4);
     let add = |disk: &NewDisk| Change::AddDisks { set: 0, disks: vec![disk.clone()] };
     assert_eq!(of_nodes.after(&add(&new)), Err(PlanError::WithoutNode(new.endpoint.clone())));
@@ -1280,7 +1292,7 @@ proptest! {
         partitions in 12u16..40,
         steps in proptest::collection::vec((0u8..12, any::<u8>(), 1u8..5, any::<u16>()), 1..12),
     ) {
-        let mut now = TopologyJson::found(deployment(), topology(sets).sets, Some(partitions));
+        let mut now = found_fixed(topology(sets).sets, Some(partitions));
         now.check().unwrap();
         let mut fresh = 100u8;
         for (kind, which, count, seed) in steps {

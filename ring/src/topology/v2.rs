@@ -4,6 +4,7 @@ use super::{
     Eras, FormerPlaces, MemberState, MovePhase, NodeLabels, Partition, Place, Rebalanced, RecodePhase,
     Throttle, TopologyDisk, TopologyError, TopologyJson, TopologySet, contradiction,
 };
+use super::{Groups, Splits};
 use crate::coding::Coding;
 use crate::id::{DeploymentId, DiskUuid};
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,21 @@ pub(super) struct File {
     maintained: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     eras: BTreeMap<u16, Eras>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    splits: Splits,
+    #[serde(default, skip_serializing_if = "is_default")]
+    groups: Groups,
+}
+
+/// Some of the sets, disks and partitions of a [`File`].
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Piece {
+    /// Without their disks.
+    sets: Vec<Set>,
+    /// Each with its set.
+    disks: Vec<(usize, Disk)>,
+    partitions: Vec<Places>,
+    moves: Vec<Move>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -86,10 +102,12 @@ struct Places {
     settled: u64,
     #[serde(default = "first_generation", skip_serializing_if = "is_first_generation")]
     emptied: u64,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     first_place: u8,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     former: Option<Former>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    incarnation: u16,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -100,8 +118,8 @@ struct Former {
     phase: RecodePhase,
 }
 
-fn is_zero(number: &u8) -> bool {
-    *number == 0
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 fn numbers(places: &[Place]) -> Vec<u16> {
@@ -158,6 +176,7 @@ impl File {
             emptied: partition.emptied,
             first_place: partition.first_place,
             former: partition.former.as_ref().map(former),
+            incarnation: partition.incarnation,
         };
         let moves = topology.moves().map(|(partition, place, moving)| {
             let super::Move { from, since, phase, goes_back, may_lack_chunks } = moving;
@@ -179,7 +198,46 @@ impl File {
             labels: topology.labels.clone(),
             maintained: topology.maintained.clone(),
             eras: topology.eras.clone(),
+            splits: topology.splits,
+            groups: topology.groups.clone(),
         }
+    }
+
+    /// Takes out the sets, disks and partitions, `each` consecutive numbers to a piece.
+    pub(super) fn take_pieces(&mut self, each: usize) -> Vec<Piece> {
+        let disks: usize = self.sets.iter().map(|set| set.disks.len()).sum();
+        let count = disks.max(self.sets.len()).max(self.partitions.len()).div_ceil(each);
+        let mut pieces: Vec<Piece> = (0..count).map(|_| Piece::default()).collect();
+        for (number, mut set) in self.sets.drain(..).enumerate() {
+            for disk in set.disks.drain(..) {
+                pieces[usize::from(disk.number) / each].disks.push((number, disk));
+            }
+            pieces[number / each].sets.push(set);
+        }
+        for (number, partition) in self.partitions.drain(..).enumerate() {
+            pieces[number / each].partitions.push(partition);
+        }
+        for moving in self.moves.drain(..) {
+            pieces[usize::from(moving.partition) / each].moves.push(moving);
+        }
+        pieces
+    }
+
+    /// Undoes [`File::take_pieces`].
+    pub(super) fn put_pieces(&mut self, pieces: Vec<Piece>) -> Result<(), TopologyError> {
+        let mut disks = Vec::new();
+        for piece in pieces {
+            self.sets.extend(piece.sets);
+            disks.extend(piece.disks);
+            self.partitions.extend(piece.partitions);
+            self.moves.extend(piece.moves);
+        }
+        for (set, disk) in disks {
+            let of_set =
+                self.sets.get_mut(set).ok_or_else(|| contradiction(format!("there is no set {set}")))?;
+            of_set.disks.push(disk);
+        }
+        Ok(())
     }
 
     pub(super) fn into_unchecked(self) -> Result<TopologyJson, TopologyError> {
@@ -221,6 +279,7 @@ impl File {
             settled: of.settled,
             emptied: of.emptied,
             former: of.former.map(former),
+            incarnation: of.incarnation,
         };
         let mut partitions: Vec<Partition> = self.partitions.into_iter().map(partition).collect();
         if let Some(at) = partitions.iter().position(|of| of.first_place > super::PLACES_MAX) {
@@ -253,6 +312,8 @@ impl File {
             labels: self.labels,
             maintained: self.maintained,
             eras: self.eras,
+            splits: self.splits,
+            groups: self.groups,
         })
     }
 }

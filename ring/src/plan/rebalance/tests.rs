@@ -1,6 +1,6 @@
 use super::*;
 use crate::plan::Change;
-use crate::plan::tests::{deployment, disk_uuid};
+use crate::plan::tests::{disk_uuid, found_fixed};
 use crate::topology::{NewDisk, PLACES_MAX, Partition, RecodePhase, Throttle, TopologySet};
 use proptest::prelude::*;
 
@@ -14,7 +14,7 @@ fn founded(coding: &str, sets: &[&[u8]], partitions: u16) -> TopologyJson {
         };
         TopologySet::new(0, coding.parse().unwrap(), (0..).zip(*nodes).map(disk).collect())
     };
-    TopologyJson::found(deployment(), (0..).zip(sets).map(set).collect(), Some(partitions))
+    found_fixed((0..).zip(sets).map(set).collect(), Some(partitions))
 }
 
 /// What is really on the disks.

@@ -1,6 +1,6 @@
 //! Moves that wait for space get it from another set.
 
-use super::{deployment, finished, new_disks};
+use super::{finished, found_fixed, new_disks};
 use crate::plan::{Change, DiskUse, PlanError, Stored};
 use crate::topology::{MemberState, MovePhase, TopologyJson, TopologySet};
 use std::collections::BTreeSet;
@@ -73,7 +73,7 @@ impl Sizes {
 /// Of four disks, these are being removed. Then a set of two disks is added.
 fn removing(partitions: u16, disks: &[u16]) -> TopologyJson {
     let set = TopologySet::new(0, "1+1".parse().unwrap(), new_disks(0, 0..4));
-    let founded = TopologyJson::found(deployment(), vec![set], Some(partitions));
+    let founded = found_fixed(vec![set], Some(partitions));
     let removing = founded.after(&Change::RemoveDisks { disks: disks.to_vec() }).unwrap();
     removing.after(&Change::AddSet { disks: new_disks(1, 0..2) }).unwrap()
 }

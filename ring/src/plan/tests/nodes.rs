@@ -1,12 +1,12 @@
 //! Changes that meet moves under way leave no more chunks of an object on a node than necessary.
 
-use super::{after_phases, deployment, disks_at, most_at_a_node};
+use super::{after_phases, disks_at, found_fixed, most_at_a_node};
 use crate::plan::Change;
 use crate::topology::{FailureDomain, Move, MovePhase, Place, TopologyJson, TopologySet};
 
 fn founded(coding: &str, nodes: &[u8]) -> TopologyJson {
     let set = TopologySet::new(0, coding.parse().unwrap(), disks_at(nodes, 0));
-    TopologyJson::found(deployment(), vec![set], Some(6))
+    found_fixed(vec![set], Some(6))
 }
 
 /// Any of the moves may be taken back, while the others end.
@@ -27,7 +27,7 @@ fn no_place_leaves_a_node_that_gets_another_place_of_its_partition() {
 #[test]
 fn a_new_node_leads_partitions_of_a_set_that_is_also_on_the_old_nodes() {
     let set = TopologySet::new(0, "4+2".parse().unwrap(), disks_at(&[0, 0, 1, 1, 2, 2, 3, 3], 0));
-    let before = TopologyJson::found(deployment(), vec![set], Some(48));
+    let before = found_fixed(vec![set], Some(48));
     let after = before.after(&Change::AddSet { disks: disks_at(&[0, 1, 2, 3, 4, 4], 8) }).unwrap();
     assert!((8..14).all(|disk| (0..48).any(|partition| after.leader(partition) == disk)));
 }

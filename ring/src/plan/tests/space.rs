@@ -1,6 +1,6 @@
 //! Disks are lost, return, come and leave: no disk gets fuller than necessary, the data is as safe as possible, and then nothing moves any more.
 
-use super::{changed, deployment, disk_uuid, disks, disks_at, most_at_a_node, new_disk, usable_gib};
+use super::{changed, disk_uuid, disks, disks_at, found_fixed, most_at_a_node, new_disk, usable_gib};
 use crate::plan::{Change, PlanError};
 use crate::topology::{MovePhase, NewDisk, NodeLabels, Rebalanced, TopologyJson, TopologySet};
 
@@ -12,7 +12,7 @@ fn four_nodes(disks_per_node: u8) -> TopologyJson {
 
 fn founded(coding: &str, nodes: &[u8], partitions: u16) -> TopologyJson {
     let set = TopologySet::new(0, coding.parse().unwrap(), disks_at(nodes, 0));
-    TopologyJson::found(deployment(), vec![set], Some(partitions))
+    found_fixed(vec![set], Some(partitions))
 }
 
 /// After a change, when nothing moves any more. Lost disks still have what they had.

@@ -1,0 +1,142 @@
+//! Keeps the loss of a set from spreading: the root group votes in several sets, and lost partitions are founded again.
+//!
+//! What must hold:
+//! - The root group has all voters of one partition in each of up to three sets. So at least half of its voters are left
+//!   after the loss of M disks in every set, or of any one whole set, as long as the sets have as many voters as each other.
+//! - A partition that is founded again is empty, and has a new group in a new era. Replicas of the former one that return are removed.
+
+use std::collections::BTreeSet;
+
+use super::PlanError;
+use crate::id::GroupId;
+use crate::placement::voters;
+use crate::spread::fullness;
+use crate::topology::{
+    Eras, LEVEL_OF_SPLITS, MemberState, Move, MovePhase, Partition, Place, ROOT_VOTERS_MAX, TopologyJson,
+};
+
+/// The number of sets in which the root group votes.
+const ROOT_SETS: usize = 3;
+/// An era has so many terms.
+const ERA_TERMS: u64 = 1 << 40;
+
+impl TopologyJson {
+    /// The partitions that the root group should vote in, by preference those in which it does.
+    pub fn wanted_root_partitions(&self) -> Vec<u16> {
+        let (homes, mut wanted, mut voters) = (self.homes(), Vec::new(), 0);
+        let mut sets = BTreeSet::new();
+        for partition in self.root_partitions().iter().copied().chain(0..homes.len() as u16) {
+            let more = usize::from(self.partitions[usize::from(partition)].coding.voters());
+            if wanted.len() < ROOT_SETS
+                && voters + more <= ROOT_VOTERS_MAX
+                && sets.insert(homes[usize::from(partition)])
+            {
+                wanted.push(partition);
+                voters += more;
+            }
+        }
+        wanted
+    }
+
+    /// The partitions whose groups may have too few voters left to know every acknowledged write. A disk that a place moves to is
+    /// taken not to vote yet.
+    pub fn lost_partitions(&self) -> Vec<u16> {
+        let disks = self.numbered_disks();
+        let is_there = |disk: u16| {
+            let (_, disk) = disks[usize::from(disk)];
+            !disk.is_lost && disk.state != MemberState::Removed
+        };
+        let votes = |place: &Place| match place.moving {
+            Some(Move { phase: MovePhase::Copying, from, .. }) => {
+                is_there(place.disk) && from.is_some_and(is_there)
+            }
+            _ => is_there(place.disk),
+        };
+        let is_lost = |(number, partition): &(u16, &Partition)| match self.new_group(self.group_of(*number)) {
+            Some(new) if !is_there(new.founder) => true,
+            _ => partition.layouts().any(|(coding, places)| {
+                let voters = voters(coding, *number);
+                let left = voters.as_slice().iter().filter(|place| votes(&places[usize::from(**place)]));
+                2 * left.count() < voters.as_slice().len()
+            }),
+        };
+        (0u16..).zip(&self.partitions).filter(is_lost).map(|(number, _)| number).collect()
+    }
+
+    /// Gives the partitions of these groups new, empty ones: in their sets if those have enough disks left, and otherwise in other sets.
+    pub(super) fn refound(&mut self, groups: &[GroupId]) -> Result<(), PlanError> {
+        if self.level < LEVEL_OF_SPLITS {
+            return Err(PlanError::NeedsLevel { what: "giving up partitions", level: LEVEL_OF_SPLITS });
+        }
+        let lost = self.lost_partitions();
+        // The others were founded again by an earlier request.
+        let current =
+            groups.iter().filter(|group| self.is_current(**group)).filter_map(|group| group.as_partition());
+        let partitions: BTreeSet<u16> = current.collect();
+        if let Some(partition) = partitions.iter().find(|partition| !lost.contains(partition)) {
+            return Err(PlanError::NotLost(*partition));
+        }
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let before = self.homes();
+        let planned = self.with_new_places(&partitions)?;
+        let incarnation = self.next_incarnation();
+        for number in partitions.iter().copied() {
+            self.groups.new.retain(|new| new.group.as_partition() != Some(number));
+            let (settled, emptied) = (self.generation, self.generation);
+            let planned = planned.partitions[usize::from(number)].clone();
+            self.partitions[usize::from(number)] = Partition { settled, emptied, incarnation, ..planned };
+            let era = self.eras_of(number).begun + 1;
+            self.eras.insert(number, Eras { begun: era, written: era });
+            self.add_group(self.group_of(number), number, era * ERA_TERMS);
+        }
+        let left: BTreeSet<usize> =
+            partitions.iter().map(|partition| before[usize::from(*partition)]).collect();
+        left.into_iter().for_each(|set| self.dissolve_if_too_small(set));
+        Ok(())
+    }
+
+    /// A copy in which these partitions have places on disks that are not lost. Only their places are meant to be used.
+    fn with_new_places(&self, partitions: &BTreeSet<u16>) -> Result<TopologyJson, PlanError> {
+        let (mut planned, mut homes, weights) = (self.clone(), self.homes(), self.set_weights());
+        let mut counts = self.partitions_of_sets();
+        let is_usable =
+            |set: &usize| self.sets[*set].state == MemberState::Active && self.check_size(*set).is_ok();
+        let usable: Vec<usize> = (0..self.sets.len()).filter(is_usable).collect();
+        let mut changed = BTreeSet::new();
+        for partition in partitions.iter().map(|partition| usize::from(*partition)) {
+            let home = &mut homes[partition];
+            if !usable.contains(home) {
+                let emptiest = usable.iter().min_by_key(|set| fullness(counts[**set] + 1, weights[**set]));
+                *home = *emptiest.ok_or(PlanError::NoSetLeft)?;
+                counts[*home] += 1;
+            }
+            let of_partition = &mut planned.partitions[partition];
+            (of_partition.coding, of_partition.places, of_partition.former) =
+                (self.sets[*home].coding, Vec::new(), None);
+            changed.insert(*home);
+        }
+        changed.into_iter().for_each(|set| planned.spread(set, &homes));
+        Ok(planned)
+    }
+
+    /// Takes a set out of use that has fewer disks left than its code needs. What it still has moves to the others, unless other data moves.
+    fn dissolve_if_too_small(&mut self, set: usize) {
+        if self.sets[set].state != MemberState::Active || self.check_size(set).is_ok() {
+            return;
+        }
+        let has_partitions = self.partitions_of_sets()[set] > 0;
+        let mut without = self.clone();
+        without.sets[set].drain();
+        if has_partitions {
+            without.shrink(&[set]);
+        }
+        let mut codes = self.partitions.iter().zip(&without.partitions);
+        let may_move = self.moves().next().is_none()
+            && codes.all(|(was, now)| was.coding == now.coding && was.former.is_none());
+        if !has_partitions || may_move {
+            *self = without;
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Decides when partitions split, and records each split.
+//!
+//! What must hold:
+//! - Partitions split in whole rounds, so that all are equally large whenever new disks get their share. Those wait for the end of the round.
+//! - A partition splits only while it is at rest. Both halves get its places, so no chunk moves. Whatever changes it ends the attempt.
+//! - An attempt has groups of its own. So it is finished at most once, and never after it has ended.
+
+use super::PlanError;
+use crate::id::GroupId;
+use crate::placement::voters;
+use crate::topology::{LEVEL_OF_SPLITS, MemberState, NewGroup, Partition, TopologyJson};
+
+/// Partitions are added until no disk has to deviate from its share by more than this part of it.
+const DEVIATION_MAX: f64 = 0.07;
+/// None are added for that if there are so many for each disk. Each costs memory and CPU time.
+const FOR_SHARES_PER_DISK_MAX: usize = 8;
+/// None are added because of their size if there are so many for each disk.
+const FOR_SIZE_PER_DISK_MAX: usize = 16;
+/// So many partitions may be copied at the same time. They finish in order.
+const AT_ONCE: u16 = 128;
+
+impl TopologyJson {
+    /// Asks for as many splits as the disks need for their shares.
+    pub(super) fn want_enough_partitions(&mut self) {
+        if self.level < LEVEL_OF_SPLITS {
+            return;
+        }
+        let (weights, count) = (self.set_weights(), self.partitions.len() as u16);
+        let mut wanted = count + self.splits.left;
+        while !self.are_enough(wanted.into(), &weights)
+            && let Some(doubled) = wanted.checked_mul(2)
+        {
+            wanted = doubled;
+        }
+        self.splits.left = wanted - count;
+    }
+
+    /// Whether so many partitions can be shared out evenly among sets with these weights and their disks, and most disks can lead one.
+    fn are_enough(&self, partitions: usize, weights: &[u128]) -> bool {
+        let disks: usize = (0..self.sets.len()).map(|set| self.active_disks(set).count()).sum();
+        let (total, weight) = (weights.iter().sum::<u128>() as f64, self.disk_weight());
+        // A whole number that was computed with a rounding error stays whole.
+        let rounded = |exact: f64| [(exact + 1e-6).floor(), (exact - 1e-6).ceil()];
+        let is_even = |set: usize| {
+            let share = partitions as f64 * weights[set] as f64 / total;
+            let (n, of_set) = (f64::from(self.sets[set].coding.n()), || self.active_disks(set).map(&weight));
+            let of_all: f64 = of_set().map(|weight| weight as f64).sum();
+            of_set().all(|weight| {
+                // A disk has at most one place of a partition.
+                let part = (n * weight as f64 / of_all).min(1.0);
+                let mut places = rounded(share).into_iter().flat_map(|count| rounded(count * part));
+                places.all(|places| (places / (share * part) - 1.0).abs() <= DEVIATION_MAX)
+            })
+        };
+        partitions >= FOR_SHARES_PER_DISK_MAX * disks
+            || 2 * partitions >= disks && (0..self.sets.len()).filter(|set| weights[*set] > 0).all(is_even)
+    }
+
+    /// Whether a round of splits may begin because partitions are large.
+    pub fn may_split_for_size(&self) -> bool {
+        self.level >= LEVEL_OF_SPLITS
+            && self.splits.left == 0
+            && self.key_ranges().after_round().is_some()
+            && self.partitions.len() < FOR_SIZE_PER_DISK_MAX * self.disks().count()
+    }
+
+    /// Begins a round, unless there are no longer so many `partitions`.
+    pub(super) fn split_for_size(&mut self, partitions: u16) {
+        if self.key_ranges().count == partitions && self.may_split_for_size() {
+            self.splits.left = partitions;
+        }
+    }
+
+    /// Whether splits are wanted, and nothing in the topology keeps them from ending. New disks then wait for them.
+    pub fn is_splitting(&self) -> bool {
+        let is_full = self.sets.iter().any(|set| set.is_full);
+        self.splits.left > 0 && !is_full && self.unsettled_partitions().next().is_none()
+    }
+
+    /// The partitions that move, change their code, have a lost disk, or are being founded again.
+    fn unsettled_partitions(&self) -> impl Iterator<Item = u16> {
+        let disks = self.numbered_disks();
+        let is_settled = move |number: u16, of: &Partition| {
+            of.former.is_none()
+                && of
+                    .places
+                    .iter()
+                    .all(|place| place.moving.is_none() && !disks[usize::from(place.disk)].1.is_lost)
+                && self.new_group(self.group_of(number)).is_none()
+        };
+        (0u16..)
+            .zip(&self.partitions)
+            .filter(move |(number, of)| !is_settled(*number, of))
+            .map(|(number, _)| number)
+    }
+
+    /// Whether it is the turn of a partition to split. It also has to be at rest.
+    pub fn is_due_to_split(&self, partition: u16) -> bool {
+        let ranges = self.key_ranges();
+        ranges.upper_half(partition).is_some_and(|upper| upper - ranges.count < self.splits.left.min(AT_ONCE))
+    }
+
+    /// Begins another attempt to split the partition of a group, whose leader is in `term`.
+    pub(super) fn begin_split(&mut self, group: GroupId, term: u64) -> Result<(), PlanError> {
+        let partition = self.cancel_split(group)?;
+        let is_due =
+            self.is_due_to_split(partition) && self.unsettled_partitions().all(|other| other != partition);
+        let upper = self
+            .key_ranges()
+            .upper_half(partition)
+            .filter(|_| is_due)
+            .ok_or(PlanError::NoSplit(partition))?;
+        let incarnation = self.next_incarnation();
+        for half in [partition, upper] {
+            self.add_group(GroupId::incarnation(half, incarnation), partition, term);
+        }
+        Ok(())
+    }
+
+    /// Ends the attempt to split the partition of a group, if there is one. Fails if the partition has another group by now.
+    pub(super) fn cancel_split(&mut self, group: GroupId) -> Result<u16, PlanError> {
+        let partition = group.as_partition().unwrap_or_default();
+        if group == GroupId::ROOT || !self.is_current(group) {
+            return Err(PlanError::NoSplit(partition));
+        }
+        if let Some(halves) = self.halves(partition) {
+            self.groups.new.retain(|new| !halves.contains(new));
+        }
+        Ok(partition)
+    }
+
+    /// Gives the keys of a partition to its halves, of which `lower` is one. Changes nothing if that has happened.
+    pub(super) fn finish_split(&mut self, lower: GroupId) -> Result<(), PlanError> {
+        let partition = lower.as_partition().unwrap_or_default();
+        if self.is_current(lower) {
+            return Ok(());
+        }
+        let is_next = self.splits.left > 0 && self.key_ranges().next_to_split() == partition;
+        let halves = self.halves(partition).filter(|[first, _]| is_next && first.group == lower);
+        let halves = halves.ok_or(PlanError::NoSplit(partition))?;
+        self.groups.new.retain(|new| !halves.contains(new));
+        self.partitions[usize::from(partition)].incarnation = lower.as_incarnation();
+        self.add_upper_half();
+        if self.splits.left == 0 && self.waiting_disks().is_empty() {
+            // Disks that could not wait have got their share in larger pieces.
+            let active = self.sets.iter_mut().filter(|set| set.state == MemberState::Active);
+            active.for_each(|set| set.is_uneven = true);
+        }
+        Ok(())
+    }
+
+    fn add_upper_half(&mut self) {
+        let ranges = self.key_ranges();
+        let partition = ranges.next_to_split();
+        if let Some(eras) = self.eras.get(&partition).copied() {
+            self.eras.insert(ranges.count, eras);
+        }
+        self.partitions.push(self.partitions[usize::from(partition)].clone());
+        (self.splits.done, self.splits.left) = (self.splits.done + 1, self.splits.left - 1);
+    }
+
+    /// The places as they will be after all wanted splits. For plans only: the groups are not those that the partitions will have.
+    pub fn after_splits(&self) -> TopologyJson {
+        let mut later = self.clone();
+        later.groups.new.clear();
+        while later.splits.left > 0 {
+            later.add_upper_half();
+        }
+        later
+    }
+
+    /// Ends the attempts to split those partitions that have changed since `before`.
+    pub(super) fn end_disturbed_splits(&mut self, before: &TopologyJson) {
+        if self.groups.new.is_empty() {
+            return;
+        }
+        let of = |topology: &TopologyJson, partition: u16| {
+            (topology.partitions.get(usize::from(partition)).cloned(), topology.eras_of(partition))
+        };
+        let unsettled: Vec<u16> = self.unsettled_partitions().collect();
+        let splitting = self.groups.new.iter().filter_map(|new| new.group.as_partition());
+        let is_disturbed =
+            |partition: &u16| unsettled.contains(partition) || of(self, *partition) != of(before, *partition);
+        let ended: Vec<NewGroup> =
+            splitting.filter(is_disturbed).filter_map(|of| self.halves(of)).flatten().collect();
+        self.groups.new.retain(|new| !ended.contains(new));
+    }
+
+    /// An incarnation that no group has.
+    pub(super) fn next_incarnation(&mut self) -> u16 {
+        loop {
+            let next = self.groups.last_incarnation.wrapping_add(1);
+            self.groups.last_incarnation = next;
+            let of_new = self.groups.new.iter().map(|new| new.group.as_incarnation());
+            if next != 0
+                && !self.partitions.iter().map(|of| of.incarnation).chain(of_new).any(|used| used == next)
+            {
+                return next;
+            }
+        }
+    }
+
+    /// Adds a group on the places of a partition. Its preferred leader founds it.
+    pub(super) fn add_group(&mut self, group: GroupId, partition: u16, term: u64) {
+        let of_partition = &self.partitions[usize::from(partition)];
+        let first = voters(of_partition.coding, group.as_partition().unwrap_or_default()).as_slice()[0];
+        let founder = of_partition.places[usize::from(first)].disk;
+        self.groups.new.push(NewGroup { group, founder, term });
+    }
+}

@@ -40,6 +40,8 @@ pub struct Limits {
     pub(crate) cached_blocks_max: usize,
     /// The size of a core's cached lifecycle rules, as text.
     pub(crate) cached_rules_bytes_max: usize,
+    /// Partitions split if they have more versions: a new voter has to copy all rows, and scans read all of them.
+    pub(crate) partition_versions_max: u64,
 }
 
 impl Limits {
@@ -61,6 +63,7 @@ impl Limits {
         unread_parts_max: 256,
         cached_blocks_max: 1_000_000,
         cached_rules_bytes_max: 16 << 20,
+        partition_versions_max: 20_000_000,
     };
 
     /// What the simulator's tests use.
@@ -81,6 +84,7 @@ impl Limits {
         unread_parts_max: 16,
         cached_blocks_max: 10_000,
         cached_rules_bytes_max: 512 << 10,
+        partition_versions_max: 3000,
     };
 }
 

@@ -4,7 +4,6 @@
 //! earlier has not yet voted for a leader of a later term.
 
 use buckets_ring::id::{DiskUuid, GroupId};
-use std::collections::BTreeMap;
 use std::iter;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -12,10 +11,14 @@ use std::sync::{Arc, OnceLock};
 /// The term of a voter that is not running, or does not know yet how it voted.
 pub(crate) const UNKNOWN: u64 = u64::MAX;
 
+/// Least number of lists. Groups are added while the process runs.
+const LISTS_MIN: usize = 1024;
+
 /// The terms of a process's voters, by group. Not durable.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct VoterTerms {
-    groups: BTreeMap<GroupId, VoterCell>,
+    /// A hash table, by the number of the partition.
+    lists: Vec<VoterCell>,
 }
 
 /// A node of a linked list. Voters are added at the end and never removed, so that readers need no lock.
@@ -23,27 +26,38 @@ type VoterCell = OnceLock<Box<Voter>>;
 
 #[derive(Debug)]
 struct Voter {
+    group: GroupId,
     disk: DiskUuid,
     term: AtomicU64,
     next: VoterCell,
 }
 
+impl Default for VoterTerms {
+    fn default() -> VoterTerms {
+        VoterTerms::with_lists(LISTS_MIN)
+    }
+}
+
 impl VoterTerms {
-    /// `groups` are all groups that this process will ever have replicas of. Voters are added when they start.
+    /// `groups` are those that the deployment has now. Voters are added when they start, also those of other groups.
     pub fn new(groups: impl IntoIterator<Item = GroupId>) -> Arc<VoterTerms> {
-        let groups = groups.into_iter().map(|group| (group, VoterCell::new())).collect();
-        Arc::new(VoterTerms { groups })
+        Arc::new(VoterTerms::with_lists(groups.into_iter().count().max(LISTS_MIN)))
     }
 
-    /// Panics if the group was not given to [`VoterTerms::new`].
+    fn with_lists(count: usize) -> VoterTerms {
+        VoterTerms { lists: iter::repeat_with(VoterCell::new).take(count).collect() }
+    }
+
+    fn list(&self, group: GroupId) -> &VoterCell {
+        &self.lists[usize::from(group.0 as u16) % self.lists.len()]
+    }
+
     pub(crate) fn set(&self, group: GroupId, disk: DiskUuid, term: u64) {
-        let Some(mut cell) = self.groups.get(&group) else {
-            panic!("{group} was not given to VoterTerms::new")
-        };
-        let new = || Box::new(Voter { disk, term: AtomicU64::new(UNKNOWN), next: VoterCell::new() });
+        let mut cell = self.list(group);
+        let new = || Box::new(Voter { group, disk, term: AtomicU64::new(UNKNOWN), next: VoterCell::new() });
         loop {
             let voter = cell.get_or_init(new);
-            if voter.disk == disk {
+            if (voter.group, voter.disk) == (group, disk) {
                 // Other cores must see it before they see anything that this core does next.
                 return voter.term.store(term, Ordering::SeqCst);
             }
@@ -62,8 +76,8 @@ impl VoterTerms {
     }
 
     fn of(&self, group: GroupId) -> impl Iterator<Item = (DiskUuid, u64)> {
-        let first = self.groups.get(&group).and_then(OnceLock::get);
-        let voters = iter::successors(first, |voter| voter.next.get());
+        let voters = iter::successors(self.list(group).get(), |voter| voter.next.get())
+            .filter(move |voter| voter.group == group);
         voters.map(|voter| (voter.disk, voter.term.load(Ordering::SeqCst)))
     }
 }

@@ -172,6 +172,11 @@ pub trait EventHandler {
     fn is_large(&self, _target: &str, _notification: &[u8]) -> bool {
         false
     }
+    /// The key of the object that a notification is about. When a partition splits, the notification goes with this key, so that later ones
+    /// of the key do not overtake it.
+    fn object_key(&self, _target: &str, _notification: &[u8]) -> Option<String> {
+        None
+    }
     /// When the event of a notification happened, in Unix milliseconds; `None` if the notification does not say it.
     fn time_of(&self, _target: &str, _notification: &[u8]) -> Option<u64> {
         None

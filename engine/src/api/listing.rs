@@ -28,8 +28,22 @@ pub struct ListRequest {
 impl ListRequest {
     /// The limit for the headers of the entries of one partition: all partitions together must not return much more than a page has.
     pub(crate) fn header_bytes_max(&self, of_page: usize) -> usize {
-        self.max_keys.saturating_mul(of_page >> 10).min(of_page)
+        ListRequest::header_bytes_of(self.max_keys, of_page)
     }
+
+    /// The same for so many entries.
+    pub(crate) fn header_bytes_of(entries: usize, of_page: usize) -> usize {
+        entries.saturating_mul(of_page >> 10).min(of_page)
+    }
+}
+
+/// A page of the keys that a surviving replica of a lost partition has. It may lack the last changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LostKeys {
+    /// Each with its bucket, in order.
+    pub keys: Vec<(buckets_ring::id::BucketId, String)>,
+    /// Where to continue; `None` at the end.
+    pub next: Option<bytes::Bytes>,
 }
 
 /// An entry of a listing.
@@ -42,6 +56,14 @@ pub enum ListEntry {
 }
 
 impl ListEntry {
+    /// The key or the common prefix.
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            ListEntry::Object(object) => &object.key,
+            ListEntry::Prefix(prefix) => prefix,
+        }
+    }
+
     /// The length of its headers.
     pub(crate) fn header_bytes(&self) -> usize {
         match self {

@@ -22,7 +22,7 @@ pub use event::{
     ConfirmLead, Created, Event, EventDetails, EventHandler, EventKind, FeedPage, FeedPosition,
     Notifications, Requester,
 };
-pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, ObjectSummary, rolled_up};
+pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, ObjectSummary, rolled_up};
 pub use lock::{
     BucketLock, DefaultRetention, LockChange, ObjectLock, Retention, RetentionMode, RetentionPeriod,
 };

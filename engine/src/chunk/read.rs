@@ -533,27 +533,34 @@ impl PartReader {
         order
     }
 
+    /// The partition that has the part now. It may have split since the read began, and the halves may have moved apart.
+    fn partition(&self) -> u16 {
+        match &self.owner {
+            Some(owner) if self.core.map.has_split() => self.core.map.partition_for(owner.bucket, &owner.key),
+            _ => self.part.placement.partition,
+        }
+    }
+
     /// During a move, the other disk that may have a chunk.
     fn other_holder(&self, number: u8, than: DiskIndex) -> Option<DiskIndex> {
         let placement = &self.part.placement;
         let place = placement.disks.get(usize::from(number))?;
-        self.core.map.other_holder(placement.partition, *place, than)
+        self.core.map.other_holder(self.partition(), *place, than)
     }
 
     /// The disk on which a chunk is repaired: the one that has its place, or takes it over.
     fn repaired_on(&self, number: u8) -> Option<DiskIndex> {
         let placement = &self.part.placement;
         let place = placement.disks.get(usize::from(number))?;
-        self.core.map.disk_at(placement.partition, *place).filter(|disk| self.core.map.is_readable(*disk))
+        self.core.map.disk_at(self.partition(), *place).filter(|disk| self.core.map.is_readable(*disk))
     }
 
     /// Whether the disk of a chunk replaces a lost one and may not have the chunk yet.
     pub(super) fn may_be_missing(&self, number: u8) -> bool {
         let placement = &self.part.placement;
         let place = placement.disks.get(usize::from(number));
-        place.is_some_and(|place| {
-            self.core.map.may_be_missing(placement.partition, *place, placement.generation)
-        })
+        place
+            .is_some_and(|place| self.core.map.may_be_missing(self.partition(), *place, placement.generation))
     }
 
     /// The disk of a chunk; `None` if the chunk was not written or its disk cannot be read.
@@ -563,7 +570,7 @@ impl PartReader {
             return None;
         }
         let place = *placement.disks.get(usize::from(number))?;
-        let disk = self.core.map.disk_to_read(placement.partition, place, placement.generation)?;
+        let disk = self.core.map.disk_to_read(self.partition(), place, placement.generation)?;
         self.core.map.is_readable(disk).then_some(disk)
     }
 

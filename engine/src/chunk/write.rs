@@ -210,8 +210,8 @@ impl<'a> PartWriter<'a> {
         wanted: Wanted,
     ) -> Result<PartWriter<'a>, ObjectError> {
         let is_pack = owner.bucket == BucketId::PACKS;
-        let (partition, owner) = (core.map.partition_for(owner.bucket, &owner.key), owner.encode());
-        let target = core.map.disks_for(partition);
+        let (target, owner) = (core.map.disks_for_key(owner.bucket, &owner.key), owner.encode());
+        let partition = target.partition;
         let planned = target.coding;
         let takes = |place: &u8| {
             let disk = target.disks[usize::from(*place)];

@@ -2,6 +2,7 @@
 
 use super::Core;
 use crate::api::ObjectError;
+use crate::core::splits::Stage;
 use crate::map::DiskIndex;
 use crate::net::message::{ReadFrom, Refusal};
 use buckets_disk::Disk;
@@ -23,10 +24,37 @@ pub(crate) struct Lead {
 }
 
 impl Core {
-    /// The leadership of a group; fails with `NotLeader` if its leader is not on this core.
+    /// The leadership of a group; fails with `NotLeader` if its leader is not on this core, or it takes no requests.
     pub(crate) fn lead(&self, group: GroupId) -> Result<Lead, Refusal> {
+        if self.map.is_serving(group) { self.lead_any(group) } else { Err(Refusal::NotLeader) }
+    }
+
+    /// The same, also for a group that takes no requests yet.
+    pub(crate) fn lead_any(&self, group: GroupId) -> Result<Lead, Refusal> {
         let (term, view) = self.host.leader_view(group).ok_or(Refusal::NotLeader)?;
         Ok(Lead { term, view })
+    }
+
+    /// The term of [`Core::lead`].
+    pub(crate) fn leader_term(&self, group: GroupId) -> Option<u64> {
+        self.host.leader_term(group).filter(|_| self.map.is_serving(group))
+    }
+
+    /// Fails if a group may not write in this term. A second call right after it does not wait.
+    pub(crate) async fn check_may_write(self: &Rc<Self>, group: GroupId, term: u64) -> Result<(), Refusal> {
+        let lead = self.lead(group)?;
+        self.record_era(group, term).await?;
+        self.check_open(group, &lead.view).await?;
+        if self.splits.stage(group) == Some(Stage::Closed) { Err(Refusal::NotLeader) } else { Ok(()) }
+    }
+
+    /// Fails if the halves of a group may have taken over. The sender asks again until it knows them, or the group is open again.
+    async fn check_open(&self, group: GroupId, view: &View) -> Result<(), Refusal> {
+        if group == GroupId::ROOT {
+            return Ok(());
+        }
+        let is_closed = self.unless_deposed(group, pin!(self.splits.is_closed(view))).await?;
+        if is_closed || !self.map.is_serving(group) { Err(Refusal::NotLeader) } else { Ok(()) }
     }
 
     /// Succeeds if no other replica has led since `term`. A decision that proposes nothing is final only after this.
@@ -57,7 +85,18 @@ impl Core {
         batch: WriteBatch,
         sums: Option<SumChange>,
     ) -> Result<Position, Refusal> {
-        self.record_era(group, term).await?;
+        self.check_may_write(group, term).await?;
+        self.replicate(group, term, batch, sums).await
+    }
+
+    /// The same for a group that is closed, or takes no requests yet.
+    pub(crate) async fn replicate(
+        &self,
+        group: GroupId,
+        term: u64,
+        batch: WriteBatch,
+        sums: Option<SumChange>,
+    ) -> Result<Position, Refusal> {
         let start = self.env.now();
         let proposed = self.host.propose_with_sums(group, term, &batch, sums).await;
         if let Ok(entry) = proposed {
@@ -80,7 +119,7 @@ impl Core {
     pub(crate) async fn read_view(self: &Rc<Self>, group: GroupId, from: &ReadFrom) -> Result<View, Refusal> {
         let ReadFrom::Leader(asker) = from else {
             self.check_era(group, self.host.era(group, None))?;
-            return self.host.quorum_loss_view(group).await.map_err(|error| match error {
+            let view = self.host.quorum_loss_view(group).await.map_err(|error| match error {
                 QuorumLossError::Elsewhere { disk } => {
                     self.map.disk_of(disk).map_or(Refusal::NotLeader, Refusal::NewerLogOn)
                 }
@@ -88,7 +127,8 @@ impl Core {
                 QuorumLossError::TooFew { .. } | QuorumLossError::Unusable | QuorumLossError::NoReplica => {
                     Refusal::NotLeader
                 }
-            });
+            })?;
+            return self.check_open(group, &view).await.map(|()| view);
         };
         let uuid_of = |(disk, term): &(DiskIndex, u64)| Some((self.map.uuid_of(*disk)?, *term));
         let asker: Vec<_> = asker.iter().filter_map(uuid_of).collect();
@@ -97,15 +137,17 @@ impl Core {
             ReadError::NotLeader { .. } | ReadError::Timeout => Refusal::NotLeader,
         })?;
         self.check_view(group, &view)?;
+        self.check_open(group, &view).await?;
         Ok(view)
     }
 
     /// As [`Core::read_view`] for a read that begins on this core, if this core leads the group and need not ask others whether it still does.
     pub(crate) fn own_view(&self, group: GroupId) -> Option<View> {
-        // Other nodes have voters, too.
-        if self.map.has_others() {
+        // Other nodes have voters, too, and may know a newer topology.
+        if self.map.has_others() || !self.map.is_serving(group) {
             return None;
         }
+        // It may be closed. But its halves write nothing before this node knows that they have taken over.
         let view = self.host.view_without_requests(group)?;
         self.check_view(group, &view).ok().map(|()| view)
     }
@@ -148,8 +190,9 @@ impl Core {
         let ViewError::Index { disk, error: cause } = error else {
             return ObjectError::Unavailable(format!("{group} has no majority of voters: {error}")).into();
         };
-        if self.map.disk_of(*disk).is_none_or(|disk| self.own_disk(disk).is_err()) {
-            // It is out of service, for example because it hangs. That says nothing about its rows.
+        if self.map.has_left(group) || self.map.disk_of(*disk).is_none_or(|disk| self.own_disk(disk).is_err())
+        {
+            // The replica is removed, or its disk is out of service, for example because it hangs. That says nothing about its rows.
             return Refusal::NotLeader;
         }
         self.report_bad_rows(group, *disk, cause);

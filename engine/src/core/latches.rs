@@ -90,6 +90,13 @@ impl Latches {
         guard
     }
 
+    /// Waits until no bucket of a group has a write in progress.
+    pub(crate) async fn all_writes_ended(&self, group: GroupId) {
+        let is_open =
+            |((of, _), used): (&(GroupId, BucketId), &BucketUse)| *of == group && !used.open.is_empty();
+        self.write_ended.until(|| (!self.state.borrow().buckets.iter().any(is_open)).then_some(())).await;
+    }
+
     /// Waits for the writes that are in progress now. Others may begin meanwhile.
     pub(crate) async fn writes_ended(&self, group: GroupId, bucket: BucketId) {
         let began = self.state.borrow().opened;

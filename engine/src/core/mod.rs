@@ -36,6 +36,7 @@ pub(crate) mod root_view;
 pub(crate) mod routing;
 pub(crate) mod rules;
 pub(crate) mod scrubs;
+pub(crate) mod splits;
 pub(crate) mod unpacked_bodies;
 pub(crate) mod workers;
 
@@ -117,6 +118,8 @@ pub(crate) struct Core {
     leader_found: NotifyAll,
     /// The partitions that this core leads.
     pub(crate) partitions: LedPartitions,
+    /// The groups that split.
+    pub(crate) splits: splits::Splits,
     /// Buckets, users and the topology, which the root group decides.
     pub(crate) root: RootView,
     /// The keys for bodies and for the secret keys of users.
@@ -176,6 +179,7 @@ pub(crate) struct CoreParts {
     pub(crate) host: GroupHost,
     pub(crate) keys: Keys,
     pub(crate) caches: Caches,
+    pub(crate) splits: splits::Splits,
     pub(crate) events_waiting_max: usize,
     pub(crate) unpacked_bytes_max: usize,
     pub(crate) options: CoreOptions,
@@ -202,6 +206,7 @@ impl Core {
             leaders_here: RefCell::default(),
             leader_found: NotifyAll::default(),
             partitions: LedPartitions::new(&parts.limits, parts.events_waiting_max, parts.unpacked_bytes_max),
+            splits: parts.splits,
             root: RootView::new(parts.root),
             keys: parts.keys,
             codecs: Codecs::new(parts.env.clone()),
@@ -290,7 +295,7 @@ impl Core {
     pub(crate) fn read_counters(&self) -> CoreCounters {
         let mut counters = self.counters.read();
         self.partitions.measure(&mut counters);
-        let counted = self.partitions.repairs.counted(|group| self.host.leader_term(group));
+        let counted = self.partitions.repairs.counted(|group| self.leader_term(group));
         counters.partitions_counted = counted as u64;
         counters.groups_slowed_down = self.host.groups_slowed_down() as u64;
         for (index, disk) in self.disks.borrow().iter() {

@@ -2,7 +2,9 @@
 
 use crate::times;
 use buckets_env::Instant;
+use buckets_ring::KeyHash;
 use buckets_ring::id::{GroupId, ObjectId};
+use buckets_ring::topology::TopologyJson;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,17 +21,20 @@ struct Open {
 
 struct OpenRead {
     since: Instant,
-    group: GroupId,
+    /// Of the key whose record has the chunks.
+    hash: KeyHash,
+    /// Its partition when the read began.
+    partition: u16,
     version: ObjectId,
 }
 
 impl OpenReads {
     /// Returns the number of the read.
-    pub(crate) fn begin(&self, since: Instant, group: GroupId, version: ObjectId) -> u64 {
+    pub(crate) fn begin(&self, since: Instant, hash: KeyHash, partition: u16, version: ObjectId) -> u64 {
         let mut open = self.0.borrow_mut();
         let number = open.begun;
         open.begun += 1;
-        open.reads.insert(number, OpenRead { since, group, version });
+        open.reads.insert(number, OpenRead { since, hash, partition, version });
         number
     }
 
@@ -38,12 +43,26 @@ impl OpenReads {
     }
 
     /// The versions whose reads take longer than [`times::LONG_READ`], and how long ago the first of these reads began.
-    pub(crate) fn long(&self, now: Instant) -> BTreeMap<GroupId, BTreeMap<ObjectId, Duration>> {
+    /// By the groups of all partitions that have had the key since: when one splits, its garbage stays with the lower half.
+    pub(crate) fn long(
+        &self,
+        now: Instant,
+        topology: &TopologyJson,
+    ) -> BTreeMap<GroupId, BTreeMap<ObjectId, Duration>> {
         let mut long: BTreeMap<GroupId, BTreeMap<ObjectId, Duration>> = BTreeMap::new();
         for read in
             self.0.borrow().reads.values().take_while(|read| now.since(read.since) >= times::LONG_READ)
         {
-            long.entry(read.group).or_default().entry(read.version).or_insert(now.since(read.since));
+            let ranges = topology.key_ranges();
+            for partition in ranges
+                .lineage(ranges.partition(read.hash))
+                .take_while(|partition| *partition >= read.partition)
+            {
+                long.entry(topology.group_of(partition))
+                    .or_default()
+                    .entry(read.version)
+                    .or_insert(now.since(read.since));
+            }
         }
         long
     }

@@ -52,6 +52,8 @@ impl Pace {
     pub(crate) const PACK_OR_JOIN: Pace = Pace::new(2, Yields::Always);
     /// Writing parts with a new erasure code.
     pub(crate) const RECODE: Pace = Pace::new(9, Yields::Always);
+    /// Reading the rows of a partition that splits.
+    pub(crate) const SPLIT: Pace = Pace::new(4, Yields::ToClients);
     /// The reads of a scrub.
     pub(crate) const SCRUB: Pace = Pace::new(4, Yields::Always);
     /// Searches for the owners of damaged chunks: damage that trickles in must not keep the partitions busy.

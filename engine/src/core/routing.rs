@@ -5,7 +5,9 @@
 
 use super::Core;
 use crate::api::ObjectError;
+use crate::map::Share;
 use crate::map::{CoreId, DiskIndex, Voters};
+use crate::net::message::Reply;
 use crate::net::message::{Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp};
 use crate::stats::counters::count;
 use crate::stats::timings::GroupTime;
@@ -16,6 +18,7 @@ use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
+use futures::{StreamExt, stream};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -86,9 +89,10 @@ impl Core {
         self.ask_at(to, request).await
     }
 
-    /// Sends a request to the leader of a partition. Reads are also served without a majority.
+    /// Sends a request to the leader of a partition. Reads are also served without a majority. If the group has split, a request for one
+    /// key follows that key; others fail with [`Refusal::Split`].
     pub(crate) async fn ask_group(self: &Rc<Self>, group: GroupId, op: PartitionOp) -> Answer {
-        let request = |without_majority| {
+        let request = |group, without_majority| {
             let from = match without_majority || !op.is_read() {
                 true => ReadFrom::leader_or_newest_log(without_majority),
                 // Read again for each attempt, because each attempt is a new read.
@@ -96,7 +100,7 @@ impl Core {
             };
             Request::Partition { group, op: op.clone(), from }
         };
-        let answer = self.find_leader(group, op.is_read(), request).await;
+        let answer = self.follow_key(group, &op, op.is_read(), request).await;
         // `Store::read_bucket` repeats these.
         let is_repeated = matches!(op, PartitionOp::Get { .. } | PartitionOp::List { .. });
         match answer {
@@ -109,8 +113,59 @@ impl Core {
 
     /// Reads what a write with an unknown outcome has left. Only with a majority, as for a write: what is read without one may get lost.
     pub(crate) async fn read_with_majority(self: &Rc<Self>, group: GroupId, op: PartitionOp) -> Answer {
-        let request = |_| Request::Partition { group, op: op.clone(), from: ReadFrom::Leader(Vec::new()) };
-        self.find_leader(group, false, request).await
+        let request =
+            |group, _| Request::Partition { group, op: op.clone(), from: ReadFrom::Leader(Vec::new()) };
+        self.follow_key(group, &op, false, request).await
+    }
+
+    /// As [`Core::find_leader`]. After a split, it asks the half that has the key of `op`.
+    async fn follow_key(
+        self: &Rc<Self>,
+        mut group: GroupId,
+        op: &PartitionOp,
+        is_read: bool,
+        request: impl Fn(GroupId, bool) -> Request,
+    ) -> Answer {
+        loop {
+            let answer =
+                self.find_leader(group, is_read, |without_majority| request(group, without_majority)).await;
+            match (&answer, op.key()) {
+                (Err(Refusal::Split), Some((bucket, key))) => group = self.map.group_for(bucket, key),
+                _ => return answer,
+            }
+        }
+    }
+
+    /// Does `work` for all keys, in up to `at_once` partitions at the same time. If it fails with [`Refusal::Split`], it is done for the halves
+    /// instead. Any other failure is returned when all have ended.
+    pub(crate) async fn in_all_partitions<T>(
+        &self,
+        at_once: usize,
+        work: impl AsyncFn(Share) -> Result<T, Refusal>,
+    ) -> Result<Vec<T>, Refusal> {
+        let (mut shares, mut done) = (self.map.shares(), Vec::new());
+        while !shares.is_empty() {
+            let results =
+                stream::iter(std::mem::take(&mut shares)).map(async |share| (share, work(share).await));
+            for (share, result) in results.buffered(at_once).collect::<Vec<_>>().await {
+                match result {
+                    Err(Refusal::Split) => shares.extend(self.map.successors(share)),
+                    result => done.push(result?),
+                }
+            }
+        }
+        Ok(done)
+    }
+
+    /// Sends a request to every partition.
+    pub(crate) async fn ask_all_partitions(self: &Rc<Self>, op: PartitionOp) -> Result<Vec<Reply>, Refusal> {
+        self.in_all_partitions(usize::MAX, async |share| self.ask_group(share.group, op.clone()).await).await
+    }
+
+    /// The disk that is known to lead a group, if it is in service, and its core.
+    pub(crate) fn leading_core(&self, group: GroupId) -> Option<(CoreId, DiskIndex)> {
+        let disk = self.leaders.borrow().get(&group)?.disk;
+        Some((self.map.core_of(disk).filter(|_| self.map.in_service(disk))?, disk))
     }
 
     /// The error for a request to a bucket that was removed, which this node did not know. Another one may have the name by now: if the client
@@ -123,7 +178,7 @@ impl Core {
     }
 
     /// Empty if all voters are on this node: the leader then has their terms.
-    fn own_voter_terms(&self, group: GroupId) -> Vec<(DiskIndex, u64)> {
+    pub(crate) fn own_voter_terms(&self, group: GroupId) -> Vec<(DiskIndex, u64)> {
         if !self.map.has_others() {
             return Vec::new();
         }
@@ -171,6 +226,9 @@ impl Core {
                     times::LEADER_SEARCH_TIMEOUT.as_secs()
                 ))
                 .into());
+            }
+            if self.map.has_left(group) {
+                return Err(Refusal::Split);
             }
             let voters = self.map.voters_in_service(group);
             if !(voters.are_majority() || is_read && voters.intersects_every_quorum()) {
@@ -345,8 +403,8 @@ impl Core {
 
     /// Records who leads a group; a higher term replaces a lower one. Returns true if this is new.
     pub(crate) fn note_leader(&self, leadership: Leadership) -> bool {
-        if self.map.uuid_of(leadership.disk).is_none() {
-            // This node does not know the disk yet.
+        if self.map.uuid_of(leadership.disk).is_none() || self.map.has_left(leadership.group) {
+            // This node does not know the disk yet, or the sender does not know yet that the group has left.
             return false;
         }
         let mut leaders = self.leaders.borrow_mut();
@@ -365,16 +423,30 @@ impl Core {
         is_news
     }
 
+    /// Forgets the leaders of groups that have left the topology.
+    pub(crate) fn forget_left_groups(&self) {
+        let topology = self.map.topology();
+        for leaders in [&self.leaders, &self.leaders_here] {
+            leaders.borrow_mut().retain(|group, _| !topology.has_left(*group));
+        }
+        self.leader_found.notify();
+    }
+
     /// Whether this is the newest known leadership of its group.
     pub(crate) fn leads(&self, leadership: Leadership) -> bool {
         self.leaders.borrow().get(&leadership.group) == Some(&leadership)
     }
 
-    /// Partitions whose leader is on one of this core's disks, as far as this core knows.
+    /// Serving partitions whose leader is on one of this core's disks, as far as this core knows.
     pub(crate) fn led_groups(&self) -> Vec<GroupId> {
         let leaders = self.leaders_here.borrow();
         let is_here = |l: &&Leadership| self.owns(l.disk);
-        leaders.values().filter(is_here).map(|l| l.group).filter(|g| *g != GroupId::ROOT).collect()
+        leaders
+            .values()
+            .filter(is_here)
+            .map(|l| l.group)
+            .filter(|g| *g != GroupId::ROOT && self.map.is_serving(*g))
+            .collect()
     }
 
     /// Leaderships of disks of this node, as far as this core knows.

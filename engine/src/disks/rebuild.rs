@@ -110,10 +110,7 @@ impl Phase {
         mapped.set_state(DiskState::Rebuilding, "its chunk table was damaged: its chunks are being rebuilt");
         tracing::warn!(disk = %disk.path().display(), "the disk lacks chunks: rebuilding them");
         // What it has lost of places that move away is written to their new disks.
-        let groups = core.map.partitions_with_chunks_on(index).into_iter();
-        let unlisted = groups.filter(|group| !progress.listed.contains(group));
-        let unlisted: VecDeque<_> =
-            unlisted.map(|group| PagedScan::of_records(group, Class::Repair)).collect();
+        let unlisted = unlisted_partitions(core, index, &progress);
         note_unlisted(core, index, unlisted.len());
         Phase::Restoring(Restore { progress, unlisted, awaited: None })
     }
@@ -128,14 +125,30 @@ struct Restore {
     awaited: Option<VecDeque<GroupId>>,
 }
 
+fn unlisted_partitions(core: &Core, index: DiskIndex, progress: &RebuildProgress) -> VecDeque<PagedScan> {
+    let groups = core.map.partitions_with_chunks_on(index).into_iter();
+    let unlisted = groups.filter(|group| !progress.listed.contains(&as_listed(*group)));
+    unlisted.map(|group| PagedScan::of_records(group, Class::Repair)).collect()
+}
+
+/// The stored progress names partitions, whatever their groups are. The lower half of one keeps its queued repairs.
+fn as_listed(group: GroupId) -> GroupId {
+    GroupId::partition(group.as_partition().unwrap_or_default())
+}
+
 impl Restore {
     /// Goes on as far as possible. `None` until all chunks are rebuilt, and that is stored.
     async fn advance(&mut self, core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Option<()> {
+        let mut groups =
+            self.unlisted.iter().map(|scan| scan.group).chain(self.awaited.iter().flatten().copied());
+        if groups.any(|group| core.map.has_left(group)) {
+            (self.unlisted, self.awaited) = (unlisted_partitions(core, index, &self.progress), None);
+        }
         let path = disk.path().display();
         while let Some(scan) = self.unlisted.front_mut() {
             let noted = match enqueue_repairs(core, scan, index, None).await {
                 Ok(()) => {
-                    self.progress.listed.insert(scan.group);
+                    self.progress.listed.insert(as_listed(scan.group));
                     disk.write_rebuild(Some(&self.progress)).await.map_err(|error| error.to_string())
                 }
                 Err(refusal) => Err(refusal.to_string()),
@@ -165,12 +178,15 @@ async fn rebuild_missing(
     incoming: &[PlaceMove],
     queued: &mut BTreeMap<(u16, u8, u32), Queued>,
 ) {
-    queued.retain(|name, _| incoming.iter().any(|incoming| incoming.name() == *name));
+    // A newer topology may have been half applied when a scan began.
+    queued.retain(|name, of| {
+        !core.map.has_left(of.scan.group) && incoming.iter().any(|incoming| incoming.name() == *name)
+    });
     let listed_moves = &core.partitions.progress.listed_moves;
     let listed = queued.iter().filter(|(_, queued)| queued.scan.has_ended()).map(|(name, _)| *name).collect();
     listed_moves.borrow_mut().insert(index, listed);
     for incoming in incoming {
-        let group = GroupId::partition(incoming.partition);
+        let group = core.map.group_of(incoming.partition);
         let first = || Queued { scan: PagedScan::of_records(group, Class::Repair), began: core.env.now() };
         let Queued { scan, began } = queued.entry(incoming.name()).or_insert_with(first);
         if !scan.has_ended() {
@@ -210,7 +226,7 @@ async fn end(core: &Rc<Core>, ended: Vec<EndedPhase>) {
 
 /// Whether the disk has all chunks of a place.
 async fn is_complete(core: &Rc<Core>, index: DiskIndex, incoming: &PlaceMove, began: Instant) -> bool {
-    let group = GroupId::partition(incoming.partition);
+    let group = core.map.group_of(incoming.partition);
     if are_repairs_pending(core, group, index).await {
         return false;
     }
@@ -222,10 +238,12 @@ async fn is_complete(core: &Rc<Core>, index: DiskIndex, incoming: &PlaceMove, be
 /// Makes progress with the places that have moved away. `outgoing` says how far their chunks are removed.
 async fn drop_moved(core: &Rc<Core>, index: DiskIndex, outgoing: &mut BTreeMap<(u16, u8, u32), Dropped>) {
     let places = core.map.outgoing_moves(index);
-    outgoing.retain(|name, _| places.iter().any(|place| place.name() == *name));
+    outgoing.retain(|name, of| {
+        !core.map.has_left(of.scan.group) && places.iter().any(|place| place.name() == *name)
+    });
     let mut emptied = Vec::new();
     for place in places {
-        let (group, before) = (GroupId::partition(place.partition), place.moving.since);
+        let (group, before) = (core.map.group_of(place.partition), place.moving.since);
         let first =
             || Dropped { known_since: core.env.now(), scan: PagedScan::of_records(group, Class::Repair) };
         let Dropped { known_since, scan } = outgoing.entry(place.name()).or_insert_with(first);

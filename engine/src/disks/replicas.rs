@@ -4,7 +4,9 @@
 //! - Every step follows from the topology and the state of the disks; no progress is recorded.
 //! - An unneeded replica is stopped first. Then its group is asked once more whether the replica is a member, and only
 //!   if not its log is removed. So no member ever loses what it has acknowledged.
-//! - A new disk starts with empty replicas, which their groups add as learners.
+//! - A new disk starts with empty replicas, which their groups add as learners. A new group starts on one disk, and adds its
+//!   other voters in the same way.
+//! - Replicas of groups that have left the topology are removed without asking.
 
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members, preference};
@@ -16,6 +18,7 @@ use crate::{partition, times};
 use buckets_disk::Disk;
 use buckets_meta::{AddReplicaError, AddReplicaErrorKind};
 use buckets_ring::id::GroupId;
+use buckets_ring::topology::NewGroup;
 use buckets_ring::topology::RecodePhase;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +45,7 @@ pub(crate) fn apply_topology(core: &Rc<Core>) {
             write_topology_to_disks(core, &written);
         }
         if followed != generation {
+            core.forget_left_groups();
             for group in core.host.groups() {
                 core.host.prefer(group, &preference(core, group));
             }
@@ -130,10 +134,17 @@ impl From<AddReplicaError> for NoReplica {
 /// Adds the replicas that a disk should have. One that fails does not keep the others from starting; damage is reported first.
 pub(crate) async fn add_replicas(core: &Rc<Core>, index: DiskIndex, disk: &Disk) -> Result<(), NoReplica> {
     let mut failed: Option<NoReplica> = None;
+    let topology = core.map.topology();
     let mut groups = BTreeSet::from([GroupId::ROOT]);
-    groups.extend(core.map.partitions_of(index).into_iter().map(GroupId::partition));
+    let partitions = core
+        .map
+        .partitions_of(index)
+        .into_iter()
+        .filter(|partition| *partition < topology.key_ranges().count);
+    groups.extend(partitions.map(|partition| topology.group_of(partition)));
+    groups.extend(topology.groups.new.iter().map(|new| new.group));
     groups.extend(disk.groups());
-    for group in groups {
+    for group in groups.into_iter().filter(|group| !core.map.has_left(*group)) {
         let is_voter = core.map.voters(group).any(|voter| voter == index);
         let is_due = is_voter || disk.existing_replica(group).is_some();
         // A replica that was started a moment ago may have found the disk to be an old copy.
@@ -150,10 +161,20 @@ pub(crate) async fn add_replicas(core: &Rc<Core>, index: DiskIndex, disk: &Disk)
 }
 
 async fn add_replica(core: &Rc<Core>, group: GroupId, disk: &Disk) -> Result<(), NoReplica> {
+    let is_founder = |new: &NewGroup| core.map.uuid_of(new.founder) == Some(disk.uuid());
+    let founded = core.map.topology().new_group(group).filter(is_founder);
+    let is_empty = disk.existing_replica(group).is_none_or(|store| store.conf().is_empty());
+    if founded.is_some() && is_empty && (core.root.version().is_none() || core.root.state.load().is_partial) {
+        // The topology on the disks may be old: the group may exist, and have moved away from this disk.
+        return Ok(());
+    }
     let store = disk.replica(group).await;
     let store = store.map_err(|error| NoReplica { why: format!("{group}: {error}"), is_damaged: false })?;
     if store.conf().is_empty() {
-        buckets_meta::prepare(disk, &store).await?;
+        match founded {
+            Some(new) => buckets_meta::found_alone(disk, &store, new.term).await?,
+            None => buckets_meta::prepare(disk, &store).await?,
+        }
     }
     Ok(core.host.add_replica(disk, store, &preference(core, group)).await?)
 }
@@ -211,7 +232,12 @@ async fn update_replicas(core: &Rc<Core>, updates: &RefCell<Updates>, index: Dis
     updates.borrow_mut().failed.remove(&index);
     let mut is_done = true;
     for group in disk.groups() {
-        if !core.map.replicas(group).any(|of_group| of_group == index) {
+        let is_current = core.map.topology().is_current(group);
+        if core.map.has_left(group) {
+            core.host.remove_replica(group, disk.uuid()).await;
+            core.failures.forget(&group);
+            is_done &= core.attempted("remove a replica", group, disk.remove_replica(group).await).is_some();
+        } else if is_current && !core.map.replicas(group).any(|of_group| of_group == index) {
             is_done &= remove_replica(core, index, disk, group).await;
         }
     }
@@ -248,8 +274,12 @@ async fn remove_replica(core: &Rc<Core>, index: DiskIndex, disk: &Disk, group: G
 /// Changes the members of every group that this core leads by one step. Returns true if all groups have the right members.
 async fn update_members(core: &Rc<Core>) -> bool {
     let (mut is_done, mut joined) = (true, Vec::new());
+    let is_in_topology = |group| {
+        let topology = core.map.topology();
+        topology.is_current(group) || topology.new_group(group).is_some()
+    };
     for group in core.host.groups() {
-        let Ok(lead) = core.lead(group) else { continue };
+        let Some(lead) = core.lead_any(group).ok().filter(|_| is_in_topology(group)) else { continue };
         // With an older topology the members would move back.
         let is_known = match group {
             GroupId::ROOT => core.root.leader_state(lead.term).is_some(),
@@ -263,8 +293,10 @@ async fn update_members(core: &Rc<Core>) -> bool {
             joined.extend(joined_voters(core, &lead, group).await);
         }
     }
-    // That of the first partition has to wait for the root group.
-    let (first, others): (Vec<_>, Vec<_>) = joined.into_iter().partition(|ended| ended.partition() == 0);
+    // Those in which the root group votes have to wait for it.
+    let (first, others): (Vec<_>, Vec<_>) = joined
+        .into_iter()
+        .partition(|ended| core.map.root_partitions().any(|root| root == ended.partition()));
     for ended in [first, others].into_iter().filter(|ended| !ended.is_empty()) {
         is_done = false;
         let recorded =

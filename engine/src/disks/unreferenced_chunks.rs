@@ -24,6 +24,7 @@ use crate::times;
 use buckets_disk::{ChunkId, Disk};
 use buckets_ring::id::GroupId;
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -84,9 +85,9 @@ impl Section<'_> {
     async fn search(&self, removed: &mut u64) -> Result<Option<ChunkId>, Refusal> {
         let map = &self.core.map;
         let (mut chunks, next) = self.list().await?;
-        let with_place = map.partitions_on(self.index);
+        let with_place = BTreeSet::from_iter(map.partitions_on(self.index));
         let (own, others): (Vec<_>, Vec<_>) =
-            map.all_partitions().into_iter().partition(|group| with_place.binary_search(group).is_ok());
+            map.all_partitions().into_iter().partition(|group| with_place.contains(group));
         self.keep_unneeded(&mut chunks, &own).await?;
         // Otherwise each object that was deleted meanwhile would have all other partitions read.
         let mut chunks = self.still_on_disk(&chunks).await?;

@@ -1,17 +1,23 @@
 //! On which disks the chunks of a part are, and where those of a new one go, also while places move between disks.
 
+use super::places::Code;
 use super::places::{MoveNow, PlaceMove, PlaceNow};
 use super::{DiskIndex, DiskState, NodeMap};
+use crate::records::manifest::Part;
 use crate::records::manifest::Placement;
+use buckets_ring::KeyHash;
 use buckets_ring::coding::Coding;
+use buckets_ring::id::BucketId;
 use buckets_ring::id::GroupId;
 use buckets_ring::topology::{
     FormerPlaces, Move, MovePhase, PLACES_MAX, Partition, RecodePhase, TopologyJson,
 };
+use buckets_stripe::data_chunks_for;
 use std::collections::BTreeSet;
 
 /// The disks for the chunks of a new part.
 pub(crate) struct NewPlacement {
+    pub(crate) partition: u16,
     /// The generation that this placement belongs to.
     pub(crate) generation: u32,
     /// The code if all disks are there.
@@ -65,8 +71,17 @@ impl NodeMap {
     /// The disks for the chunks of a new part. They are those of the previous generation as long as a disk that takes
     /// over a place is not in service yet.
     pub(crate) fn disks_for(&self, partition: u16) -> NewPlacement {
-        // From one snapshot: a newer topology may be half applied.
+        self.disks_in(&self.topology.load(), partition)
+    }
+
+    /// The same for the partition of a key.
+    pub(crate) fn disks_for_key(&self, bucket: BucketId, key: &str) -> NewPlacement {
         let topology = self.topology.load();
+        self.disks_in(&topology, topology.key_ranges().partition(KeyHash::new(bucket, key.as_bytes())))
+    }
+
+    /// From one snapshot: a newer topology may be half applied.
+    fn disks_in(&self, topology: &TopologyJson, partition: u16) -> NewPlacement {
         let of_partition = &topology.partitions[usize::from(partition)];
         let copying = of_partition.places.iter().map(|place| {
             let moving = place.moving.filter(|moving| moving.phase == MovePhase::Copying);
@@ -89,7 +104,7 @@ impl NodeMap {
             }
         };
         let Partition { coding, first_place, .. } = *of_partition;
-        NewPlacement { generation: generation as u32, coding, first_place, disks }
+        NewPlacement { partition, generation: generation as u32, coding, first_place, disks }
     }
 
     /// The disk that receives repaired chunks of a place.
@@ -139,8 +154,10 @@ impl NodeMap {
 
     /// The groups of the partitions that have a place on a disk.
     pub(crate) fn partitions_on(&self, disk: DiskIndex) -> Vec<GroupId> {
-        let has_place = |partition: &u16| self.places(*partition).any(|(_, place)| place.disk == disk);
-        (0..self.partitions.len() as u16).filter(has_place).map(GroupId::partition).collect()
+        let has_place = |group: &GroupId| {
+            self.places(group.as_partition().unwrap_or_default()).any(|(_, place)| place.disk == disk)
+        };
+        self.all_partitions().into_iter().filter(has_place).collect()
     }
 
     /// Whether a disk may have the chunk of a part placed in `generation`: it has the place, or keeps its chunks until another disk has them.
@@ -152,10 +169,11 @@ impl NodeMap {
 
     /// The groups of the partitions that may have chunks on a disk.
     pub(crate) fn partitions_with_chunks_on(&self, disk: DiskIndex) -> Vec<GroupId> {
-        let may_have = |partition: &u16| {
-            self.places(*partition).any(|(place, _)| self.may_have(disk, *partition, place, 0))
+        let may_have = |group: &GroupId| {
+            let partition = group.as_partition().unwrap_or_default();
+            self.places(partition).any(|(place, _)| self.may_have(disk, partition, place, 0))
         };
-        (0..self.partitions.len() as u16).filter(may_have).map(GroupId::partition).collect()
+        self.all_partitions().into_iter().filter(may_have).collect()
     }
 
     /// Moves to a disk that does not have all chunks of the place yet.
@@ -190,7 +208,7 @@ impl NodeMap {
 
     /// The same for all partitions.
     pub(crate) fn all_partitions_are_at_rest(&self) -> bool {
-        (0..self.partitions.len() as u16).all(|partition| self.is_at_rest(partition))
+        (0..self.partitions.count() as u16).all(|partition| self.is_at_rest(partition))
     }
 
     /// The disks in service that may have chunks of a partition.
@@ -204,7 +222,9 @@ impl NodeMap {
     /// Some of the moves in the partitions of a disk.
     fn moves(&self, disk: DiskIndex, is_wanted: impl Fn(&PlaceNow, &MoveNow) -> bool) -> Vec<PlaceMove> {
         let mut moves = Vec::new();
-        for partition in self.partitions_of(disk) {
+        // One that a newer topology adds has no group until that is applied.
+        let count = self.topology.load().key_ranges().count;
+        for partition in self.partitions_of(disk).into_iter().filter(|partition| *partition < count) {
             for (number, place) in self.places(partition) {
                 let moving = place.moving.filter(|moving| is_wanted(&place, moving));
                 moves.extend(moving.map(|moving| PlaceMove { partition, place: number, moving }));
@@ -250,6 +270,15 @@ impl NodeMap {
         let of_partition = &topology.partitions[usize::from(placement.partition)];
         let has_all = |place: &u8| placement.m >= of_partition.coding_of(*place).m();
         u64::from(placement.generation) > topology.generation || placement.disks.iter().all(has_all)
+    }
+
+    /// Whether a part has fewer data chunks than it would get now, because disks were left out when it was written. It takes more space.
+    pub(crate) fn is_too_narrow(&self, Part { size, placement, .. }: &Part) -> bool {
+        let Some(of_partition) = self.partitions.get(usize::from(placement.partition)) else { return false };
+        let Some((coding, first)) = of_partition.layout.get().code(Code::Present) else { return false };
+        let has_present_code =
+            placement.disks.first().is_some_and(|place| (first..first + coding.n()).contains(place));
+        *size > 0 && has_present_code && placement.k < data_chunks_for(*size, coding.k(), coding.m())
     }
 
     /// The oldest generation in which new parts may be placed: the disks of earlier ones may have been emptied since.

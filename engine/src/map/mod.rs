@@ -2,7 +2,7 @@
 //! chunks are stored.
 //!
 //! What must hold:
-//! - All cores of a node share one map. Nodes and disks are only ever added, so their numbers never change while a
+//! - All cores of a node share one map. Nodes, disks and partitions are only ever added, so their numbers never change while a
 //!   process runs, and are the same on all nodes.
 //! - Only the core that owns a disk writes to it and sets its state. Core 0 sets the states of other nodes' disks, as
 //!   those nodes report them. All cores read them.
@@ -10,6 +10,7 @@
 
 mod chunk_disks;
 mod disk;
+mod groups;
 mod node;
 mod places;
 mod throttle;
@@ -19,16 +20,18 @@ use arc_swap::ArcSwap;
 use buckets_peer::NodeId;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::{Endpoint, NodeAddress};
-use buckets_ring::id::{BucketId, DeploymentId, DiskUuid, GroupId};
+use buckets_ring::id::{BucketId, DeploymentId, DiskUuid};
 use buckets_ring::key::KeyHash;
 use buckets_ring::topology::{MemberState, TopologyJson};
 pub(crate) use chunk_disks::{FormerCode, NewPlacement, spares_clients};
 pub use disk::{DiskState, MappedDisk};
+pub(crate) use groups::Share;
 pub use node::{MappedNode, NodeState};
 use places::MappedPartition;
 pub(crate) use places::PlaceMove;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 pub(crate) use throttle::TokenBucket;
@@ -78,7 +81,9 @@ pub struct NodeMap {
     gateway: MappedNode,
     disks: boxcar::Vec<MappedDisk>,
     by_uuid: ArcSwap<BTreeMap<DiskUuid, DiskIndex>>,
-    partitions: Vec<MappedPartition>,
+    partitions: boxcar::Vec<MappedPartition>,
+    /// See [`NodeMap::root_partitions`]: their numbers plus one, 16 bits each.
+    root_partitions: AtomicU64,
     /// See [`NodeMap::partitions_of`].
     partitions_by_disk: ArcSwap<BTreeMap<DiskIndex, Vec<u16>>>,
     topology: ArcSwap<TopologyJson>,
@@ -120,6 +125,7 @@ impl NodeMap {
             disks: boxcar::Vec::new(),
             by_uuid: ArcSwap::default(),
             partitions: topology.partitions.iter().map(MappedPartition::new).collect(),
+            root_partitions: AtomicU64::new(voters::pack_root_partitions(topology)),
             partitions_by_disk: ArcSwap::from_pointee(partitions_by_disk(topology)),
             topology: ArcSwap::from_pointee(topology.clone()),
             level: Arc::new(topology.level.into()),
@@ -158,9 +164,13 @@ impl NodeMap {
         self.add_disks(topology, true, |_, _| (None, None));
         // Before the places, so that whoever sees a move also finds it through its disks.
         self.partitions_by_disk.store(Arc::new(partitions_by_disk(topology)));
-        for (mapped, partition) in self.partitions.iter().zip(&topology.partitions) {
-            mapped.set(partition);
+        for (number, partition) in topology.partitions.iter().enumerate() {
+            match self.partitions.get(number) {
+                Some(mapped) => mapped.set(partition),
+                None => drop(self.partitions.push(MappedPartition::new(partition))),
+            }
         }
+        self.root_partitions.store(voters::pack_root_partitions(topology), Ordering::Release);
         self.topology.store(topology.clone());
         self.level.store(topology.level, Ordering::Release);
         true
@@ -238,26 +248,6 @@ impl NodeMap {
         self.topology.load().generation
     }
 
-    /// The partition that a key belongs to.
-    pub fn partition_for(&self, bucket: BucketId, key: &str) -> u16 {
-        KeyHash::new(bucket, key.as_bytes()).partition(self.partitions.len() as u16)
-    }
-
-    /// The group of that partition.
-    pub fn group_for(&self, bucket: BucketId, key: &str) -> GroupId {
-        GroupId::partition(self.partition_for(bucket, key))
-    }
-
-    /// The groups of all partitions.
-    pub fn all_partitions(&self) -> Vec<GroupId> {
-        (0..self.partitions.len() as u16).map(GroupId::partition).collect()
-    }
-
-    /// All groups, the root group first.
-    pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        [GroupId::ROOT].into_iter().chain((0..self.partitions.len() as u16).map(GroupId::partition))
-    }
-
     /// The partitions with a place that is on a disk, or moves away from it, in ascending order. Periodic work of a disk looks only at these, so that
     /// its cost does not grow with the deployment.
     pub(crate) fn partitions_of(&self, disk: DiskIndex) -> Vec<u16> {
@@ -271,7 +261,7 @@ impl NodeMap {
         if !topology.keeps_reserve {
             return false;
         }
-        let partition = usize::from(self.partition_for(bucket, key));
+        let partition = usize::from(topology.key_ranges().partition(KeyHash::new(bucket, key.as_bytes())));
         let set = self.disk(topology.partitions[partition].places[0].disk).set;
         topology.sets[usize::from(set)].is_full
     }

@@ -223,6 +223,7 @@ mod tests {
             settled: 1,
             emptied: 1,
             former,
+            incarnation: 0,
         };
         let shared = SharedLayout::new(&partition(None));
         assert_eq!(shared.get().numbers().collect::<Vec<u8>>(), (32..64).collect::<Vec<u8>>());

@@ -8,6 +8,7 @@ use buckets_ring::id::{DiskUuid, GroupId};
 use buckets_ring::placement;
 use buckets_ring::topology::TopologyJson;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 impl NodeMap {
@@ -16,11 +17,33 @@ impl NodeMap {
         self.voter_places(group, Code::Present).map(|place| place.disk)
     }
 
-    /// Without disks that were declared lost. The root group has the places of the first partition.
+    /// The partitions whose voters are those of the root group. Each is in another set.
+    pub(crate) fn root_partitions(&self) -> impl Iterator<Item = u16> + use<> {
+        unpack(self.root_partitions.load(Ordering::Acquire))
+    }
+
+    /// Without disks that were declared lost.
     fn voter_places(&self, group: GroupId, code: Code) -> impl Iterator<Item = PlaceNow> + '_ {
-        let number = group.as_partition().unwrap_or(0);
-        let places = self.partitions.get(usize::from(number)).into_iter().flat_map(move |partition| {
-            let code = partition.layout.get().voting_code(code);
+        let numbers = match group.as_partition() {
+            Some(number) => u64::from(number) + 1,
+            None => self.root_partitions.load(Ordering::Acquire),
+        };
+        // The upper half of a partition that splits has the places of that one.
+        let of_parent =
+            |number| self.partitions.get(usize::from(self.topology.load().key_ranges().parent(number)?));
+        // The root group's former voters are the present ones in partitions whose code stays.
+        let has_code = |number: u16| {
+            self.partitions
+                .get(usize::from(number))
+                .is_some_and(|of| of.layout.get().voting_code(code).is_some())
+        };
+        let is_shared = group == GroupId::ROOT && code == Code::Former && unpack(numbers).any(has_code);
+        let partitions = unpack(numbers).filter_map(move |number| {
+            Some((number, self.partitions.get(usize::from(number)).or_else(|| of_parent(number))?))
+        });
+        let places = partitions.flat_map(move |(number, partition)| {
+            let layout = partition.layout.get();
+            let code = layout.voting_code(code).or_else(|| layout.code(Code::Present).filter(|_| is_shared));
             code.into_iter().flat_map(move |(coding, first_place)| {
                 let voters = placement::voters(coding, number);
                 (0..voters.as_slice().len()).map(move |voter| {
@@ -124,6 +147,17 @@ impl NodeMap {
     }
 }
 
+/// For [`NodeMap::root_partitions`]. Of two that have moved to the same set, one is left out: they may share disks.
+pub(super) fn pack_root_partitions(topology: &TopologyJson) -> u64 {
+    let wanted = topology.wanted_root_partitions().into_iter();
+    let voting = wanted.filter(|partition| topology.root_partitions().contains(partition));
+    voting.rev().fold(0, |packed, partition| packed << 16 | (u64::from(partition) + 1))
+}
+
+fn unpack(packed: u64) -> impl Iterator<Item = u16> {
+    (0..4).map_while(move |at| ((packed >> (16 * at)) as u16).checked_sub(1))
+}
+
 /// The number of voters of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voters {
@@ -158,8 +192,14 @@ impl Voters {
     /// The error if there are too few.
     pub(crate) fn too_few(self, group: GroupId) -> ObjectError {
         let Voters { in_service, majority, .. } = self;
+        let of_reads = match self.intersects_every_quorum() {
+            true => "",
+            false => {
+                "; it cannot be read either until more of its disks are back: `bucketsctl info` says what to do"
+            }
+        };
         ObjectError::Unavailable(format!(
-            "{group} has {in_service} voters in service, and {majority} are needed for writes"
+            "{group} has {in_service} voters in service, and {majority} are needed for writes{of_reads}"
         ))
     }
 }

@@ -12,6 +12,7 @@ use crate::body::key_service::KeyService;
 pub use crate::core::ScrubOptions;
 use crate::core::caches::{self, Caches};
 use crate::core::keys::Keys;
+use crate::core::splits::Splits;
 use crate::core::workers::Next;
 use crate::core::{Core, CoreOptions, CoreParts};
 use crate::disks::watch::{
@@ -172,7 +173,10 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
     let host = GroupHost::new(env.clone(), of_groups, link.clone(), voter_terms);
     let caches = Caches::new(cache_bytes, &options.limits);
     let (manifests, bucket_states) = (caches.manifests.clone(), caches.bucket_states.clone());
+    let splits = Splits::default();
+    let of_host = splits.clone();
     host.on_change(move |rows, batch| {
+        of_host.apply(rows, batch);
         manifests.apply(rows, batch);
         bucket_states.apply(rows, batch);
     });
@@ -195,6 +199,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
         host,
         keys,
         caches,
+        splits,
         events_waiting_max: options.events_waiting_max,
         unpacked_bytes_max: options.unpacked_bytes_max,
         limits: options.limits,
@@ -243,6 +248,8 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     partition::find_repairs(core);
     partition::find_lost_chunks(core);
     partition::recode_parts(core);
+    partition::split_partitions(core);
+    partition::open_refounded(core);
     partition::maintain_lock_clocks(core);
     partition::apply_rules(core);
     partition::measure_expirations(core);
@@ -258,10 +265,10 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
         partition::expire_uploads(core, age_max);
     }
     partition::pack_bodies(core, options.pack_after);
-    if let Some(after) = options.pack_after {
+    if options.pack_after.is_some() {
         partition::pack_new_bodies(core);
-        partition::join_parts(core, after);
     }
+    partition::join_parts(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
     watch_disks(core, hanging);
     replicas::apply_topology(core);
     reconciler::reconcile(core, options.heal_after, options.rebalance_every);
@@ -396,7 +403,10 @@ fn watch_failures(core: &Rc<Core>) {
 async fn on_become_leader(core: Rc<Core>, leadership: Leadership) {
     let group = leadership.group;
     let mut pause = times::LEADER_WORK_RETRY;
-    while core.leads(leadership) {
+    while core.leads(leadership) && !core.map.is_serving(group) {
+        core.env.sleep(times::LEADER_SEARCH_PAUSE_MAX).await;
+    }
+    while core.leads(leadership) && core.map.is_serving(group) {
         let done = match group {
             GroupId::ROOT => root::begin_leading(&core).await,
             group => begin_leading(&core, group, leadership.term).await,

@@ -19,6 +19,7 @@ pub(crate) fn boxed(core: &Rc<Core>, request: Request) -> LocalBoxFuture<'_, Ans
     // Clients need these. Others, such as the removal of chunks, follow from background work.
     match &request {
         Request::Partition { op, .. } if op.is_of_client() => core.current.note_client_work(),
+        Request::List { .. } => core.current.note_client_work(),
         Request::Partition { .. } | Request::ChunkAppend { .. } | Request::ChunkRead { .. } => {
             core.current.note_work();
         }
@@ -57,6 +58,12 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
             }
         }
         Request::Partition { group, op, from } => serve_partition(core, group, op, from).await,
+        Request::List { groups, bucket, request } => {
+            Box::pin(partition::list_together(core, &groups, bucket, &request)).await
+        }
+        Request::ListReplica { disk, group, from } => {
+            Box::pin(partition::list_replica(core, disk, group, from)).await
+        }
         Request::Root(op) => {
             let answer = Box::pin(root::serve(core, op)).await;
             core.with_leader(GroupId::ROOT, answer)

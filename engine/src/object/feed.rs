@@ -3,10 +3,11 @@
 use super::store::Store;
 use crate::api::{EventDetails, FeedPage, FeedPosition, ObjectError};
 use crate::core::event_queue::FEED_DAYS;
-use crate::net::message::{PartitionOp, Reply};
+use crate::map::Share;
+use crate::net::message::{PartitionOp, Refusal, Reply};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
-use futures::future::try_join_all;
+use std::collections::BTreeMap;
 
 /// Positions are valid for this part of a day longer than a feed reaches back, so that a reader who begins with the oldest entry can go on.
 /// Entries are kept for longer still.
@@ -16,6 +17,7 @@ const SKIPPED_AT_ONCE: usize = 1000;
 
 /// What one partition has of a feed.
 struct Part {
+    partition: u16,
     changes: Vec<Bytes>,
     last: u128,
     has_more: bool,
@@ -27,8 +29,9 @@ impl Store {
         let unix_ms = self.core.wall_unix_ms();
         let bucket = self.bucket(bucket).await?;
         let Some(feed) = bucket.settings.feed else { return Ok(None) };
-        let parts = self.feed_parts((bucket.id, feed), |_| None, 0).await?;
-        Ok(Some(FeedPosition { feed, unix_ms, last: parts.into_iter().map(|part| part.last).collect() }))
+        let end = async |share: Share| self.feed_part(share.group, (bucket.id, feed), None, 0).await;
+        let parts = self.core.in_all_partitions(usize::MAX, end).await?;
+        Ok(Some(FeedPosition { feed, unix_ms, last: self.positions(&parts) }))
     }
 
     /// About `max` entries of a bucket's change feed after a position, or from the oldest one on. `None`: entries after the position may
@@ -39,7 +42,12 @@ impl Store {
         after: Option<&FeedPosition>,
         max: usize,
     ) -> Result<Option<FeedPage>, ObjectError> {
-        let partitions = self.core.map.all_partitions().len();
+        if after.is_some_and(|after| after.last.len() > self.topology().partitions.len()) {
+            // The node that gave out the position may know of more splits.
+            self.core.refresh_root().await?;
+        }
+        let ranges = self.topology().key_ranges();
+        let partitions = usize::from(ranges.count);
         let unix_ms = self.core.wall_unix_ms();
         let bucket = self.bucket(bucket).await?;
         let Some(feed) = bucket.settings.feed else { return Ok(None) };
@@ -47,21 +55,25 @@ impl Store {
         let oldest_unix_ms = unix_ms.saturating_sub(FEED_DAYS * day_ms);
         let is_old = |after: &FeedPosition| {
             after.feed != feed
-                || after.last.len() != partitions
+                || !(ranges.founded.into()..=partitions).contains(&after.last.len())
                 || after.unix_ms.saturating_add(day_ms / GRACE_OF_DAY) < oldest_unix_ms
         };
         if after.is_some_and(is_old) {
             return Ok(None);
         }
         let of_each = max.div_ceil(partitions.max(1));
-        let after = match after {
-            Some(after) => after.last.clone(),
-            None => {
-                let start = |group| self.feed_start(group, (bucket.id, feed), oldest_unix_ms, of_each);
-                try_join_all(self.core.map.all_partitions().into_iter().map(start)).await?
-            }
+        let read = async |share: Share| {
+            let after = match after {
+                // Both halves of a partition have its entries with their numbers, and go on with higher ones.
+                Some(after) => ranges
+                    .lineage(share.partition())
+                    .find_map(|had| after.last.get(usize::from(had)))
+                    .copied(),
+                None => Some(self.feed_start(share.group, (bucket.id, feed), oldest_unix_ms, of_each).await?),
+            };
+            self.feed_part(share.group, (bucket.id, feed), after, of_each).await
         };
-        let parts = self.feed_parts((bucket.id, feed), |at| Some(after[at]), of_each).await?;
+        let parts = self.core.in_all_partitions(usize::MAX, read).await?;
         let (mut changes, mut read_until) = (Vec::new(), unix_ms);
         for part in &parts {
             for change in &part.changes {
@@ -74,11 +86,7 @@ impl Store {
         }
         Ok(Some(FeedPage {
             changes,
-            next: FeedPosition {
-                feed,
-                unix_ms: read_until,
-                last: parts.iter().map(|part| part.last).collect(),
-            },
+            next: FeedPosition { feed, unix_ms: read_until, last: self.positions(&parts) },
             has_more: parts.iter().any(|part| part.has_more),
         }))
     }
@@ -90,10 +98,10 @@ impl Store {
         feed: (BucketId, u64),
         oldest_unix_ms: u64,
         max: usize,
-    ) -> Result<u128, ObjectError> {
+    ) -> Result<u128, Refusal> {
         let mut after = 0;
         for max in [SKIPPED_AT_ONCE, max] {
-            while let Part { changes, last, has_more: true } =
+            while let Part { changes, last, has_more: true, .. } =
                 self.feed_part(group, feed, Some(after), max).await?
                 && let Some(newest) = changes.last()
                 && decode(newest)?.unix_ms < oldest_unix_ms
@@ -104,15 +112,14 @@ impl Store {
         Ok(after)
     }
 
-    /// From all partitions, in their order.
-    async fn feed_parts(
-        &self,
-        feed: (BucketId, u64),
-        after: impl Fn(usize) -> Option<u128>,
-        max: usize,
-    ) -> Result<Vec<Part>, ObjectError> {
-        let groups = self.core.map.all_partitions().into_iter().enumerate();
-        try_join_all(groups.map(|(at, group)| self.feed_part(group, feed, after(at), max))).await
+    /// Where to continue, by partition. One may have answered for a half, too, that has a lower number than the half of another one.
+    fn positions(&self, parts: &[Part]) -> Vec<u128> {
+        let last: BTreeMap<u16, u128> = parts.iter().map(|part| (part.partition, part.last)).collect();
+        let (ranges, highest) =
+            (self.topology().key_ranges(), last.keys().last().copied().unwrap_or_default());
+        let of =
+            |partition| ranges.lineage(partition).find_map(|had| last.get(&had)).copied().unwrap_or_default();
+        (0..=highest).map(of).collect()
     }
 
     async fn feed_part(
@@ -121,10 +128,12 @@ impl Store {
         (bucket, feed): (BucketId, u64),
         after: Option<u128>,
         max: usize,
-    ) -> Result<Part, ObjectError> {
+    ) -> Result<Part, Refusal> {
         match self.core.ask_group(group, PartitionOp::GetFeed { bucket, feed, after, max }).await? {
-            Reply::Feed { changes, last, has_more } => Ok(Part { changes, last, has_more }),
-            _ => Err(ObjectError::Internal("unexpected reply to GetFeed".into())),
+            Reply::Feed { changes, last, has_more } => {
+                Ok(Part { partition: group.as_partition().unwrap_or_default(), changes, last, has_more })
+            }
+            _ => Err(ObjectError::Internal("unexpected reply to GetFeed".into()).into()),
         }
     }
 }

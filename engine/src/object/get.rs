@@ -26,7 +26,9 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// How often a read begins again because the chunks of a renamed object are not where its manifest said.
+/// The length of the key of a pack.
+const UUID_CHARS: usize = 36;
+/// How often a read begins again because chunks that another partition keeps are not where its manifest said.
 const KEPT_ATTEMPTS: u32 = 3;
 
 impl Store {
@@ -66,11 +68,12 @@ impl Store {
                 Source::Inline { manifest, body }
             }
             (&Body::Packed(at), Some(SmallBody::Packed(pack))) if at.pack == pack.object => {
-                let group = self.core.map.group_for(bucket, key);
+                let mut name = [0; UUID_CHARS];
+                let name = at.pack.0.hyphenated().encode_lower(&mut name);
                 Source::Packed {
                     manifest,
                     at,
-                    _reading: retain_reads::begin(&self.core, group, at.pack),
+                    _reading: retain_reads::begin(&self.core, BucketId::PACKS, name, at.pack),
                     pack,
                 }
             }
@@ -80,8 +83,7 @@ impl Store {
             (Body::Deleted, _) => return Err(ObjectError::Internal("a delete marker has no body".into())),
             (Body::Chunked(_), _) => {
                 let owner = kept_for.unwrap_or_else(owner);
-                let group = self.core.map.group_for(owner.bucket, &owner.key);
-                let reading = retain_reads::begin(&self.core, group, owner.version);
+                let reading = retain_reads::begin(&self.core, owner.bucket, &owner.key, owner.version);
                 Source::Chunked { manifest, owner, _reading: reading }
             }
             (Body::Renamed(_), _) => {
@@ -100,7 +102,8 @@ impl Store {
     ) -> Result<Found, ObjectError> {
         let get = async |bucket, versioning| {
             for _ in 0..KEPT_ATTEMPTS {
-                let Reply::Object(mut manifest, small) = self.ask(bucket, key, version, body).await? else {
+                let Reply::Object(mut manifest, mut small) = self.ask(bucket, key, version, body).await?
+                else {
                     return Err(ObjectError::Internal("unexpected reply to Get".into()));
                 };
                 let mut kept_for = None;
@@ -111,6 +114,13 @@ impl Store {
                     let Some(kept) = Box::pin(find_kept(&self.core, owner)).await? else { continue };
                     kept_for = Some(Rc::new((**owner).clone()));
                     manifest = Arc::new(manifest.with_chunks_of(&kept));
+                }
+                if let (Body::Packed(at), None, true) = (&manifest.body, &small, body) {
+                    // Since a split, another partition has the pack. Otherwise the body has moved on.
+                    let Some(pack) = Box::pin(partition::find_pack(&self.core, at.pack)).await? else {
+                        continue;
+                    };
+                    small = Some(SmallBody::Packed(pack));
                 }
                 let packed = match &small {
                     Some(SmallBody::Packed(pack)) => pack.parts(),
@@ -124,7 +134,7 @@ impl Store {
                 }
                 return Ok(Found { bucket, versioning, manifest, small, kept_for });
             }
-            Err(ObjectError::Unavailable("the object is being renamed; retry the read".into()))
+            Err(ObjectError::Unavailable("the object is being renamed or moved: retry the read; if that lasts, its body was in a lost partition".into()))
         };
         self.read_bucket(bucket, get).await
     }

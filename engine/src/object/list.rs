@@ -1,4 +1,4 @@
-//! Listings: merge the ordered entries of all partitions.
+//! Listings: merge the ordered entries of all partitions. Each core is asked once for all that it leads.
 //!
 //! What must hold: entries are in byte order without duplicates, and a common prefix that occurs in several partitions
 //! is returned once; a page ends only where every partition has been read up to that point; if a partition does not
@@ -9,12 +9,15 @@ use crate::api::{
     ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage, UploadInfo, UploadsPage,
     VersionId, rolled_up,
 };
-use crate::net::message::{PartitionOp, Reply};
-use buckets_ring::id::{BucketId, GroupId, UploadId};
-use futures::future::try_join_all;
+use crate::map::{CoreId, DiskIndex, Share};
+use crate::net::message::{PartitionOp, ReadFrom, Refusal, Reply, Request};
+use buckets_ring::id::{BucketId, UploadId};
+use buckets_ring::topology::LEVEL_OF_SPLITS;
+use futures::future::{join_all, try_join_all};
 use std::cmp::Ordering;
-use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::time::Duration;
 use std::vec::IntoIter;
 
 /// The longest key of an object, in bytes (AWS: 1,024).
@@ -31,16 +34,20 @@ impl Store {
             return Ok(ListPage { entries: Vec::new(), next: None, next_version: None });
         }
         let _turn = self.core.reserve_listing().await?;
-        let groups = self.core.map.all_partitions();
-        let limit = first_share(request.max_keys, groups.len());
-        let run = |group| Run { group, entries: Vec::new().into_iter(), more: true, limit };
-        let mut runs: Vec<Run> = groups.into_iter().map(run).collect();
+        let shares = self.core.map.shares();
+        let partitions = shares.len();
+        let run = |source: Source| {
+            let limit = first_share(request.max_keys, source.partitions(), partitions);
+            Run { source, entries: Vec::new().into_iter(), more: true, limit }
+        };
+        let mut runs: Vec<Run> = self.sources(shares).into_iter().map(run).collect();
         let mut entries: Vec<ListEntry> = Vec::new();
         let mut header_bytes = 0;
         loop {
             // Also refills runs that will be empty after their next entry, to save round trips.
             let dry = runs.iter_mut().filter(|run| run.entries.len() <= 1 && run.more);
-            try_join_all(dry.map(|run| self.refill(bucket, run, &entries, request))).await?;
+            let others = try_join_all(dry.map(|run| self.refill(bucket, run, &entries, request))).await?;
+            runs.extend(others.into_iter().flatten().map(|share| run(Source::Partition(share))));
             let ready: usize = runs.iter().map(|run| run.entries.len()).sum();
             entries.reserve(ready.min(request.max_keys - entries.len()));
             let mut merged = BinaryHeap::from(runs);
@@ -63,7 +70,7 @@ impl Store {
                 if entries.len() == request.max_keys
                     || header_bytes > self.core.limits.listed_headers_bytes_max
                 {
-                    let next = entries.last().map(|last| text(last).to_owned());
+                    let next = entries.last().map(|last| last.text().to_owned());
                     let next_version = entries.last().and_then(marker);
                     return Ok(ListPage { entries, next, next_version });
                 }
@@ -74,23 +81,69 @@ impl Store {
         }
     }
 
-    /// Requests more entries of a partition. `page`: what the page has so far, also of this partition.
+    /// Who is asked for these keys.
+    fn sources(&self, shares: Vec<Share>) -> Vec<Source> {
+        let (map, mut sources) = (&self.core.map, Vec::new());
+        // Nodes of earlier versions do not know that request.
+        let do_all_merge = map.topology().level >= LEVEL_OF_SPLITS;
+        let mut of_cores: BTreeMap<CoreId, (DiskIndex, Vec<Share>)> = BTreeMap::new();
+        for share in shares {
+            match self.core.leading_core(share.group).filter(|(core, _)| do_all_merge || core.node == map.own)
+            {
+                Some((core, disk)) => of_cores.entry(core).or_insert((disk, Vec::new())).1.push(share),
+                None => sources.push(Source::Partition(share)),
+            }
+        }
+        sources.extend(of_cores.into_values().map(|(disk, shares)| match shares[..] {
+            [share] => Source::Partition(share),
+            _ => Source::Core(disk, shares),
+        }));
+        sources
+    }
+
+    /// Requests more entries of a run. `page`: what the page has so far, also of this run. If the run cannot go on, it ends, and the
+    /// partitions are returned that have to be asked one by one in its place.
     async fn refill(
         &self,
         bucket: BucketId,
         run: &mut Run,
         page: &[ListEntry],
         request: &ListRequest,
-    ) -> Result<(), ObjectError> {
+    ) -> Result<Vec<Share>, ObjectError> {
         let (after, after_version) = match run.entries.as_slice().last().or(page.last()) {
-            Some(last) => (Some(text(last).to_owned()), marker(last)),
+            Some(last) => (Some(last.text().to_owned()), marker(last)),
             None => (request.after.clone(), request.after_version),
         };
         // One more shows that the page is not the last one.
         let max_keys = run.limit.min(request.max_keys - page.len() + 1);
         let request = ListRequest { after, after_version, max_keys, ..request.clone() };
-        let op = PartitionOp::List { bucket, request };
-        let Reply::Listed { mut entries, more } = self.core.ask_group(run.group, op).await? else {
+        let core = &self.core;
+        let answer = match &run.source {
+            Source::Partition(share) => {
+                core.ask_group(share.group, PartitionOp::List { bucket, request }).await
+            }
+            Source::Core(disk, shares) => {
+                let from = |share: &Share| (share.group, ReadFrom::Leader(core.own_voter_terms(share.group)));
+                let (request, began) = (
+                    Request::List { groups: shares.iter().map(from).collect(), bucket, request },
+                    core.env.now(),
+                );
+                let answer = core.ask_leader(shares[0].group, *disk, request, Duration::ZERO).await;
+                core.note_answer(shares[0].group, Some(*disk), false, began, began);
+                answer
+            }
+        };
+        let others = match (&answer, &run.source) {
+            (Err(Refusal::Split), Source::Partition(share)) => core.map.successors(*share),
+            // More requests would not help.
+            (Ok(_) | Err(Refusal::Overloaded), _) | (Err(_), Source::Partition(_)) => Vec::new(),
+            (Err(_), Source::Core(_, shares)) => shares.clone(),
+        };
+        if !others.is_empty() {
+            (run.entries, run.more) = (Vec::new().into_iter(), false);
+            return Ok(others);
+        }
+        let Reply::Listed { mut entries, more } = answer? else {
             return Err(ObjectError::Internal("unexpected reply to List".into()));
         };
         if let Some(next) = run.entries.next() {
@@ -99,7 +152,7 @@ impl Store {
         (run.entries, run.more) = (entries.into_iter(), more);
         // It has more than its share, for example common prefixes of many partitions.
         run.limit *= 2;
-        Ok(())
+        Ok(others)
     }
 
     /// A page of an upload's parts. Fails with `NoSuchUpload`.
@@ -137,26 +190,32 @@ impl Store {
         }
         let bucket = self.known_bucket(bucket).await?;
         let _turn = self.core.reserve_listing().await?;
-        let groups = self.core.map.all_partitions();
-        let mut share = first_share(request.max_uploads, groups.len());
+        let shares = self.core.map.shares();
+        let mut share = first_share(request.max_uploads, 1, shares.len());
         let mut uploads: Vec<UploadInfo> = Vec::new();
         // The partitions that may have more uploads of this page, each with what it continues after. All uploads of a key are in one
         // partition. The page must not end where that has more than its share: some clients, such as Elasticsearch, only read the first page.
-        let mut unread: Vec<_> = groups.into_iter().map(|group| (group, request.after.clone())).collect();
+        let mut unread: Vec<_> = shares.into_iter().map(|keys| (keys, request.after.clone())).collect();
         while !unread.is_empty() {
-            let requests = unread.iter().map(|(group, after)| {
+            let requests = unread.iter().map(|(keys, after)| {
                 let request =
                     ListUploadsRequest { after: after.clone(), max_uploads: share, ..request.clone() };
-                self.core.ask_group(*group, PartitionOp::ListUploads { bucket, request })
+                self.core.ask_group(keys.group, PartitionOp::ListUploads { bucket, request })
             });
-            let replies = try_join_all(requests).await?;
+            let replies = join_all(requests).await;
             let mut truncated = Vec::new();
-            for ((group, _), reply) in unread.iter().zip(replies) {
-                let Reply::Uploads(page) = reply else {
+            for ((keys, after), reply) in unread.iter().zip(replies) {
+                if matches!(reply, Err(Refusal::Split)) {
+                    truncated.extend(
+                        self.core.map.successors(*keys).into_iter().map(|half| (half, after.clone())),
+                    );
+                    continue;
+                }
+                let Reply::Uploads(page) = reply? else {
                     return Err(ObjectError::Internal("unexpected reply to ListUploads".into()));
                 };
                 uploads.extend(page.uploads);
-                truncated.extend(page.next.map(|next| (*group, Some(next))));
+                truncated.extend(page.next.map(|next| (*keys, Some(next))));
             }
             uploads.sort_by(|a, b| (&a.key, a.upload).cmp(&(&b.key, b.upload)));
             if let Some(beyond) = uploads.get(request.max_uploads) {
@@ -186,18 +245,34 @@ impl Store {
     }
 }
 
-/// The number of entries first requested from each partition: an even share of the page, plus a margin of three standard deviations, which
+/// The number of entries first requested from `some` of `all` partitions: an even share of the page, plus a margin of three standard deviations, which
 /// the random distribution of keys rarely exceeds. With two, a few percent fewer rows are read, but one in ten to thirty pages needs a second
 /// request, and takes twice as long.
-fn first_share(max_keys: usize, partitions: usize) -> usize {
-    let even = max_keys.div_ceil(partitions);
+fn first_share(max_keys: usize, some: usize, all: usize) -> usize {
+    let even = max_keys.saturating_mul(some).div_ceil(all);
     (even + 3 * even.isqrt() + 4).min(max_keys + 1)
 }
 
-/// The entries of one partition. Ordered by the next one in reverse, because `BinaryHeap` returns the greatest: first a run that is empty, then that
+/// Who is asked for entries.
+enum Source {
+    Partition(Share),
+    /// A core, with the disk that leads the first of these partitions.
+    Core(DiskIndex, Vec<Share>),
+}
+
+impl Source {
+    fn partitions(&self) -> usize {
+        match self {
+            Source::Partition(_) => 1,
+            Source::Core(_, shares) => shares.len(),
+        }
+    }
+}
+
+/// The entries of one source. Ordered by the next one in reverse, because `BinaryHeap` returns the greatest: first a run that is empty, then that
 /// with the next entry of the page.
 struct Run {
-    group: GroupId,
+    source: Source,
     entries: IntoIter<ListEntry>,
     more: bool,
     /// The number of entries to request next, unless the page needs fewer.
@@ -206,7 +281,7 @@ struct Run {
 
 impl Run {
     fn front(&self) -> Option<&str> {
-        self.entries.as_slice().first().map(text)
+        self.entries.as_slice().first().map(ListEntry::text)
     }
 }
 
@@ -230,13 +305,6 @@ impl PartialEq for Run {
 
 impl Eq for Run {}
 
-fn text(entry: &ListEntry) -> &str {
-    match entry {
-        ListEntry::Object(object) => &object.key,
-        ListEntry::Prefix(prefix) => prefix,
-    }
-}
-
 /// The version after which the listing continues.
 fn marker(entry: &ListEntry) -> Option<VersionId> {
     match entry {
@@ -251,9 +319,9 @@ mod tests {
 
     #[test]
     fn many_partitions_read_few_more_rows_than_a_page_needs() {
-        assert_eq!(first_share(1000, 1), 1001);
-        assert_eq!(first_share(1000, 6), 207);
-        assert_eq!(first_share(1000, 1000), 8);
-        assert_eq!([first_share(1, 6), first_share(2, 1000)], [2, 3]);
+        assert_eq!(first_share(1000, 1, 1), 1001);
+        assert_eq!(first_share(1000, 1, 6), 207);
+        assert_eq!(first_share(1000, 1, 1000), 8);
+        assert_eq!([first_share(1, 1, 6), first_share(2, 1, 1000)], [2, 3]);
     }
 }

@@ -6,6 +6,7 @@ mod decrypt;
 mod feed;
 pub mod get;
 pub(crate) mod list;
+mod lost_partitions;
 mod multipart;
 mod put;
 mod rename;

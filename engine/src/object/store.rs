@@ -81,25 +81,32 @@ impl Store {
             Err(error) => return vec![Err(error); deletions.len()],
         };
         let mut results = vec![Ok(Deleted::default()); deletions.len()];
-        let mut of_group: BTreeMap<GroupId, (Vec<usize>, Vec<Deletion>)> = BTreeMap::new();
-        for (at, deletion) in deletions.into_iter().enumerate() {
-            let group = self.core.map.group_for(bucket, &deletion.key);
-            let (places, deletions) = of_group.entry(group).or_default();
-            places.push(at);
-            deletions.push(deletion);
-        }
-        let answers = of_group.into_iter().map(async |(group, (places, deletions))| {
-            let op = PartitionOp::Delete { bucket, deletions, requester: requester.clone() };
-            (places, self.core.ask_group(group, op).await)
-        });
-        for (places, answer) in futures::future::join_all(answers).await {
-            let of_group = match answer {
-                Ok(Reply::Deleted(of_group)) if of_group.len() == places.len() => of_group,
-                Ok(_) => vec![Err(ObjectError::Internal("unexpected reply to Delete".into())); places.len()],
-                Err(refusal) => vec![Err(ObjectError::from(refusal)); places.len()],
-            };
-            for (at, result) in places.into_iter().zip(of_group) {
-                results[at] = result;
+        let mut left: Vec<usize> = (0..deletions.len()).collect();
+        while !left.is_empty() {
+            let mut of_group: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
+            for at in left.drain(..) {
+                of_group.entry(self.core.map.group_for(bucket, &deletions[at].key)).or_default().push(at);
+            }
+            let answers = of_group.into_iter().map(async |(group, places)| {
+                let deletions = places.iter().map(|at| deletions[*at].clone()).collect();
+                let op = PartitionOp::Delete { bucket, deletions, requester: requester.clone() };
+                (places, self.core.ask_group(group, op).await)
+            });
+            for (places, answer) in futures::future::join_all(answers).await {
+                let of_group = match answer {
+                    Ok(Reply::Deleted(of_group)) if of_group.len() == places.len() => of_group,
+                    Ok(_) => {
+                        vec![Err(ObjectError::Internal("unexpected reply to Delete".into())); places.len()]
+                    }
+                    Err(Refusal::Split) => {
+                        left.extend(places);
+                        continue;
+                    }
+                    Err(refusal) => vec![Err(ObjectError::from(refusal)); places.len()],
+                };
+                for (at, result) in places.into_iter().zip(of_group) {
+                    results[at] = result;
+                }
             }
         }
         results

@@ -5,6 +5,7 @@ use crate::api::ObjectError;
 use crate::map::{DiskIndex, MappedNode};
 use crate::placement::level_sets::missing_for_return;
 use crate::placement::{rebalance, recovery};
+use crate::records::format_level::LOST_PARTITIONS;
 use crate::stats::report::CheckSpace;
 use buckets_ring::placement;
 use buckets_ring::plan::{Change, Rebalancing};
@@ -28,6 +29,16 @@ impl Store {
         self.check_change(&change)?;
         match change {
             Change::LoseDisks { disks } => recovery::lose_disks(&self.core, disks).await?,
+            Change::RefoundPartitions { groups } => {
+                LOST_PARTITIONS.check(&self.topology())?;
+                let lost = self.lost_partitions().await?;
+                if let Some(group) =
+                    groups.iter().find(|group| !lost.contains(group) && !self.core.map.has_left(**group))
+                {
+                    return Err(ObjectError::Conflict(format!("{group} is not lost: it can be read")));
+                }
+                self.core.change_topology(Change::RefoundPartitions { groups }).await?;
+            }
             change => drop(self.core.change_topology(change).await?),
         }
         self.core.refresh_root().await?;

@@ -2,10 +2,9 @@
 
 use super::store::Store;
 use crate::api::{ObjectError, Usage};
-use crate::net::message::{PartitionOp, Reply, Request, RootOp, USAGES_MAX};
+use crate::net::message::{PartitionOp, Refusal, Reply, Request, RootOp, USAGES_MAX};
 use buckets_ring::id::{BucketId, GroupId};
-use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt, stream};
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -16,8 +15,12 @@ impl Store {
     /// What a bucket holds. Writes in progress may be counted in part.
     pub async fn usage(&self, bucket: &str) -> Result<Usage, ObjectError> {
         let bucket = self.known_bucket(bucket).await?;
-        let groups = self.core.map.all_partitions().into_iter();
-        let usages = try_join_all(groups.map(|group| self.usages_in(group, Some(bucket), None))).await?;
+        let usages = self
+            .core
+            .in_all_partitions(usize::MAX, async |share| {
+                self.usages_in(share.group, Some(bucket), None).await
+            })
+            .await?;
         let mut sum = Usage::default();
         usages.into_iter().flatten().for_each(|(_, usage)| sum += usage);
         Ok(sum)
@@ -26,8 +29,9 @@ impl Store {
     /// What all buckets hold. Buckets that were always empty are missing; removed ones may be there.
     pub async fn usage_of_all(&self) -> Result<BTreeMap<BucketId, Usage>, ObjectError> {
         let sums = RefCell::default();
-        let groups = stream::iter(self.core.map.all_partitions()).map(Ok);
-        groups.try_for_each_concurrent(ASKED_AT_ONCE, |group| self.add_usages_in(group, &sums)).await?;
+        self.core
+            .in_all_partitions(ASKED_AT_ONCE, async |share| self.add_usages_in(share.group, &sums).await)
+            .await?;
         Ok(sums.into_inner())
     }
 
@@ -45,20 +49,23 @@ impl Store {
         &self,
         group: GroupId,
         sums: &RefCell<BTreeMap<BucketId, Usage>>,
-    ) -> Result<(), ObjectError> {
-        let mut after = None;
+    ) -> Result<(), Refusal> {
+        // Nothing is added before all pages are there: the partition may split in between.
+        let (mut all, mut after) = (Vec::new(), None);
         loop {
             let page = self.usages_in(group, None, after).await?;
             let is_last = page.len() < USAGES_MAX;
             after = page.last().map(|(bucket, _)| *bucket);
-            for (bucket, usage) in page {
-                *sums.borrow_mut().entry(bucket).or_default() += usage;
-            }
+            all.extend(page);
             if is_last {
-                return Ok(());
+                break;
             }
+        }
+        for (bucket, usage) in all {
+            *sums.borrow_mut().entry(bucket).or_default() += usage;
             self.core.env.yield_if_needed().await;
         }
+        Ok(())
     }
 
     async fn usages_in(
@@ -66,10 +73,10 @@ impl Store {
         group: GroupId,
         only: Option<BucketId>,
         after: Option<BucketId>,
-    ) -> Result<Vec<(BucketId, Usage)>, ObjectError> {
+    ) -> Result<Vec<(BucketId, Usage)>, Refusal> {
         match self.core.ask_group(group, PartitionOp::GetUsages { only, after }).await? {
             Reply::Usages(usages) => Ok(usages),
-            _ => Err(ObjectError::Internal("unexpected reply to GetUsages".into())),
+            _ => Err(ObjectError::Internal("unexpected reply to GetUsages".into()).into()),
         }
     }
 }

@@ -159,13 +159,13 @@ impl Change {
             false => 0,
         };
         // First, because nothing may wait between the check and the proposal.
-        core.record_era(group, term).await?;
+        core.check_may_write(group, term).await?;
         let sums = match usage.filter(|(_, added)| *added != UsageChange::default()) {
             Some((bucket, added)) => Some(sum_change(core, group, term, bucket, added).await?),
             None => None,
         };
         let mut events_count = 0;
-        if !events.is_empty() && core.host.leader_term(group) != Some(term) {
+        if !events.is_empty() && core.leader_term(group) != Some(term) {
             // The numbers of another term are no longer given out.
             return Err(Refusal::NotLeader);
         }
@@ -189,6 +189,10 @@ impl Change {
             check_placement(core, &part)?;
             // Repairs only write the chunks that a part has places for.
             debug_assert!(core.map.has_all_parity(&part.placement), "{part:?} lacks parity chunks");
+            // An upload schedules its parts when it is completed.
+            if core.map.is_too_narrow(&part) && owner.upload.is_none() && owner.bucket != BucketId::PACKS {
+                batch.put(rows::to_join(owner.version), owner.encode());
+            }
             let left_behind = core.map.left_behind(&part.placement);
             let lacking = part.placement.missing | left_behind;
             if lacking != 0 {

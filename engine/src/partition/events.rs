@@ -74,6 +74,35 @@ fn decode(row: &[u8], record: &[u8]) -> Option<Event> {
     })
 }
 
+/// The bucket and the key of an event.
+pub(super) fn key_of_event(row: &[u8], record: &[u8]) -> Option<(BucketId, Vec<u8>)> {
+    decode(row, record).map(|event| (event.bucket, event.details.key.into_bytes()))
+}
+
+/// The same of an entry of a change feed.
+pub(super) fn key_of_change(row: &[u8], record: &[u8]) -> Option<(BucketId, Vec<u8>)> {
+    Some((rows::parse_bucket(row)?, serde_json::from_slice::<EventDetails>(record).ok()?.key.into_bytes()))
+}
+
+/// The same of a notification. Its row has only a hash of both, so the bucket is searched for: first among those `found` before.
+pub(super) fn key_of_notification(
+    core: &Core,
+    row: &[u8],
+    record: &[u8],
+    found: &mut Vec<BucketId>,
+) -> Option<(BucketId, Vec<u8>)> {
+    let (hash, content) = record.split_first_chunk::<8>()?;
+    let key =
+        core.hooks.event_handler.borrow().as_ref()?.object_key(rows::parse_notification(row)?, content)?;
+    let is_it = |bucket: &BucketId| Notification::hash(*bucket, &key) == u64::from_le_bytes(*hash);
+    if let Some(bucket) = found.iter().copied().find(is_it) {
+        return Some((bucket, key.into_bytes()));
+    }
+    let bucket = core.root.state.load().buckets.values().map(|record| record.info.id).find(is_it)?;
+    found.push(bucket);
+    Some((bucket, key.into_bytes()))
+}
+
 /// Does what is due in the partitions that this core leads.
 pub(crate) fn deliver_events(core: &Rc<Core>) {
     core.start_worker("events", when_events_are_due(core), async |core| {
@@ -94,7 +123,7 @@ pub(crate) fn deliver_events(core: &Rc<Core>) {
                 };
                 core.attempted("pass on events", subject, result.as_ref());
                 match result {
-                    Err(_) if core.host.leader_term(group).is_none() => {
+                    Err(_) if core.leader_term(group).is_none() => {
                         core.partitions.events.lost_lead(group, &work)
                     }
                     Err(_) => core.partitions.events.ended(group, &work, false, core.env.now()),
@@ -201,7 +230,8 @@ async fn route_events(
                     // What is written already still gets its notification.
                     core.partitions.events.refuse_for(group, event.bucket, event.rules, &target);
                 }
-                let notification = Notification::encode(Notification::key_of(&event), &notification);
+                let notification =
+                    Notification::encode(Notification::hash(event.bucket, &event.details.key), &notification);
                 // Not that of the event: others may have overtaken it, and are being sent.
                 let number = core.partitions.events.next_change(group, lead.term);
                 batch.put(rows::notification(&target, number), notification);
@@ -271,8 +301,8 @@ struct Notification {
 }
 
 impl Notification {
-    fn key_of(event: &Event) -> u64 {
-        xxh3_64(&[event.bucket.as_bytes(), event.details.key.as_bytes()].concat())
+    fn hash(bucket: BucketId, key: &str) -> u64 {
+        xxh3_64(&[bucket.as_bytes(), key.as_bytes()].concat())
     }
 
     fn encode(key: u64, content: &[u8]) -> Bytes {
@@ -559,7 +589,7 @@ async fn notify(
     let mut delivery = Delivery::new(core, group, &lead, target, handler);
     loop {
         // Another leader may be further already.
-        if core.host.leader_term(group) != Some(term) {
+        if core.leader_term(group) != Some(term) {
             return Err(Refusal::NotLeader);
         }
         // Nothing is sent while this reads.
@@ -623,7 +653,7 @@ pub(crate) async fn count_events(core: &Rc<Core>, group: GroupId) -> Result<(), 
 
 /// What waits for each target in the partitions that this core leads. Without a name: events whose targets are not known yet.
 pub(crate) async fn waiting_events(core: &Core) -> BTreeMap<String, WaitingEvents> {
-    let leads = |group, term| core.host.leader_term(group) == Some(term);
+    let leads = |group, term| core.leader_term(group) == Some(term);
     let mut of_targets = BTreeMap::from([(String::new(), WaitingEvents::default())]);
     let deadline = core.env.now().after(times::DISK_QUESTION_TIMEOUT);
     for (group, work, mut waiting) in core.partitions.events.waiting(leads) {

@@ -20,10 +20,12 @@ mod moves;
 mod next_check;
 mod ops;
 mod references;
+mod refound;
 mod repair;
 pub(crate) mod retain_reads;
 mod rewrite;
 mod scan;
+mod split;
 mod upload_clock;
 mod usage;
 mod version;
@@ -31,6 +33,7 @@ mod version;
 use crate::api::{ChangeableHeader, EventKind};
 use crate::core::Core;
 use crate::core::latches::KeyLatch;
+use crate::core::splits::Stage;
 use crate::map::DiskIndex;
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
 use crate::times;
@@ -44,9 +47,11 @@ pub(crate) use lifecycle::{apply_rules, measure_expirations};
 pub(crate) use lock_clock::maintain_lock_clocks;
 pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
 pub(crate) use ops::damaged_renames::is_always_copied;
-pub(crate) use ops::get::get;
+pub(crate) use ops::get::{find_pack, get};
 use ops::header_change::set_header;
+pub(crate) use ops::list::list_together;
 pub(crate) use ops::rename::{end_renames, find_kept, forget_renames, rescan_renames};
+pub(crate) use refound::{list_replica, open_refounded};
 pub(crate) use repair::lost_chunks::find_lost_chunks;
 pub(crate) use repair::paged_scan::PagedScan;
 pub(crate) use repair::replicas::digest_rows;
@@ -55,6 +60,7 @@ pub(crate) use repair::{find_repairs, repair_chunks, rescan_repairs};
 pub(crate) use rewrite::joining::join_parts;
 pub(crate) use rewrite::packing::{pack_bodies, pack_new_bodies};
 pub(crate) use rewrite::recode::recode_parts;
+pub(crate) use split::split_partitions;
 use std::rc::Rc;
 pub(crate) use usage::correct_usages;
 use version::NewVersion;
@@ -68,8 +74,16 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
         }
         // Boxed: otherwise the futures of all reads were as large.
         op if op.is_read() => Box::pin(serve_other(core, group, op, from)).await,
-        op => {
-            let term = core.host.leader_term(group).ok_or(Refusal::NotLeader)?;
+        PartitionOp::TakeRows { number, rows } => {
+            Box::pin(split::take::take_rows(core, group, number, rows)).await
+        }
+        _ if core.splits.stage(group) >= Some(Stage::Draining) => Err(Refusal::NotLeader),
+        mut op => {
+            let term = core.leader_term(group).ok_or(Refusal::NotLeader)?;
+            // They may have been placed before a split. Both halves had the same places then.
+            op.new_parts()
+                .iter_mut()
+                .for_each(|part| part.placement.partition = group.as_partition().unwrap_or_default());
             let answer = Box::pin(serve_other(core, group, op, from)).await;
             // Clients take an error as final, but a leader that was deposed without knowing it has not seen later writes.
             if matches!(answer, Err(Refusal::Object(_))) {
@@ -83,7 +97,11 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
 /// Executes any operation but `Get`.
 async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &ReadFrom) -> Answer {
     match op {
-        PartitionOp::Get { .. } => unreachable!("handled by the caller"),
+        PartitionOp::Get { .. } | PartitionOp::TakeRows { .. } => unreachable!("handled by the caller"),
+        PartitionOp::ReleaseFromPacks { rows } => rewrite::packing::take_released(core, group, rows).await,
+        PartitionOp::LeavePack { pack, manifest } => {
+            Box::pin(rewrite::packing::leave_pack(core, group, pack, manifest)).await
+        }
         PartitionOp::List { bucket, request } => ops::list::run(core, group, bucket, &request, from).await,
         PartitionOp::GetUpload { bucket, key, upload } => {
             ops::multipart::get(core, group, bucket, &key, upload, from).await
@@ -214,8 +232,8 @@ async fn has_replica(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> Answer
 /// The latch of a key or an upload for a request of a client. Fails with `NotLeader` if the leader changes while this waits: the caller would
 /// read the rows of the former one, whose disk may hang.
 async fn latch(core: &Rc<Core>, group: GroupId, row: Bytes) -> Result<KeyLatch, Refusal> {
-    let term = core.host.leader_term(group);
+    let term = core.leader_term(group);
     let latch = core.partitions.latches.lock(group, row);
     let latch = core.env.timeout(times::LATCH_TIMEOUT, latch).await.ok_or(Refusal::Overloaded)?;
-    if core.host.leader_term(group) == term { Ok(latch) } else { Err(Refusal::NotLeader) }
+    if core.leader_term(group) == term { Ok(latch) } else { Err(Refusal::NotLeader) }
 }

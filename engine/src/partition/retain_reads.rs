@@ -7,7 +7,8 @@
 use crate::core::Core;
 use crate::net::message::{PartitionOp, Refusal};
 use crate::times;
-use buckets_ring::id::{GroupId, ObjectId};
+use buckets_ring::KeyHash;
+use buckets_ring::id::{BucketId, ObjectId};
 use futures::future::join_all;
 use std::rc::Rc;
 
@@ -23,16 +24,17 @@ impl Drop for Reading {
     }
 }
 
-/// Begins a read of a version of an object in this partition.
-pub(crate) fn begin(core: &Rc<Core>, group: GroupId, version: ObjectId) -> Reading {
-    let number = core.open_reads.begin(core.env.now(), group, version);
+/// Begins a read of the chunks of a version with this key.
+pub(crate) fn begin(core: &Rc<Core>, bucket: BucketId, key: &str, version: ObjectId) -> Reading {
+    let (hash, partition) = (KeyHash::new(bucket, key.as_bytes()), core.map.partition_for(bucket, key));
+    let number = core.open_reads.begin(core.env.now(), hash, partition, version);
     Reading { core: core.clone(), number }
 }
 
 /// Asks the leaders to keep what is being read.
 pub(crate) fn retain_open_reads(core: &Rc<Core>) {
     core.work_every("open reads", times::RETAIN_INTERVAL, async move |core| {
-        let long = core.open_reads.long(core.env.now());
+        let long = core.open_reads.long(core.env.now(), &core.map.topology());
         let requests = long.into_iter().map(|(group, versions)| async move {
             let keep = PartitionOp::RetainVersions { versions: versions.into_iter().collect() };
             let reply = core.env.timeout(times::QUESTION_TIMEOUT, core.ask_group(group, keep)).await;

@@ -36,8 +36,8 @@ pub(crate) async fn plan_with_sizes<T: Send + 'static>(
     plan: impl FnOnce(&TopologyJson, &Stored) -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     let mut bytes = Vec::new();
-    for group in core.map.all_partitions() {
-        bytes.push(bytes_in(core, group).await?);
+    for partition in 0..topology.key_ranges().count {
+        bytes.push(bytes_in(core, topology.group_of(partition)).await?);
     }
     let stored = Stored::estimate(&topology, disks, &bytes);
     core.env.compute(0, move || plan(&topology, &stored)).await.map_err(|_| Refusal::Overloaded)

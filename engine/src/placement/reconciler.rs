@@ -4,6 +4,7 @@
 //! without their share, disks that are fuller than others. [`buckets_ring::plan`] says what moves where.
 
 use crate::core::Core;
+use crate::map::MappedDisk;
 use crate::net::message::Refusal;
 use crate::placement::divert::Diverter;
 use crate::placement::level_sets::level_sets;
@@ -12,6 +13,7 @@ use crate::placement::rebalance::Rebalancer;
 use crate::times;
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::Change;
+use buckets_ring::topology::LEVEL_OF_SPLITS;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -30,8 +32,12 @@ pub(crate) fn reconcile(core: &Rc<Core>, heal_after: Option<Duration>, rebalance
         if leads() {
             core.attempted("record the sizes of disks", "", record_sizes(core).await);
             gone.declare_lost(core).await;
+            core.attempted("spread the voters of the root group", "", spread_root(core).await);
             // Otherwise a partition that has returned from a full disk would move there again.
             if diverter.check(core).await {
+                return;
+            }
+            if waits_for_splits(core) {
                 return;
             }
             level_sets(core).await;
@@ -40,6 +46,27 @@ pub(crate) fn reconcile(core: &Rc<Core>, heal_after: Option<Duration>, rebalance
             rebalancer.check(core, leads()).await;
         }
     });
+}
+
+/// Whether disks wait for their share until partitions have split. They do not if others are running out of space.
+fn waits_for_splits(core: &Core) -> bool {
+    let is_nearly_full = |(_, disk): (_, &MappedDisk)| disk.is_nearly_full() && !disk.is_removed();
+    core.map.topology().is_splitting() && !core.map.disks().any(is_nearly_full)
+}
+
+/// Gives the root group voters in other sets, once all disks of these partitions are there.
+async fn spread_root(core: &Rc<Core>) -> Result<(), Refusal> {
+    let topology = core.map.topology();
+    if topology.level < LEVEL_OF_SPLITS {
+        return Ok(());
+    }
+    let (present, wanted) = (topology.root_partitions(), topology.wanted_root_partitions());
+    if wanted != present
+        && wanted.iter().all(|partition| present.contains(partition) || core.map.is_at_rest(*partition))
+    {
+        core.change_topology(Change::SpreadRoot).await?;
+    }
+    Ok(())
 }
 
 /// Records the sizes of the founding disks. A cluster file does not contain them, and each node only sees its own disks. As long as one size is

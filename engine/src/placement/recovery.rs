@@ -114,7 +114,7 @@ async fn next_root_era(core: &Rc<Core>, present: u64, lost: &[DiskIndex]) -> Res
 /// Tries to recover the groups of this core that have no leader, if disks are lost.
 pub(crate) async fn recover_all(core: &Rc<Core>) {
     let mut leaderless = core.host.groups();
-    leaderless.retain(|group| core.host.leader(*group).is_none());
+    leaderless.retain(|group| core.host.leader(*group).is_none() && core.map.topology().is_current(*group));
     if leaderless.is_empty() || core.map.former_voters().is_empty() {
         return;
     }

@@ -3,6 +3,7 @@
 //! What must hold: whoever writes such a record calls [`Feature::check`] first. The level never goes down, so one check is enough.
 
 use crate::api::ObjectError;
+use buckets_ring::topology::LEVEL_OF_SPLITS;
 use buckets_ring::topology::{LEVEL_NEWEST, TopologyJson};
 
 /// Something that builds of an earlier level cannot read. docs/formats.md lists the same.
@@ -13,6 +14,8 @@ pub(crate) struct Feature {
 }
 
 pub(crate) const REPLACED_KEY: Feature = Feature::since(2, "replacing the deployment's key");
+
+pub(crate) const LOST_PARTITIONS: Feature = Feature::since(LEVEL_OF_SPLITS, "giving up lost partitions");
 
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {

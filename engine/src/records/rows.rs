@@ -9,7 +9,7 @@
 //! 'w' object(16)                           -> order               the order of a version in row 'v'
 //! 'n' bucket(16) key                       -> order               the order of the version `null` in row 'v'
 //! 'i' bucket(16) escaped(key) !order(8,BE) -> object(16) body     bodies to be packed; without body if it has chunks
-//! 'A' object(16)                           -> ChunkOwner          this version may have small parts to join
+//! 'A' object(16)                           -> ChunkOwner          this version may have parts to join or to widen
 //! 'u' bucket(16) escaped(key) upload(16)   -> UploadRecord        uploads in progress
 //! 'p' bucket(16) upload(16) number(2, BE)  -> PartRecord          their parts
 //! 'g' object(16)                           -> GarbageRecord       chunks to remove
@@ -35,11 +35,14 @@
 //! 'Y' id(16) bucket(16) key                -> RenameRecord        an object was renamed to this key
 //! 'X' Unix ms(8, BE) id(16) bucket(16) key -> nothing             when that was
 //! 'Z' bucket(16) key                       -> RenameRecord        the current object is being renamed
+//! 'S'                                      -> nothing             the group is closed: its halves may have taken over
+//! 'N'                                      -> number              of the last rows that this half has got from the group that split
 //! 'b' bucket(16) document(1)               -> text                root group
 //! 'B' name                                 -> bucket record       root group
 //! 'J' id                                   -> job record          root group
 //! 'K'                                      -> the deployment's key, encrypted; root group
-//! 'T'                                      -> the topology, as on disks; root group
+//! 'T'                                      -> the topology, or the first of its rows; root group
+//! 'T' number(2, BE)                        -> its other rows; root group
 //! 'U' name                                 -> identity record     root group
 //! 'V' Unix ms(8, BE)                       -> UsageSample         what buckets held then; root group
 //! 'W' name                                 -> Unix ms             when the identity record was last used; root group
@@ -519,6 +522,46 @@ pub fn root_key() -> Bytes {
 /// The topology, in the root group.
 pub fn root_topology() -> Bytes {
     Bytes::from_static(&[ROOT_TOPOLOGY])
+}
+
+/// The row with this index among those of the topology. The first one is [`root_topology`].
+pub fn root_topology_row(index: usize) -> Bytes {
+    match index {
+        0 => root_topology(),
+        _ => Bytes::from([&[ROOT_TOPOLOGY][..], &(index as u16).to_be_bytes()].concat()),
+    }
+}
+
+/// The group takes no requests, because its halves may have taken over.
+pub fn closed() -> Bytes {
+    Bytes::from_static(b"S")
+}
+
+/// How far a half is filled with the rows of the group that splits.
+pub fn taken_rows() -> Bytes {
+    Bytes::from_static(b"N")
+}
+
+/// The bucket and the S3 key in a row; `None` for kinds that have no key, and for damaged rows.
+pub fn parse_key(row: &[u8]) -> Option<(BucketId, Vec<u8>)> {
+    let plain_after = |skipped: usize| {
+        let (bucket, key) = row.get(skipped..)?.split_first_chunk::<16>()?;
+        Some((BucketId::from_bytes(*bucket), key.to_vec()))
+    };
+    match row.first()? {
+        b'o' | b'n' | b'Q' | b'Z' => plain_after(1),
+        b'a' => plain_after(9),
+        b'f' | b'Y' => plain_after(17),
+        b'X' => plain_after(25),
+        b'v' | b'i' => Some((parse_bucket(row)?, parse_version(row)?.0)),
+        b'u' | b'z' => Some((parse_bucket(row)?, parse_kept(row)?)),
+        _ => None,
+    }
+}
+
+/// The upload of a part's row.
+pub fn parse_upload_of_part(row: &[u8]) -> Option<UploadId> {
+    row.get(17..33).and_then(|id| id.try_into().ok()).map(UploadId::from_bytes)
 }
 
 /// The generation of the topology that the partition's leader must know.

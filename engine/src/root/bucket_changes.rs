@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::net::message::{PartitionOp, Removal, Reply, RootOp};
 use crate::records::root_state::records::BucketRecord;
 use buckets_ring::id::BucketId;
-use futures::future::join_all;
+
 use std::rc::Rc;
 
 impl Core {
@@ -23,21 +23,13 @@ impl Core {
 
     /// Seals a bucket in every partition. Fails with `BucketNotEmpty`.
     pub(crate) async fn seal_everywhere(self: &Rc<Self>, removal: &Removal) -> Result<(), ObjectError> {
-        let groups = self.map.all_partitions();
-        let (bucket, attempt) = (removal.id, removal.attempt);
-        let seals = groups.iter().map(|group| self.ask_group(*group, PartitionOp::Seal { bucket, attempt }));
-        let answers = join_all(seals).await;
-        answers.into_iter().try_for_each(|answer| answer.map(drop)).map_err(ObjectError::from)
+        self.ask_all_partitions(PartitionOp::Seal { bucket: removal.id, attempt: removal.attempt }).await?;
+        Ok(())
     }
 
     /// Cancels a removal. Seals are removed first, so that an available bucket accepts writes everywhere.
     pub(crate) async fn reopen_bucket(self: &Rc<Self>, removal: Removal) -> Result<(), ObjectError> {
-        let (groups, bucket, attempt) = (self.map.all_partitions(), removal.id, removal.attempt);
-        let unseals =
-            groups.iter().map(|group| self.ask_group(*group, PartitionOp::Unseal { bucket, attempt }));
-        for answer in join_all(unseals).await {
-            answer?;
-        }
+        self.ask_all_partitions(PartitionOp::Unseal { bucket: removal.id, attempt: removal.attempt }).await?;
         self.ask_root(RootOp::UnmarkDeleting(removal)).await?;
         Ok(())
     }
@@ -77,14 +69,7 @@ impl Core {
         number: u64,
         settings: BucketSettings,
     ) -> Result<(), ObjectError> {
-        let groups = self.map.all_partitions();
-        let answers = join_all(groups.iter().map(|group| {
-            let settings = settings.clone();
-            self.ask_group(*group, PartitionOp::SetSettings { bucket: id, number, settings })
-        }));
-        for answer in answers.await {
-            answer?;
-        }
+        self.ask_all_partitions(PartitionOp::SetSettings { bucket: id, number, settings }).await?;
         self.ask_root(RootOp::EndSettings { name: name.to_owned(), id, number }).await?;
         Ok(())
     }

@@ -11,6 +11,7 @@ use crate::records::rows;
 use buckets_index::{VALUE_BYTES_MAX, WriteBatch};
 use buckets_ring::id::BucketId;
 use buckets_ring::plan::{Change as TopologyChange, PlanError};
+use buckets_ring::topology::LEVEL_OF_SPLITS;
 use buckets_ring::topology::TopologyJson;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ const BUCKETS_MAX: usize = 100_000;
 /// One account must not use up those of all others. As at AWS, where nothing else is agreed on.
 const BUCKETS_OF_ACCOUNT_MAX: usize = 10_000;
 const IDENTITY_BYTES_MAX: usize = 64 << 10;
+/// The changed rows of a topology must fit one log entry.
+const TOPOLOGY_CHANGE_BYTES_MAX: usize = buckets_meta::limits::ENTRY_BYTES_MAX - (64 << 10);
 
 /// The batch and the reply of an operation, or why it is refused. `founded` is the topology if the state has none.
 pub(super) fn change(
@@ -102,8 +105,8 @@ pub(super) fn change(
             }
             batch.put(rows::root_key(), sealed);
         }
-        RootOp::ChangeTopology(change) => change_topology(&mut batch, topology, &change)?,
-        RootOp::EndPhases(ended) => end_phases(&mut batch, topology, ended)?,
+        RootOp::ChangeTopology(change) => change_topology(&mut batch, state, topology, &change)?,
+        RootOp::EndPhases(ended) => end_phases(&mut batch, state, topology, ended)?,
         RootOp::ChangeJob { id, present, next } => change_job(&mut batch, state, &id, present, next)?,
         RootOp::ChangeIdentities(changes) => change_identities(&mut batch, state, changes)?,
         RootOp::RecordLastUses(uses) => {
@@ -216,12 +219,13 @@ fn begin_settings(
 
 fn change_topology(
     batch: &mut WriteBatch,
+    state: &RootState,
     present: &TopologyJson,
     change: &TopologyChange,
 ) -> Result<(), ObjectError> {
     match present.after(change) {
         Ok(next) if (TopologyJson { generation: next.generation, ..present.clone() }) == next => {}
-        Ok(next) => put_topology(batch, &next)?,
+        Ok(next) => put_topology(batch, state, &next)?,
         // A repeated request that was already executed.
         Err(PlanError::KnownDisk(_)) if has_added(present, change) => {}
         Err(PlanError::NothingToCancel) if present.moves().any(|(.., moving)| moving.goes_back) => {}
@@ -247,6 +251,7 @@ fn has_added(topology: &TopologyJson, change: &TopologyChange) -> bool {
 
 fn end_phases(
     batch: &mut WriteBatch,
+    state: &RootState,
     present: &TopologyJson,
     ended: Vec<EndedPhase>,
 ) -> Result<(), ObjectError> {
@@ -265,7 +270,7 @@ fn end_phases(
     }
     if next != *present {
         next.generation = present.generation + 1;
-        put_topology(batch, &next)?;
+        put_topology(batch, state, &next)?;
     }
     Ok(())
 }
@@ -337,15 +342,31 @@ fn change_identities(
     Ok(())
 }
 
-fn put_topology(batch: &mut WriteBatch, topology: &TopologyJson) -> Result<(), ObjectError> {
-    let bytes = topology.to_short_bytes();
-    if bytes.len() > VALUE_BYTES_MAX {
-        return Err(ObjectError::Conflict(
+/// Writes those rows of a topology that the state does not have.
+fn put_topology(
+    batch: &mut WriteBatch,
+    state: &RootState,
+    topology: &TopologyJson,
+) -> Result<(), ObjectError> {
+    let records = match topology.level >= LEVEL_OF_SPLITS {
+        true => topology.to_rows(),
+        false => vec![topology.to_short_bytes()],
+    };
+    let too_much = || {
+        ObjectError::Conflict(
             "too much would move at the same time for one change of this large deployment: add or remove fewer disks at a time".into(),
-        ));
+        )
+    };
+    for (index, record) in records.into_iter().enumerate() {
+        let row = rows::root_topology_row(index);
+        if record.len() > VALUE_BYTES_MAX {
+            return Err(too_much());
+        }
+        if state.topology_rows.get(&row).is_none_or(|present| *present != record) {
+            batch.put(row, Bytes::from(record));
+        }
     }
-    batch.put(rows::root_topology(), Bytes::from(bytes));
-    Ok(())
+    if batch.bytes() > TOPOLOGY_CHANGE_BYTES_MAX { Err(too_much()) } else { Ok(()) }
 }
 
 fn set_document(

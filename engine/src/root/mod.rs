@@ -19,6 +19,7 @@ use crate::records::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId};
 use buckets_ring::plan::Change as TopologyChange;
+use buckets_ring::topology::{MemberState, TopologyDisk};
 use bytes::Bytes;
 use change::change;
 use space::SpaceCheck;
@@ -81,10 +82,10 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
         return Err(ObjectError::Unavailable("this node cannot reach the disk yet".into()).into());
     }
     if let RootOp::EndPhases(ended) = &op
-        && ended.iter().any(|ended| ended.partition() == 0)
+        && ended.iter().any(|ended| may_have_root_voters(core, ended.partition()))
         && !advance_members(core, GroupId::ROOT)
     {
-        // The root group has the places of the first partition, so no disk may leave that it still needs.
+        // No disk may leave that the root group still needs.
         return Err(
             ObjectError::Unavailable("the members of the root group are still changing".into()).into()
         );
@@ -125,6 +126,16 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
     }
     core.publish_root_update(update).await;
     Ok(reply)
+}
+
+/// Whether the root group votes in a partition, or still does on a disk that it leaves and that is being removed.
+fn may_have_root_voters(core: &Core, partition: u16) -> bool {
+    let topology = core.map.topology();
+    let votes = |disk: &TopologyDisk| {
+        disk.state == MemberState::Draining && core.host.is_member(GroupId::ROOT, disk.uuid)
+    };
+    let mut left = core.map.places(partition).filter_map(|(_, place)| topology.disk(place.moving?.from?));
+    core.map.root_partitions().any(|root| root == partition) || left.any(votes)
 }
 
 /// The state with every committed change, for the leader's decisions.

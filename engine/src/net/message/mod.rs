@@ -15,6 +15,7 @@ use crate::api::{
     BucketDocument, BucketSettings, Deleted, DocumentId, IdentityChange, ListEntry, NewBucket, ObjectError,
     PartsPage, PutOutcome, SettingsChange, UploadsPage, Usage, VersionId,
 };
+use crate::api::{ListRequest, LostKeys};
 use crate::map::{DiskIndex, DiskState, NodeIndex};
 use crate::records::manifest::{ChunkOwner, Manifest, RenameRecord, UploadRecord};
 use crate::records::root_state::{RootQuery, RootUpdate};
@@ -120,6 +121,20 @@ pub enum Request {
         op: PartitionOp,
         /// Which replica answers reads.
         from: ReadFrom,
+    },
+    /// Lists several partitions that the core leads, as one. Fails as a whole if any of them does.
+    List {
+        /// Each with the replica that answers reads.
+        groups: Vec<(GroupId, ReadFrom)>,
+        bucket: BucketId,
+        request: ListRequest,
+    },
+    /// Reads a page of the keys that a replica has, however outdated it is.
+    ListReplica {
+        disk: DiskIndex,
+        group: GroupId,
+        /// The row to start from; `None`: the first one.
+        from: Option<Bytes>,
     },
     /// To the leader of the root group.
     Root(RootOp),
@@ -438,6 +453,8 @@ pub enum Reply {
         /// Whether the partition has more entries after the last one.
         more: bool,
     },
+    /// To `ListReplica`.
+    Keys(LostKeys),
     /// To `GetUpload`.
     Upload(Box<UploadRecord>),
     /// To `CompleteUpload` and `Append`, and to the `Put` of a copy that was stored with a later time than its writer has said.
@@ -446,7 +463,7 @@ pub enum Reply {
     Parts(Box<PartsPage>),
     /// To `ListUploads`.
     Uploads(Box<UploadsPage>),
-    /// To `AbandonIfUnreferenced`, `HasReplica`, `KnowsLaterEra` and `EndRename`, and to `RepairsPending` if there are any.
+    /// To `AbandonIfUnreferenced`, `HasReplica`, `KnowsLaterEra`, `EndRename` and `LeavePack`, and to `RepairsPending` if there are any.
     Bool(bool),
     /// To `EnqueueRepairs`, `DropMovedChunks` and `RepairsPending`: the row to continue from; `None` at the end.
     NextPage(Option<Bytes>),
@@ -550,6 +567,9 @@ pub enum Refusal {
     /// The object is being renamed. Nothing happened.
     #[error("the object is being renamed")]
     BeingRenamed,
+    /// Other groups have the keys of this one now. Nothing happened.
+    #[error("the partition has split meanwhile")]
+    Split,
     /// No reply in time, or the leader was deposed meanwhile: the request may or may not have been executed.
     #[error("the outcome is unknown")]
     Unknown,

@@ -5,6 +5,7 @@ use crate::api::{
     ListUploadsRequest, LockChange, Requester, VersionId, WriteCondition,
 };
 use crate::map::DiskIndex;
+use crate::records::manifest::Part;
 use crate::records::manifest::{ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord};
 use crate::stats::verified::VerifyFrom;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
@@ -259,6 +260,24 @@ pub enum PartitionOp {
         /// The ids of the versions, and how long ago the first of these reads began.
         versions: Vec<(ObjectId, Duration)>,
     },
+    /// Adds rows of a partition that splits to one of its halves. Refused until the half has all its voters.
+    TakeRows {
+        /// Counts these requests from 1. One that is repeated changes nothing.
+        number: u64,
+        /// Each with its value; `None` deletes it.
+        rows: Vec<(Bytes, Option<Bytes>)>,
+    },
+    /// Passes on what packs of this partition need not keep for versions of another one.
+    ReleaseFromPacks {
+        /// The rows `y` with their values.
+        rows: Vec<(Bytes, Bytes)>,
+    },
+    /// Moves the bodies that this partition has in a pack of another one to a pack of its own. The reply says whether it had any.
+    LeavePack {
+        pack: ObjectId,
+        /// `None`: its record is damaged, so nothing can be moved.
+        manifest: Option<Box<Manifest>>,
+    },
 }
 
 impl PartitionOp {
@@ -280,6 +299,47 @@ impl PartitionOp {
                 | PartitionOp::FindRename { .. }
                 | PartitionOp::GetKept { .. }
         )
+    }
+
+    /// The bucket and the key that decide its partition; `None` if it has none, or several.
+    pub(crate) fn key(&self) -> Option<(BucketId, &str)> {
+        match self {
+            PartitionOp::Get { bucket, key, .. }
+            | PartitionOp::Put { bucket, key, .. }
+            | PartitionOp::SetHeader { bucket, key, .. }
+            | PartitionOp::SetLock { bucket, key, .. }
+            | PartitionOp::Append { bucket, key, .. }
+            | PartitionOp::CreateUpload { bucket, key, .. }
+            | PartitionOp::GetUpload { bucket, key, .. }
+            | PartitionOp::PutPart { bucket, key, .. }
+            | PartitionOp::ListParts { bucket, key, .. }
+            | PartitionOp::CompleteUpload { bucket, key, .. }
+            | PartitionOp::AbortUpload { bucket, key, .. } => Some((*bucket, key)),
+            PartitionOp::BeginRename { bucket, rename } | PartitionOp::EndRename { bucket, rename, .. } => {
+                Some((*bucket, &rename.from))
+            }
+            PartitionOp::PutRenamed { bucket, rename, .. }
+            | PartitionOp::DecideRename { bucket, rename }
+            | PartitionOp::FindRename { bucket, rename } => Some((*bucket, &rename.to)),
+            PartitionOp::AbandonIfUnreferenced { owner, .. }
+            | PartitionOp::ReportBadChunk { owner, .. }
+            | PartitionOp::GetKept { owner }
+            | PartitionOp::ReleaseKept { owner } => Some((owner.bucket, &owner.key)),
+            _ => None,
+        }
+    }
+
+    /// The parts that its sender has written.
+    pub(crate) fn new_parts(&mut self) -> &mut [Part] {
+        match self {
+            PartitionOp::Put { manifest, .. } | PartitionOp::PutRenamed { manifest, .. } => {
+                manifest.parts_mut()
+            }
+            PartitionOp::PutPart { record, .. } | PartitionOp::Append { record, .. } => {
+                std::slice::from_mut(&mut record.part)
+            }
+            _ => &mut [],
+        }
     }
 
     /// Whether it is one of the operations that clients request most, and moves never.

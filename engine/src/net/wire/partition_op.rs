@@ -51,6 +51,9 @@ wire! { enum PartitionOp "partition operation" {
     34 => GetKept { owner },
     35 => ReleaseKept { owner },
     36 => FindNeeded { disk, generation, objects, from },
+    37 => TakeRows { number, rows },
+    38 => ReleaseFromPacks { rows },
+    39 => LeavePack { pack, manifest },
 } }
 
 wire! {

@@ -3,6 +3,7 @@
 use super::blocks::InPayload;
 use super::codec::{Codec, In, Out, Wire, get, put, wire};
 use super::values::{Micros, Micros32};
+use crate::api::LostKeys;
 use crate::api::{
     BodyError, Deleted, ListEntry, ListedVersion, ObjectError, ObjectSummary, PartInfo, PartsPage,
     PutOutcome, UploadInfo, UploadsPage, VersionId,
@@ -61,6 +62,7 @@ wire! { enum Reply "reply" {
     35 => ReceivedPerSecond(nodes),
     36 => LastUses(uses),
     37 => Needed { chunks, next },
+    38 (keys, next) => Keys(LostKeys { keys, next }),
 } }
 
 wire! { enum Option<SmallBody> "body" {
@@ -118,6 +120,7 @@ wire! { enum Refusal "refusal" {
     10 => LedBy(leadership),
     11 => Unreachable,
     12 => BeingRenamed,
+    13 => Split,
 } }
 
 wire! { enum ObjectError "error" {

@@ -41,6 +41,8 @@ wire! { enum Request "request" {
     31 (number, filter) => GetTrace(TraceQuery::After { number, filter }),
     32 => MeasureNetwork { duration },
     33 => GetTestData { bytes },
+    34 => List { groups, bucket, request },
+    35 => ListReplica { disk, group, from },
 } }
 
 wire! { enum ReadFrom "replica to read from" {

@@ -61,6 +61,13 @@ wire! { enum Change "topology change" {
     22 => KeepReserve(is_kept),
     23 => NoteFull { sets },
     24 => Divert { generation, partition, set },
+    25 => SplitPartitions { partitions },
+    26 => BeginSplit { group, term },
+    27 => CancelSplit { group },
+    28 => FinishSplit { lower },
+    29 => SpreadRoot,
+    30 => RefoundPartitions { groups },
+    31 => OpenGroup { group },
 } }
 
 wire! {

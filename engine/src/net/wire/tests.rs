@@ -8,9 +8,9 @@ use crate::api::{
     AccountId, BodyError, BucketDocument, BucketLock, BucketSettings, ChangeableHeader, Checksum,
     ChecksumAlgorithm, ChecksumKind, CompletePart, Created, DefaultEncryption, DefaultRetention, Deleted,
     Deletion, DocumentId, ETag, ETagKind, EncryptionScheme, IdentityChange, ListEntry, ListRequest,
-    ListUploadsRequest, ListedVersion, LockChange, NewBucket, ObjectError, ObjectLock, ObjectSummary,
-    PartInfo, PartsPage, PutOutcome, Requester, Retention, RetentionMode, RetentionPeriod, SeenVersion,
-    SettingsChange, UploadInfo, UploadsPage, Usage, VersionId, Versioning, WriteCondition,
+    ListUploadsRequest, ListedVersion, LockChange, LostKeys, NewBucket, ObjectError, ObjectLock,
+    ObjectSummary, PartInfo, PartsPage, PutOutcome, Requester, Retention, RetentionMode, RetentionPeriod,
+    SeenVersion, SettingsChange, UploadInfo, UploadsPage, Usage, VersionId, Versioning, WriteCondition,
 };
 use crate::map::DiskState;
 use crate::net::message::{
@@ -555,6 +555,42 @@ pub(crate) fn requests() -> Vec<Request> {
     all
 }
 
+/// Those that came with format level 4.
+fn requests_of_splits() -> Vec<Request> {
+    let (group, row) = (GroupId::incarnation(513, 7), || Bytes::from_static(b"o row"));
+    let groups = vec![(group, ReadFrom::Leader(vec![(513, 7)])), (GroupId(5), ReadFrom::NewestLog)];
+    let request = ListRequest { after: Some(key()), max_keys: 7, ..ListRequest::default() };
+    let mut all = vec![
+        Request::List { groups, bucket: BUCKET, request },
+        Request::ListReplica { disk: 513, group, from: None },
+        Request::ListReplica { disk: 513, group, from: Some(row()) },
+    ];
+    let ops = [
+        PartitionOp::TakeRows { number: 1 << 40, rows: vec![(row(), Some(row())), (row(), None)] },
+        PartitionOp::ReleaseFromPacks { rows: vec![(row(), Bytes::from_static(b"bytes"))] },
+        PartitionOp::LeavePack { pack: OBJECT, manifest: Some(Box::new(manifest())) },
+        PartitionOp::LeavePack { pack: OBJECT, manifest: None },
+    ];
+    all.extend(ops.map(|op| Request::Partition { group, op, from: ReadFrom::NewestLog }));
+    let changes = [
+        Change::SplitPartitions { partitions: 513 },
+        Change::BeginSplit { group, term: 1 << 40 },
+        Change::CancelSplit { group },
+        Change::FinishSplit { lower: group },
+        Change::SpreadRoot,
+        Change::RefoundPartitions { groups: vec![group, GroupId(5)] },
+        Change::OpenGroup { group },
+    ];
+    all.extend(changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change)))));
+    all
+}
+
+/// The same for answers.
+fn answers_of_splits() -> Vec<Answer> {
+    let keys = LostKeys { keys: vec![(BUCKET, key())], next: Some(Bytes::from_static(b"v row")) };
+    vec![Ok(Reply::Keys(keys)), Ok(Reply::Keys(LostKeys::default())), Err(Refusal::Split)]
+}
+
 fn errors() -> Vec<ObjectError> {
     vec![
         ObjectError::NoSuchBucket,
@@ -972,11 +1008,12 @@ fn first_to_without(last: u8, gone: &[u8]) -> Vec<u8> {
 
 #[test]
 fn every_request_survives() {
+    let requests = || requests().into_iter().chain(requests_of_splits()).collect::<Vec<_>>();
     check(&requests(), encode_request, decode_request);
     // All variants are tested: their numbers have no gaps, and a new variant does not compile without a number.
-    assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(33, &[9, 10]));
+    assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(35, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
-    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(36));
+    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(39));
     let root = |request: &&Request| matches!(request, Request::Root(_));
     assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to(19));
 }
@@ -1023,13 +1060,14 @@ fn conditional_changes_of_settings_survive() {
 
 #[test]
 fn every_reply_survives() {
+    let answers = || answers().into_iter().chain(answers_of_splits()).collect::<Vec<_>>();
     check(&answers(), encode_answer, decode_answer);
     let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
     assert_eq!(
         numbers(with(false).map(|answer| encode_answer(&answer)), 3),
-        first_to_without(37, &[12, 13, 34])
+        first_to_without(38, &[12, 13, 34])
     );
-    assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(12));
+    assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(13));
     let errors = with(true).filter(|answer| matches!(answer, Err(Refusal::Object(_))));
     assert_eq!(numbers(errors.map(|answer| encode_answer(&answer)), 4), first_to(34));
 }

@@ -51,7 +51,7 @@ pub(crate) fn collect_garbage(core: &Rc<Core>) {
             let now = core.env.now();
             // After a stop, this task may run before `notice_stops`.
             core.partitions.garbage.note_running(now);
-            let due = core.partitions.garbage.take_due(now, |group| core.host.leader_term(group));
+            let due = core.partitions.garbage.take_due(now, |group| core.leader_term(group));
             if due.is_empty() {
                 break;
             }
@@ -74,7 +74,7 @@ pub(crate) fn collect_garbage(core: &Rc<Core>) {
             let is_next =
                 freeing.contains(&group) && walk.is_under_way(group) && core.partitions.garbage.has_room();
             if (is_retry || is_next)
-                && let (Some(term), Ok(found)) = (core.host.leader_term(group), walk.step(core, group).await)
+                && let (Some(term), Ok(found)) = (core.leader_term(group), walk.step(core, group).await)
             {
                 core.partitions.garbage.add(group, term, found, core.env.now());
             }

@@ -60,7 +60,7 @@ async fn delete_in_pieces(
     };
     let _latches = core.env.timeout(times::LATCH_TIMEOUT, latches).await.ok_or(Refusal::Overloaded)?;
     // Otherwise this would read the rows of the former leader, whose disk may hang.
-    if core.host.leader_term(group) != Some(lead.term) {
+    if core.leader_term(group) != Some(lead.term) {
         return Err(Refusal::NotLeader);
     }
     let open = open_bucket(core, &lead, group, bucket).await?;

@@ -2,6 +2,7 @@
 
 use crate::api::{ObjectError, VersionId, Versioning};
 use crate::core::{Core, View};
+use crate::net::message::PartitionOp;
 use crate::net::message::{Answer, Refusal, Reply, SmallBody};
 use crate::partition::bucket::bucket_exists;
 use crate::partition::scan::{decoded, read_row};
@@ -57,7 +58,13 @@ pub(crate) async fn get(
                 inline_body(key, &manifest, was_cached).await?.map(SmallBody::Inline)
             }
             Body::Packed(PackedAt { pack, .. }) if with_body => {
-                load_pack(key, pack).await?.map(SmallBody::Packed)
+                match load_pack(key, pack).await? {
+                    // The caller asks the partition that has it.
+                    None if core.map.group_for(BucketId::PACKS, &pack.to_string()) != group => {
+                        return Ok(Reply::Object(manifest, None));
+                    }
+                    pack => pack.map(SmallBody::Packed),
+                }
             }
             _ => return Ok(Reply::Object(manifest, None)),
         };
@@ -96,12 +103,27 @@ async fn inline_body(
     Ok(body)
 }
 
-/// The manifest of a pack; `None` if it was removed.
+/// Asks the partition that owns a pack for its manifest; `None` if it was removed.
+pub(crate) async fn find_pack(core: &Rc<Core>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
+    let (bucket, key) = (BucketId::PACKS, pack.to_string());
+    let group = core.map.group_for(bucket, &key);
+    match core.ask_group(group, PartitionOp::Get { bucket, key, version: None, body: false }).await {
+        Ok(Reply::Object(manifest, _)) => Ok(Some(manifest)),
+        Ok(_) => Err(ObjectError::Internal("unexpected reply to Get".into()).into()),
+        Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// The manifest of a pack; `None` if it was removed, or another partition owns it.
 async fn load_pack(key: Key<'_>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
     let name = pack.to_string();
     let key = Key { bucket: BucketId::PACKS, key: &name, ..key };
     if let Some(manifest) = key.core.caches.manifests.get(key.view, key.bucket, &name, key.core.env.now()) {
         return Ok(Some(manifest));
+    }
+    if key.core.map.group_for(key.bucket, &name) != key.group {
+        return Ok(None);
     }
     match Box::pin(load_manifest(key)).await {
         Ok(manifest) => Ok(Some(manifest)),

@@ -1,4 +1,4 @@
-//! The part of a listing that comes from one partition: a range scan that skips the keys below common prefixes.
+//! The part of a listing that comes from the partitions of one core: for each a range scan that skips the keys below common prefixes.
 //!
 //! What must hold: entries are in byte order; no entry of the partition between `after` and the last entry is missing;
 //! the cost depends on the number of entries, not on the number of keys below a common prefix.
@@ -14,13 +14,18 @@ use crate::partition::scan::decoded;
 use crate::partition::version::Key;
 use crate::records::manifest::ManifestSummary;
 use crate::records::rows;
+use buckets_meta::ViewScan;
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
-use std::collections::BTreeSet;
+use futures::future::try_join_all;
+use std::cmp::Ordering;
+use std::collections::binary_heap::PeekMut;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::ops::Bound;
 use std::pin::pin;
 use std::rc::Rc;
+use std::vec::IntoIter;
 
 /// Entries that a scan reads, in some ten microseconds, before it looks whether other tasks should run.
 const ENTRIES_PER_SLICE: usize = 256;
@@ -31,6 +36,7 @@ const ENTRIES_RESERVED_MAX: usize = 1024;
 /// So many keys are copied to one piece of memory, if they are about as long as the first.
 const KEYS_PER_BUFFER: usize = 128;
 
+/// Serves [`crate::net::message::PartitionOp::List`].
 pub(in crate::partition) async fn run(
     core: &Rc<Core>,
     group: GroupId,
@@ -39,82 +45,222 @@ pub(in crate::partition) async fn run(
     from: &ReadFrom,
 ) -> Answer {
     let view = core.read_view(group, from).await?;
-    if request.versions {
-        return versions(core, group, &view, bucket, request).await;
-    }
-    let Some(start) = start_of(bucket, request) else {
-        return Ok(Reply::Listed { entries: Vec::new(), more: false });
-    };
-    let all = rows::object(bucket, request.prefix.as_bytes());
-    let end = rows::after_prefix(&all).map_or(Bound::Unbounded, Bound::Excluded);
-    let mut scan = view.scan(start, end);
-    let mut entries = Vec::with_capacity(request.max_keys.min(ENTRIES_RESERVED_MAX));
-    let (mut keys, mut header_bytes) = (BytesMut::new(), 0);
-    let header_bytes_max = request.header_bytes_max(core.limits.listed_headers_bytes_max);
-    loop {
-        let found = scan.find_map(|row, record| {
-            add(request, row, record, &mut entries, &mut keys, &mut header_bytes, header_bytes_max)
-                .transpose()
-        });
-        let Some(stop) = core.unless_deposed(group, pin!(found)).await? else { break };
-        if stop? == Stop::PageFull {
-            return Ok(Reply::Listed { entries, more: true });
-        }
-        if let Some(ListEntry::Prefix(prefix)) = entries.last() {
-            let below = rows::object(bucket, prefix.as_bytes());
-            match rows::after_prefix(&below) {
-                Some(next) => scan.seek(&next),
-                None => break,
-            }
-        }
-        // After each common prefix, too: to skip its keys takes as long as reading many entries.
-        core.env.yield_if_needed().await;
-    }
+    let mut cursor = Cursor::open(core, group, &view, bucket, request).await?;
+    // One more shows whether there are more.
+    let mut entries = cursor.read(request.max_keys.saturating_add(1)).await?;
+    let more = entries.len() > request.max_keys || !cursor.has_ended();
+    entries.truncate(request.max_keys);
     if entries.is_empty() {
         bucket_exists(core, group, &view, bucket).await?;
+    }
+    Ok(Reply::Listed { entries, more })
+}
+
+/// Serves [`crate::net::message::Request::List`]. Each partition is searched once, and read only as far as the page needs it.
+pub(crate) async fn list_together(
+    core: &Rc<Core>,
+    groups: &[(GroupId, ReadFrom)],
+    bucket: BucketId,
+    request: &ListRequest,
+) -> Answer {
+    let share = (request.max_keys / groups.len().max(1)).clamp(1, ENTRIES_PER_SLICE);
+    let begun = groups.iter().map(async |(group, from)| {
+        let view = core.read_view(*group, from).await?;
+        let mut cursor = Cursor::open(core, *group, &view, bucket, request).await?;
+        let entries = cursor.read(share).await?.into_iter();
+        Ok::<_, Refusal>(Box::new(Run { cursor, entries }))
+    });
+    let mut runs = try_join_all(begun).await?;
+    runs.retain(|run| run.entries.len() > 0);
+    if let ([], Some((group, from))) = (&runs[..], groups.first()) {
+        bucket_exists(core, *group, &core.read_view(*group, from).await?, bucket).await?;
+    }
+    let mut runs = BinaryHeap::from(runs);
+    let mut entries = Vec::with_capacity(request.max_keys.min(ENTRIES_RESERVED_MAX));
+    let (mut header_bytes, header_bytes_max) =
+        (0, request.header_bytes_max(core.limits.listed_headers_bytes_max));
+    while let Some(mut least) = runs.peek_mut() {
+        let Some(entry) = least.entries.next() else { unreachable!("empty runs are removed") };
+        // Several partitions may have keys with the same common prefix.
+        if !matches!(entry, ListEntry::Prefix(_)) || entries.last() != Some(&entry) {
+            if entries.len() == request.max_keys || header_bytes > header_bytes_max {
+                return Ok(Reply::Listed { entries, more: true });
+            }
+            header_bytes += entry.header_bytes();
+            entries.push(entry);
+        }
+        if least.entries.len() == 0 {
+            let wanted = share.min((request.max_keys - entries.len()) / groups.len() + 1);
+            least.entries = least.cursor.read(wanted).await?.into_iter();
+            if least.entries.len() == 0 {
+                PeekMut::pop(least);
+            }
+        }
     }
     Ok(Reply::Listed { entries, more: false })
 }
 
-/// Why a scan stops at a row.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stop {
-    /// The page has no space for it.
-    PageFull,
-    /// The keys below a common prefix are skipped, or other tasks may have to run.
-    Pause,
+/// The next entries of a partition. Ordered by the first one in reverse, because `BinaryHeap` returns the greatest.
+struct Run<'a> {
+    cursor: Cursor<'a>,
+    entries: IntoIter<ListEntry>,
 }
 
-/// Adds what a listing shows for the row of an object. `None`: the scan goes on. `keys`: the memory for the next keys. With an allocation for
-/// each, a listing would spend a third of its time waiting for memory.
-fn add(
-    request: &ListRequest,
-    row: &[u8],
-    record: &[u8],
-    entries: &mut Vec<ListEntry>,
-    keys: &mut BytesMut,
-    header_bytes: &mut usize,
+impl Run<'_> {
+    fn front(&self) -> Option<&str> {
+        self.entries.as_slice().first().map(ListEntry::text)
+    }
+}
+
+impl Ord for Run<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        other.front().cmp(&self.front())
+    }
+}
+
+impl PartialOrd for Run<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Run<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.front() == other.front()
+    }
+}
+
+impl Eq for Run<'_> {}
+
+/// A position in the listing of one partition.
+struct Cursor<'a> {
+    core: &'a Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    request: &'a ListRequest,
+    /// `None` at the end.
+    rows: Option<Rows>,
+}
+
+enum Rows {
+    Objects(ViewScan),
+    /// With the last key whose newest version was returned.
+    Versions(Box<Versions>, Option<String>),
+}
+
+impl<'a> Cursor<'a> {
+    async fn open(
+        core: &'a Rc<Core>,
+        group: GroupId,
+        view: &View,
+        bucket: BucketId,
+        request: &'a ListRequest,
+    ) -> Result<Cursor<'a>, Refusal> {
+        let rows = if request.versions {
+            let mut passed = None;
+            let start = Box::pin(first_version(core, group, view, bucket, request, &mut passed)).await?;
+            start.map(|start| Rows::Versions(Box::new(Versions::of_bucket(view, bucket, start)), passed))
+        } else {
+            let all = rows::object(bucket, request.prefix.as_bytes());
+            let end = rows::after_prefix(&all).map_or(Bound::Unbounded, Bound::Excluded);
+            start_of(bucket, request).map(|start| Rows::Objects(view.scan(start, end)))
+        };
+        Ok(Cursor { core, group, bucket, request, rows })
+    }
+
+    fn has_ended(&self) -> bool {
+        self.rows.is_none()
+    }
+
+    /// The next `max` entries. Fewer if their headers are long, but none only at the end.
+    async fn read(&mut self, max: usize) -> Result<Vec<ListEntry>, Refusal> {
+        let Cursor { core, group, bucket, request, .. } = *self;
+        let mut page = Page {
+            entries: Vec::with_capacity(max.min(ENTRIES_RESERVED_MAX)),
+            max,
+            keys: BytesMut::new(),
+            header_bytes: 0,
+            header_bytes_max: ListRequest::header_bytes_of(max, core.limits.listed_headers_bytes_max),
+        };
+        while !page.is_full() {
+            let goes_on = match &mut self.rows {
+                None => break,
+                Some(Rows::Objects(scan)) => {
+                    read_objects(core, group, bucket, request, scan, &mut page).await?
+                }
+                Some(Rows::Versions(walk, passed)) => {
+                    Box::pin(read_versions(core, group, bucket, request, (walk, passed), &mut page)).await?
+                }
+            };
+            if !goes_on {
+                self.rows = None;
+            }
+            // After each common prefix, too: to skip its keys takes as long as reading many entries.
+            core.env.yield_if_needed().await;
+        }
+        Ok(page.entries)
+    }
+}
+
+/// The entries that a cursor reads at once.
+struct Page {
+    entries: Vec<ListEntry>,
+    max: usize,
+    /// The memory for the next keys. With an allocation for each, a listing would spend a third of its time waiting for memory.
+    keys: BytesMut,
+    header_bytes: usize,
     header_bytes_max: usize,
-) -> Result<Option<Stop>, Refusal> {
+}
+
+impl Page {
+    fn is_full(&self) -> bool {
+        self.entries.len() == self.max || self.header_bytes > self.header_bytes_max
+    }
+
+    #[inline]
+    fn push(&mut self, entry: ListEntry) {
+        self.header_bytes += entry.header_bytes();
+        self.entries.push(entry);
+    }
+}
+
+/// Adds objects to a page until other tasks may have to run. False at the end.
+async fn read_objects(
+    core: &Core,
+    group: GroupId,
+    bucket: BucketId,
+    request: &ListRequest,
+    scan: &mut ViewScan,
+    page: &mut Page,
+) -> Result<bool, Refusal> {
+    let found = scan.find_map(|row, record| add(request, row, record, page).transpose());
+    let Some(added) = core.unless_deposed(group, pin!(found)).await? else { return Ok(false) };
+    added?;
+    if let Some(ListEntry::Prefix(prefix)) = page.entries.last() {
+        let Some(next) = rows::after_prefix(&rows::object(bucket, prefix.as_bytes())) else {
+            return Ok(false);
+        };
+        scan.seek(&next);
+    }
+    Ok(true)
+}
+
+/// Adds what a listing shows for the row of an object. `None`: the scan goes on.
+fn add(request: &ListRequest, row: &[u8], record: &[u8], page: &mut Page) -> Result<Option<()>, Refusal> {
     let Some(key) = rows::parse_object(row) else { return Ok(None) };
-    if keys.capacity() < key.len() {
-        let left = (request.max_keys - entries.len()).clamp(1, KEYS_PER_BUFFER);
-        *keys = BytesMut::with_capacity(left * key.len());
+    if page.keys.capacity() < key.len() {
+        let left = (page.max - page.entries.len()).clamp(1, KEYS_PER_BUFFER);
+        page.keys = BytesMut::with_capacity(left * key.len());
     }
-    keys.extend_from_slice(key);
-    let Ok(key) = ByteString::try_from(keys.split().freeze()) else { return Ok(None) };
-    if entries.len() == request.max_keys || *header_bytes > header_bytes_max {
-        return Ok(Some(Stop::PageFull));
-    }
+    page.keys.extend_from_slice(key);
+    let Ok(key) = ByteString::try_from(page.keys.split().freeze()) else { return Ok(None) };
     if let Some(prefix) = rolled_up(&key, request) {
-        entries.push(ListEntry::Prefix(prefix.to_owned()));
-        return Ok(Some(Stop::Pause));
+        page.push(ListEntry::Prefix(prefix.to_owned()));
+        return Ok(Some(()));
     }
     let (summary, headers) = summary(request, record)?;
-    let entry = entry(key, summary, None, headers);
-    *header_bytes += entry.header_bytes();
-    entries.push(entry);
-    Ok(entries.len().is_multiple_of(ENTRIES_PER_SLICE).then_some(Stop::Pause))
+    page.push(entry(key, summary, None, headers));
+    Ok((page.is_full() || page.entries.len().is_multiple_of(ENTRIES_PER_SLICE)).then_some(()))
 }
 
 /// What the listing shows of a record.
@@ -146,70 +292,45 @@ fn entry(
     })
 }
 
-/// As [`run`], for a listing of versions.
-async fn versions(
-    core: &Rc<Core>,
+/// As [`read_objects`], for a listing of versions.
+async fn read_versions(
+    core: &Core,
     group: GroupId,
-    view: &View,
     bucket: BucketId,
     request: &ListRequest,
-) -> Answer {
-    let listed = |entries, more| Ok(Reply::Listed { entries, more });
-    // The key whose newest version the previous page has returned.
-    let mut passed = None;
-    let Some(start) = first_version(core, group, view, bucket, request, &mut passed).await? else {
-        return listed(Vec::new(), false);
-    };
-    let mut walk = Versions::of_bucket(view, bucket, start);
-    let (mut entries, mut header_bytes) = (Vec::new(), 0);
+    (walk, passed): (&mut Versions, &mut Option<String>),
+    page: &mut Page,
+) -> Result<bool, Refusal> {
     loop {
         let next = core.unless_deposed(group, pin!(walk.next())).await?;
-        let Some(Walked { row, record, .. }) = next else { break };
+        let Some(Walked { row, record, .. }) = next else { return Ok(false) };
         let key = rows::parse_version(&row).and_then(|(key, _)| String::from_utf8(key).ok());
         let Some(key) = key else { continue };
         if !key.starts_with(&request.prefix) {
-            break;
+            return Ok(false);
         }
-        if entries.len() == request.max_keys
-            || header_bytes > request.header_bytes_max(core.limits.listed_headers_bytes_max)
-        {
-            return listed(entries, true);
+        if let Some(prefix) = rolled_up(&key, request) {
+            page.push(ListEntry::Prefix(prefix.to_owned()));
+            let next = rows::after_prefix(&rows::versions_from(bucket, prefix.as_bytes()));
+            return Ok(next.map(|next| walk.seek(next)).is_some());
         }
-        match rolled_up(&key, request) {
-            Some(prefix) => {
-                entries.push(ListEntry::Prefix(prefix.to_owned()));
-                match rows::after_prefix(&rows::versions_from(bucket, prefix.as_bytes())) {
-                    Some(next) => walk.seek(next),
-                    None => break,
-                }
-                core.env.yield_if_needed().await;
-            }
-            None => {
-                let (summary, headers) = summary(request, &record)?;
-                let is_latest = match entries.last() {
-                    Some(ListEntry::Object(newer)) => newer.key != key,
-                    _ => passed.as_ref() != Some(&key),
-                };
-                let version = ListedVersion {
-                    object: summary.object,
-                    order: summary.order,
-                    is_null: summary.is_null,
-                    is_latest,
-                    is_delete_marker: summary.is_delete_marker,
-                };
-                let entry = entry(key.into(), summary, Some(version), headers);
-                header_bytes += entry.header_bytes();
-                entries.push(entry);
-            }
+        let (summary, headers) = summary(request, &record)?;
+        let is_latest = passed.as_ref() != Some(&key);
+        if is_latest {
+            key.clone_into(passed.get_or_insert_default());
         }
-        if entries.len().is_multiple_of(VERSIONS_PER_SLICE) {
-            core.env.yield_if_needed().await;
+        let version = ListedVersion {
+            object: summary.object,
+            order: summary.order,
+            is_null: summary.is_null,
+            is_latest,
+            is_delete_marker: summary.is_delete_marker,
+        };
+        page.push(entry(key.into(), summary, Some(version), headers));
+        if page.is_full() || page.entries.len().is_multiple_of(VERSIONS_PER_SLICE) {
+            return Ok(true);
         }
     }
-    if entries.is_empty() {
-        bucket_exists(core, group, view, bucket).await?;
-    }
-    listed(entries, false)
 }
 
 /// The row where a listing of versions starts; `None` if nothing can follow. If it starts within the versions of a key,

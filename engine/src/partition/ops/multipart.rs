@@ -173,6 +173,10 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     check_condition(&condition, current.as_ref())?;
     let mut change = Change::requested_by(requester);
     lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
+    if manifest.parts().iter().any(|part| core.map.is_too_narrow(part)) {
+        let owner = ChunkOwner { bucket, key: key.clone(), version: object, upload: None };
+        change.batch.put(rows::to_join(object), owner.encode());
+    }
     let mut outcome = PutOutcome::of(&manifest);
     let mut answered = answered(&manifest);
     let next = Some(NewVersion { manifest, inline: None, event: EventKind::Complete });

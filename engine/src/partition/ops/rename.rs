@@ -401,7 +401,7 @@ fn take_old_renames(core: &Core) -> Vec<(GroupId, Bytes)> {
     let (mut old, now) = (Vec::new(), core.env.now());
     core.partitions.begun_renames.borrow_mut().retain(|(group, row), since| {
         let (leads, is_old) =
-            (core.host.leader_term(*group).is_some(), now.since(*since) >= times::UNFINISHED_RENAME_AFTER);
+            (core.leader_term(*group).is_some(), now.since(*since) >= times::UNFINISHED_RENAME_AFTER);
         if leads && is_old {
             old.push((*group, row.clone()));
         }

@@ -136,7 +136,7 @@ async fn repair_due_parts(core: &Rc<Core>) {
         let later = Some(core.env.now().after(pause));
         let next = match outcome {
             Ok(Outcome::Done) => None,
-            Err(Refusal::NotLeader) if core.host.leader_term(group).is_none() => None,
+            Err(Refusal::NotLeader) if core.leader_term(group).is_none() => None,
             Ok(Outcome::Later) => later,
             Ok(Outcome::GaveWay) => Some(core.env.now()),
             Ok(Outcome::Held) => {
@@ -171,7 +171,7 @@ pub(crate) async fn rescan_repairs(core: &Rc<Core>, group: GroupId, term: u64) -
     while let Some(from) = next {
         let page = queue_rows(core, group, from).await?;
         // In a later term, all rows are counted anew.
-        if core.host.leader_term(group) != Some(term) {
+        if core.leader_term(group) != Some(term) {
             return Err(Refusal::NotLeader);
         }
         core.partitions.repairs.count_rows(group, page.bytes as i64);
@@ -212,7 +212,7 @@ pub(crate) fn find_repairs(core: &Rc<Core>) {
     core.work_every("repair queue", times::REPAIR_INTERVAL, async move |core| {
         core.partitions.progress.repair_rate.note(core.counters.bytes_repaired.get(), core.env.now());
         core.partitions.progress.recode_rate.note(core.counters.bytes_recoded.get(), core.env.now());
-        core.partitions.repairs.retain_counts(|group| core.host.leader_term(group).is_some());
+        core.partitions.repairs.retain_counts(|group| core.leader_term(group).is_some());
         let (topology, unix_ms) = (core.map.topology(), core.env.unix_millis());
         let is_late = topology.moves_wait_until(unix_ms).is_some();
         let now_in = Some((topology.generation, is_late, unix_ms / HOLD_MS_MAX));
@@ -232,7 +232,7 @@ pub(crate) fn find_repairs(core: &Rc<Core>) {
                 next.insert(group, following);
             }
         }
-        next.retain(|group, _| core.host.leader_term(*group).is_some());
+        next.retain(|group, _| core.leader_term(*group).is_some());
         if !next.is_empty() {
             core.partitions.repairs.set_incomplete();
         }

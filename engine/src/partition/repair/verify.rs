@@ -23,6 +23,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::lifecycle::garbage;
+use crate::partition::ops::get::find_pack;
 use crate::partition::ops::rename::find_kept;
 use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked};
 use crate::partition::scan::{is_damage, next_row, read_repair};
@@ -39,6 +40,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
+use std::sync::Arc;
 
 const PAGE_PARTS_MAX: usize = 512;
 /// Number of requests to other partitions in parallel.
@@ -336,9 +338,18 @@ impl Verify<'_> {
         for pack in packs {
             let name = pack.to_string();
             let key = Key { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
-            let manifest = match key.current().await {
+            let is_own = core.map.group_for(key.bucket, &name) == group;
+            let found = match is_own {
+                true => key.current().await,
+                false => find_pack(core, pack).await.map(|found| found.map(Arc::unwrap_or_clone)),
+            };
+            let manifest = match found {
                 // Its record cannot be decoded.
                 Err(refusal) if is_damage(&refusal) => None,
+                Err(_) if !is_own => {
+                    unreadable.insert(pack, Shortage { needed: 1, present: 0, silent: 1 });
+                    continue;
+                }
                 found => found?,
             };
             match manifest.as_ref().map(Manifest::parts) {

@@ -5,9 +5,12 @@
 //! - It replaces the parts only if the record still has exactly these ([`rewrite_parts`]).
 //! - An append that leaves something to join writes a row `A` in its own batch. The row is removed only here, under the key's latch, when nothing
 //!   is left to join. So nothing else needs to know of it, and it still leads to the parts after the object was renamed.
+//! - The same row leads to parts that were written while disks were away, and have fewer data chunks. These are *widened*: written again like
+//!   after a change of the code, once all disks of the partition are back and have space.
 //! - Encrypted and compressed parts are never joined: each has its own key, or its own index of blocks.
 
-use super::{check_may_rewrite, read, rewrite_parts};
+use super::recode::write_parts;
+use super::{check_disks, check_may_rewrite, read, rewrite_parts};
 use crate::api::ObjectError;
 use crate::chunk::write_part;
 use crate::core::Core;
@@ -38,8 +41,9 @@ const READS_AT_ONCE: usize = 8;
 const ROWS_AT_ONCE: usize = 32;
 /// The name of this work where it fails.
 const WORK: &str = "join appended parts";
+const WIDENING: &str = "widen parts that were written while disks were away";
 
-/// Joins parts in the partitions that this core leads.
+/// Joins and widens parts in the partitions that this core leads.
 pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
     core.work_in_led_groups(
         "join",
@@ -78,6 +82,10 @@ fn runs(parts: &[Part]) -> Vec<Range<usize>> {
 }
 
 async fn join_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    // Waiting for a disk is no failure.
+    if check_disks(core, group).is_err() {
+        return Ok(());
+    }
     let Range { start, end } = rows::all_to_join();
     let mut start = Bound::Included(start);
     loop {
@@ -99,11 +107,11 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     let owner = Rc::new(decoded(ChunkOwner::decode(record))?);
     let lead = core.lead(group)?;
     let parts = parts_of(core, &lead, group, &owner).await?;
-    for run in runs(&parts) {
+    for run in runs(&parts).into_iter().filter(|_| core.options.joins_parts) {
         // An object may have thousands of runs.
         check_may_rewrite(core, group)?;
         let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
-        let write = async |run: &[Part]| write(core, group, &owner, run).await;
+        let write = async |run: &[Part]| write(core, &owner, run).await;
         let joined = rewrite_parts(core, group, &owner, [&parts[run]], write).await;
         pacer.pause().await;
         match joined {
@@ -114,11 +122,39 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
             Err(refusal) => core.note_failed_part(WORK, &group, &refusal),
         }
     }
+    if let Err(refusal) = widen(core, group, &owner, &parts_of(core, &lead, group, &owner).await?).await {
+        core.note_failed_part(WIDENING, &group, &refusal);
+    }
     let _latches = references::lock(core, group, &owner).await;
-    if runs(&parts_of(core, &lead, group, &owner).await?).is_empty() {
+    let parts = parts_of(core, &lead, group, &owner).await?;
+    let is_joined = !core.options.joins_parts || runs(&parts).is_empty();
+    if is_joined && !parts.iter().any(|part| core.map.is_too_narrow(part)) {
         let mut change = Change::default();
         change.batch.delete(rows::to_join(owner.version));
         change.commit(core, group, lead.term).await?;
+    }
+    Ok(())
+}
+
+/// Writes those of these parts again that are too narrow. Leaves them while moves are paused, or a disk would be left out again.
+async fn widen(core: &Rc<Core>, group: GroupId, owner: &ChunkOwner, parts: &[Part]) -> Result<(), Refusal> {
+    let may_widen = || {
+        let disks = core.map.disks_for(group.as_partition().unwrap_or_default()).disks;
+        !core.map.topology().throttle.paused
+            && !disks.into_iter().any(|disk| core.map.disk(disk).is_nearly_full())
+    };
+    for part in parts.iter().filter(|part| core.map.is_too_narrow(part)) {
+        while may_widen() && !core.map.may_write(core.env.now()) {
+            core.env.sleep(times::POLL_FAST).await;
+        }
+        if !may_widen() {
+            break;
+        }
+        check_may_rewrite(core, group)?;
+        let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
+        let written = write_parts(core, group, owner, std::slice::from_ref(part), &pacer).await;
+        pacer.pause().await;
+        written?;
     }
     Ok(())
 }
@@ -139,15 +175,10 @@ async fn parts_of(
 }
 
 /// Reads all parts before it writes the new one: thousands take long, and chunks that wait too long for their record are removed as abandoned.
-async fn write(
-    core: &Rc<Core>,
-    group: GroupId,
-    owner: &Rc<ChunkOwner>,
-    run: &[Part],
-) -> Result<Part, ObjectError> {
+async fn write(core: &Rc<Core>, owner: &Rc<ChunkOwner>, run: &[Part]) -> Result<Part, ObjectError> {
     let size: u64 = run.iter().map(|part| part.size).sum();
     let _memory = core.budgets.body_bytes.try_take(size as usize).ok_or(ObjectError::SlowDown)?;
-    let _reading = retain_reads::begin(core, group, owner.version);
+    let _reading = retain_reads::begin(core, owner.bucket, &owner.key, owner.version);
     let mut body = Vec::with_capacity(size as usize);
     for some in run.chunks(READS_AT_ONCE) {
         for bytes in join_all(some.iter().map(|part| read(core, part, 0..part.size, owner))).await {

@@ -7,6 +7,7 @@
 //! What must hold:
 //! - A version that is to be packed has a row `i`. One batch removes the row and changes the manifest, under the key's latch, and only
 //!   if the version still is what was copied ([`commit_copies`]). A copy has the bytes as they were stored, also if they are compressed or encrypted.
+//! - After a split, a pack has bodies of other partitions, too: see [`shared`].
 //! - Packing yields: it takes at most half of the time, needs memory that is free, and leaves a few bodies where they are.
 //! - Only new bodies do not wait, where there are many: before the first compaction, packing them costs less than all the compactions that they
 //!   would need. They are found among the newest rows of the index, so nothing is kept for each of them.
@@ -15,6 +16,9 @@
 
 mod cleaning;
 mod content;
+mod shared;
+
+pub(in crate::partition) use shared::{leave_pack, take_released};
 
 use super::{check_disks, commit_copies, read};
 use crate::api::ObjectError;
@@ -306,7 +310,7 @@ impl<'a> Packer<'a> {
     /// Writes a pack, and points the versions to it that are still what was copied. `Some`: it is not used, because only the rows of so many bodies
     /// fit into one proposal. The others would take space in it for good.
     async fn write_pack(&self, content: &mut Content) -> Result<Option<usize>, Refusal> {
-        let (core, group, pack) = (self.core, self.group, self.new_id());
+        let (core, group, pack) = (self.core, self.group, self.new_id()?);
         let owner = owner_of(pack);
         let mut pieces = content.lay_out(&core.limits);
         let length = Some(pieces.bytes() as u64);
@@ -378,13 +382,15 @@ impl<'a> Packer<'a> {
     }
 
     /// An id whose text belongs to this partition.
-    fn new_id(&self) -> ObjectId {
-        loop {
+    fn new_id(&self) -> Result<ObjectId, Refusal> {
+        // No id belongs to a group that has split.
+        while self.core.map.is_serving(self.group) {
             let id = ObjectId::from_random(self.core.env.random_id());
             if self.core.map.group_for(BucketId::PACKS, &id.to_string()) == self.group {
-                return id;
+                return Ok(id);
             }
         }
+        Err(Refusal::NotLeader)
     }
 }
 

@@ -219,7 +219,7 @@ fn has_room(core: &Core, parts: &[Part], next: &Part) -> bool {
 }
 
 /// Writes parts of one record again.
-async fn write_parts(
+pub(super) async fn write_parts(
     core: &Rc<Core>,
     group: GroupId,
     owner: &ChunkOwner,

@@ -33,6 +33,8 @@ pub(crate) struct RootState {
     pub(crate) sealed_key: Option<Bytes>,
     /// `None` until the topology first changes: it is then the founding one.
     pub(crate) topology: Option<Arc<TopologyJson>>,
+    /// The rows that it was read from.
+    pub(crate) topology_rows: RedBlackTreeMapSync<Bytes, Bytes>,
     /// Whether it was read without a majority: it may lack buckets whose last change may not be committed.
     pub(crate) is_partial: bool,
     /// The most recently changed rows, each with the version in which this node got the change; oldest first. `None`: the version came without
@@ -100,11 +102,13 @@ impl RootState {
         (self.recent, self.recent_since) = (held.recent.clone(), held.recent_since);
         let buckets = self.buckets.iter().filter(|(name, record)| held.buckets.get(*name) != Some(record));
         let gone_buckets = held.buckets.keys().filter(|name| !self.buckets.contains_key(*name));
+        let topology_rows =
+            self.topology_rows.iter().filter(|(row, record)| held.topology_rows.get(*row) != Some(record));
         let changed: Vec<Bytes> = (buckets.map(|(name, _)| name).chain(gone_buckets))
             .map(|name| rows::root_bucket(name))
             .chain(changed_names(&self.jobs, &held.jobs).map(|id| rows::root_job(id)))
             .chain((self.sealed_key != held.sealed_key).then(rows::root_key))
-            .chain((self.topology != held.topology).then(rows::root_topology))
+            .chain(topology_rows.map(|(row, _)| row.clone()))
             .chain(changed_names(&self.identities, &held.identities).map(|name| rows::root_identity(name)))
             .collect();
         self.remember(self.version, changed.into_iter());
@@ -193,8 +197,9 @@ impl RootState {
             .map(|(id, record)| (rows::root_job(id), record.clone()));
         let key = self.sealed_key.as_ref().filter(|_| rows::root_key()[..] >= *from);
         let key = key.map(|key| (rows::root_key(), key.clone()));
-        let topology = self.topology.as_ref().filter(|_| rows::root_topology()[..] >= *from);
-        let topology = topology.map(|topology| (rows::root_topology(), topology.to_bytes().into()));
+        let topology =
+            self.topology_rows.range((Bound::Included(Bytes::copy_from_slice(from)), Bound::Unbounded));
+        let topology = topology.map(|(row, record)| (row.clone(), record.clone()));
         let identities = self.identities.range((Bound::Included(from_identity), Bound::Unbounded));
         buckets
             .chain(jobs)
@@ -205,12 +210,12 @@ impl RootState {
 
     fn record(&self, row: &[u8]) -> Option<Bytes> {
         let (kind, name) = row.split_first()?;
-        let name = std::str::from_utf8(name).ok()?;
+        let name = std::str::from_utf8(name).unwrap_or_default();
         match *kind {
             rows::ROOT_BUCKET => self.buckets.get(name).map(|record| encode_bucket(record)),
             rows::ROOT_JOB => self.jobs.get(name).cloned(),
             rows::ROOT_KEY => self.sealed_key.clone(),
-            rows::ROOT_TOPOLOGY => self.topology.as_ref().map(|topology| topology.to_bytes().into()),
+            rows::ROOT_TOPOLOGY => self.topology_rows.get(row).cloned(),
             rows::ROOT_IDENTITY => self.identities.get(name).cloned(),
             _ => None,
         }
@@ -222,13 +227,9 @@ impl RootState {
             let name = String::from_utf8_lossy(name).into_owned();
             match (*kind, record) {
                 (rows::ROOT_KEY, sealed) => self.sealed_key = sealed.clone(),
-                (rows::ROOT_TOPOLOGY, record) => match record.as_deref().map(TopologyJson::parse) {
-                    Some(Ok(topology)) => self.topology = Some(Arc::new(topology)),
-                    Some(Err(error)) => {
-                        tracing::error!(%error, "this version cannot read the topology")
-                    }
-                    None => self.topology = None,
-                },
+                (rows::ROOT_TOPOLOGY, Some(record)) => {
+                    self.topology_rows.insert_mut(row.clone(), record.clone())
+                }
                 (rows::ROOT_JOB, None) => {
                     Arc::make_mut(&mut self.jobs).remove_mut(&name);
                 }
@@ -255,6 +256,15 @@ impl RootState {
                     }
                 }
                 _ => {}
+            }
+        }
+        if changes.iter().any(|(row, _)| row.first() == Some(&rows::ROOT_TOPOLOGY)) {
+            let rows: Vec<&[u8]> = self.topology_rows.values().map(|record| &record[..]).collect();
+            match TopologyJson::from_rows(&rows) {
+                Ok(Some(topology)) => self.topology = Some(Arc::new(topology)),
+                // The next pages have the rest.
+                Ok(None) => {}
+                Err(error) => tracing::error!(%error, "this version cannot read the topology"),
             }
         }
     }

@@ -20,7 +20,9 @@ use buckets_ring::endpoint::{Endpoint, expand, group};
 use buckets_ring::format::{BlockChecksum, FormatJson};
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::rebuild_progress::{REBUILD_FILE, RebuildProgress};
-use buckets_ring::topology::{NewDisk, TOPOLOGY_FILE, TopologyDisk, TopologyJson, TopologySet};
+use buckets_ring::topology::{
+    LEVEL_OF_SPLITS, NewDisk, TOPOLOGY_FILE, TopologyDisk, TopologyJson, TopologySet,
+};
 use futures::channel::oneshot;
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -114,6 +116,11 @@ impl Plan {
     }
 }
 
+/// A first topology at the last format level at which partitions do not split. New disks get their share at once.
+pub(crate) fn fixed(topology: TopologyJson) -> TopologyJson {
+    TopologyJson { level: LEVEL_OF_SPLITS - 1, ..topology }
+}
+
 /// The identity file of a founding disk.
 pub(crate) fn format_of(topology: &TopologyJson, disk: DiskUuid) -> FormatJson {
     let uuids = |set: &TopologySet| set.disks.iter().map(|disk| disk.uuid).collect();
@@ -152,6 +159,11 @@ impl Nodes {
         Nodes::format_as(simulation, plan, topology, spares)
     }
 
+    /// As [`Nodes::format_beside`], with [`fixed`] partitions.
+    pub(crate) fn format_fixed(simulation: &Simulation, plan: Plan, spares: usize) -> Nodes {
+        Nodes::format_as(simulation, plan, fixed(plan.topology(&mut simulation.rng())), spares)
+    }
+
     /// As [`Nodes::format_beside`], with this first topology.
     pub(crate) fn format_as(
         simulation: &Simulation,
@@ -161,13 +173,16 @@ impl Nodes {
     ) -> Nodes {
         let endpoints = topology.disks().map(|(_, _, disk)| disk.endpoint.clone()).collect();
         let nodes: Vec<SimNode> = (0..plan.nodes + spares).map(|node| simulation.node(&name(node))).collect();
+        let root_disks: Vec<u16> = (topology.wanted_root_partitions().into_iter())
+            .flat_map(|partition| &topology.partitions[usize::from(partition)].places)
+            .map(|place| place.disk)
+            .collect();
         for (_, _, disk) in topology.disks() {
             let host = &disk.endpoint.node().unwrap().host;
             let node = nodes.iter().find(|node| node.name() == *host).unwrap();
             node.disk(disk.endpoint.path());
-            // The root group is on the disks of the first partition. The topology of so many disks does not fit in a record of a tiny log.
-            let has_root = topology.partitions[0].places.iter().any(|place| place.disk == disk.number);
-            let is_large = has_root && plan.nodes * plan.disks_per_node > 300;
+            // The topology of so many disks does not fit in a record of a tiny log.
+            let is_large = root_disks.contains(&disk.number) && plan.nodes * plan.disks_per_node > 300;
             let sizes = if is_large { format::DiskSizes::Dev } else { format::DiskSizes::Tiny };
             let (topology, disk) = (topology.clone(), disk.clone());
             let format = format_of(&topology, disk.uuid);
@@ -319,9 +334,13 @@ impl Nodes {
         self.newest_topology().disks().any(|(.., disk)| self.node_of(disk) == node)
     }
 
-    /// Whether every disk is in service and complete, as its own node sees it, and no place is moving.
+    /// Whether every disk is in service and complete, as its own node sees it, no place is moving, and no partition has yet to split.
     pub(crate) fn are_complete(&self) -> bool {
-        self.newest_topology().moves().next().is_none() && self.are_in_service()
+        let topology = self.newest_topology();
+        let is_splitting = topology.splits.left > 0 || !topology.groups.new.is_empty();
+        // Disks that have waited for splits get their share some seconds later.
+        let have_waited = topology.splits.done > 0 && !topology.waiting_disks().is_empty();
+        topology.moves().next().is_none() && !is_splitting && !have_waited && self.are_in_service()
     }
 
     /// Whether every disk is in service, as its own node sees it.

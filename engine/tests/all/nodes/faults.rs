@@ -2,13 +2,14 @@
 //! in one or both directions, reply late or have a wrong clock, and disks fail or are slow. Some order of the operations
 //! must explain the results of each key. Afterwards, every node can read and write every key, and no chunk stays missing.
 //!
-//! Meanwhile, operators may change the deployment ([`changes`]). A seed decides which of all this happens in its run.
+//! Meanwhile, operators may change the deployment ([`changes`]), and partitions may split. A seed decides which of all this happens in its run.
 
 mod changes;
+mod splits;
 
 use super::joins::SharedLog;
 use crate::model::history::{Begun, Did, History, Version};
-use crate::model::nodes::{Nodes, Plan};
+use crate::model::nodes::{Nodes, Plan, fixed};
 use crate::model::{
     self, BUCKET, Content, Kept, UNPACKED_BYTES_MAX, complete, keep_versions, keeps_versions, pack_after,
     put_with, read, read_version, renames, upload,
@@ -37,6 +38,11 @@ use std::time::Duration;
 /// majority returned a write that later disappeared. 84060, 132099250535910: a new disk that disappeared for a moment
 /// was never used again. 777005: a leader sent entries that did not follow the position it named.
 const FOUND: [u64; 8] = [12, 84_060, 100_261, 101_118, 103_571, 200_403, 777_005, 132_099_250_535_910];
+/// The same while disks are added and removed. With the first seed, the last verification begins right after a node has restarted. With
+/// the second, nodes that were declared lost start again and read while the others do not answer.
+const FOUND_WITH_CHANGES: [u64; 2] = [3_260_103_736, 3_023_224_225];
+/// One in this many seeds lets partitions split.
+const SEEDS_PER_SPLITS: u64 = 3;
 /// One in this many seeds also lets disks fail single reads.
 const SEEDS_PER_FAILING_READS: u64 = 5;
 /// The same for writes.
@@ -57,6 +63,8 @@ const CHANGING_SIZES: [Size; 10] = [
     (7, 1, 2, 2),
     (8, 1, 2, 2),
 ];
+/// While partitions split for added disks. There may be sixteen for each disk afterwards.
+const SPLITTING_SIZES: [Size; 3] = [(3, 1, 2, 1), (4, 1, 1, 2), (4, 1, 2, 2)];
 const KEYS: u64 = 4;
 /// The bucket of the object that clients append to.
 const LOGS: &str = "logs";
@@ -90,9 +98,7 @@ fn results_are_linearizable_under_faults() {
 #[test]
 fn results_are_linearizable_while_disks_are_added_and_removed() {
     let accepted = Mutex::new(Accepted::default());
-    // With the first seed, the last verification begins right after a node has restarted. With the second, nodes that were declared lost
-    // start again and read while the others do not answer.
-    sweep_with_found(0..8, &[3_260_103_736, 3_023_224_225], |seed| {
+    sweep_with_found(0..8, &FOUND_WITH_CHANGES, |seed| {
         let of_run = run(seed, Operators::ChangeDisks);
         accepted.lock().unwrap().add(of_run);
     });
@@ -117,28 +123,24 @@ enum Operators {
 fn run(seed: u64, operators: Operators) -> BTreeSet<Kind> {
     let simulation = Simulation::new(seed);
     let changes_disks = operators == Operators::ChangeDisks;
-    let plan = plan(&mut simulation.rng(), if changes_disks { &CHANGING_SIZES } else { &SIZES });
+    // A generator of its own, and none of the seeds that found errors before partitions split.
+    let mut of_splits = SimRng::new(!seed);
+    let is_found = FOUND.contains(&seed) || FOUND_WITH_CHANGES.contains(&seed);
+    let has_splits = of_splits.one_in(SEEDS_PER_SPLITS) && !is_found;
+    let sizes: &[Size] = match (changes_disks, has_splits) {
+        (false, _) => &SIZES,
+        (true, false) => &CHANGING_SIZES,
+        (true, true) => &SPLITTING_SIZES,
+    };
+    let plan = plan(&mut simulation.rng(), sizes);
     let partitions_max = if changes_disks { usize::MAX } else { PARTITIONS_MAX };
     let mut topology = plan.with_partitions(partitions_max, &mut simulation.rng());
     topology.keeps_reserve = model::keeps_reserve(seed);
+    if changes_disks && !has_splits {
+        topology = fixed(topology);
+    }
     let nodes = Nodes::format_as(&simulation, plan, topology, usize::from(changes_disks));
-    let changes = Changes::new(seed, changes_disks);
-    nodes.pack_after.set(pack_after(seed));
-    nodes.unpacked_bytes_max.set(UNPACKED_BYTES_MAX);
-    nodes.heal_after.set(changes.heal_after());
-    let world = Rc::new(World {
-        nodes,
-        history: RefCell::default(),
-        next_version: Cell::new(2),
-        keeps_versions: keeps_versions(seed),
-        has_locks: keeps_versions(seed) && seed.is_multiple_of(2),
-        renames: renames(seed),
-        log: pack_after(seed).map(|_| SharedLog::new(LOGS)),
-        kept: RefCell::default(),
-        operators,
-        changes,
-        is_well: Cell::default(),
-    });
+    let world = World::new(seed, nodes, operators);
     let operator = simulation.node("operator");
     operator.run(0, async |env: Env| {
         world.begin(&simulation, &env).await;
@@ -152,7 +154,7 @@ fn run(seed: u64, operators: Operators) -> BTreeSet<Kind> {
         if changes_disks {
             env.spawn(run_new_node(world.clone(), simulation.rng(), env.clone()));
         }
-        world.inject_faults(&simulation, &env).await;
+        world.inject_faults(&simulation, &env, has_splits.then_some(of_splits)).await;
         world.end(&simulation, &env).await;
     });
     world.history.borrow().check();
@@ -187,6 +189,26 @@ struct World {
 }
 
 impl World {
+    fn new(seed: u64, nodes: Nodes, operators: Operators) -> Rc<World> {
+        let changes = Changes::new(seed, operators == Operators::ChangeDisks);
+        nodes.pack_after.set(pack_after(seed));
+        nodes.unpacked_bytes_max.set(UNPACKED_BYTES_MAX);
+        nodes.heal_after.set(changes.heal_after());
+        Rc::new(World {
+            nodes,
+            history: RefCell::default(),
+            next_version: Cell::new(2),
+            keeps_versions: keeps_versions(seed),
+            has_locks: keeps_versions(seed) && seed.is_multiple_of(2),
+            renames: renames(seed),
+            log: pack_after(seed).map(|_| SharedLog::new(LOGS)),
+            kept: RefCell::default(),
+            operators,
+            changes,
+            is_well: Cell::default(),
+        })
+    }
+
     async fn begin(self: &Rc<Self>, simulation: &Simulation, env: &Env) {
         for node in 0..self.nodes.plan.nodes {
             self.nodes.start(node);
@@ -224,10 +246,20 @@ impl World {
         }
     }
 
-    /// Injects faults into nodes and links, and ends most of them again.
-    async fn inject_faults(self: &Rc<Self>, simulation: &Simulation, env: &Env) {
+    /// Injects faults into nodes and links, and ends most of them again. `of_splits` decides when partitions split, if they do.
+    async fn inject_faults(
+        self: &Rc<Self>,
+        simulation: &Simulation,
+        env: &Env,
+        mut of_splits: Option<SimRng>,
+    ) {
         let mut random = simulation.rng();
         for _ in 0..FAULTS {
+            if let Some(of_splits) = &mut of_splits
+                && of_splits.one_in(3)
+            {
+                changes::split_partitions(&self.nodes, env, of_splits).await;
+            }
             env.sleep(Duration::from_millis(random.within(50..3000))).await;
             match self.operators {
                 Operators::ChangeDisks if random.one_in(2) => {
@@ -329,7 +361,9 @@ impl World {
             let recoded: Vec<_> = topology.recoded_partitions(0).collect();
             assert!(
                 env.now().since(well) < MOVES_TIMEOUT,
-                "a disk is still incomplete; moves: {moves:?}, former codes: {recoded:?}"
+                "a disk is still incomplete; moves: {moves:?}, former codes: {recoded:?}, {:?}, waiting: {:?}",
+                topology.splits,
+                topology.waiting_disks()
             );
             env.sleep(MOVES_CHECK_INTERVAL).await;
         }

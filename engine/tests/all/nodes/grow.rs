@@ -32,10 +32,10 @@ pub(super) fn key(number: usize) -> String {
     format!("k{number:03}")
 }
 
-/// Runs a deployment of three nodes, and three more that do not belong to it yet.
+/// Runs a deployment of three nodes, and three more that do not belong to it yet. Its partitions do not split.
 fn run(seed: u64, drive: impl AsyncFnOnce(&Nodes, Env)) {
     let simulation = Simulation::new(seed);
-    let nodes = Nodes::format_beside(&simulation, Plan { cores: 1, ..three_nodes() }, 3);
+    let nodes = Nodes::format_fixed(&simulation, Plan { cores: 1, ..three_nodes() }, 3);
     run_nodes(simulation, nodes, async |_, nodes, env| drive(nodes, env).await);
 }
 
@@ -233,7 +233,7 @@ fn writes_succeed_whose_clients_send_nothing_while_data_moves() {
 #[test]
 fn a_set_with_a_failed_disk_is_removed() {
     let plan = Plan { nodes: 1, cores: 1, disks_per_node: 3, coding: Coding::new(2, 1).unwrap() };
-    super::run(1, plan, async |_, nodes, env| {
+    super::run_fixed(1, plan, async |_, nodes, env| {
         let store = with_bucket(nodes, &env).await;
         for number in 0..40 {
             put(&store, &key(number), content(number), WriteCondition::Always).await.unwrap();
@@ -532,7 +532,7 @@ fn with_a_new_disk(throttle: Throttle, drive: impl AsyncFn(&Nodes, Env, u16) + S
     sweep(0..3, |seed| {
         let simulation = Simulation::new(seed);
         let plan = Plan { nodes: 5, cores: 1, disks_per_node: 1, coding: Coding::new(2, 1).unwrap() };
-        let nodes = Nodes::format_beside(&simulation, plan, 1);
+        let nodes = Nodes::format_fixed(&simulation, plan, 1);
         run_nodes(simulation, nodes, async |_, nodes, env| {
             let store = with_bucket(nodes, &env).await;
             for number in 0..20 {

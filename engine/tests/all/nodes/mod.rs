@@ -6,7 +6,9 @@ mod drain;
 mod faults;
 mod grow;
 mod joins;
+mod listings;
 mod lost_chunks;
+mod lost_sets;
 mod master_keys;
 mod narrow_parts;
 mod old_copy;
@@ -18,6 +20,7 @@ mod removals;
 mod renames;
 mod repairs;
 mod slow;
+mod splits;
 mod status;
 mod suspended;
 mod throttle;
@@ -25,6 +28,7 @@ mod unreferenced_chunks;
 mod upgrade;
 mod usage;
 mod versions;
+mod widening;
 
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{BUCKET, Body, Content, check_content, complete, put, put_request, read, upload};
@@ -55,10 +59,22 @@ fn run(seed: u64, plan: Plan, drive: impl AsyncFnOnce(&Simulation, &Nodes, Env))
     run_nodes(simulation, nodes, drive);
 }
 
+/// As [`run`], with partitions that do not split when disks are added.
+fn run_fixed(seed: u64, plan: Plan, drive: impl AsyncFnOnce(&Simulation, &Nodes, Env)) {
+    let simulation = Simulation::new(seed);
+    let nodes = Nodes::format_fixed(&simulation, plan, 0);
+    run_nodes(simulation, nodes, drive);
+}
+
 /// As [`run`], with one partition in one set.
 fn run_partition(seed: u64, plan: Plan, drive: impl AsyncFnOnce(&Simulation, &Nodes, Env)) {
+    run_partitions(seed, plan, 1, drive);
+}
+
+/// As [`run`], with so many partitions in one set.
+fn run_partitions(seed: u64, plan: Plan, partitions: u16, drive: impl AsyncFnOnce(&Simulation, &Nodes, Env)) {
     let simulation = Simulation::new(seed);
-    let topology = plan.with_one_set(1, &mut simulation.rng());
+    let topology = plan.with_one_set(partitions, &mut simulation.rng());
     let nodes = Nodes::format_as(&simulation, plan, topology, 0);
     run_nodes(simulation, nodes, drive);
 }
@@ -276,6 +292,43 @@ async fn wait_until_complete(env: &Env, nodes: &Nodes) {
         map.disks_of(map.own).map(|(_, disk)| (disk.state(), disk.reason())).collect::<Vec<_>>()
     };
     panic!("still incomplete: {:?}", (0..nodes.plan.nodes).map(states).collect::<Vec<_>>());
+}
+
+/// Waits until `is_done`. Panics after two minutes.
+async fn wait_until(env: &Env, what: &str, mut is_done: impl AsyncFnMut() -> bool) {
+    let began = env.now();
+    while !is_done().await {
+        assert!(env.now().since(began) < Duration::from_secs(120), "waited in vain until {what}");
+        env.sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// The entries of all pages of a listing.
+async fn list_all(store: &Store, mut request: ListRequest) -> Result<Vec<ListEntry>, ObjectError> {
+    let mut entries = Vec::new();
+    loop {
+        let page = store.list(BUCKET, request.clone()).await?;
+        assert!(page.entries.len() == request.max_keys || page.next.is_none());
+        entries.extend(page.entries);
+        if page.next.is_none() {
+            return Ok(entries);
+        }
+        (request.after, request.after_version) = (page.next, page.next_version);
+    }
+}
+
+/// Their keys and common prefixes.
+async fn list_keys(store: &Store, request: ListRequest) -> Result<Vec<String>, ObjectError> {
+    let text = |entry: ListEntry| match entry {
+        ListEntry::Object(object) => object.key.to_string(),
+        ListEntry::Prefix(prefix) => prefix,
+    };
+    Ok(list_all(store, request).await?.into_iter().map(text).collect())
+}
+
+/// Asks for pages of so many entries.
+fn pages_of(max_keys: usize) -> ListRequest {
+    ListRequest { max_keys, ..ListRequest::default() }
 }
 
 /// Begins to read `key` like a client that takes a block every half second, and returns where its bytes arrive.

@@ -1,6 +1,6 @@
 //! Half of the disks are permanently lost: an operator declares that, and the deployment continues.
 
-use super::{counters, run, run_nodes, run_partition, wait_until_complete, with_bucket};
+use super::{counters, run, run_fixed, run_nodes, run_partition, wait_until_complete, with_bucket};
 use crate::model::nodes::{Nodes, PORT, Plan};
 use crate::model::{BUCKET, Content, HEAL_AFTER, check_content, put, read, upload};
 use buckets_engine::api::{ObjectError, WriteCondition};
@@ -601,7 +601,7 @@ fn nearly_full_disks_take_the_chunks_for_which_clients_have_left_space() {
 #[test]
 fn new_disks_get_the_chunks_for_which_the_others_have_no_space() {
     sweep(0..2, |seed| {
-        run(seed, four_nodes(), async |_, nodes, env| {
+        run_fixed(seed, four_nodes(), async |_, nodes, env| {
             let store = lose_node_of_nearly_full_set(nodes, &env).await;
             let before = written_blocks(nodes).await;
             if seed % 2 == 0 {
@@ -720,7 +720,7 @@ fn the_disks_of_many_missing_nodes_are_declared_lost_later() {
 #[test]
 fn groups_continue_without_replaced_voters() {
     sweep(0..6, |seed| {
-        run(seed, four_nodes(), async |_, nodes, env| {
+        run_fixed(seed, four_nodes(), async |_, nodes, env| {
             let store = with_second_disks(nodes, &env, 2).await;
             put_all(&store).await;
             let topology = store.topology();

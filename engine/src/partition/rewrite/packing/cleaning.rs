@@ -4,12 +4,13 @@
 //! - The size in the manifest of a pack, less its rows `y`, is what versions still need of it. Whatever removes or moves a packed
 //!   body adds such a row in its own batch. So does the batch that adds a pack, for versions that have changed since they were copied.
 //! - A version begins to refer to a pack only in the batch that adds the pack. So a pack can be removed once each of the bodies in
-//!   its directory was looked up under its key's latch and none was needed. If its directory is lost, the size decides. If its record is
+//!   its directory was looked up under its key's latch, by the partition of that key, and none was needed. If its directory is lost, the size decides, unless partitions have split. If its record is
 //!   damaged, a search of all versions does.
 //! - Bodies do not wait until all sparse packs are emptied, which takes hours after many deletes: they are packed between two of these. Cleaning
 //!   still gets as much time as they take, so it frees space however many bodies clients write.
 
 use super::content::read_directory;
+use super::shared::{ask_to_leave, group_of_pack, pass_on_released, relatives};
 use super::{CLASS, CLEANING, Packer, Rounds, is_no_space, owner_of};
 use crate::api::ObjectError;
 use crate::core::Core;
@@ -21,12 +22,12 @@ use crate::partition::references::{Versions, Walked};
 use crate::partition::rewrite::read;
 use crate::partition::scan::{decoded, is_damage, read_rows};
 use crate::partition::version::{FoundVersion, Key};
-use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, decode_number};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part, decode_number};
 use crate::records::rows;
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::rc::Rc;
 
@@ -67,6 +68,11 @@ impl Packer<'_> {
             };
             // One proposal for all of them: among many packs, nearly each deleted body was in another one.
             let (mut change, mut latches) = (Change::default(), Vec::new());
+            let is_own = |(row, _): &(Bytes, Bytes)| {
+                rows::parse_released(row).is_none_or(|pack| group_of_pack(core, pack) == group)
+            };
+            let (found, foreign): (Vec<_>, Vec<_>) = found.into_iter().partition(is_own);
+            pass_on_released(core, group, foreign).await.into_iter().for_each(|row| change.batch.delete(row));
             for of_pack in
                 found.chunk_by(|(one, _), (next, _)| rows::parse_released(one) == rows::parse_released(next))
             {
@@ -133,7 +139,11 @@ impl Packer<'_> {
         let directory = match read_directory(core, part, &owner).await {
             Err(refusal) => {
                 let released = sum(&self.released_of(pack).await?)?;
-                if released < manifest.size || !are_holders_there(core, part) {
+                // Other partitions may have released a body twice.
+                if released < manifest.size
+                    || !are_holders_there(core, part)
+                    || core.map.has_split() && self.is_referred_to(pack).await?
+                {
                     return Err(refusal);
                 }
                 tracing::info!(%group, %pack, "the chunks of a pack are lost, but no object needs them any more");
@@ -141,9 +151,30 @@ impl Packer<'_> {
             }
             directory => directory?,
         };
+        let holders: BTreeSet<GroupId> =
+            directory.iter().map(|entry| core.map.group_for(entry.bucket, &entry.key)).collect();
+        let has_own = self.add_needed(&owner, part, directory).await?;
+        let others = holders.into_iter().filter(|holder| *holder != group);
+        // It is removed in a later round, once other packs have these bodies.
+        if ask_to_leave(core, others, pack, Some(&manifest)).await? || has_own {
+            return Ok(());
+        }
+        self.remove(&owner).await
+    }
+
+    /// Adds the bodies in the directory of a pack that this partition needs to the next pack. Returns whether there are any.
+    pub(super) async fn add_needed(
+        &mut self,
+        owner: &Rc<ChunkOwner>,
+        part: &Part,
+        directory: Vec<PackEntry>,
+    ) -> Result<bool, Refusal> {
+        let (core, group, view, pack) = (self.core, self.group, self.lead.view.clone(), owner.version);
         let look_up = async {
             let mut needed = Vec::new();
-            for entry in directory {
+            for entry in
+                directory.into_iter().filter(|entry| core.map.group_for(entry.bucket, &entry.key) == group)
+            {
                 let PackEntry { bucket, key, version, offset, .. } = &entry;
                 let versions = Key { core, group, view: &view, bucket: *bucket, key };
                 let latch = core.partitions.latches.lock(group, rows::object(*bucket, key.as_bytes())).await;
@@ -158,16 +189,13 @@ impl Packer<'_> {
             Ok::<_, Refusal>(needed)
         };
         let needed = core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), look_up).await?;
-        if needed.is_empty() {
-            return self.remove(&owner).await;
-        }
-        // It is removed in a later round, once the next pack has these bodies.
+        let has_any = !needed.is_empty();
         for entry in needed {
             let (start, from) = (u64::from(entry.offset), PackedAt { pack, offset: entry.offset });
-            let body = read(core, part, start..start + u64::from(entry.len), &owner).await?;
+            let body = read(core, part, start..start + u64::from(entry.len), owner).await?;
             self.add(entry, body.into(), Body::Packed(from)).await?;
         }
-        Ok(())
+        Ok(has_any)
     }
 
     async fn remove(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
@@ -186,8 +214,7 @@ impl Packer<'_> {
     /// Removes the damaged record of a pack, unless a version may need it. Its chunks are removed like others that nothing refers to.
     async fn remove_damaged(&self, owner: &ChunkOwner) -> Result<(), Refusal> {
         let (core, group) = (self.core, self.group);
-        let search = self.may_be_needed(owner.version);
-        if core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), search).await? {
+        if self.is_referred_to(owner.version).await? {
             return Ok(());
         }
         let _latch =
@@ -209,8 +236,15 @@ impl Packer<'_> {
         Ok(())
     }
 
+    /// As [`Packer::may_be_needed`], for all partitions.
+    async fn is_referred_to(&self, pack: ObjectId) -> Result<bool, Refusal> {
+        let core = self.core;
+        Ok(core.compute_as(Class::Maintenance(Pace::PACK_LOOK_UP), self.may_be_needed(pack)).await?
+            || ask_to_leave(core, relatives(core, self.group), pack, None).await?)
+    }
+
     /// Whether a version of the partition has its body in this pack. One with a damaged record may have, unless it is a pack itself.
-    async fn may_be_needed(&self, pack: ObjectId) -> Result<bool, Refusal> {
+    pub(super) async fn may_be_needed(&self, pack: ObjectId) -> Result<bool, Refusal> {
         let (core, group) = (self.core, self.group);
         let failed = |error| core.index_refusal(group, &error);
         let mut versions = Versions::of_partition(&self.lead.view, Bytes::from_static(b"v"));

@@ -12,7 +12,9 @@ use buckets_env::sim::{SimDisk, SimRng};
 use buckets_ring::coding::Coding;
 use buckets_ring::placement::voters;
 use buckets_ring::plan::{Change, PlanError};
-use buckets_ring::topology::{MemberState, NewDisk, NodeLabels, TopologyDisk, TopologyJson, TopologySet};
+use buckets_ring::topology::{
+    LEVEL_OF_SPLITS, MemberState, NewDisk, NodeLabels, TopologyDisk, TopologyJson, TopologySet,
+};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +29,10 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 const DRAWS: usize = 6;
 /// More disks would make runs slow.
 const DISKS_ADDED_MAX: u64 = 12;
+/// The same if partitions split for them.
+const DISKS_ADDED_WITH_SPLITS_MAX: u64 = 3;
+/// No round of splits is asked for if there are more partitions.
+const SPLIT_PARTITIONS_MAX: u16 = 6;
 const DISK_BYTES: u64 = 1 << 40;
 /// At least one in so many runs must have each kind of change.
 const RUNS_PER_KIND: u64 = 30;
@@ -151,7 +157,9 @@ impl Changes {
             let mut all = topology.sets.iter().flat_map(|set| &set.disks);
             !all.any(|disk| nodes.node_of(disk) == node)
         };
-        let may_add = self.disks_added.get() < DISKS_ADDED_MAX;
+        let added_max =
+            if topology.level < LEVEL_OF_SPLITS { DISKS_ADDED_MAX } else { DISKS_ADDED_WITH_SPLITS_MAX };
+        let may_add = self.disks_added.get() < added_max;
         match random.below(8) {
             0 if may_add => Change::AddDisks { set, disks: self.format_disk(nodes, node).await },
             // A node joins once.
@@ -313,6 +321,16 @@ impl Changes {
     /// Frees space on all disks that were filled.
     pub(super) fn free_disks(&self) {
         self.full.take().iter().for_each(|disk| disk.set_capacity(DISK_BYTES));
+    }
+}
+
+/// Asks for a round of splits, if a node is ready and there are few partitions.
+pub(super) async fn split_partitions(nodes: &Nodes, env: &Env, random: &mut SimRng) {
+    let Some(store) = ready_store(nodes, random) else { return };
+    let partitions = store.topology().key_ranges().count;
+    if partitions <= SPLIT_PARTITIONS_MAX {
+        let _ =
+            env.timeout(CHANGE_TIMEOUT, store.change_topology(Change::SplitPartitions { partitions })).await;
     }
 }
 

@@ -1,0 +1,87 @@
+//! Which partition has a key, and which Raft group has a partition.
+//!
+//! What must hold: a group has the same keys as long as it exists. So whoever is answered by the group that its own topology names, however old
+//! that is, has asked the right one. A group whose halves have taken over answers nothing.
+
+use buckets_ring::KeyHash;
+use buckets_ring::id::{BucketId, GroupId};
+
+use super::NodeMap;
+
+/// The keys of a group, also after it has split.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Share {
+    pub(crate) group: GroupId,
+    /// The number of partitions at a time when the group had them.
+    partitions: u16,
+}
+
+impl Share {
+    pub(crate) fn partition(self) -> u16 {
+        self.group.as_partition().unwrap_or_default()
+    }
+}
+
+impl NodeMap {
+    /// The partition that a key belongs to.
+    pub fn partition_for(&self, bucket: BucketId, key: &str) -> u16 {
+        self.topology.load().key_ranges().partition(KeyHash::new(bucket, key.as_bytes()))
+    }
+
+    /// The group of that partition.
+    pub fn group_for(&self, bucket: BucketId, key: &str) -> GroupId {
+        let topology = self.topology.load();
+        topology.group_of(topology.key_ranges().partition(KeyHash::new(bucket, key.as_bytes())))
+    }
+
+    /// The group of a partition that this node knows.
+    pub(crate) fn group_of(&self, partition: u16) -> GroupId {
+        self.topology.load().group_of(partition)
+    }
+
+    /// The groups of all partitions.
+    pub fn all_partitions(&self) -> Vec<GroupId> {
+        self.shares().into_iter().map(|share| share.group).collect()
+    }
+
+    /// Those, after the root group.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        [GroupId::ROOT].into_iter().chain(self.all_partitions())
+    }
+
+    /// All keys, by partition.
+    pub(crate) fn shares(&self) -> Vec<Share> {
+        let topology = self.topology.load();
+        let partitions = topology.key_ranges().count;
+        (0..partitions).map(|partition| Share { group: topology.group_of(partition), partitions }).collect()
+    }
+
+    /// The groups that have these keys now.
+    pub(crate) fn successors(&self, share: Share) -> Vec<Share> {
+        let topology = self.topology.load();
+        let ranges = topology.key_ranges();
+        let had_keys =
+            |new: &u16| ranges.lineage(*new).find(|old| *old < share.partitions) == Some(share.partition());
+        let partitions =
+            [share.partition()].into_iter().chain((share.partitions..ranges.count).filter(had_keys));
+        partitions
+            .map(|partition| Share { group: topology.group_of(partition), partitions: ranges.count })
+            .collect()
+    }
+
+    /// Whether a group takes requests and does its background work, as far as this node knows.
+    pub(crate) fn is_serving(&self, group: GroupId) -> bool {
+        let topology = self.topology.load();
+        topology.is_current(group) && topology.new_group(group).is_none()
+    }
+
+    /// Whether others have taken the place of a group.
+    pub(crate) fn has_left(&self, group: GroupId) -> bool {
+        self.topology.load().has_left(group)
+    }
+
+    /// Whether any partition has split.
+    pub(crate) fn has_split(&self) -> bool {
+        self.topology.load().splits.done > 0
+    }
+}

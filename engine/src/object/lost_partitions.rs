@@ -1,0 +1,72 @@
+//! Finds the partitions that cannot be read any more because their disks are lost, and what is left of them.
+//!
+//! What must hold: a partition counts as lost only if the topology says that it may be, and it does not answer although all its other disks do.
+
+use buckets_ring::id::{BucketId, GroupId};
+use bytes::Bytes;
+use futures::future::join_all;
+
+use super::store::Store;
+use crate::api::{LostKeys, ObjectError};
+use crate::map::DiskIndex;
+use crate::net::message::{PartitionOp, Refusal, Reply, Request};
+use crate::records::format_level::LOST_PARTITIONS;
+
+impl Store {
+    /// The groups of the partitions that have too few voters left on disks that were not declared lost. Takes some seconds if there are any.
+    /// Fails with `Conflict` if one of them waits for a disk that may return.
+    pub async fn lost_partitions(&self) -> Result<Vec<GroupId>, ObjectError> {
+        let (core, map) = (&self.core, &self.core.map);
+        core.refresh_root().await?;
+        let topology = self.topology();
+        let asked = topology.lost_partitions().into_iter().map(async |partition| {
+            let (group, any) = (
+                topology.group_of(partition),
+                PartitionOp::GetUsages { only: Some(BucketId::PACKS), after: None },
+            );
+            self.check_disks_answer(partition)?;
+            let is_lost =
+                matches!(core.ask_group(group, any).await, Err(Refusal::Object(ObjectError::Unavailable(_))));
+            self.check_disks_answer(partition)?;
+            Ok((is_lost && !map.has_left(group)).then_some(group))
+        });
+        join_all(asked).await.into_iter().filter_map(Result::transpose).collect()
+    }
+
+    /// The disks of a partition that were not declared lost.
+    fn remaining_disks(&self, partition: u16) -> Vec<DiskIndex> {
+        let map = &self.core.map;
+        let disks = map
+            .places(partition)
+            .flat_map(|(_, place)| [Some(place.disk), place.moving.and_then(|moving| moving.from)]);
+        disks.flatten().filter(|disk| !map.disk(*disk).is_lost() && !map.disk(*disk).is_removed()).collect()
+    }
+
+    fn check_disks_answer(&self, partition: u16) -> Result<(), ObjectError> {
+        match self.remaining_disks(partition).into_iter().find(|disk| !self.core.map.in_service(*disk)) {
+            Some(disk) => Err(ObjectError::Conflict(format!(
+                "partition {partition} may still be read with {}, which is not in service: bring it back, or declare it lost, too",
+                self.core.map.disk_name(disk)
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// A page of the keys that a lost partition had, as far as a remaining replica knows; `None` if there is no such replica.
+    pub async fn keys_in_lost_partition(
+        &self,
+        group: GroupId,
+        from: Option<Bytes>,
+    ) -> Result<Option<LostKeys>, ObjectError> {
+        LOST_PARTITIONS.check(&self.topology())?;
+        for disk in self.remaining_disks(group.as_partition().unwrap_or_default()) {
+            match self.core.ask_disk(disk, Request::ListReplica { disk, group, from: from.clone() }).await {
+                Ok(Reply::Keys(keys)) => return Ok(Some(keys)),
+                // It has no replica.
+                Ok(_) | Err(Refusal::NotLeader) => {}
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,98 @@
+//! Partitions that have lost too many voters: what is left of them, and their new groups.
+//!
+//! What must hold: a new group takes no request before it has all its voters and the settings of every bucket. A change of settings that the
+//! root group records later is sent to it like to any other partition.
+
+use std::rc::Rc;
+
+use buckets_index::WriteBatch;
+use buckets_ring::id::{BucketId, GroupId};
+use buckets_ring::plan::Change;
+use bytes::Bytes;
+
+use super::references::{Versions, Walked};
+use crate::api::LostKeys;
+use crate::core::Core;
+use crate::core::groups::advance_members;
+use crate::map::DiskIndex;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::records::manifest::BucketState;
+use crate::records::rows;
+use crate::times;
+
+/// Serves [`crate::net::message::Request::ListReplica`].
+pub(crate) async fn list_replica(
+    core: &Rc<Core>,
+    disk: DiskIndex,
+    group: GroupId,
+    from: Option<Bytes>,
+) -> Answer {
+    let view = core.host.replica_view(group, core.own_disk(disk)?.uuid()).ok_or(Refusal::NotLeader)?;
+    // A replica that waits to be added knows nothing.
+    if view.applied().index == 0 {
+        return Err(Refusal::NotLeader);
+    }
+    let mut versions = Versions::of_partition(&view, from.unwrap_or(Bytes::from_static(b"v")));
+    let mut page = LostKeys::default();
+    while let Some(Walked { row, .. }) =
+        versions.next().await.map_err(|error| core.index_refusal(group, &error))?
+    {
+        let Some((bucket, key)) = rows::parse_key(&row) else { continue };
+        let next = rows::after_versions(bucket, &key);
+        if bucket != BucketId::PACKS {
+            page.keys.push((bucket, String::from_utf8_lossy(&key).into_owned()));
+        }
+        if page.keys.len() == core.limits.page_rows_max {
+            page.next = Some(next);
+            break;
+        }
+        versions.seek(next);
+        core.env.yield_if_needed().await;
+    }
+    Ok(Reply::Keys(page))
+}
+
+/// Opens the new groups of such partitions that this core leads.
+pub(crate) fn open_refounded(core: &Rc<Core>) {
+    core.work_every("lost partitions", times::POLL, async |core| {
+        let topology = core.map.topology();
+        for group in topology.groups.new.iter().map(|new| new.group) {
+            if topology.is_current(group) && advance_members(core, group) {
+                core.attempted("open a partition that was lost", group, open(core, group).await);
+            }
+        }
+    });
+}
+
+async fn open(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let lead = core.lead_any(group)?;
+    core.refresh_root().await?;
+    let root = core.root.state.load_full();
+    if root.is_partial {
+        return Err(Refusal::NotLeader);
+    }
+    let mut buckets = root.buckets.values().peekable();
+    while buckets.peek().is_some() {
+        let mut batch = WriteBatch::new();
+        while batch.bytes() < core.limits.proposal_bytes
+            && let Some(record) = buckets.next()
+        {
+            let settings =
+                record.changing.as_ref().map_or(&record.info.settings, |(_, settings)| settings).clone();
+            // Later changes have higher numbers.
+            let state = BucketState { sealed_by: record.deleting, settings_number: root.version, settings };
+            batch.put(rows::bucket_state(record.info.id), state.encode());
+            if record.deleting.is_some() {
+                batch.put(rows::sealed_bucket(record.info.id), Bytes::new());
+            }
+        }
+        // An earlier leader has opened it, and this one may have recorded later settings since.
+        if core.map.is_serving(group) {
+            return Ok(());
+        }
+        core.replicate(group, lead.term, batch, None).await?;
+    }
+    core.change_topology(Change::OpenGroup { group }).await?;
+    tracing::info!(%group, "a lost partition was founded again, and takes requests");
+    Ok(())
+}

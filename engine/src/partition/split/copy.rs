@@ -1,0 +1,201 @@
+//! Copies the rows of a partition to its halves while clients change them.
+//!
+//! What must hold: one task reads and sends, one request at a time for each half. A row is read after it was taken from the changed ones. So a
+//! half never gets an older value after a newer one, and has all rows once no changed ones are left.
+
+use std::ops::Bound;
+use std::rc::Rc;
+use std::time::Duration;
+
+use buckets_ring::id::GroupId;
+use bytes::Bytes;
+use futures::future::join;
+
+use super::sorting::{Half, Sorter};
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace};
+use crate::core::splits::{Splitting, Stage};
+use crate::net::message::{PartitionOp, Refusal};
+use crate::partition::scan::{next_row, read_row};
+use crate::times;
+
+/// The copy has caught up if no more rows than these have changed: requests will wait while they are sent.
+const CHANGED_ROWS_LEFT_MAX: usize = 256;
+
+/// Each with its value; `None` if it was deleted.
+type Rows = Vec<(Bytes, Option<Bytes>)>;
+
+/// The refusal if the root group has ended an attempt.
+pub(super) fn has_ended() -> Refusal {
+    ObjectError::Unavailable("its disks have changed meanwhile".into()).into()
+}
+
+pub(super) struct Copier<'a> {
+    core: &'a Rc<Core>,
+    group: GroupId,
+    lead: &'a Lead,
+    splitting: &'a Splitting,
+    /// The lower one first.
+    halves: [GroupId; 2],
+    sorter: Sorter<'a>,
+    /// The number of the last request to the halves.
+    sent: u64,
+}
+
+impl<'a> Copier<'a> {
+    /// Returns when the halves have their voters.
+    pub(super) async fn begin(
+        core: &'a Rc<Core>,
+        group: GroupId,
+        lead: &'a Lead,
+        splitting: &'a Splitting,
+        halves: [GroupId; 2],
+    ) -> Result<Copier<'a>, Refusal> {
+        let sorter = Sorter::new(core, halves[1].as_partition().unwrap_or_default());
+        let mut copier = Copier { core, group, lead, splitting, halves, sorter, sent: 0 };
+        copier.check_halves().await?;
+        // What has changed until now will be read anyway.
+        splitting.changed(|changed| changed.clear());
+        let mut from = Some(Bytes::from_static(b"u"));
+        while let Some(start) = from {
+            let (uploads, next) = copier.read_page(start, Bound::Excluded(Bytes::from_static(b"v"))).await?;
+            uploads.iter().for_each(|(row, _)| copier.sorter.note_upload(row));
+            from = next;
+        }
+        Ok(copier)
+    }
+
+    /// Waits until both halves can write.
+    pub(super) async fn check_halves(&mut self) -> Result<(), Refusal> {
+        self.send(Vec::new()).await
+    }
+
+    /// Copies every row once.
+    pub(super) async fn copy_all(&mut self) -> Result<(), Refusal> {
+        let mut from = Some(Bytes::new());
+        while let Some(start) = from {
+            let page = self
+                .core
+                .compute_as(Class::Maintenance(Pace::SPLIT), self.read_page(start, Bound::Unbounded));
+            let (rows, next) = page.await?;
+            self.send(rows).await?;
+            self.catch_up().await?;
+            from = next;
+        }
+        Ok(())
+    }
+
+    /// Copies changed rows until few are left.
+    pub(super) async fn catch_up(&mut self) -> Result<(), Refusal> {
+        self.copy_changed(CHANGED_ROWS_LEFT_MAX).await
+    }
+
+    /// Copies the last changes of a closed group.
+    pub(super) async fn finish(&mut self) -> Result<(), Refusal> {
+        self.copy_changed(0).await?;
+        // The next entry tells every voter that these are committed. Otherwise they would be missed by a read without a majority.
+        self.check_halves().await
+    }
+
+    async fn copy_changed(&mut self, left_max: usize) -> Result<(), Refusal> {
+        let (core, splitting) = (self.core, self.splitting);
+        let too_many =
+            || Refusal::from(ObjectError::Unavailable("its rows change faster than they are copied".into()));
+        loop {
+            self.check()?;
+            if splitting.changed(|changed| changed.len()).ok_or_else(too_many)? <= left_max {
+                return Ok(());
+            }
+            let (mut rows, mut bytes) = (Rows::new(), 0);
+            while bytes < core.limits.proposal_bytes {
+                let Some(row) = splitting.changed(|changed| changed.pop_first()).ok_or_else(too_many)? else {
+                    break;
+                };
+                self.sorter.note_upload(&row);
+                let value = read_row(core, &self.lead.view, self.group, &row).await?;
+                bytes += row.len() + value.as_ref().map_or(0, Bytes::len);
+                rows.push((row, value));
+                core.env.yield_if_needed().await;
+            }
+            core.env.with_long_slices(self.send(rows)).await?;
+        }
+    }
+
+    /// The rows from `start` on that fill a proposal, and where to continue. The scan ends here, because it keeps files and former values.
+    async fn read_page(&self, start: Bytes, end: Bound<Bytes>) -> Result<(Rows, Option<Bytes>), Refusal> {
+        let mut scan = self.lead.view.scan(Bound::Included(start), end);
+        let (mut rows, mut bytes) = (Rows::new(), 0);
+        while let Some((row, value)) = next_row(self.core, self.group, &mut scan).await? {
+            if bytes >= self.core.limits.proposal_bytes {
+                return Ok((rows, Some(row)));
+            }
+            bytes += row.len() + value.len();
+            rows.push((row, Some(value)));
+            self.core.env.yield_if_needed().await;
+        }
+        Ok((rows, None))
+    }
+
+    /// The sorter has to know an upload before its parts.
+    fn note_new_uploads(&mut self) {
+        let (sorter, uploads) = (&mut self.sorter, Bytes::from_static(b"u")..Bytes::from_static(b"v"));
+        self.splitting.changed(|changed| changed.range(uploads).for_each(|row| sorter.note_upload(row)));
+    }
+
+    /// Sends each row to the halves that get it.
+    async fn send(&mut self, rows: Rows) -> Result<(), Refusal> {
+        self.note_new_uploads();
+        let (mut lower, mut upper) = (Rows::new(), Rows::new());
+        for (row, value) in rows {
+            match self.sorter.half_of(&row, value.as_deref()) {
+                Half::Neither => {}
+                Half::Lower => lower.push((row, value)),
+                Half::Upper => {
+                    let value = value.map(|value| self.sorter.for_upper(&row, value));
+                    upper.push((row, value));
+                }
+                Half::Both => {
+                    lower.push((row.clone(), value.clone()));
+                    upper.push((row, value));
+                }
+            }
+            self.core.env.yield_if_needed().await;
+        }
+        self.sent += 1;
+        let (lower, upper) =
+            join(self.send_to(self.halves[0], lower), self.send_to(self.halves[1], upper)).await;
+        lower.and(upper)
+    }
+
+    async fn send_to(&self, half: GroupId, rows: Rows) -> Result<(), Refusal> {
+        let (op, began) = (PartitionOp::TakeRows { number: self.sent, rows }, self.core.env.now());
+        loop {
+            self.check()?;
+            match self.core.ask_group(half, op.clone()).await {
+                Ok(_) => return Ok(()),
+                Err(Refusal::Split) => return Err(has_ended()),
+                Err(Refusal::NoSpace) => return Err(Refusal::NoSpace),
+                Err(refusal) if self.core.env.now().since(began) >= self.patience() => return Err(refusal),
+                Err(_) => self.core.env.sleep(times::POLL_FAST).await,
+            }
+        }
+    }
+
+    /// How long a half is asked again. A copy that took hours should survive the restart of a node, but requests must not wait for that.
+    fn patience(&self) -> Duration {
+        match self.core.splits.stage(self.group) {
+            Some(Stage::Copying) => times::RETRY_LATE,
+            _ => times::POLL_FAST,
+        }
+    }
+
+    /// Fails if the attempt cannot be finished any more.
+    fn check(&self) -> Result<(), Refusal> {
+        if self.core.leader_term(self.group) != Some(self.lead.term) {
+            return Err(Refusal::NotLeader);
+        }
+        if self.core.map.has_left(self.halves[0]) { Err(has_ended()) } else { Ok(()) }
+    }
+}

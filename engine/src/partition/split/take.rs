@@ -1,0 +1,92 @@
+//! A half takes the rows of the partition that splits.
+//!
+//! What must hold:
+//! - The requests are applied once each, in the order of their numbers.
+//! - The usage of buckets and the rows `w` follow from the other rows, and change in the same batch as these.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use buckets_index::WriteBatch;
+use buckets_meta::{SUMS, Sums, parse_sums};
+use buckets_ring::id::{BucketId, GroupId};
+use bytes::Bytes;
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::core::groups::advance_members;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::scan::{read_record, read_row};
+use crate::records::manifest::{ManifestSummary, PartRecord, decode_number, encode_number};
+use crate::records::rows;
+
+/// Serves [`crate::net::message::PartitionOp::TakeRows`].
+pub(in crate::partition) async fn take_rows(
+    core: &Rc<Core>,
+    group: GroupId,
+    number: u64,
+    taken: Vec<(Bytes, Option<Bytes>)>,
+) -> Answer {
+    let _latch = core.partitions.latches.lock(group, rows::taken_rows()).await;
+    let lead = core.lead_any(group)?;
+    let decode = |value: &[u8]| decode_number("taken rows", value);
+    let last = read_record(core, &lead.view, group, &rows::taken_rows(), decode).await?.unwrap_or(0);
+    if number <= last {
+        return Ok(Reply::Done);
+    }
+    if core.map.topology().new_group(group).is_none() || !advance_members(core, group) {
+        return Err(Refusal::NotLeader);
+    }
+    if number != last + 1 {
+        return Err(ObjectError::Internal(format!("rows {number} of a split follow rows {last}")).into());
+    }
+    core.check_space(group)?;
+    let (mut batch, mut usages) = (WriteBatch::new(), BTreeMap::<BucketId, Sums>::new());
+    // A request may have a row twice.
+    for (row, value) in BTreeMap::from_iter(taken) {
+        if let (Some(kind @ (b'o' | b'v' | b'p')), Some(bucket)) =
+            (row.first().copied(), rows::parse_bucket(&row))
+        {
+            let before = read_row(core, &lead.view, group, &row).await?;
+            let [old, new] = [&before, &value]
+                .map(|value| value.as_ref().map_or([0; SUMS], |value| usage_of(kind, value)));
+            for ((sum, old), new) in usages.entry(bucket).or_default().iter_mut().zip(old).zip(new) {
+                *sum = sum.wrapping_add(new).wrapping_sub(old);
+            }
+            let version = |value: &Option<Bytes>| {
+                ManifestSummary::decode(value.as_ref().filter(|_| kind == b'v')?).ok()
+            };
+            if let Some(old) = version(&before) {
+                batch.delete(rows::version_order(old.object));
+            }
+            if let Some(new) = version(&value) {
+                batch.put(rows::version_order(new.object), encode_number(new.order));
+            }
+        }
+        match value {
+            Some(value) => batch.put(row, value),
+            None => batch.delete(row),
+        }
+        core.env.yield_if_needed().await;
+    }
+    for (bucket, added) in usages {
+        let before = read_row(core, &lead.view, group, &rows::usage(bucket)).await?;
+        let before = before.as_deref().and_then(parse_sums).unwrap_or_default();
+        let sums =
+            before.into_iter().zip(added).flat_map(|(sum, added)| sum.wrapping_add(added).to_le_bytes());
+        batch.put(rows::usage(bucket), Bytes::from_iter(sums));
+    }
+    batch.put(rows::taken_rows(), encode_number(number));
+    core.replicate(group, lead.term, batch, None).await?;
+    Ok(Reply::Done)
+}
+
+/// What a record counts. One that is damaged counts no bytes: its bucket is counted again when it is deleted.
+fn usage_of(kind: u8, record: &[u8]) -> Sums {
+    let size = || ManifestSummary::decode(record).map_or(0, |summary| summary.size);
+    match kind {
+        b'o' => [1, 0, size(), 0],
+        b'v' => [0, 1, size(), 0],
+        _ => [0, 0, 0, PartRecord::decode(record).map_or(0, |record| record.part.body_len())],
+    }
+}

@@ -1,0 +1,151 @@
+//! A set that loses more than M disks takes only its own objects with it. Once they are given up, every key can be used again.
+
+use super::grow::key;
+use super::{list_all, list_keys, pages_of, run_nodes, wait_until, with_bucket};
+use crate::model::nodes::{Nodes, Plan};
+use crate::model::{BUCKET, Content, check_content, keep_versions, put_into, read};
+use buckets_engine::api::{ListRequest, ObjectError, VersionId, WriteCondition};
+use buckets_engine::object::store::Store;
+use buckets_env::Env;
+use buckets_env::sim::{Simulation, sweep};
+use buckets_ring::coding::Coding;
+use buckets_ring::id::GroupId;
+use buckets_ring::plan::Change;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const OBJECTS: usize = 36;
+
+fn content(number: usize, round: usize) -> Content {
+    Content { seed: (number + round * OBJECTS) as u64, len: [100, 30_000][number % 2] }
+}
+
+/// Each write must make a new version.
+async fn write(store: &Store, numbers: &[usize], round: usize) {
+    for number in numbers.iter().copied() {
+        let version =
+            put_into(store, BUCKET, &key(number), content(number, round), WriteCondition::Always).await;
+        assert!(matches!(version.unwrap(), Some(VersionId::Id { .. })), "{} has no version", key(number));
+    }
+}
+
+async fn check(store: &Store, numbers: &[usize], round: usize) {
+    for number in numbers.iter().copied() {
+        check_content(store, &key(number), content(number, round)).await;
+    }
+}
+
+#[test]
+fn each_of_three_sets_can_be_lost() {
+    sweep(0..3, |seed| lose_set(seed, 3, (seed % 3) as u16, 3 + (seed % 2) as u16));
+}
+
+/// The root group loses half of its voters, and continues once their disks are declared lost.
+#[test]
+fn the_first_of_two_sets_can_be_lost() {
+    sweep(0..1, |seed| lose_set(seed, 2, 0, 4));
+}
+
+/// Each set has two partitions, and one disk at each of four nodes. `set` loses so many `disks`.
+fn lose_set(seed: u64, sets: usize, set: u16, disks: u16) {
+    let simulation = Simulation::new(seed);
+    let plan = Plan { nodes: 4, cores: 1, disks_per_node: sets, coding: Coding::new(2, 2).unwrap() };
+    let topology = plan.with_partitions(2 * sets, &mut simulation.rng());
+    let nodes = Nodes::format_as(&simulation, plan, topology, 0);
+    nodes.heal_after.set(None);
+    run_nodes(simulation, nodes, async |_, nodes, env| {
+        let (store, all) = (with_bucket(nodes, &env).await, Vec::from_iter(0..OBJECTS));
+        keep_versions(&store).await;
+        write(&store, &all, 0).await;
+        wait_until(&env, "the root group is spread", async || {
+            store.topology().root_partitions().len() == sets
+        })
+        .await;
+        // Until its new voters have its log.
+        env.sleep(Duration::from_secs(5)).await;
+        // The first node has what it wrote in its cache.
+        let store = nodes.store(&env, 1, 0).await;
+        let groups = [2 * set, 2 * set + 1].map(GroupId::partition);
+        let (map, bucket) = (nodes.life(1).unwrap().map, store.bucket(BUCKET).await.unwrap().id);
+        let (lost, kept): (Vec<usize>, Vec<usize>) =
+            (0..OBJECTS).partition(|number| groups.contains(&map.group_for(bucket, &key(*number))));
+
+        let gone =
+            || nodes.nodes[..usize::from(disks)].iter().map(|node| node.disk(format!("/d{}", set + 1)));
+        gone().for_each(|disk| disk.remove());
+        check_without_set(&env, &store, &kept, sets > 2).await;
+
+        let numbers = (4 * set..4 * set + disks).collect();
+        store.change_topology(Change::LoseDisks { disks: numbers }).await.unwrap();
+        assert_eq!(store.lost_partitions().await.unwrap(), groups);
+        let expected: Option<BTreeSet<String>> = (disks < 4).then(|| lost.iter().copied().map(key).collect());
+        assert_eq!(known_keys(&store, &groups).await, expected);
+        give_up(&env, &store, &groups).await;
+
+        check(&store, &kept, 0).await;
+        assert_eq!(list_keys(&store, pages_of(7)).await.unwrap(), Vec::from_iter(kept.into_iter().map(key)));
+        for number in lost {
+            assert!(read(&store, &key(number)).await.unwrap().is_none());
+        }
+        write(&store, &all, 1).await;
+        assert_eq!(list_keys(&store, pages_of(7)).await.unwrap(), Vec::from_iter((0..OBJECTS).map(key)));
+
+        // The disks have replicas of the former groups, with the objects that were given up.
+        let versions = || ListRequest { versions: true, ..pages_of(1000) };
+        let before = list_all(&store, versions()).await.unwrap();
+        gone().for_each(|disk| disk.restore());
+        nodes.kill(0);
+        nodes.start(0);
+        env.sleep(Duration::from_secs(15)).await;
+        let returned = nodes.store(&env, 0, 0).await;
+        assert_eq!(list_all(&returned, versions()).await.unwrap(), before);
+        check(&returned, &all, 1).await;
+        write(&returned, &all, 2).await;
+        check(&store, &all, 2).await;
+    });
+}
+
+/// From the moment of the loss on, the objects of other sets are used as before, and no listing lacks the lost ones.
+async fn check_without_set(env: &Env, store: &Store, kept: &[usize], has_root_majority: bool) {
+    for _ in 0..4 {
+        check(store, kept, 0).await;
+        if has_root_majority {
+            write(store, kept, 0).await;
+        }
+        env.sleep(Duration::from_secs(1)).await;
+    }
+    let listed = list_keys(store, pages_of(1000)).await;
+    assert!(matches!(listed, Err(ObjectError::Unavailable(_))), "{listed:?}");
+    if has_root_majority {
+        store.create_bucket("another", "here").await.unwrap();
+    }
+}
+
+/// The keys that remaining replicas of these groups have; `None` if one has no replica left.
+async fn known_keys(store: &Store, groups: &[GroupId]) -> Option<BTreeSet<String>> {
+    let mut keys = BTreeSet::new();
+    for group in groups {
+        let mut from = None;
+        loop {
+            let page = store.keys_in_lost_partition(*group, from).await.unwrap()?;
+            keys.extend(page.keys.into_iter().map(|(_, key)| key));
+            from = page.next;
+            if from.is_none() {
+                break;
+            }
+        }
+    }
+    Some(keys)
+}
+
+/// Founds the lost partitions again. A request that names others, too, must be refused as a whole.
+async fn give_up(env: &Env, store: &Store, groups: &[GroupId]) {
+    let topology = store.topology();
+    let all = (0..topology.key_ranges().count).map(|partition| topology.group_of(partition)).collect();
+    let refused = store.change_topology(Change::RefoundPartitions { groups: all }).await.err();
+    assert!(matches!(&refused, Some(ObjectError::Conflict(why)) if why.contains("not lost")), "{refused:?}");
+    assert!(groups.iter().all(|group| store.topology().is_current(*group)));
+    store.change_topology(Change::RefoundPartitions { groups: groups.to_vec() }).await.unwrap();
+    wait_until(env, "the new groups take requests", async || store.topology().groups.new.is_empty()).await;
+    assert!(store.lost_partitions().await.unwrap().is_empty());
+}

@@ -1,0 +1,101 @@
+//! Partitions split by themselves when disks are added, and when they are large.
+
+use super::{check_all, check_records, one_node, put_all, small_nodes, split};
+use crate::model::nodes::{Nodes, Plan};
+use crate::model::{BUCKET, Content, put};
+use crate::nodes::grow::{key, start_load_with};
+use crate::nodes::{
+    list_keys, pages_of, run, run_fixed, run_partition, wait_until, wait_until_complete, with_bucket,
+};
+use buckets_engine::api::WriteCondition;
+use buckets_engine::object::store::Store;
+use buckets_env::Env;
+use buckets_ring::coding::Coding;
+use buckets_ring::plan::Change;
+use buckets_ring::topology::{LEVEL_OF_SPLITS, Splits};
+use futures::stream::{self, StreamExt};
+use std::time::Duration;
+
+/// Makes a change under load. Afterwards each disk must be within a tenth of its share.
+async fn grow(nodes: &Nodes, env: &Env, store: &Store, change: Change) {
+    let stop = start_load_with(env, store.clone(), "busy", super::content);
+    let partitions = store.topology().partitions.len();
+    store.change_topology(change).await.unwrap();
+    wait_until_complete(env, nodes).await;
+    stop.set(true);
+    let topology = store.topology();
+    assert!(topology.partitions.len() > partitions);
+    let places = || topology.partitions.iter().flat_map(|partition| &partition.places);
+    let share = places().count() as f64 / topology.disks().count() as f64;
+    for (.., disk) in topology.disks() {
+        let count = places().filter(|place| place.disk == disk.number).count();
+        assert!((count as f64 / share - 1.0).abs() <= 0.1, "disk {} has {count} of {share}", disk.number);
+    }
+    check_all(store, 0).await;
+    check_records(store).await;
+}
+
+#[test]
+fn a_fifth_disk_gets_its_share() {
+    let plan = Plan { disks_per_node: 4, coding: Coding::new(2, 2).unwrap(), ..one_node() };
+    run(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put_all(&store, 0).await;
+        let disks = nodes.format_added(0, &["/d5"]).await;
+        grow(nodes, &env, &store, Change::AddDisks { set: 0, disks }).await;
+    });
+}
+
+#[test]
+fn one_partition_grows_to_three_sets() {
+    run_partition(0, small_nodes(), async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put_all(&store, 0).await;
+        for path in ["/d2", "/d3"] {
+            let mut disks = Vec::new();
+            for node in 0..3 {
+                disks.extend(nodes.format_added(node, &[path]).await);
+            }
+            grow(nodes, &env, &store, Change::AddSet { disks }).await;
+        }
+    });
+}
+
+async fn put_empty(store: &Store, number: usize) {
+    put(store, &key(number), Content { seed: 2, len: 0 }, WriteCondition::Always).await.unwrap();
+}
+
+#[test]
+fn a_partition_with_too_many_versions_splits_by_itself() {
+    /// That of `Limits::SMALL`.
+    const VERSIONS_MAX: usize = 3000;
+    let plan = Plan { disks_per_node: 2, coding: Coding::new(1, 1).unwrap(), ..one_node() };
+    run_partition(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        stream::iter(0..VERSIONS_MAX).for_each_concurrent(64, |number| put_empty(&store, number)).await;
+        env.sleep(Duration::from_secs(65)).await;
+        assert_eq!(store.topology().splits, Splits::default());
+        put_empty(&store, VERSIONS_MAX).await;
+        wait_until(&env, "the partition has split", async || store.topology().splits.done > 0).await;
+        env.sleep(Duration::from_secs(65)).await;
+        assert_eq!(store.topology().splits, Splits { done: 1, left: 0 });
+        assert_eq!(list_keys(&store, pages_of(1000)).await.unwrap().len(), VERSIONS_MAX + 1);
+        assert_eq!(store.usage(BUCKET).await.unwrap().objects, VERSIONS_MAX as u64 + 1);
+    });
+}
+
+#[test]
+fn partitions_split_only_after_the_format_level_was_raised() {
+    run_fixed(0, small_nodes(), async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put_all(&store, 0).await;
+        let disks = nodes.format_added(0, &["/d2"]).await;
+        store.change_topology(Change::AddDisks { set: 0, disks }).await.unwrap();
+        wait_until_complete(&env, nodes).await;
+        store.change_topology(Change::SplitPartitions { partitions: 3 }).await.unwrap();
+        assert_eq!(store.topology().splits, Splits::default());
+        store.change_topology(Change::RaiseLevel { level: LEVEL_OF_SPLITS }).await.unwrap();
+        split(&store).await;
+        check_all(&nodes.store(&env, 1, 0).await, 0).await;
+    });
+}

@@ -1,0 +1,60 @@
+//! After a split, a pack has bodies of several partitions, which may be in different sets.
+
+use super::{check_nothing_stays, check_records, one_node, split};
+use crate::joins::stored_part_ids;
+use crate::model::nodes::Nodes;
+use crate::model::{BUCKET, PACK_AFTER};
+use crate::nodes::{run_nodes, wait_until, wait_until_complete, with_bucket};
+use crate::packs::{check, packed, write};
+use buckets_engine::api::WriteCondition;
+use buckets_env::sim::{Simulation, sweep};
+use buckets_ring::plan::Change;
+use std::time::Duration;
+
+const OBJECTS: u64 = 60;
+
+fn key(number: u64) -> String {
+    format!("k{number:02}")
+}
+
+#[test]
+fn shared_packs_are_read_across_sets_and_removed_with_their_objects() {
+    sweep(0..2, |seed| {
+        let simulation = Simulation::new(seed);
+        let topology = one_node().with_one_set(1, &mut simulation.rng());
+        let nodes = Nodes::format_as(&simulation, one_node(), topology, 0);
+        nodes.pack_after.set(Some(5 * PACK_AFTER));
+        run_nodes(simulation, nodes, async |_, nodes, env| {
+            let store = with_bucket(nodes, &env).await;
+            write(&store, 0..OBJECTS).await;
+            packed(&store, OBJECTS).await;
+            split(&store).await;
+            check(&store, 0..OBJECTS).await;
+
+            let disks = nodes.format_added(0, &["/d4", "/d5", "/d6"]).await;
+            store.change_topology(Change::AddSet { disks }).await.unwrap();
+            wait_until_complete(&env, nodes).await;
+            assert_eq!(store.topology().partitions_of_sets(), [2, 2]);
+            // Until the chunks are removed that some bodies had at first.
+            env.sleep(Duration::from_secs(15)).await;
+            // So that nothing is cached.
+            drop(store);
+            nodes.kill(0);
+            nodes.start(0);
+            let store = nodes.store(&env, 0, 0).await;
+            wait_until_complete(&env, nodes).await;
+            check(&store, 0..OBJECTS).await;
+            check_records(&store).await;
+
+            let shared = stored_part_ids(&store).await;
+            assert!(!shared.is_empty());
+            for number in (0..OBJECTS).filter(|number| number % 10 != 0) {
+                store.delete(BUCKET, &key(number), None, WriteCondition::Always).await.unwrap();
+            }
+            let is_any_removed = async || !shared.is_subset(&stored_part_ids(&store).await);
+            wait_until(&env, "a shared pack is removed", is_any_removed).await;
+            check(&store, (0..OBJECTS).step_by(10)).await;
+            check_nothing_stays(&env, &store, (0..OBJECTS).step_by(10).map(key)).await;
+        });
+    });
+}

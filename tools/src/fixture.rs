@@ -125,6 +125,7 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
             placements: Placements::new([vec![0, 1, 2, 3]]),
             former_codes: Vec::new(),
         }],
+        partitions: None,
         moves: 0,
         moves_wait_for: Vec::new(),
         moves_lack_space_on: Vec::new(),

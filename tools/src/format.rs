@@ -48,7 +48,7 @@ pub struct FormatRequest {
     pub disks: Vec<Endpoint>,
     pub coding: Coding,
     pub block_checksum: BlockChecksum,
-    /// Number of partitions, which is fixed for the deployment; `None`: [`buckets_ring::topology::partitions_default`].
+    /// Number of partitions at the start; `None`: [`buckets_ring::topology::partitions_default`].
     pub partitions: Option<u16>,
     /// Destroy the data on disks that are formatted already.
     pub force: bool,

@@ -19,6 +19,8 @@ const AT_ONCE: usize = 8;
 /// How often a partition or a disk is asked again that does not answer, and the pause before.
 const RETRIES_MAX: u32 = 3;
 const RETRY: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 1000 });
+/// How often a verification begins again because partitions have split meanwhile.
+const RESTARTS_MAX: u32 = 2;
 /// Chunks that are compared with the records, unless all are wanted. Each takes about 100 bytes of memory.
 pub(crate) const COMPARED_CHUNKS_MAX: usize = 500_000;
 /// Chunks whose sizes are asked for at once.
@@ -89,8 +91,30 @@ pub(crate) struct Report {
 }
 
 /// Verifies everything. `progress` is told how many records were verified so far, and how long that has taken. About
-/// `chunks_max` chunks are searched for those without an object.
+/// `chunks_max` chunks are searched for those without an object. Begins again if partitions split before they are verified.
 pub(crate) fn verify<V: Verifier>(
+    verifier: &V,
+    chunks_max: usize,
+    progress: &mut dyn FnMut(&Report, &VerifyPlan, Duration),
+) -> Result<(VerifyPlan, Report), V::Error> {
+    let mut restarts = 0;
+    loop {
+        let (plan, mut report) = verify_once(verifier, chunks_max, progress)?;
+        if report.unverified.is_empty()
+            || verifier.ask::<VerifyPlan>(&VerifyRequest::Plan {})?.groups == plan.groups
+        {
+            return Ok((plan, report));
+        }
+        if restarts == RESTARTS_MAX {
+            let advice = "partitions keep splitting: verify again when `bucketsctl job list` shows no splits";
+            report.unverified.insert(0, advice.to_owned());
+            return Ok((plan, report));
+        }
+        restarts += 1;
+    }
+}
+
+fn verify_once<V: Verifier>(
     verifier: &V,
     chunks_max: usize,
     progress: &mut dyn FnMut(&Report, &VerifyPlan, Duration),
@@ -368,6 +392,7 @@ pub(crate) fn data_read(info: &ServerInfo) -> Option<u64> {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+    use std::cell::Cell;
     use std::convert::Infallible;
 
     /// A deployment with one object of two chunks, on the disks 0 and 1. Disk 1 has a copy of the first chunk, too.
@@ -439,6 +464,43 @@ mod tests {
         assert!(sampled.unreferenced_chunks == 0 && (0.02..0.03).contains(&sampled.compared), "{sampled:?}");
         let Ok((_, all)) = verify(&deployment, usize::MAX, &mut |_, _, _| ());
         assert_eq!((all.unreferenced_chunks, all.compared), (1, 1.0));
+    }
+
+    /// Its only partition gets another group after each plan, so many times.
+    struct Splitting {
+        splits: u16,
+        plans: Cell<u16>,
+    }
+
+    impl Verifier for Splitting {
+        type Error = Infallible;
+
+        fn ask<T: DeserializeOwned>(&self, request: &VerifyRequest) -> Result<T, Infallible> {
+            let group = GroupId::incarnation(0, self.plans.get().min(self.splits));
+            let answer: Value = match request {
+                VerifyRequest::Records { groups, .. } => {
+                    let error = (groups[0].group != group).then(|| "it has split meanwhile".to_owned());
+                    let found = VerifiedRecords { error, versions: 7, ..VerifiedRecords::default() };
+                    json!([found])
+                }
+                _ => {
+                    self.plans.set(self.plans.get() + 1);
+                    json!({ "groups": [group], "disks": [], "absentDisks": [], "versions": 7 })
+                }
+            };
+            Ok(serde_json::from_value(answer).unwrap())
+        }
+    }
+
+    #[test]
+    fn a_verification_begins_again_after_a_split() {
+        let report = |splits| {
+            let Ok((_, report)) =
+                verify(&Splitting { splits, plans: Cell::new(0) }, usize::MAX, &mut |_, _, _| ());
+            report
+        };
+        assert_eq!((report(1).verdict(), report(1).versions), (Verdict::Safe, 7));
+        assert!(report(100).unverified[0].contains("verify again when"));
     }
 
     #[test]

@@ -27,6 +27,9 @@
 //! GET    topology/file                         -> the present `topology.json`, as the disks have it
 //! POST   topology               TopologyChange -> TopologyMoves: what moves because of the change; 409 if it is impossible
 //! POST   topology?dryRun=true   TopologyChange -> the same, and nothing is changed
+//! GET    partitions/lost                       -> [GroupId]: the partitions that are lost with the disks that were declared lost
+//! GET    partitions/lost/objects?group=N&after=POSITION -> LostObjects: some keys of one of them; `null` if no replica is left
+//! POST   partitions/lost        GiveUpPartitions -> PartitionsGivenUp: their objects are gone for good; 409 if one is not lost
 //! GET    batch-jobs                            -> [BatchJob]
 //! POST   batch-jobs     BatchRequest           -> BatchJob: starts, pauses, resumes or cancels a job
 //! POST   scrub          ScrubChange            -> ScrubChanged: verifies all data of all disks now, pauses or resumes that
@@ -48,6 +51,7 @@ mod batch;
 mod event_targets;
 mod identity;
 mod measurements;
+mod partitions;
 mod placements;
 mod requests;
 mod verify;
@@ -69,6 +73,10 @@ pub use measurements::{
     BYTES_PARAMETER, CpuProfile, DISK_SPEED_PATH, DiskSpeed, FunctionTime, LogWarning, NETWORK_SPEED_PATH,
     NetworkSpeed, PROFILE_PATH, PROFILE_SECONDS, PROFILE_SECONDS_MAX, SECONDS_PARAMETER, ThreadTime,
     WARNINGS_PATH,
+};
+pub use partitions::{
+    GROUP_PARAMETER, GiveUpPartitions, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, LostObject, LostObjects,
+    PartitionsGivenUp, PartitionsInfo,
 };
 pub use placements::{FormerCode, PlaceInfo, Placements};
 pub use requests::{
@@ -208,9 +216,12 @@ pub struct ServerInfo {
     pub machines: Vec<MachineInfo>,
     /// All sets that are not removed.
     pub sets: Vec<SetInfo>,
+    /// Splits, and partitions that are unavailable; `null` from older versions.
+    #[serde(default)]
+    pub partitions: Option<PartitionsInfo>,
     /// Places of partitions that are moving between disks, because disks were added or are being removed.
     pub moves: u64,
-    /// New disks that get their share when these have ended, and when there is space for all that lost disks had.
+    /// New disks that get their share when these and the splits of partitions have ended, and when there is space for all that lost disks had.
     pub waiting_disks: u64,
     /// Endpoints of the disks that these moves wait for.
     pub moves_wait_for: Vec<String>,
@@ -253,6 +264,11 @@ impl ServerInfo {
     /// The disks of all sets.
     pub fn disks(&self) -> impl Iterator<Item = &DiskInfo> {
         self.sets.iter().flat_map(|set| &set.disks)
+    }
+
+    /// Whether partitions split now, or are about to.
+    pub fn is_splitting(&self) -> bool {
+        self.partitions.as_ref().is_some_and(|partitions| partitions.is_splitting)
     }
 
     /// Whether any set has [`SetInfo::no_redundancy`].
@@ -1008,9 +1024,12 @@ pub struct TopologyMoves {
     pub recoded: Vec<RecodedSet>,
     /// How many nodes may fail while data moves, besides those that are down. Only where the change is made, and there are several.
     pub nodes_may_fail: Option<NodeFailures>,
-    /// What is different when nothing moves any more. Only where disks are added or removed, or nodes get labels, and where this begins at once.
+    /// What is different when nothing moves any more. Only where disks are added or removed, or nodes get labels, and where this begins at once or after splits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
+    /// Only if partitions split before these moves begin: how many there are then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitions_after_splits: Option<u64>,
 }
 
 /// What a change of the disks leads to.

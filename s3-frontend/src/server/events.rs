@@ -216,4 +216,34 @@ impl EventHandler for EventSender {
         let time = document["Records"][0]["eventTime"].as_str()?;
         u64::try_from(parse_iso8601_millis(time)?).ok()
     }
+
+    fn object_key(&self, target: &str, notification: &[u8]) -> Option<String> {
+        if replication::target_of_queue(target).is_some() {
+            return Change::read(notification).ok().map(Change::into_key);
+        }
+        // `BUCKET/KEY`. Unlike the key in the record, it is not URL-encoded.
+        let document: Value = serde_json::from_slice(notification).ok()?;
+        let (_, key) = document["Key"].as_str()?.split_once('/')?;
+        Some(key.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn queued_notifications_and_changes_name_their_exact_keys() {
+        let sender = EventSender(Weak::new());
+        let key_of = |target: &str, queued: &Value| sender.object_key(target, queued.to_string().as_bytes());
+        let bucket = [7u8; 16];
+        for key in ["a", "/a//b/", "a b+c%20d", "\u{e4}\"\n"] {
+            let notification = json!({ "Key": format!("photos/{key}"), "Records": [] });
+            assert_eq!(key_of("orders", &notification).as_deref(), Some(key));
+            let change = json!({ "bucket": bucket, "key": key, "kind": "write", "size": 1, "unix_ms": 1 });
+            assert_eq!(key_of("replication/backup", &change).as_deref(), Some(key));
+        }
+        assert_eq!([key_of("orders", &json!({})), key_of("replication/backup", &json!({}))], [None, None]);
+    }
 }

@@ -21,7 +21,7 @@ use std::path::Path;
 pub struct NewCluster<'a> {
     pub coding: Coding,
     pub block_checksum: BlockChecksum,
-    /// Number of partitions, which is fixed for the deployment; `None`: [`partitions_default`].
+    /// Number of partitions at the start; `None`: [`partitions_default`].
     pub partitions: Option<u16>,
     pub disk_sizes: DiskSizes,
     /// Endpoint patterns of all disks of all nodes.
@@ -50,7 +50,7 @@ impl LocalDeployment<'_> {
         let cluster = NewCluster {
             coding: topology.founding_coding,
             block_checksum: *block_checksum,
-            partitions: u16::try_from(topology.partitions.len()).ok(),
+            partitions: Some(topology.key_ranges().founded),
             disk_sizes: self.disk_sizes,
             patterns: &patterns,
         };

@@ -67,7 +67,7 @@ fn difference(formatted: &TopologyJson, file: &TopologyJson) -> Option<String> {
     if codings.0 != codings.1 {
         return Some(format!("`ec` was {}, now it is {}", codings.0, codings.1));
     }
-    let partitions = (formatted.partitions.len(), file.partitions.len());
+    let partitions = (formatted.key_ranges().founded, file.key_ranges().founded);
     let has_changed = |disk: &TopologyDisk| disk.since > 1 || disk.state != MemberState::Active;
     if formatted.sets.iter().flat_map(|set| &set.disks).any(has_changed) {
         // Disks were added or removed since, so that single endpoints cannot be compared.

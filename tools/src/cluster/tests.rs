@@ -186,7 +186,8 @@ fn local_disks_get_a_cluster_file_of_the_same_deployment() {
     let deployment = DeploymentId::from_bytes([7; 16]);
     let founded = TopologyJson::found(deployment, sets.to_vec(), Some(9));
     // Disks were added later.
-    let topology = founded.after(&Change::AddDisks { set: 0, disks: vec![new(7)] }).unwrap();
+    let topology = founded.after(&Change::AddDisks { set: 0, disks: vec![new(7)] }).unwrap().after_splits();
+    assert!(topology.partitions.len() > founded.partitions.len());
     let assembly = Assembly {
         deployment,
         block_checksum: BlockChecksum::Xxh3,

@@ -27,7 +27,7 @@ pub(super) struct ChangeArgs {
     pub(super) dry_run: bool,
     /// Wait until all moves are finished, and show the progress
     #[arg(long, conflicts_with = "dry_run")]
-    wait: bool,
+    pub(super) wait: bool,
 }
 
 impl ChangeArgs {
@@ -41,8 +41,26 @@ impl ChangeArgs {
         next: &str,
     ) -> Result<Exit, CtlError> {
         let moves = client.change_topology(change, self.dry_run)?;
+        self.follow(out, client, change, &moves, next)
+    }
+
+    /// The rest of [`ChangeArgs::make`], for a change that the server has answered with these moves.
+    pub(super) fn follow(
+        &self,
+        out: &mut Output<'_>,
+        client: &AdminClient,
+        change: &TopologyChange,
+        moves: &TopologyMoves,
+        next: &str,
+    ) -> Result<Exit, CtlError> {
+        let is_adding = matches!(change, TopologyChange::AddSet { .. } | TopologyChange::AddDisks { .. });
         if !out.is_json {
-            let is_adding = matches!(change, TopologyChange::AddSet { .. } | TopologyChange::AddDisks { .. });
+            if let Some(partitions) = moves.partitions_after_splits {
+                writeln!(
+                    out,
+                    "first the partitions split until there are {partitions}, which copies only metadata"
+                )?;
+            }
             match change {
                 TopologyChange::AddSet { .. } if moves.moves.is_empty() => writeln!(
                     out,
@@ -56,23 +74,23 @@ impl ChangeArgs {
                 TopologyChange::LoseDisks { .. } if moves.moves.is_empty() => {
                     writeln!(out, "the deployment continues without these disks")?;
                 }
-                _ => write_moves(out, &moves)?,
+                _ => write_moves(out, moves)?,
             }
             if let Some(outcome) = &moves.outcome {
                 write_outcome(out, outcome, is_adding)?;
             }
             if self.dry_run {
-                write_course(out, &moves, &client.info()?)?;
+                write_course(out, moves, &client.info()?)?;
             }
             out.flush()?;
         }
-        if self.wait && is_reverted(change, &wait(client, moves.generation)?) {
+        if self.wait && is_reverted(change, &wait(client, moves.generation, is_adding)?) {
             return Err(CtlError::Other(
                 "the change was reverted meanwhile, for example by `bucketsctl job cancel`; unplug no disk, and see `bucketsctl disk list`".to_owned(),
             ));
         }
         if out.is_json {
-            write_json(out, &moves)?;
+            write_json(out, moves)?;
             return Ok(Exit::Ok);
         }
         match (self.dry_run, self.wait) {
@@ -215,15 +233,18 @@ fn estimate(moves: &TopologyMoves, info: &ServerInfo) -> Option<String> {
 }
 
 /// Waits until all moves are finished in `generation`, which has the change, or a later one. Continues if the server does not answer
-/// for a while. Returns the state at the end.
-fn wait(client: &AdminClient, generation: u64) -> Result<ServerInfo, CtlError> {
+/// for a while. If the change `is_adding` disks, it also waits for splits. Returns the state at the end.
+pub(super) fn wait(client: &AdminClient, generation: u64, is_adding: bool) -> Result<ServerInfo, CtlError> {
     let mut progress = RepairProgress::default();
+    let mut has_seen_splits = false;
     let info = loop {
-        let line = match client.info() {
+        let answer = client.info();
+        has_seen_splits |= is_adding && answer.as_ref().is_ok_and(|info| describe::splits(info).is_some());
+        let line = match answer {
             Ok(info) if info.generation < generation => {
                 "the server has not received the change yet".to_owned()
             }
-            Ok(info) if info.moves == 0 && info.recoded.is_empty() && info.waiting_disks == 0 => break info,
+            Ok(info) if is_at_rest(&info) && !(has_seen_splits && is_refining(&info)) => break info,
             Ok(info) => {
                 let rate = progress.add(Instant::now(), info.repairs);
                 let is_rebuilding = describe::is_rebuilding(&info);
@@ -235,9 +256,9 @@ fn wait(client: &AdminClient, generation: u64) -> Result<ServerInfo, CtlError> {
                 let moves = format!("{} left to move{waits}", describe::pieces(info.moves));
                 let waiting = format!("new disks that wait for their share: {}", info.waiting_disks);
                 let moves = (info.moves > 0).then_some(moves);
-                let left =
-                    recoded.into_iter().chain(moves).chain((info.waiting_disks > 0).then_some(waiting));
-                format!("{}; {}", left.collect::<Vec<_>>().join("; "), or_unknown(repairs))
+                let left = describe::splits(&info).into_iter().chain(recoded).chain(moves);
+                let left = left.chain((info.waiting_disks > 0).then_some(waiting));
+                left.chain([or_unknown(repairs)]).collect::<Vec<_>>().join("; ")
             }
             Err(error @ AdminClientError::Refused { status: 400..500, .. }) => return Err(error.into()),
             Err(error) => error.to_string(),
@@ -249,12 +270,41 @@ fn wait(client: &AdminClient, generation: u64) -> Result<ServerInfo, CtlError> {
     Ok(info)
 }
 
+/// Whether no data moves or waits to.
+fn is_at_rest(info: &ServerInfo) -> bool {
+    info.moves == 0 && info.recoded.is_empty() && info.waiting_disks == 0
+}
+
+/// Whether partitions split, or the smaller ones are about to be shared out again. The latter needs all disks.
+fn is_refining(info: &ServerInfo) -> bool {
+    let is_uneven = info.partitions.as_ref().is_some_and(|partitions| partitions.uneven_sets > 0);
+    info.is_splitting()
+        || (is_uneven && info.disks().all(|disk| disk.condition.is_in_service() && !disk.lost))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::fixture::{info, written};
     use buckets_admin_api::DiskCondition::Ok;
-    use buckets_admin_api::{DiskMoves, NodeFailures};
+    use buckets_admin_api::{DiskMoves, NodeFailures, PartitionsInfo};
+
+    #[test]
+    fn new_disks_are_not_done_before_the_splits_and_the_moves_after_them() {
+        let with = |partitions| ServerInfo { partitions: Some(partitions), ..info([Ok, Ok, Ok, Ok]) };
+        let splitting = with(PartitionsInfo {
+            count: 12,
+            splits_left: 20,
+            is_splitting: true,
+            ..PartitionsInfo::default()
+        });
+        assert!(is_refining(&splitting));
+        assert_eq!(describe::splits(&splitting).as_deref(), Some("splitting partitions: 12 of 32"));
+        let mut uneven = with(PartitionsInfo { count: 32, uneven_sets: 1, ..PartitionsInfo::default() });
+        assert!(is_refining(&uneven) && describe::splits(&uneven).is_none());
+        uneven.sets[0].disks[0].lost = true;
+        assert!(!is_refining(&uneven) && !is_refining(&with(PartitionsInfo::default())));
+    }
 
     #[test]
     fn a_node_that_does_not_know_a_change_cannot_say_that_its_moves_are_finished() {

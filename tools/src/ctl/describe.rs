@@ -236,6 +236,17 @@ pub(super) fn pieces(count: u64) -> String {
     }
 }
 
+/// How far the partitions have split, if more splits are wanted.
+pub(super) fn splits(info: &ServerInfo) -> Option<String> {
+    let partitions = info.partitions.as_ref().filter(|partitions| partitions.splits_left > 0)?;
+    let waits = if partitions.is_splitting { "" } else { ", waiting" };
+    Some(format!(
+        "splitting partitions: {} of {}{waits}",
+        partitions.count,
+        partitions.count + partitions.splits_left
+    ))
+}
+
 /// How many more disks of a set may fail without loss; `None`: too many are out of service already.
 pub(super) fn further_failures(tolerated: Option<u8>) -> String {
     match tolerated {

@@ -66,13 +66,6 @@ impl ChosenDisks {
     }
 }
 
-/// `bucketsctl recover`: declares disks lost for good; the deployment continues without them.
-pub(super) fn recover(disks: ChosenDisks, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let next =
-        "replace them (bucketsctl disk replace, on their nodes), or remove them (bucketsctl disk remove)";
-    disks.change(out, |disks, accept_loss| TopologyChange::LoseDisks { disks, accept_loss }, next)
-}
-
 #[derive(Serialize)]
 struct DiskList {
     disks: Vec<DiskRow>,
@@ -119,7 +112,7 @@ fn only_set(info: &ServerInfo) -> Result<u16, CtlError> {
 }
 
 /// The number of the disk with this number, UUID or endpoint, or with this directory if only one node has it.
-fn named(info: &ServerInfo, name: &str) -> Result<u16, CtlError> {
+pub(super) fn named(info: &ServerInfo, name: &str) -> Result<u16, CtlError> {
     let without_scheme = name.split_once("://").map_or(name, |(_, endpoint)| endpoint);
     let matches = |disk: &&DiskInfo| {
         let endpoint =

@@ -9,7 +9,6 @@ use crate::verdict::Exit;
 use buckets_engine::format::DiskSizes;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::DiskUuid;
-use buckets_ring::topology::DISKS_MAX;
 use buckets_ring::{BlockChecksum, Coding, Endpoint};
 use serde::Serialize;
 use std::io::Write;
@@ -27,8 +26,7 @@ pub(super) struct FormatArgs {
     /// Checksum of stored blocks: xxh3 (fast, the default) or blake2b (cryptographic). Cannot be changed later
     #[arg(long, value_name = "KIND")]
     checksum: Option<BlockChecksum>,
-    /// Number of partitions of the key space, which is also the maximum number of sets. Cannot be changed later [default: one for each
-    /// disk]
+    /// Number of partitions of the key space at the start; they split when more are needed [default: one for each disk]
     #[arg(long, value_name = "N")]
     partitions: Option<u16>,
     /// For tests with directories instead of disks: an empty disk takes 130 MiB instead of 320, but is slower under high load
@@ -94,7 +92,6 @@ fn format_local(args: &FormatArgs, coding: Coding, out: &mut Output<'_>) -> Resu
         sizes: if args.small_disks { DiskSizes::Dev } else { DiskSizes::Full },
     };
     let plan = format::plan(&request)?;
-    let partitions = plan.topology.partitions.len();
     let report = report(&plan, coding, request.block_checksum, None);
     format::execute(plan)?;
     if out.is_json {
@@ -102,7 +99,6 @@ fn format_local(args: &FormatArgs, coding: Coding, out: &mut Output<'_>) -> Resu
         return Ok(Exit::Ok);
     }
     write_disks(out, &report)?;
-    writeln!(out, "{}", growth(partitions, report.disks.len(), coding))?;
     let patterns: Vec<String> = args.disks.iter().map(|pattern| format!("'{pattern}'")).collect();
     writeln!(out, "next: {}", start_command(format!("bucketsd --disks {}", patterns.join(","))))?;
     Ok(Exit::Ok)
@@ -129,19 +125,6 @@ fn format_node(args: &FormatArgs, path: &Path, out: &mut Output<'_>) -> Result<E
     let start = start_command(format!("bucketsd --cluster {}{own}", path.display()));
     writeln!(out, "next, once the other nodes are formatted, too: {start}")?;
     Ok(Exit::Ok)
-}
-
-/// How many disks a deployment can have. `disks`: how many it has now, K+M in each set.
-pub(super) fn growth(partitions: usize, disks: usize, coding: Coding) -> String {
-    let disks_max = (partitions * usize::from(coding.n())).min(DISKS_MAX);
-    // Then one disk of a set still has a chunk of each object.
-    let single = match partitions <= disks {
-        true => ", but a single additional disk would add no space",
-        false => "",
-    };
-    format!(
-        "it can grow to {disks_max} disks{single}; to let it grow further, start over with more --partitions, which cannot be changed later"
-    )
 }
 
 fn write_disks(out: &mut dyn Write, report: &Formatted) -> Result<(), CtlError> {
@@ -213,19 +196,5 @@ fn report(
         node: node.map(ToString::to_string),
         disks,
         warnings: plan.disks.iter().filter_map(warn).collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::growth;
-
-    #[test]
-    fn what_a_single_disk_adds_depends_on_the_partitions() {
-        let text = |partitions| growth(partitions, 4, "2+2".parse().unwrap());
-        assert!(
-            text(4).starts_with("it can grow to 16 disks, but a single additional disk would add no space; ")
-        );
-        assert!(text(64).starts_with("it can grow to 256 disks; "));
     }
 }

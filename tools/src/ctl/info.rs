@@ -85,6 +85,9 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
         writeln!(out, "repairs: {}", describe::repairs(repairs, describe::is_rebuilding(info), rate))?;
     }
     describe::write_unreadable(out, &info.unreadable)?;
+    if let Some(splits) = describe::splits(info) {
+        writeln!(out, "{splits}")?;
+    }
     if info.moves > 0 {
         writeln!(out, "{} left to move between disks", describe::pieces(info.moves))?;
     }

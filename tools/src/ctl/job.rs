@@ -294,8 +294,19 @@ fn write_text(out: &mut dyn Write, jobs: &Jobs, rate: Option<&RepairRate>) -> io
         let left = lost.join(", ");
         table.row(vec!["chunks of lost disks".to_owned(), state, left]);
     }
+    if let Some(partitions) = info.partitions.as_ref().filter(|partitions| partitions.splits_left > 0) {
+        let state = match partitions.is_splitting {
+            true if info.disks().all(|disk| disk.lost || disk.condition.is_in_service()) => "running",
+            true => "waits until all disks are in service",
+            false if info.moves > 0 || !info.recoded.is_empty() => "waits for the moves",
+            false => "waits for space, or until lost disks are replaced",
+        };
+        let left = partitions.splits_left.to_string();
+        table.row(vec!["splits of partitions".to_owned(), state.to_owned(), left]);
+    }
     if info.waiting_disks > 0 {
         let state = match (info.moves, lost.is_empty()) {
+            _ if info.is_splitting() => "waits for the splits",
             (0, true) => "waits until all disks of the set are in service",
             (0, false) => "waits for space for the chunks of lost disks",
             _ => "waits for the other moves",

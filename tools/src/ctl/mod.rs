@@ -29,6 +29,7 @@ mod overview;
 mod profile;
 mod progress;
 mod rebalance;
+mod recover;
 mod scrub;
 mod secret;
 mod set;
@@ -139,10 +140,12 @@ enum Command {
     Verify(verify::VerifyArgs),
     /// Finish an upgrade, or show which format levels the nodes support
     Upgrade(upgrade::UpgradeArgs),
-    /// If half of the disks are lost for good: continue without them
+    /// If half of the disks of a set or more are lost for good: continue without them
     ///
-    /// Declares them permanently lost. This is only needed if writes are refused because too many disks are lost.
-    Recover(disk::ChosenDisks),
+    /// Declares them permanently lost. This is only needed if writes are refused because too many disks are lost. With
+    /// --accept-loss, the objects of partitions that have lost most of their disks are given up for good, so that all keys can be written
+    /// and listed again.
+    Recover(recover::RecoverArgs),
     /// Manage users and their limits
     #[command(subcommand)]
     User(identity::user::UserCommand),
@@ -319,7 +322,7 @@ impl Cli {
             Command::Rebalance(command) => rebalance::run(command, out),
             Command::Scrub(command) => scrub::run(command, out),
             Command::Upgrade(args) => upgrade::run(args, out),
-            Command::Recover(disks) => disk::recover(disks, out),
+            Command::Recover(args) => recover::run(args, out),
             Command::User(command) => identity::user::run(command, out),
             Command::Key(command) => identity::key::run(command, out),
             Command::Group(command) => identity::group::run(command, out),

@@ -29,7 +29,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 const MINIO_DIR: &str = ".minio.sys";
-/// The number of partitions is fixed, and a deployment of one folder may grow.
+/// So that a deployment of one folder can take a few more disks without splits.
 const PARTITIONS_MIN: usize = 4;
 
 pub(super) fn refuse_minio(folders: &[Endpoint]) -> Result<(), ServerError> {

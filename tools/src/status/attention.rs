@@ -9,6 +9,7 @@ use buckets_admin_api::{
     AfterLoss, Concern, DiskCondition, DiskInfo, DrainState, FailingWork, FullnessInfo, HealDelay,
     LateTarget, NodeCondition, NodeInfo, ServerInfo, SetInfo, Severity, StopCheck, Verdict,
 };
+use buckets_ring::topology::LEVEL_OF_SPLITS;
 use std::collections::BTreeSet;
 
 /// A disk with errors on so many of the last 30 days will probably fail. A single damaged block in months is normal.
@@ -91,6 +92,7 @@ fn concerns(info: &ServerInfo) -> Vec<Concern> {
         found.push(concern(Severity::Note, "load balancers should not use this node", why));
     }
     found.extend(info.sets.iter().flat_map(|set| of_set(info, set)));
+    found.extend(of_unavailable_partitions(info));
     found.extend(info.nodes.iter().flat_map(|node| of_node(info, node)));
     let is_node_away = |disk: &DiskInfo| {
         info.nodes.iter().any(|node| disk.node.as_ref() == Some(&node.name) && !answers(node))
@@ -200,6 +202,25 @@ fn of_set(info: &ServerInfo, set: &SetInfo) -> Vec<Concern> {
         found.push(concern(Severity::Warning, title, detail));
     }
     found
+}
+
+/// Partitions that are lost unless their disks come back. The command is part of the text: it must not be run without reading that.
+fn of_unavailable_partitions(info: &ServerInfo) -> Option<Concern> {
+    // If all are unavailable, nothing is left to continue with.
+    let partitions = info.partitions.as_ref().filter(|all| (1..all.count).contains(&all.unavailable))?;
+    // Replicas on disks that places move to are not counted, but may be enough.
+    if info.sets.iter().all(|set| set.failures_tolerated.is_some() && set.writable) {
+        return None;
+    }
+    let disks: Vec<String> = partitions.missing_disks.iter().map(u16::to_string).collect();
+    let upgrade =
+        if info.level < Some(LEVEL_OF_SPLITS) { ", which needs `bucketsctl upgrade finish`" } else { "" };
+    let detail = format!(
+        "requests for these keys and all listings fail; bring the disks back, or if they are permanently lost, give up these objects \
+         for good{upgrade}: bucketsctl recover --accept-loss {}",
+        disks.join(" ")
+    );
+    Some(concern(Severity::Critical, format!("{}, are unavailable", partitions.unavailable_text()), detail))
 }
 
 fn answers(node: &NodeInfo) -> bool {
@@ -491,7 +512,7 @@ fn of_failing_work(FailingWork { work, subjects, subject, node, seconds, error }
 mod tests {
     use super::*;
     use crate::fixture;
-    use buckets_admin_api::{ConnectionsInfo, Placements, RecodedSet, RepairInfo, ScrubInfo};
+    use buckets_admin_api::{ConnectionsInfo, PartitionsInfo, Placements, RecodedSet, RepairInfo, ScrubInfo};
     use std::collections::BTreeMap;
 
     /// Two nodes with two disks each in one set of 2+2, all well.
@@ -519,6 +540,33 @@ mod tests {
         let mut waiting = healthy();
         waiting.repairs = Some(RepairInfo { parts_to_repair: 12, ..RepairInfo::default() });
         assert!(summary(&waiting).ends_with(" may fail without loss once 12 parts of objects are repaired"));
+    }
+
+    #[test]
+    fn a_lost_set_comes_with_what_is_affected_and_the_command() {
+        let partitions = |unavailable| PartitionsInfo {
+            count: 12,
+            unavailable,
+            unavailable_share: unavailable as f64 / 12.0,
+            missing_disks: vec![4, 5, 6],
+            ..PartitionsInfo::default()
+        };
+        let mut info =
+            ServerInfo { level: Some(LEVEL_OF_SPLITS), partitions: Some(partitions(4)), ..healthy() };
+        info.sets[0].failures_tolerated = None;
+        let found = of_unavailable_partitions(&info).unwrap();
+        assert_eq!(found.title, "4 of 12 partitions, with 33 % of all keys, are unavailable");
+        assert!(
+            found.detail.ends_with(" for good: bucketsctl recover --accept-loss 4 5 6"),
+            "{}",
+            found.detail
+        );
+        info.level = Some(LEVEL_OF_SPLITS - 1);
+        assert!(of_unavailable_partitions(&info).unwrap().detail.contains("bucketsctl upgrade finish"));
+        for unavailable in [0, 12] {
+            info.partitions = Some(partitions(unavailable));
+            assert!(of_unavailable_partitions(&info).is_none());
+        }
     }
 
     #[test]

@@ -106,6 +106,18 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
     write_nodes(&mut text, status);
     let info = server_info(status);
     text.gauge("buckets_places_moving", "Places of partitions that are moving between disks.", info.moves);
+    let partitions = info.partitions.clone().unwrap_or_default();
+    text.gauge("buckets_partitions", "Partitions of the deployment.", partitions.count);
+    text.gauge(
+        "buckets_partition_splits_left",
+        "Splits of partitions that are still wanted.",
+        partitions.splits_left,
+    );
+    text.gauge(
+        "buckets_partitions_unavailable",
+        "Partitions that have too few replicas on disks in service.",
+        partitions.unavailable,
+    );
     text.gauge("buckets_verdict", "How safe the data is: 0 safe, 1 degraded, 2 at risk.", info.verdict as u8);
     let tolerated = info
         .sets
@@ -127,8 +139,11 @@ pub(crate) fn metrics(status: &NodeStatus) -> String {
         "1 while the set takes no uploads, because its remaining space is kept for the chunks of a lost node.",
         full,
     );
-    let voters =
-        status.groups.iter().map(|group| (format!("group=\"{}\"", group.group.0), group.voters.in_service));
+    let voters = status.groups.iter().map(|group| {
+        // The same for all groups that a partition has over time.
+        let number = group.group.as_partition().map_or(0, |partition| u32::from(partition) + 1);
+        (format!("group=\"{number}\""), group.voters.in_service)
+    });
     text.gauges(
         "buckets_group_voters_in_service",
         "Voters of the Raft group whose disks are in service.",

@@ -268,12 +268,18 @@ impl NodeAdmin for StoreAdmin {
             recode::check_space(&before, &after, &spaces).map_err(ObjectError::Conflict)?;
             change::check_reserve(&change, &before, &after, &disk_usages(&before, &disks))
                 .map_err(ObjectError::Conflict)?;
+            let split = change::after_splits_and_share(&change, &after);
+            let partitions_after_splits = split.as_ref().map(|split| split.partitions.len() as u64);
+            let (generation, after) = (after.generation, split.unwrap_or(after));
             let mut moves = match &change {
                 Change::Rebalance(plan) => change::moves_of_plan(&after, plan, &missing),
                 _ => change::moves_of_change(&after, &stored, &missing),
             };
             change::check_moves(&change, &moves, &after, &spaces, &missing).map_err(ObjectError::Conflict)?;
             moves.outcome = change::outcome(&change, &before, &after);
+            if partitions_after_splits.is_some() {
+                (moves.generation, moves.partitions_after_splits) = (generation, partitions_after_splits);
+            }
             match is_dry_run {
                 true => self.store.check_change(&change)?,
                 // The root group may have made other changes first, or found nothing to change.

@@ -2,6 +2,7 @@
 //!
 //! Invariant: nothing is reported as well that is not known to be well.
 
+use crate::status::partitions::partitions_info;
 use crate::topology::node_loss::FailureDomains;
 use crate::topology::recode::recoded_sets;
 use crate::verdict::{SetHealth, accepts_writes, overall};
@@ -62,6 +63,11 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         true => Verdict::Safe,
         false => Verdict::AtRisk,
     };
+    // After a start, the state of some disks is not known yet.
+    let is_missing =
+        |disk: &&DiskInfo| !disk.condition.is_in_service() && disk.condition != DiskCondition::Unknown;
+    let missing: BTreeSet<u16> =
+        sets.iter().flat_map(|set| &set.disks).filter(is_missing).map(|disk| disk.number).collect();
     ServerInfo {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         deployment_id: status.deployment,
@@ -81,6 +87,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         nodes,
         machines: status.nodes.iter().filter_map(machine_info).collect(),
         sets,
+        partitions: Some(partitions_info(topology, &missing)),
         moves: topology.moves_under_way().count() as u64,
         waiting_disks: topology.waiting_disks().len() as u64,
         moves_wait_for: moves_wait_for(status, topology),

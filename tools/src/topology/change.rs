@@ -51,6 +51,16 @@ fn new_disks(added: Vec<AddedDisk>) -> Result<Vec<NewDisk>, String> {
     added.into_iter().map(new_disk).collect()
 }
 
+/// If the disks that a change adds wait for splits: the topology in which these have ended, and the disks begin to get their share.
+pub(crate) fn after_splits_and_share(change: &Change, after: &TopologyJson) -> Option<TopologyJson> {
+    let set = match change {
+        Change::AddSet { .. } => after.sets.len() as u16 - 1,
+        Change::AddDisks { set, .. } => *set,
+        _ => return None,
+    };
+    after.is_splitting().then(|| after.after_splits().after(&Change::LevelSet { set }).ok())?
+}
+
 /// The moves that were caused by the change that led to this topology. `stored`: what chunks take on each disk. `missing`: the disks out of service.
 pub(crate) fn moves_of_change(
     after: &TopologyJson,
@@ -330,6 +340,7 @@ pub(crate) fn moves_of_plan(
         recoded: Vec::new(),
         nodes_may_fail: nodes_may_fail(after, missing).filter(|_| !plan.moves.is_empty()),
         outcome: None,
+        partitions_after_splits: None,
     }
 }
 
@@ -406,6 +417,7 @@ fn moves(
         recoded: recoded_sets(topology, recoded_since),
         nodes_may_fail: None,
         outcome: None,
+        partitions_after_splits: None,
     }
 }
 
@@ -416,7 +428,7 @@ mod tests {
     use buckets_admin_api::ThrottleChange;
     use buckets_ring::id::DeploymentId;
     use buckets_ring::plan::PlaceMove;
-    use buckets_ring::topology::{NodeLabels, TopologySet};
+    use buckets_ring::topology::{LEVEL_OF_SPLITS, NodeLabels, TopologySet};
     use std::ops::Range;
 
     fn added(number: u8) -> AddedDisk {
@@ -450,8 +462,28 @@ mod tests {
         founded_with(coding, (0..nodes).map(|node| sized(node, 60)).collect(), partitions)
     }
 
+    /// Its partitions do not split, so that new disks get their share at once.
     fn founded_with(coding: &str, disks: Vec<AddedDisk>, partitions: u16) -> TopologyJson {
-        topology(coding, new_disks(disks).unwrap(), partitions)
+        TopologyJson { level: LEVEL_OF_SPLITS - 1, ..topology(coding, new_disks(disks).unwrap(), partitions) }
+    }
+
+    #[test]
+    fn disks_that_wait_for_splits_are_shown_with_what_they_get_afterwards() {
+        let before = TopologyJson { level: LEVEL_OF_SPLITS, ..founded("2+2", 4, 4) };
+        let change = Change::AddDisks { set: 0, disks: new_disks(vec![sized(4, 60)]).unwrap() };
+        let after = before.after(&change).unwrap();
+        assert_eq!(moves_of_change(&after, &stored(4), &BTreeSet::new()).moves, []);
+        let later = after_splits_and_share(&change, &after).unwrap();
+        let moves = moves_of_change(&later, &stored(4), &BTreeSet::new()).moves;
+        assert!(moves.iter().all(|moved| moved.to == "http://n4:9100/d"), "{moves:?}");
+        // A fifth of the 120 GiB.
+        let bytes: u64 = moves.iter().filter_map(|moved| moved.bytes_at_most).sum();
+        assert!((22 * GIB..26 * GIB).contains(&bytes), "{moves:?}");
+        assert!(outcome(&change, &before, &later).unwrap().capacity_after > Some(140 * GIB));
+
+        let change =
+            Change::AddSet { disks: new_disks((4..8).map(|number| sized(number, 60)).collect()).unwrap() };
+        assert!(after_splits_and_share(&change, &before.after(&change).unwrap()).is_none());
     }
 
     #[test]

@@ -303,6 +303,12 @@ class Bucketsd:
         """`bucketsctl info --json`."""
         return json.loads(self.control("info", "--json").stdout)
 
+    def has_shares(self):
+        """Whether all disks have their share: no partition splits, no disk waits, and nothing moves."""
+        info = self.info()
+        partitions = info["partitions"]
+        return not (info["moves"] or info["waitingDisks"] or partitions["splitsLeft"] or partitions["unevenSets"])
+
     def resident_bytes(self):
         """Resident memory of the process."""
         for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines():

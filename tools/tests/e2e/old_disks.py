@@ -2,7 +2,7 @@
 
     BUCKETS_BINARIES=<folder with bucketsd and bucketsctl of that build> python tools/tests/e2e/old_disks.py [FOLDER]
 
-An archive is made once, with the commit that docs/formats.md names for the level. Besides the disks, it has what that build has answered
+An archive is made once, with a released build of the level. Besides the disks, it has what that build has answered
 about them. Nothing in it expires during this century. Bodies repeat a short block, so that the archive is small.
 """
 

@@ -111,7 +111,7 @@ def test_a_lost_disk_is_healed_by_the_others():
 
 
 def test_what_moves_is_paused_and_goes_on():
-    with Bucketsd(name="paused", k=2, m=1).format("--partitions", "3") as server:
+    with Bucketsd(name="paused", k=2, m=1).format("--partitions", "12") as server:
         server.start()
         bodies = fill(server)
         spare = server.directory / "spare"
@@ -124,8 +124,8 @@ def test_what_moves_is_paused_and_goes_on():
         assert "set 0 keeps nothing free" in server.control("set", "reserve", "on", check=True).stdout
         assert "moves are paused" in server.control("job", "pause", check=True).stdout
         shown = server.control("disk", "add", spare, "--disks", pattern, check=True).stdout
-        # With three partitions, one of the other disks still has a chunk of each object.
-        assert "\nthe new disks add no space for objects, " in shown, shown
+        # Twelve partitions can be shared out evenly, so the moves begin without splits.
+        assert "\nafterwards, all disks together hold " in shown and "split" not in shown, shown
         time.sleep(8)
         told = server.control("job", "list").stdout
         assert "paused" in told and server.info()["moves"] > 0, told

@@ -121,7 +121,7 @@ def test_a_new_node_takes_over_from_the_first_and_no_request_fails():
         first.control("set", "add", *disks, check=True)
         second.wait_ready(60)
         clients.give_back(second)
-        wait_until(lambda: first.info()["moves"] == 0)
+        wait_until(first.has_shares, 120, first.info)
         check(second, bodies)
 
         refused = first.control("disk", "remove", f"{first.name}{first.disks[0]}")
@@ -210,7 +210,7 @@ def test_a_node_that_was_added_later_gets_new_disks_in_the_place_of_all_that_it_
         deployment.nodes.append(added)
         added.start(60)
         deployment.wait_whole()
-        wait_until(lambda: first.info()["moves"] == 0, 120)
+        wait_until(first.has_shares, 120, first.info)
         added.kill()
         wait_until(lambda: conditions(first)[str(added.disks[0])] == "missing")
         refused = first.control("node", "remove", deployment.nodes[1].name)
@@ -282,7 +282,7 @@ def test_local_disks_of_one_machine_become_a_deployment_of_three_nodes():
         for node in joined:
             node.wait_ready(60)
             clients.give_back(node)
-        wait_until(lambda: first.info()["moves"] == 0)
+        wait_until(first.has_shares, 120, first.info)
         deployment.wait_whole()
         clients.check()
         assert not any(clients.failed.values()), clients.failed

@@ -171,9 +171,9 @@ def test_disks_of_double_size_store_twice_as_much():
 
 
 def are_in_proportion(known):
-    """Whether each of the last two of six disks has about a quarter of the 96 places, and the others an eighth."""
-    places = places_of_disks(known)
-    return all(11 <= places[disk] <= 13 for disk in range(4)) and all(22 <= places[disk] <= 24 for disk in (4, 5))
+    """Whether each of the last two of six disks has about a quarter of all places, and the others an eighth."""
+    places, eighth = places_of_disks(known), len(known["partitions"]) / 2
+    return all(abs(places[disk] / (eighth if disk < 4 else 2 * eighth) - 1) < 0.09 for disk in range(6))
 
 
 def stored_ratio(node, large):

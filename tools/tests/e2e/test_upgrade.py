@@ -1,6 +1,7 @@
 """A rolling upgrade: nodes of the previous format level and of this build work together in one deployment, in any order of restarts.
 
-The older build is made from the git history, unless BUCKETS_OLD_BINARIES names a folder with its bucketsd and bucketsctl.
+The older builds are made from the git history, unless BUCKETS_OLD_BINARIES (the previous level) and BUCKETS_FIRST_BINARIES (level 1) name
+folders with their bucketsd and bucketsctl.
 """
 
 import os
@@ -15,28 +16,41 @@ import old_disks
 from bucketsd import BINARIES, REPOSITORY, TARGET, wait_until
 from clients import Clients
 from deployment import Deployment
+from test_growing import check, fill, wait_until_freed
+from test_growing_in_steps import topology
 from test_old_disks import check_upgrade
+from test_splits import here, new_disks
 
-OLD_LEVEL, OLD_COMMIT = 2, "b4ce21f1"
+OLD_LEVEL, OLD_COMMIT = 3, "64fa47fe"
+FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
 
 # Alone, because the build takes all CPUs for minutes.
 pytestmark = [pytest.mark.long, pytest.mark.alone]
 
 
-@pytest.fixture(scope="module")
-def old_binaries():
-    if named := os.environ.get("BUCKETS_OLD_BINARIES"):
+def binaries_of(commit, variable):
+    if named := os.environ.get(variable):
         return pathlib.Path(named).absolute()
-    source = TARGET / f"commit-{OLD_COMMIT}"
+    source = TARGET / f"commit-{commit}"
     binaries = source / "target/debug"
     if not all((binaries / name).exists() for name in ("bucketsd", "bucketsctl")):
-        files = subprocess.run(["git", "archive", OLD_COMMIT], cwd=REPOSITORY, capture_output=True, check=False)
-        assert files.returncode == 0, f"fetch the whole git history, or set BUCKETS_OLD_BINARIES: {files.stderr.decode()}"
+        files = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, capture_output=True, check=False)
+        assert files.returncode == 0, f"fetch the whole git history, or set {variable}: {files.stderr.decode()}"
         (source / "tools/console/dist").mkdir(parents=True, exist_ok=True)
         subprocess.run(["tar", "--extract"], input=files.stdout, cwd=source, check=True)
         environment = os.environ | {"CARGO_TARGET_DIR": str(source / "target"), "RUSTC_WORKSPACE_WRAPPER": ""}
         subprocess.run(["cargo", "build", "--locked", "--package", "buckets-programs"], cwd=source, env=environment, check=True)
     return binaries
+
+
+@pytest.fixture(scope="module")
+def old_binaries():
+    return binaries_of(OLD_COMMIT, "BUCKETS_OLD_BINARIES")
+
+
+@pytest.fixture(scope="module")
+def first_binaries():
+    return binaries_of(FIRST_COMMIT, "BUCKETS_FIRST_BINARIES")
 
 
 def restart_each(deployment, clients, binaries, after_each=lambda node: None):
@@ -117,6 +131,50 @@ def test_a_rolling_upgrade_and_the_way_back_fail_no_request(old_binaries, monkey
         exchange_secrets(last)
         clients.check()
         first.control("verify", check=True)
+
+
+@pytest.mark.seconds(3600)
+def test_the_first_level_is_upgraded_and_then_grows_with_splits(first_binaries, monkeypatch):
+    with monkeypatch.context() as old:
+        old.setattr(bucketsd, "BINARIES", first_binaries)
+        deployment = Deployment()
+        deployment.format()
+    first, *_, last = deployment.nodes
+    with deployment:
+        deployment.start()
+        bodies = fill(first)
+        # Without retries.
+        clients = Clients(deployment, tries=1)
+        try:
+            for binaries in (BINARIES, first_binaries, BINARIES):
+                restart_each(deployment, clients, binaries)
+            assert [node.info()["level"] for node in deployment.nodes] == [FIRST_LEVEL] * 3
+            wait_until(lambda: first.info()["canFinishUpgrade"])
+            first.control("upgrade", "finish", "--yes", check=True)
+            wait_until(lambda: [node.info()["level"] for node in deployment.nodes] == [OLD_LEVEL + 1] * 3)
+
+            deployment.wait_whole()
+            with clients.without(last):
+                time.sleep(0.5)
+                assert last.terminate() == 0
+                last.binaries = first_binaries
+                with pytest.raises(AssertionError, match=f"(?s)bucketsd ended with 1.*the deployment has format level {OLD_LEVEL + 1}"):
+                    last.start()
+                last.binaries = BINARIES
+                last.start(60)
+            deployment.wait_whole()
+
+            founded = len(topology(first)["partitions"])
+            for node in deployment.nodes:
+                node.control("disk", "add", *new_disks(node, 1), *here(node), check=True)
+                wait_until(node.has_shares, 600, node.info)
+            assert len(topology(first)["partitions"]) > founded
+        finally:
+            clients.stop()
+        clients.check()
+        assert not any(clients.failed.values()), clients.failed
+        check(last, bodies)
+        wait_until_freed(first, 600)
 
 
 def test_the_script_for_old_disks_still_works(old_binaries, monkeypatch, tmp_path):

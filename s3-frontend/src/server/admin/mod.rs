@@ -9,6 +9,7 @@ mod deployment;
 mod identities;
 pub(super) mod identity_change;
 mod limits;
+mod lost_partitions;
 mod measurements;
 pub(super) mod minio;
 mod permissions;
@@ -31,10 +32,10 @@ use buckets_admin_api::{
     ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
     BYTES_PARAMETER, COMPRESSION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH,
     DRY_RUN_PARAMETER, ETAGS_PATH, EVENT_TARGETS_PATH, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, INFO_PATH,
-    NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH, PRESIGN_PATH, PROFILE_PATH, RENEW_SECRETS_PATH,
-    REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH, SCRUB_PATH, SECONDS_PARAMETER, SLOW_REQUESTS_PATH,
-    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest,
-    WARNINGS_PATH, WORKERS_PATH,
+    LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
+    PRESIGN_PATH, PROFILE_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH, SCRUB_PATH,
+    SECONDS_PARAMETER, SLOW_REQUESTS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH,
+    VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
@@ -208,6 +209,9 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             call.store.topology().to_bytes()
         }
         (Method::Post, TOPOLOGY_PATH) => to_json(&deployment::change_topology(call, body).await?),
+        (Method::Get, LOST_PARTITIONS_PATH) => to_json(&lost_partitions::list(call).await?),
+        (Method::Get, LOST_OBJECTS_PATH) => to_json(&lost_partitions::objects(call).await?),
+        (Method::Post, LOST_PARTITIONS_PATH) => to_json(&lost_partitions::give_up(call, body).await?),
         (Method::Post, SCRUB_PATH) => to_json(&deployment::change_scrubs(call, body).await?),
         (Method::Get, BATCH_JOBS_PATH) => {
             check(Action::ListBatchJobs)?;
@@ -260,6 +264,8 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | VERIFY_PATH
             | TOPOLOGY_PATH
             | TOPOLOGY_FILE_PATH
+            | LOST_PARTITIONS_PATH
+            | LOST_OBJECTS_PATH
             | PRESIGN_PATH
             | RENEW_SECRETS_PATH
             | REPLACE_DEPLOYMENT_KEY_PATH

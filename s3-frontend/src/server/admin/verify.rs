@@ -15,7 +15,6 @@ use buckets_engine::object::store::Store;
 use buckets_engine::verified::{Verified, VerifyFrom};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use futures::future::join_all;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long one request verifies records.
@@ -56,8 +55,14 @@ pub(super) async fn serve(store: &Store, request: VerifyRequest) -> AdminResult<
             if groups.len() > VERIFIED_GROUPS_MAX {
                 return Err(too_many("partitions").into());
             }
-            let known: BTreeSet<GroupId> = store.groups().into_iter().collect();
-            if groups.iter().any(|at| !known.contains(&at.group)) {
+            let count = store.topology().partitions.len();
+            // The group may be a former one of its partition.
+            let is_known = |group: GroupId| {
+                group
+                    .as_partition()
+                    .map_or(group == GroupId::ROOT, |partition| usize::from(partition) < count)
+            };
+            if groups.iter().any(|at| !is_known(at.group)) {
                 return Err(Code::InvalidRequest.with_message("There is no such partition.").into());
             }
             let verified = groups.into_iter().map(|position| records(store, position, referenced_to));
@@ -88,6 +93,10 @@ async fn records(
 ) -> AdminResult<VerifiedRecords> {
     let unknown = || Code::InvalidRequest.with_message("The position in the partition is not valid.");
     let from = from.map(|from| read_position(&from).ok_or_else(unknown)).transpose()?;
+    if !store.topology().is_current(group) {
+        let error = Some("it has split meanwhile, or was given up".to_owned());
+        return Ok(VerifiedRecords { error, ..VerifiedRecords::default() });
+    }
     Ok(match store.verify(group, from, referenced_to, RECORDS_TIME).await {
         Ok(verified) => answer(store, verified),
         Err(error) => VerifiedRecords { error: Some(error.to_string()), ..VerifiedRecords::default() },

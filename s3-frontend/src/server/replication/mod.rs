@@ -143,6 +143,10 @@ impl Change {
         BucketId::from_bytes(self.bucket)
     }
 
+    pub(super) fn into_key(self) -> String {
+        self.key
+    }
+
     pub(super) fn unix_ms(&self) -> u64 {
         self.unix_ms
     }

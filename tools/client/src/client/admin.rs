@@ -9,15 +9,17 @@ use buckets_admin_api::{
     ACTIVITY_PATH, AFTER_PARAMETER, Activity, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER, BatchJob,
     BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEFAULT_ENCRYPTION_PATH,
     DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags, EVENT_TARGETS_PATH,
-    EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, INFO_PATH, IdentityRequest,
-    LiveRequests, LogWarning, NETWORK_SPEED_PATH, NODE_PARAMETER, NetworkSpeed, PROFILE_PATH, Quota,
-    RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER, REQUESTS_PATH, RenewedSecrets,
-    ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER, SLOW_REQUESTS_PATH, ScrubChange, ScrubChanged,
-    ServerInfo, SessionCredentials, SlowRequest, StopCheck, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
-    TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH, VerifyRequest,
-    WARNINGS_PATH, WORKERS_PATH, Workers,
+    EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, GROUP_PARAMETER, GiveUpPartitions,
+    IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, LiveRequests,
+    LogWarning, LostObjects, NETWORK_SPEED_PATH, NODE_PARAMETER, NetworkSpeed, PROFILE_PATH,
+    PartitionsGivenUp, Quota, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER,
+    REQUESTS_PATH, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER, SLOW_REQUESTS_PATH,
+    ScrubChange, ScrubChanged, ServerInfo, SessionCredentials, SlowRequest, StopCheck, TOPOLOGY_FILE_PATH,
+    TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH,
+    VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_ring::TopologyJson;
+use buckets_ring::id::GroupId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -213,6 +215,28 @@ impl AdminClient {
     ) -> Result<TopologyMoves, AdminClientError> {
         let dry_run = [(DRY_RUN_PARAMETER, "true")];
         self.ask("POST", TOPOLOGY_PATH, if is_dry_run { &dry_run } else { &[] }, &to_json(change))
+    }
+
+    /// The groups of the partitions that are lost with the disks that were declared lost.
+    pub fn lost_partitions(&self) -> Result<Vec<GroupId>, AdminClientError> {
+        self.ask("GET", LOST_PARTITIONS_PATH, &[], b"")
+    }
+
+    /// Some keys of a lost partition. `None` if no replica is left.
+    pub fn lost_objects(
+        &self,
+        group: GroupId,
+        after: Option<&str>,
+    ) -> Result<Option<LostObjects>, AdminClientError> {
+        let group = group.0.to_string();
+        let mut query = vec![(GROUP_PARAMETER, group.as_str())];
+        query.extend(after.map(|after| (AFTER_PARAMETER, after)));
+        self.ask("GET", LOST_OBJECTS_PATH, &query, b"")
+    }
+
+    /// Gives up all objects of lost partitions for good.
+    pub fn give_up_partitions(&self, groups: Vec<GroupId>) -> Result<PartitionsGivenUp, AdminClientError> {
+        self.ask("POST", LOST_PARTITIONS_PATH, &[], &to_json(&GiveUpPartitions { groups }))
     }
 
     /// Encrypts what is stored with the current secret of the cluster file.

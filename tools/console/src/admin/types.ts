@@ -35,8 +35,11 @@ export interface ServerInfo {
   nodes: NodeInfo[];
   machines: MachineInfo[];
   sets: SetInfo[];
+  partitions: PartitionsInfo | null;
   /** Places of partitions that still have to move. */
   moves: number;
+  /** New disks that have yet to get their share. */
+  waitingDisks: number;
   movesWaitFor: string[];
   /** Disks that moves fill up: what belongs there waits for space. */
   movesLackSpaceOn: string[];
@@ -49,6 +52,14 @@ export interface ServerInfo {
   unreadable: string[];
   /** What lifecycle rules have to do; `null` if nothing is due. */
   expirations: ExpirationInfo | null;
+}
+
+export interface PartitionsInfo {
+  count: number;
+  /** Each adds a partition. */
+  splitsLeft: number;
+  /** Otherwise the splits wait. */
+  isSplitting: boolean;
 }
 
 /** How a node uses its machine. */
@@ -286,6 +297,8 @@ export interface TopologyMoves {
   /** While data moves. Only where the change is made, and there are several nodes. */
   nodesMayFail: NodeFailures | null;
   outcome?: Outcome;
+  /** Only if partitions split before the moves begin. */
+  partitionsAfterSplits?: number;
 }
 
 /** When nothing moves any more. */

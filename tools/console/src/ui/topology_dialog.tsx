@@ -53,7 +53,7 @@ function outcomeText({ capacityBefore, capacityAfter, tolerates }: Outcome): str
   return texts.length ? `Afterwards: ${texts.join(" ")}` : undefined;
 }
 
-export function Moves({ moves: { moves, nodesMayFail, outcome } }: { moves: TopologyMoves }) {
+export function Moves({ moves: { moves, nodesMayFail, outcome, partitionsAfterSplits } }: { moves: TopologyMoves }) {
   if (moves.length === 0) return <Alert color="gray">No data has to move.</Alert>;
   const places = moves.reduce((sum, move) => sum + move.places, 0);
   const isKnown = moves.every(move => move.bytesAtMost !== null);
@@ -64,6 +64,11 @@ export function Moves({ moves: { moves, nodesMayFail, outcome } }: { moves: Topo
         {plural(places, "piece")} {places === 1 ? "moves" : "move"}
         {isKnown && `, at most ${formatBytes(bytes)}`}
       </Text>
+      {partitionsAfterSplits && (
+        <Text size="sm">
+          First the partitions split until there are {formatCount(partitionsAfterSplits)}, which copies only metadata.
+        </Text>
+      )}
       {nodesMayFail && (
         <Text size="sm">
           Meanwhile {nodesMayFail.readsAndWrites ? plural(nodesMayFail.readsAndWrites, "node") : "no node"} may fail

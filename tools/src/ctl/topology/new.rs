@@ -3,7 +3,6 @@
 //! Invariants: an existing file is never overwritten, because it may be the only copy of a deployment's secret. The secret is only written
 //! to the file.
 
-use super::super::format::growth;
 use super::super::table::Table;
 use super::super::{CtlError, Output, describe, start_command, terminal};
 use crate::cluster::{self, ClusterError, ClusterFile, NewCluster};
@@ -30,8 +29,7 @@ pub(in crate::ctl) struct NewArgs {
     /// Checksum of stored blocks: xxh3 (fast) or blake2b (cryptographic). Cannot be changed later
     #[arg(long, value_name = "KIND", default_value_t)]
     checksum: BlockChecksum,
-    /// Number of partitions of the key space, which is also the maximum number of sets. Cannot be changed later [default: one for each
-    /// disk]
+    /// Number of partitions of the key space at the start; they split when more are needed [default: one for each disk]
     #[arg(long, value_name = "N")]
     partitions: Option<u16>,
     /// The file to write; an existing one is never overwritten
@@ -196,7 +194,6 @@ fn write_text(
     table.write(out)?;
     writeln!(out)?;
     writeln!(out, "{}", describe::tolerance(planned.node_failures_tolerated))?;
-    writeln!(out, "{}", growth(planned.partitions, topology.disks().count(), topology.founding_coding))?;
     // The table marks the others.
     let worst = shares.iter().min_by_key(|share| Reverse(share.loss));
     if let Some(warning) = worst.and_then(|share| warning(topology, share)) {

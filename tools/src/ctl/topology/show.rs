@@ -30,6 +30,8 @@ struct Shown {
     node: Option<String>,
     block_checksum: &'static str,
     partitions: usize,
+    /// Splits of partitions that are still wanted.
+    splits_left: u16,
     /// Places of partitions that are moving between disks.
     moves: usize,
     sets: Vec<ShownSet>,
@@ -143,6 +145,7 @@ fn show(assembly: &Assembly, own: Option<&NodeAddress>) -> Shown {
         node: own.map(ToString::to_string),
         block_checksum: assembly.block_checksum.name(),
         partitions: topology.partitions.len(),
+        splits_left: topology.splits.left,
         moves: topology.moves().count(),
         problems: assembly.refused.iter().map(ToString::to_string).chain(absent).chain(stale).collect(),
         sets,
@@ -159,6 +162,13 @@ fn write_text(out: &mut dyn Write, shown: &Shown) -> io::Result<()> {
         shown.partitions,
         shown.block_checksum
     )?;
+    if shown.splits_left > 0 {
+        writeln!(
+            out,
+            "the partitions split until there are {}",
+            shown.partitions + usize::from(shown.splits_left)
+        )?;
+    }
     if shown.moves > 0 {
         writeln!(out, "{} pieces of data are moving between disks", shown.moves)?;
     }

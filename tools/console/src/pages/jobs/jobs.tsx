@@ -15,7 +15,7 @@ import { useMutation, useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { changeTopology, getMoves } from "../../admin/client";
 import { useInfo } from "../../admin/queries";
-import type { RepairInfo, ServerInfo, Throttle } from "../../admin/types";
+import type { PartitionsInfo, RepairInfo, ServerInfo, Throttle } from "../../admin/types";
 import { Allowed } from "../../ui/allowed";
 import { BytesInput } from "../../ui/bytes_input";
 import { checkUnchanged } from "../../ui/draft";
@@ -42,6 +42,7 @@ export default function Jobs() {
       {info.data && (
         <>
           <RepairsSection info={info.data} />
+          {!!info.data.partitions?.splitsLeft && <SplitsSection {...info.data.partitions} />}
           <MovesSection info={info.data} />
           {info.data.recoded.length > 0 && <RecodedSection info={info.data} />}
           <ScrubSection info={info.data} />
@@ -158,6 +159,20 @@ function Unreadable({ objects }: { objects: string[] }) {
   );
 }
 
+function SplitsSection({ count, splitsLeft, isSplitting }: PartitionsInfo) {
+  return (
+    <Section
+      title="Splits of partitions"
+      about="Partitions split when disks are added or they get large. This copies only metadata. Clients are not interrupted."
+    >
+      <Text size="sm">
+        There are {formatCount(count)} of {formatCount(count + splitsLeft)} partitions.
+        {!isSplitting && " The other splits wait for moves, for space, or until lost disks are replaced."}
+      </Text>
+    </Section>
+  );
+}
+
 function MovesSection({ info }: { info: ServerInfo }) {
   const { moves, movesWaitFor, movesLackSpaceOn, movesWaitUntil, throttle, repairs } = info;
   const isMoving = moves > 0;
@@ -172,7 +187,9 @@ function MovesSection({ info }: { info: ServerInfo }) {
     mutationFn: (paused: boolean) => changeTopology({ setThrottle: { paused } }, false),
   });
   const state = !isMoving
-    ? "nothing to move"
+    ? info.waitingDisks > 0
+      ? "new disks wait for their share"
+      : "nothing to move"
     : throttle.paused
       ? "paused"
       : movesWaitFor.length || movesLackSpaceOn.length || movesWaitUntil

@@ -52,11 +52,12 @@ impl Sizing {
     }
 
     /// Lowers what one of the node's `disks` keeps in memory, in a deployment of so many Raft `groups`.
-    pub(crate) fn limit_disk(&self, options: &mut DiskOptions, disks: usize, groups: usize) {
+    /// `places`: those of the disk, which are more than usual after splits.
+    pub(crate) fn limit_disk(&self, options: &mut DiskOptions, disks: usize, groups: usize, places: usize) {
         let Some(bytes) = self.memory_bytes else { return };
         let of_disk = (bytes / MEMTABLES_SHARE) as usize / disks.max(1);
         // One more for the chunk table.
-        let indexes = groups.min(REPLICAS_PER_DISK) + 1;
+        let indexes = groups.min(REPLICAS_PER_DISK.max(places)) + 1;
         let memtable = (of_disk / indexes / MEMTABLES_PER_INDEX).max(MEMTABLE_BYTES_MIN);
         for (limit, lower) in [
             (&mut options.index.memtable_bytes_max, memtable),

@@ -204,7 +204,7 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
         ..core.options.disk_sizes.options_at(&core.env, &mapped.path, of_index).await
     };
     let (disks, groups) = (core.map.disks_of(core.map.own).count(), core.map.groups().count());
-    core.options.sizing.limit_disk(&mut options, disks, groups);
+    core.options.sizing.limit_disk(&mut options, disks, groups, core.map.partitions_of(index).len());
     let disk = match Disk::open(&core.env, &mapped.path, options).await {
         // Somebody has added a disk that was prepared for another deployment. The node would refuse it at its next start.
         Ok(foreign) if foreign.deployment() != core.map.deployment => {

@@ -18,6 +18,8 @@ use buckets_engine::object::store::Store;
 use buckets_env::sim::{DiskFaults, SimNode, sweep};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
+use buckets_ring::plan::Change;
+use buckets_ring::topology::Throttle;
 use bytes::Bytes;
 use futures::future::join_all;
 use std::cell::Cell;
@@ -141,6 +143,11 @@ fn check_pack_beside_slow_disks(coding: Coding, delays_ms: &[(u8, u32)], unused:
     let options = NodeOptions { pack_after: Some(PACK_AFTER), ..model::options() };
     model::start_with(&node, layout, &options).run(0, async |store| {
         store.create_bucket(BUCKET, "").await.unwrap();
+        // Otherwise the large objects would be widened whenever a slow disk is tried again.
+        store
+            .change_topology(Change::SetThrottle(Throttle { paused: true, ..Throttle::default() }))
+            .await
+            .unwrap();
         for &(disk, delay_ms) in delays_ms {
             node.disk(path(disk)).faults(DiskFaults { delay_ms, ..DiskFaults::default() });
         }

@@ -49,7 +49,7 @@ pub(in crate::partition) async fn enqueue_repairs(
     };
     let (chunks, next) = needed_chunks::page(core, &lead, group, from, chunk_of).await?;
     let found = chunks.into_iter().map(|(owner, part, chunk)| (part.object, (owner, part, chunk))).collect();
-    let lost = find_lost(core, &found).await;
+    let lost = find_lost(core, &found, before.is_none()).await;
     add_repair_rows(core, &lead, group, found, &lost).await?;
     Ok(Reply::NextPage(next))
 }
@@ -59,12 +59,14 @@ pub(in crate::partition) async fn enqueue_repairs(
 async fn find_lost(
     core: &Rc<Core>,
     found: &BTreeMap<ObjectId, (ChunkOwner, Part, u8)>,
+    is_table_damaged: bool,
 ) -> BTreeSet<ObjectId> {
     // By the former disk if it can be read, by the new disk, and by whether the place only moves.
     let mut of_sources: BTreeMap<(Option<DiskIndex>, DiskIndex, bool), Vec<ChunkId>> = BTreeMap::new();
     for (object, (_, Part { placement, .. }, number)) in found {
         let place = placement.disks[usize::from(*number)];
-        let only_moves = core.map.only_moves(placement.partition, place);
+        // This node may not have noticed that the disk was opened again.
+        let only_moves = !is_table_damaged && core.map.only_moves(placement.partition, place);
         let Some(place) = core.map.place(placement.partition, place) else { continue };
         let Some(moving) = place.moving else { continue };
         let source = moving.from.filter(|source| core.map.is_readable(*source));

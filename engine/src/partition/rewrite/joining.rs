@@ -6,7 +6,7 @@
 //! - An append that leaves something to join writes a row `A` in its own batch. The row is removed only here, under the key's latch, when nothing
 //!   is left to join. So nothing else needs to know of it, and it still leads to the parts after the object was renamed.
 //! - The same row leads to parts that were written while disks were away, and have fewer data chunks. These are *widened*: written again like
-//!   after a change of the code, once all disks of the partition are back and have space.
+//!   after a change of the code, once all disks of the partition are back, fast and not full.
 //! - Encrypted and compressed parts are never joined: each has its own key, or its own index of blocks.
 
 use super::recode::write_parts;
@@ -136,12 +136,13 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     Ok(())
 }
 
-/// Writes those of these parts again that are too narrow. Leaves them while moves are paused, or a disk would be left out again.
+/// Writes those of these parts again that are too narrow. Leaves them while moves are paused, or a disk is slow or nearly full.
 async fn widen(core: &Rc<Core>, group: GroupId, owner: &ChunkOwner, parts: &[Part]) -> Result<(), Refusal> {
     let may_widen = || {
         let disks = core.map.disks_for(group.as_partition().unwrap_or_default()).disks;
         !core.map.topology().throttle.paused
-            && !disks.into_iter().any(|disk| core.map.disk(disk).is_nearly_full())
+            && !disks.iter().any(|disk| core.map.disk(*disk).is_nearly_full())
+            && core.latencies.writes.slow_among(&disks, core.env.now()).is_empty()
     };
     for part in parts.iter().filter(|part| core.map.is_too_narrow(part)) {
         while may_widen() && !core.map.may_write(core.env.now()) {

@@ -50,8 +50,8 @@ def contents(node: Bucketsd) -> dict[str, Any]:
     s3 = node.client()
     pages = list(s3.get_paginator("list_object_versions").paginate(Bucket=BUCKET, PaginationConfig={"PageSize": 7}))
     listed = {kind: [entry for page in pages for entry in page.get(kind, [])] for kind in ("Versions", "DeleteMarkers")}
-    samples = node.metrics()
-    usage = [samples.get(f"buckets_bucket_{name}", {}).get(f'bucket="{BUCKET}"') for name in ("objects", "bytes")]
+    buckets = json.loads(node.control("bucket", "list", "--json", check=True).stdout)
+    (usage,) = ([bucket["objects"], bucket["bytes"]] for bucket in buckets if bucket["name"] == BUCKET)
     return listed | {
         "objects": s3.list_objects_v2(Bucket=BUCKET)["Contents"],
         "uploads": s3.list_multipart_uploads(Bucket=BUCKET)["Uploads"],

@@ -22,9 +22,10 @@ fn sizes() -> (Vec<usize>, bool) {
     }
 }
 
-/// Ten disks per node, and sets of ten disks: as many sets as nodes.
+/// Sets of ten disks. Each node has ten, or as many as `BUCKETS_SCALE_DISKS` says.
 fn plan(nodes: usize) -> Plan {
-    Plan { nodes, cores: 1, disks_per_node: 10, coding: Coding::new(6, 4).unwrap() }
+    let disks_per_node = std::env::var("BUCKETS_SCALE_DISKS").map_or(10, |disks| disks.parse().unwrap());
+    Plan { nodes, cores: 1, disks_per_node, coding: Coding::new(6, 4).unwrap() }
 }
 
 /// Resident memory of this process.

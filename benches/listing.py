@@ -3,8 +3,9 @@
 
     ./benches/listing.py target/release [DIRECTORY] [--partitions 4 256] [--objects 50000]
 
-For each number of partitions there is one node with 2+2, whose disks are directories in DIRECTORY (default: here). All run at the same time, and are
-measured in turn. The servers have CPU 0, and the clients have CPU 1. The figures are the medians of the server's CPU time for a request.
+For each number of partitions there is one node with 2+2, whose disks are directories in DIRECTORY (default: here). All run at
+the same time, and are measured in turn. The servers have CPU 0, and the clients have CPU 1. The figures are the medians of the server's
+CPU time for a request.
 """
 
 import argparse

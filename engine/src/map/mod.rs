@@ -440,6 +440,7 @@ mod tests {
     use buckets_ring::coding::Coding;
     use buckets_ring::endpoint::expand;
     use buckets_ring::format::BlockChecksum;
+    use buckets_ring::id::GroupId;
     use buckets_ring::plan::Change;
     use buckets_ring::topology::{NewDisk, RecodePhase, Throttle, TopologyDisk, TopologySet};
     use std::time::Duration;

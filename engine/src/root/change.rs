@@ -527,7 +527,8 @@ mod tests {
             (TopologyChange::ReplaceDisk { old: disk(1).uuid, new: disk(5) }, false),
         ] {
             assert!(matches!(grown.after(&change), Err(PlanError::KnownDisk(_))), "{change:?}");
-            let result = change_topology(&mut WriteBatch::new(), &grown, &change);
+            let result =
+                change_topology(&mut WriteBatch::new(), &RootState::of_rows(1, false, &[]), &grown, &change);
             assert_eq!(result.is_ok(), is_repeated, "{change:?}");
         }
     }
@@ -575,7 +576,13 @@ mod tests {
         for place in topology.partitions.iter_mut().flat_map(|partition| &mut partition.places[..16]) {
             place.moving = Some(Move { from, since, phase, goes_back: false, may_lack_chunks: true });
         }
-        assert_eq!(put_topology(&mut WriteBatch::new(), &topology), Ok(()));
+        for level in [LEVEL_OF_SPLITS - 1, LEVEL_OF_SPLITS] {
+            topology.level = level;
+            assert_eq!(
+                put_topology(&mut WriteBatch::new(), &RootState::of_rows(1, false, &[]), &topology),
+                Ok(())
+            );
+        }
     }
 
     #[test]

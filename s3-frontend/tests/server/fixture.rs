@@ -92,6 +92,7 @@ impl NodeAdmin for SharedReport {
             not_ready: None,
             nodes: self.0.nodes.borrow().clone(),
             sets: Vec::new(),
+            partitions: None,
             moves: 0,
             moves_wait_for: Vec::new(),
             moves_lack_space_on: Vec::new(),

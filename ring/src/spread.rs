@@ -7,7 +7,7 @@
 
 use crate::coding::Coding;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 /// The disks of a set that are in use, identified by their index.
 pub(crate) struct SetDisks {
@@ -144,6 +144,8 @@ struct Layout<'a> {
     set: &'a SetDisks,
     /// Whether a disk has a partition, by partition and disk.
     has: Vec<Vec<bool>>,
+    /// The same as the partitions of each disk.
+    of_disks: Vec<BTreeSet<usize>>,
     /// Number of places by partition and domain.
     of_domains: Vec<Vec<usize>>,
     /// Number of places by disk.
@@ -152,6 +154,8 @@ struct Layout<'a> {
     shares: Vec<usize>,
     /// The leader's disk by partition.
     leaders: Vec<Option<usize>>,
+    /// Number of leaders by disk.
+    leads: Vec<usize>,
 }
 
 /// A vertex of the residual network in which places flow from partitions, through domains, to disks.
@@ -170,11 +174,14 @@ impl Layout<'_> {
         let mut layout = Layout {
             set,
             has: vec![vec![false; set.disks.len()]; partitions.len()],
+            of_disks: vec![BTreeSet::new(); set.disks.len()],
             of_domains: vec![vec![0; set.domains]; partitions.len()],
             places: vec![0; set.disks.len()],
             shares: Vec::new(),
             leaders: leaders.to_vec(),
+            leads: vec![0; set.disks.len()],
         };
+        leaders.iter().flatten().for_each(|disk| layout.leads[*disk] += 1);
         for (partition, disks) in partitions.iter().enumerate() {
             disks.iter().for_each(|disk| layout.put(partition, *disk));
         }
@@ -204,19 +211,21 @@ impl Layout<'_> {
 
     fn put(&mut self, partition: usize, disk: usize) {
         self.has[partition][disk] = true;
+        self.of_disks[disk].insert(partition);
         self.of_domains[partition][self.set.disks[disk].domain] += 1;
         self.places[disk] += 1;
     }
 
     fn take(&mut self, partition: usize, disk: usize) {
         self.has[partition][disk] = false;
+        self.of_disks[disk].remove(&partition);
         self.of_domains[partition][self.set.disks[disk].domain] -= 1;
         self.places[disk] -= 1;
     }
 
     /// Adds a disk to a partition. False if there is none.
     fn add_place(&mut self, partition: usize) -> bool {
-        match self.emptiest(partition, None) {
+        match self.lacking().filter(|(_, Reverse(disk))| self.can_take(*disk, partition, None)).max() {
             Some((_, Reverse(disk))) => {
                 self.put(partition, disk);
                 true
@@ -225,39 +234,44 @@ impl Layout<'_> {
         }
     }
 
-    /// Moves a place from `disk` to another disk. False if this is not possible.
+    /// Moves a place from `disk` to the disk that lacks the most, of those that can take one. False if this is not possible.
     fn remove_place(&mut self, disk: usize) -> bool {
-        let domain = self.set.disks[disk].domain;
-        let leads = |disk| self.leaders.iter().filter(|leader| **leader == Some(disk)).count();
-        let own_leads = leads(disk);
-        let of_partition = |partition: usize| {
-            let (lacks, Reverse(other)) = self.emptiest(partition, Some(domain))?;
-            // If the disk leads the partition, this moves, too. So prefer a partition that balances the leaders of both disks.
-            let balances_leaders = (self.leaders[partition] == Some(disk)) == (own_leads > leads(other));
-            Some((lacks, Reverse(other), balances_leaders, Reverse(partition)))
-        };
-        let found =
-            (0..self.has.len()).filter(|partition| self.has[*partition][disk]).filter_map(of_partition);
-        let Some((_, Reverse(other), _, Reverse(partition))) = found.max() else {
-            return self.rearrange(Step::Disk(disk));
-        };
-        self.take(partition, disk);
-        self.put(partition, other);
-        if self.leaders[partition] == Some(disk) {
-            self.leaders[partition] = Some(other);
+        let mut others: BinaryHeap<_> = self.lacking().collect();
+        while let Some((_, Reverse(other))) = others.pop() {
+            let Some(partition) = self.partition_to_move(disk, other) else { continue };
+            self.take(partition, disk);
+            self.put(partition, other);
+            if self.leaders[partition] == Some(disk) {
+                self.leaders[partition] = Some(other);
+                self.leads[disk] -= 1;
+                self.leads[other] += 1;
+            }
+            return true;
         }
-        true
+        self.rearrange(Step::Disk(disk))
     }
 
-    /// The disk that lacks the most places and can take one of this partition, with the number that it lacks. In the domain `left` the partition
-    /// gives up a place.
-    fn emptiest(&self, partition: usize, left: Option<usize>) -> Option<(usize, Reverse<usize>)> {
-        let can_take = |disk: &usize| {
-            let domain = self.set.disks[*disk].domain;
-            !self.has[partition][*disk] && (left == Some(domain) || self.has_room(partition, domain))
-        };
-        let lacking = |disk: usize| Some((self.shares[disk].checked_sub(self.places[disk])?, Reverse(disk)));
-        (0..self.set.disks.len()).filter(can_take).filter_map(lacking).filter(|(lacks, _)| *lacks > 0).max()
+    /// If `from` leads the partition, this moves, too. So one is preferred that balances the leaders of both disks.
+    fn partition_to_move(&self, from: usize, to: usize) -> Option<usize> {
+        let left = Some(self.set.disks[from].domain);
+        let possible =
+            || self.of_disks[from].iter().copied().filter(|partition| self.can_take(to, *partition, left));
+        let leads_more = self.leads[from] > self.leads[to];
+        possible()
+            .find(|partition| (self.leaders[*partition] == Some(from)) == leads_more)
+            .or_else(|| possible().next())
+    }
+
+    /// Whether a disk can take a place of a partition, which gives one up in the domain `left`.
+    fn can_take(&self, disk: usize, partition: usize, left: Option<usize>) -> bool {
+        let domain = self.set.disks[disk].domain;
+        !self.has[partition][disk] && (left == Some(domain) || self.has_room(partition, domain))
+    }
+
+    /// The disks that lack places, each after the number that it lacks.
+    fn lacking(&self) -> impl Iterator<Item = (usize, Reverse<usize>)> {
+        let lacks = |disk: usize| (self.shares[disk].saturating_sub(self.places[disk]), Reverse(disk));
+        (0..self.set.disks.len()).map(lacks).filter(|(lacks, _)| *lacks > 0)
     }
 
     /// Finds the shortest path to a disk that lacks places (an augmenting path), and moves the places along it.
@@ -296,10 +310,10 @@ impl Layout<'_> {
                     .chain((self.of_domains[partition][domain] > 0).then_some(Step::Partition(partition)))
                     .collect()
             }
-            Step::Disk(disk) => {
-                let partitions = (0..self.has.len()).filter(|partition| self.has[*partition][disk]);
-                partitions.map(|partition| Step::Domain(partition, self.set.disks[disk].domain)).collect()
-            }
+            Step::Disk(disk) => self.of_disks[disk]
+                .iter()
+                .map(|partition| Step::Domain(*partition, self.set.disks[disk].domain))
+                .collect(),
         }
     }
 

@@ -140,7 +140,7 @@ enum Command {
     Verify(verify::VerifyArgs),
     /// Finish an upgrade, or show which format levels the nodes support
     Upgrade(upgrade::UpgradeArgs),
-    /// If half of the disks of a set or more are lost for good: continue without them
+    /// Continue after half or more of a set's disks are lost for good
     ///
     /// Declares them permanently lost. This is only needed if writes are refused because too many disks are lost. With
     /// --accept-loss, the objects of partitions that have lost most of their disks are given up for good, so that all keys can be written

@@ -64,6 +64,14 @@ impl ListEntry {
         }
     }
 
+    /// The version after which a listing continues.
+    pub(crate) fn marker(&self) -> Option<VersionId> {
+        match self {
+            ListEntry::Object(object) => object.version.map(|version| version.marker()),
+            ListEntry::Prefix(_) => None,
+        }
+    }
+
     /// The length of its headers.
     pub(crate) fn header_bytes(&self) -> usize {
         match self {

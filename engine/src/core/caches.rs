@@ -7,6 +7,7 @@
 use super::Core;
 use super::block_cache::BlockCache;
 use super::bucket_states::BucketStates;
+use super::paused_listings::PausedListings;
 use super::rules::RuleCache;
 use crate::core::manifest_cache::ManifestCache;
 use crate::limits::Limits;
@@ -40,6 +41,8 @@ pub(crate) struct Caches {
     pub(crate) rules: RuleCache,
     /// Recently used states of buckets. Their number is limited.
     pub(crate) bucket_states: BucketStates,
+    /// What listings have read ahead for their next pages.
+    pub(crate) listings: PausedListings,
 }
 
 impl Caches {
@@ -56,6 +59,7 @@ impl Caches {
             )),
             rules: RuleCache::default(),
             bucket_states: BucketStates::default(),
+            listings: PausedListings::default(),
         }
     }
 }

@@ -30,6 +30,7 @@ pub(crate) mod lock_clocks;
 pub(crate) mod manifest_cache;
 pub(crate) mod open_reads;
 pub(crate) mod pace;
+pub(crate) mod paused_listings;
 pub(crate) mod recent_rate;
 pub(crate) mod repair_queue;
 pub(crate) mod root_view;

@@ -7,7 +7,7 @@
 use super::store::Store;
 use crate::api::{
     ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage, UploadInfo, UploadsPage,
-    VersionId, rolled_up,
+    rolled_up,
 };
 use crate::map::{CoreId, DiskIndex, Share};
 use crate::net::message::{PartitionOp, ReadFrom, Refusal, Reply, Request};
@@ -71,7 +71,7 @@ impl Store {
                     || header_bytes > self.core.limits.listed_headers_bytes_max
                 {
                     let next = entries.last().map(|last| last.text().to_owned());
-                    let next_version = entries.last().and_then(marker);
+                    let next_version = entries.last().and_then(ListEntry::marker);
                     return Ok(ListPage { entries, next, next_version });
                 }
                 header_bytes += entry.header_bytes();
@@ -111,7 +111,7 @@ impl Store {
         request: &ListRequest,
     ) -> Result<Vec<Share>, ObjectError> {
         let (after, after_version) = match run.entries.as_slice().last().or(page.last()) {
-            Some(last) => (Some(last.text().to_owned()), marker(last)),
+            Some(last) => (Some(last.text().to_owned()), last.marker()),
             None => (request.after.clone(), request.after_version),
         };
         // One more shows that the page is not the last one.
@@ -304,14 +304,6 @@ impl PartialEq for Run {
 }
 
 impl Eq for Run {}
-
-/// The version after which the listing continues.
-fn marker(entry: &ListEntry) -> Option<VersionId> {
-    match entry {
-        ListEntry::Object(object) => object.version.map(|version| version.marker()),
-        ListEntry::Prefix(_) => None,
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -49,7 +49,7 @@ pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
 pub(crate) use ops::damaged_renames::is_always_copied;
 pub(crate) use ops::get::{find_pack, get};
 use ops::header_change::set_header;
-pub(crate) use ops::list::list_together;
+pub(crate) use ops::list_together::list_together;
 pub(crate) use ops::rename::{end_renames, find_kept, forget_renames, rescan_renames};
 pub(crate) use refound::{list_replica, open_refounded};
 pub(crate) use repair::lost_chunks::find_lost_chunks;

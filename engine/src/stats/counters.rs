@@ -110,6 +110,8 @@ counters! {
         manifest_cache_hits,
         /// Lookups of an object whose manifest was not in the cache.
         manifest_cache_misses,
+        /// Searches in the index of a partition for a page of a listing. Later pages of a listing need few.
+        listing_searches,
         /// Requests to a group's leader that were repeated because the leader had changed.
         leader_requests_retried,
         /// Reads served without a majority.

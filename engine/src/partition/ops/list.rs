@@ -1,4 +1,4 @@
-//! The part of a listing that comes from the partitions of one core: for each a range scan that skips the keys below common prefixes.
+//! The part of a listing that comes from one partition: a range scan that skips the keys below common prefixes.
 //!
 //! What must hold: entries are in byte order; no entry of the partition between `after` and the last entry is missing;
 //! the cost depends on the number of entries, not on the number of keys below a common prefix.
@@ -14,25 +14,22 @@ use crate::partition::scan::decoded;
 use crate::partition::version::Key;
 use crate::records::manifest::ManifestSummary;
 use crate::records::rows;
+use crate::stats::counters::count;
 use buckets_meta::ViewScan;
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
-use futures::future::try_join_all;
-use std::cmp::Ordering;
-use std::collections::binary_heap::PeekMut;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::pin::pin;
 use std::rc::Rc;
-use std::vec::IntoIter;
 
 /// Entries that a scan reads, in some ten microseconds, before it looks whether other tasks should run.
 const ENTRIES_PER_SLICE: usize = 256;
 /// The same for versions, which take longer.
 const VERSIONS_PER_SLICE: usize = 64;
 /// The most entries for which a scan reserves memory before it finds them.
-const ENTRIES_RESERVED_MAX: usize = 1024;
+pub(super) const ENTRIES_RESERVED_MAX: usize = 1024;
 /// So many keys are copied to one piece of memory, if they are about as long as the first.
 const KEYS_PER_BUFFER: usize = 128;
 
@@ -45,10 +42,11 @@ pub(in crate::partition) async fn run(
     from: &ReadFrom,
 ) -> Answer {
     let view = core.read_view(group, from).await?;
-    let mut cursor = Cursor::open(core, group, &view, bucket, request).await?;
+    let (listing, after) = (Listing { core, bucket, request }, Marker::of_request(request));
     // One more shows whether there are more.
-    let mut entries = cursor.read(request.max_keys.saturating_add(1)).await?;
-    let more = entries.len() > request.max_keys || !cursor.has_ended();
+    let (mut entries, has_ended) =
+        read(listing, group, &view, after, request.max_keys.saturating_add(1)).await?;
+    let more = entries.len() > request.max_keys || !has_ended;
     entries.truncate(request.max_keys);
     if entries.is_empty() {
         bucket_exists(core, group, &view, bucket).await?;
@@ -56,90 +54,73 @@ pub(in crate::partition) async fn run(
     Ok(Reply::Listed { entries, more })
 }
 
-/// Serves [`crate::net::message::Request::List`]. Each partition is searched once, and read only as far as the page needs it.
-pub(crate) async fn list_together(
-    core: &Rc<Core>,
-    groups: &[(GroupId, ReadFrom)],
-    bucket: BucketId,
-    request: &ListRequest,
-) -> Answer {
-    let share = (request.max_keys / groups.len().max(1)).clamp(1, ENTRIES_PER_SLICE);
-    let begun = groups.iter().map(async |(group, from)| {
-        let view = core.read_view(*group, from).await?;
-        let mut cursor = Cursor::open(core, *group, &view, bucket, request).await?;
-        let entries = cursor.read(share).await?.into_iter();
-        Ok::<_, Refusal>(Box::new(Run { cursor, entries }))
-    });
-    let mut runs = try_join_all(begun).await?;
-    runs.retain(|run| run.entries.len() > 0);
-    if let ([], Some((group, from))) = (&runs[..], groups.first()) {
-        bucket_exists(core, *group, &core.read_view(*group, from).await?, bucket).await?;
-    }
-    let mut runs = BinaryHeap::from(runs);
-    let mut entries = Vec::with_capacity(request.max_keys.min(ENTRIES_RESERVED_MAX));
-    let (mut header_bytes, header_bytes_max) =
-        (0, request.header_bytes_max(core.limits.listed_headers_bytes_max));
-    while let Some(mut least) = runs.peek_mut() {
-        let Some(entry) = least.entries.next() else { unreachable!("empty runs are removed") };
-        // Several partitions may have keys with the same common prefix.
-        if !matches!(entry, ListEntry::Prefix(_)) || entries.last() != Some(&entry) {
-            if entries.len() == request.max_keys || header_bytes > header_bytes_max {
-                return Ok(Reply::Listed { entries, more: true });
-            }
-            header_bytes += entry.header_bytes();
-            entries.push(entry);
-        }
-        if least.entries.len() == 0 {
-            let wanted = share.min((request.max_keys - entries.len()) / groups.len() + 1);
-            least.entries = least.cursor.read(wanted).await?.into_iter();
-            if least.entries.len() == 0 {
-                PeekMut::pop(least);
-            }
-        }
-    }
-    Ok(Reply::Listed { entries, more: false })
+/// What is listed.
+#[derive(Clone, Copy)]
+pub(super) struct Listing<'a> {
+    pub(super) core: &'a Rc<Core>,
+    pub(super) bucket: BucketId,
+    pub(super) request: &'a ListRequest,
 }
 
-/// The next entries of a partition. Ordered by the first one in reverse, because `BinaryHeap` returns the greatest.
-struct Run<'a> {
-    cursor: Cursor<'a>,
-    entries: IntoIter<ListEntry>,
+/// What a listing continues after: see [`ListRequest::after`].
+#[derive(Clone, Copy)]
+pub(super) struct Marker<'a> {
+    text: &'a str,
+    version: Option<VersionId>,
 }
 
-impl Run<'_> {
-    fn front(&self) -> Option<&str> {
-        self.entries.as_slice().first().map(ListEntry::text)
+impl<'a> Marker<'a> {
+    pub(super) fn of(entry: &'a ListEntry) -> Marker<'a> {
+        Marker { text: entry.text(), version: entry.marker() }
+    }
+
+    pub(super) fn of_request(request: &'a ListRequest) -> Option<Marker<'a>> {
+        request.after.as_deref().map(|text| Marker { text, version: request.after_version })
     }
 }
 
-impl Ord for Run<'_> {
-    fn cmp(&self, other: &Self) -> Ordering {
-        other.front().cmp(&self.front())
-    }
-}
-
-impl PartialOrd for Run<'_> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Run<'_> {
-    fn eq(&self, other: &Self) -> bool {
-        self.front() == other.front()
-    }
-}
-
-impl Eq for Run<'_> {}
-
-/// A position in the listing of one partition.
-struct Cursor<'a> {
-    core: &'a Rc<Core>,
+/// Searches a partition for its next `max` entries: fewer if their headers are long, but none only at the end. True if none follow them.
+pub(super) async fn read(
+    listing: Listing<'_>,
     group: GroupId,
-    bucket: BucketId,
-    request: &'a ListRequest,
-    /// `None` at the end.
-    rows: Option<Rows>,
+    view: &View,
+    after: Option<Marker<'_>>,
+    max: usize,
+) -> Result<(Vec<ListEntry>, bool), Refusal> {
+    let Listing { core, bucket, request } = listing;
+    count(&core.counters.listing_searches, 1);
+    let mut page = Page {
+        entries: Vec::with_capacity(max.min(ENTRIES_RESERVED_MAX)),
+        max,
+        keys: BytesMut::new(),
+        header_bytes: 0,
+        header_bytes_max: ListRequest::header_bytes_of(max, core.limits.listed_headers_bytes_max),
+    };
+    let after = after.filter(|after| *after.text >= *request.prefix);
+    let rows = if request.versions {
+        let mut passed = None;
+        let start = Box::pin(first_version(listing, group, view, after, &mut passed)).await?;
+        start.map(|start| Rows::Versions(Box::new(Versions::of_bucket(view, bucket, start)), passed))
+    } else {
+        let all = rows::object(bucket, request.prefix.as_bytes());
+        let end = rows::after_prefix(&all).map_or(Bound::Unbounded, Bound::Excluded);
+        let start = start_of(bucket, request, after.map(|after| after.text));
+        start.map(|start| Rows::Objects(view.scan(start, end)))
+    };
+    let Some(mut rows) = rows else { return Ok((page.entries, true)) };
+    loop {
+        let goes_on = match &mut rows {
+            Rows::Objects(scan) => read_objects(core, group, bucket, request, scan, &mut page).await?,
+            Rows::Versions(walk, passed) => {
+                Box::pin(read_versions(core, group, bucket, request, (walk, passed), &mut page)).await?
+            }
+        };
+        if !goes_on || page.is_full() {
+            return Ok((page.entries, !goes_on));
+        }
+        // After each common prefix, too: to skip its keys takes as long as reading many entries.
+        core.env.yield_if_needed().await;
+    }
 }
 
 enum Rows {
@@ -148,61 +129,7 @@ enum Rows {
     Versions(Box<Versions>, Option<String>),
 }
 
-impl<'a> Cursor<'a> {
-    async fn open(
-        core: &'a Rc<Core>,
-        group: GroupId,
-        view: &View,
-        bucket: BucketId,
-        request: &'a ListRequest,
-    ) -> Result<Cursor<'a>, Refusal> {
-        let rows = if request.versions {
-            let mut passed = None;
-            let start = Box::pin(first_version(core, group, view, bucket, request, &mut passed)).await?;
-            start.map(|start| Rows::Versions(Box::new(Versions::of_bucket(view, bucket, start)), passed))
-        } else {
-            let all = rows::object(bucket, request.prefix.as_bytes());
-            let end = rows::after_prefix(&all).map_or(Bound::Unbounded, Bound::Excluded);
-            start_of(bucket, request).map(|start| Rows::Objects(view.scan(start, end)))
-        };
-        Ok(Cursor { core, group, bucket, request, rows })
-    }
-
-    fn has_ended(&self) -> bool {
-        self.rows.is_none()
-    }
-
-    /// The next `max` entries. Fewer if their headers are long, but none only at the end.
-    async fn read(&mut self, max: usize) -> Result<Vec<ListEntry>, Refusal> {
-        let Cursor { core, group, bucket, request, .. } = *self;
-        let mut page = Page {
-            entries: Vec::with_capacity(max.min(ENTRIES_RESERVED_MAX)),
-            max,
-            keys: BytesMut::new(),
-            header_bytes: 0,
-            header_bytes_max: ListRequest::header_bytes_of(max, core.limits.listed_headers_bytes_max),
-        };
-        while !page.is_full() {
-            let goes_on = match &mut self.rows {
-                None => break,
-                Some(Rows::Objects(scan)) => {
-                    read_objects(core, group, bucket, request, scan, &mut page).await?
-                }
-                Some(Rows::Versions(walk, passed)) => {
-                    Box::pin(read_versions(core, group, bucket, request, (walk, passed), &mut page)).await?
-                }
-            };
-            if !goes_on {
-                self.rows = None;
-            }
-            // After each common prefix, too: to skip its keys takes as long as reading many entries.
-            core.env.yield_if_needed().await;
-        }
-        Ok(page.entries)
-    }
-}
-
-/// The entries that a cursor reads at once.
+/// The entries that one search reads.
 struct Page {
     entries: Vec<ListEntry>,
     max: usize,
@@ -336,22 +263,21 @@ async fn read_versions(
 /// The row where a listing of versions starts; `None` if nothing can follow. If it starts within the versions of a key,
 /// `passed` is set to that key.
 async fn first_version(
-    core: &Rc<Core>,
+    Listing { core, bucket, request }: Listing<'_>,
     group: GroupId,
     view: &View,
-    bucket: BucketId,
-    request: &ListRequest,
+    after: Option<Marker<'_>>,
     passed: &mut Option<String>,
 ) -> Result<Option<Bytes>, Refusal> {
     let prefix_row = rows::versions_from(bucket, request.prefix.as_bytes());
-    let Some(after) = request.after.as_deref().filter(|after| **after >= *request.prefix) else {
+    let Some(Marker { text: after, version }) = after else {
         return Ok(Some(prefix_row));
     };
     if after.starts_with(&request.prefix) && rolled_up(after, request) == Some(after) {
         return Ok(rows::after_prefix(&rows::versions_from(bucket, after.as_bytes())));
     }
     let key = Key { core, group, view, bucket, key: after };
-    let order = match request.after_version {
+    let order = match version {
         Some(VersionId::Id { order, .. }) => Some(order),
         Some(VersionId::Null) => key.version(VersionId::Null).await?.map(|null| null.manifest.order),
         None => None,
@@ -375,10 +301,9 @@ fn rolled_up<'a>(key: &'a str, request: &ListRequest) -> Option<&'a str> {
 }
 
 /// Where the scan starts; `None` if nothing can follow.
-fn start_of(bucket: BucketId, request: &ListRequest) -> Option<Bound<Bytes>> {
-    let prefix_row = rows::object(bucket, request.prefix.as_bytes());
-    let Some(after) = request.after.as_deref().filter(|after| **after >= *request.prefix) else {
-        return Some(Bound::Included(prefix_row));
+fn start_of(bucket: BucketId, request: &ListRequest, after: Option<&str>) -> Option<Bound<Bytes>> {
+    let Some(after) = after.filter(|after| **after >= *request.prefix) else {
+        return Some(Bound::Included(rows::object(bucket, request.prefix.as_bytes())));
     };
     let after_row = rows::object(bucket, after.as_bytes());
     let is_rolled_up = after.starts_with(&request.prefix) && rolled_up(after, request) == Some(after);
@@ -415,7 +340,7 @@ mod tests {
     fn a_marker_that_is_a_common_prefix_skips_its_keys() {
         let bucket = BucketId::from_bytes([0; 16]);
         let row = |key: &str| rows::object(bucket, key.as_bytes());
-        let start = |p, d, a| start_of(bucket, &listing(p, d, a)).unwrap();
+        let start = |p, d, a| start_of(bucket, &listing(p, d, a), a).unwrap();
         assert_eq!(start("", Some("/"), Some("a/")), Bound::Included(row("a0")));
         assert_eq!(start("", Some("/"), Some("a/b")), Bound::Excluded(row("a/b")));
         assert_eq!(start("", None, Some("a/")), Bound::Excluded(row("a/")));

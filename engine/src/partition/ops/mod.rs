@@ -6,6 +6,7 @@ pub(super) mod delete;
 pub(super) mod get;
 pub(super) mod header_change;
 pub(super) mod list;
+pub(super) mod list_together;
 pub(super) mod lock_change;
 pub(super) mod multipart;
 pub(super) mod put;

@@ -1,12 +1,14 @@
-//! A listing asks each core once, however many partitions it leads.
+//! A listing asks each core once, however many partitions it leads, and goes on where its last page ended.
 
 use super::{list_keys, pages_of, run_partitions, with_bucket};
 use crate::model::nodes::Plan;
 use crate::model::{BUCKET, Content, put};
-use buckets_engine::api::{ListRequest, WriteCondition};
+use buckets_engine::api::{ListEntry, ListRequest, SettingsChange, Versioning, WriteCondition};
 use buckets_engine::object::store::Store;
+use buckets_env::sim::{SimRng, sweep};
 use buckets_ring::coding::Coding;
 use futures::future::join_all;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const PARTITIONS: u16 = 64;
@@ -54,5 +56,122 @@ fn listings_over_many_partitions_need_few_messages_and_survive_the_loss_of_a_nod
         check_listings(&store, &keys).await;
         env.sleep(Duration::from_secs(3)).await;
         check_listings(&nodes.store(&env, 1, 0).await, &keys).await;
+    });
+}
+
+async fn put_empty(store: &Store, key: &str) {
+    put(store, key, Content { seed: 2, len: 0 }, WriteCondition::Always).await.unwrap();
+}
+
+#[test]
+fn later_pages_search_few_partitions() {
+    let plan = Plan { nodes: 1, cores: 2, disks_per_node: 4, coding: Coding::new(2, 2).unwrap() };
+    run_partitions(0, plan, 32, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        let keys: Vec<String> = (0..400).map(|n| format!("{n:03}")).collect();
+        join_all(keys.iter().map(|key| put_empty(&store, key))).await;
+        env.sleep(Duration::from_secs(3)).await;
+        let searches = async || store.status().await.unwrap().own.counters.listing_searches;
+        let before = searches().await;
+        assert_eq!(list_keys(&store, pages_of(10)).await.unwrap(), keys);
+        // Without what is kept, each of the 40 pages searches all of them.
+        let searches = searches().await - before;
+        assert!((32..4 * 32).contains(&searches), "{searches}");
+    });
+}
+
+/// For each key, whether its versions are delete markers, the newest first.
+type Model = BTreeMap<String, Vec<bool>>;
+
+/// The entries of a page, each with whether it is a latest version. `older`: how many versions of `request.after` are left.
+fn expected(model: &Model, request: &ListRequest, older: usize) -> Vec<(String, bool)> {
+    let mut entries: Vec<(String, bool)> = Vec::new();
+    let after = request.after.as_deref().unwrap_or_default();
+    for (key, versions) in model.iter().filter(|(_, versions)| request.versions || !versions[0]) {
+        let prefix = request.delimiter.as_ref().and(key.find('/')).map(|at| key[..=at].to_owned());
+        match prefix {
+            Some(prefix) if **key > *after && prefix != after => {
+                entries.retain(|(other, _)| *other != prefix);
+                entries.push((prefix, false));
+            }
+            None if request.versions
+                && (**key > *after || key == after && request.after_version.is_some()) =>
+            {
+                let first = if key == after { versions.len() - older } else { 0 };
+                entries.extend((first..versions.len()).map(|age| (key.clone(), age == 0)));
+            }
+            None if **key > *after => entries.push((key.clone(), false)),
+            _ => {}
+        }
+    }
+    entries.truncate(request.max_keys);
+    entries
+}
+
+#[test]
+fn a_page_shows_what_was_written_since_the_page_before() {
+    sweep(0..4, |seed| {
+        let plan = Plan {
+            nodes: 1,
+            cores: 1 + seed as usize % 2,
+            disks_per_node: 4,
+            coding: Coding::new(2, 2).unwrap(),
+        };
+        run_partitions(seed, plan, 24, async |_, nodes, env| {
+            let store = with_bucket(nodes, &env).await;
+            let bucket = store.bucket(BUCKET).await.unwrap();
+            store.change_settings(&bucket, SettingsChange::Versioning(Versioning::Enabled)).await.unwrap();
+            let (mut random, mut model) = (SimRng::new(seed), Model::new());
+            let key =
+                |n: u64| if n.is_multiple_of(3) { format!("{n:02}") } else { format!("{:02}/{n}", n / 2) };
+            let write = async |model: &mut Model, random: &mut SimRng| {
+                let (key, deletes) = (key(random.below(90)), random.below(4) == 0);
+                match deletes {
+                    true => drop(store.delete(BUCKET, &key, None, WriteCondition::Always).await.unwrap()),
+                    false => put_empty(&store, &key).await,
+                }
+                model.entry(key).or_default().insert(0, deletes);
+            };
+            for _ in 0..200 {
+                write(&mut model, &mut random).await;
+            }
+            for kind in 0..4 {
+                let delimiter = (kind % 2 == 1).then(|| "/".to_owned());
+                let mut request = ListRequest { versions: kind >= 2, delimiter, ..pages_of(1) };
+                let mut older = 0;
+                loop {
+                    request.max_keys = 1 + random.below(12) as usize;
+                    let page = store.list(BUCKET, request.clone()).await.unwrap();
+                    let shown = |entry: &ListEntry| match entry {
+                        ListEntry::Object(object) => {
+                            (object.key.to_string(), object.version.is_some_and(|version| version.is_latest))
+                        }
+                        ListEntry::Prefix(prefix) => (prefix.clone(), false),
+                    };
+                    let shown: Vec<_> = page.entries.iter().map(shown).collect();
+                    assert_eq!(shown, expected(&model, &request, older), "{request:?}");
+                    let Some(next) = page.next else { break };
+                    let of_next = shown.iter().filter(|(key, _)| *key == next).count();
+                    if request.after.as_ref() != Some(&next) {
+                        older = model.get(&next).map_or(0, Vec::len);
+                    }
+                    older = older.saturating_sub(of_next);
+                    (request.after, request.after_version) = (Some(next), page.next_version);
+                    // A client may also go on at any other key.
+                    if random.below(6) == 0 {
+                        let other = key(random.below(90));
+                        if shown.first().is_some_and(|(first, _)| *first < other)
+                            && Some(&other) < request.after.as_ref()
+                        {
+                            (request.after, request.after_version) = (Some(other), None);
+                            older = 0;
+                        }
+                    }
+                    for _ in 0..random.below(3) {
+                        write(&mut model, &mut random).await;
+                    }
+                }
+            }
+        });
     });
 }

@@ -99,3 +99,24 @@ fn partitions_split_only_after_the_format_level_was_raised() {
         check_all(&nodes.store(&env, 1, 0).await, 0).await;
     });
 }
+
+/// `BUCKETS_SCALE_DISKS=400` is what a deployment must reach, and takes minutes.
+#[test]
+fn a_deployment_of_an_earlier_level_grows_set_by_set() {
+    let goal = std::env::var("BUCKETS_SCALE_DISKS").map_or(20, |disks| disks.parse().unwrap());
+    let plan = Plan { disks_per_node: 4, coding: Coding::new(2, 2).unwrap(), ..one_node() };
+    run_fixed(0, plan, async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put_all(&store, 0).await;
+        store.change_topology(Change::RaiseLevel { level: LEVEL_OF_SPLITS }).await.unwrap();
+        let mut count: usize = 4;
+        while count < goal {
+            let added = (4 * count).min(goal - count);
+            let paths: Vec<String> = (count..count + added).map(|disk| format!("/added{disk}")).collect();
+            let disks = nodes.format_added(0, &paths.iter().map(String::as_str).collect::<Vec<_>>()).await;
+            grow(nodes, &env, &store, Change::AddSet { disks }).await;
+            count += added;
+        }
+        assert_eq!(store.topology().disks().count(), goal);
+    });
+}

@@ -19,6 +19,8 @@ pub(crate) struct ReadAhead {
     /// The replica's rows before the entries were read. `None` is equal to no state.
     pub(crate) state: Option<(RowsId, Position)>,
     pub(crate) entries: VecDeque<ListEntry>,
+    /// The keys and headers of all entries that were read with these, and share memory with them.
+    pub(crate) text_bytes: usize,
     /// No entries follow these.
     pub(crate) has_ended: bool,
 }
@@ -66,14 +68,8 @@ impl PausedListing {
     }
 
     fn bytes(&self) -> usize {
-        // The entries of a partition are taken to be as long as its first.
-        let of_entry = |entry: &ListEntry| entry.text().len() + entry.header_bytes();
         let of_partition = |ahead: &ReadAhead| {
-            let text_bytes = match self.request.with_metadata || self.request.with_acls {
-                true => ahead.entries.iter().map(of_entry).sum(),
-                false => ahead.entries.capacity() * ahead.entries.front().map_or(0, of_entry),
-            };
-            size_of::<ReadAhead>() + ahead.entries.capacity() * size_of::<ListEntry>() + text_bytes
+            size_of::<ReadAhead>() + ahead.entries.capacity() * size_of::<ListEntry>() + ahead.text_bytes
         };
         self.partitions.iter().map(of_partition).sum()
     }
@@ -95,6 +91,9 @@ impl PausedListings {
     pub(crate) fn keep(&self, listing: PausedListing, bytes_max: usize) {
         let mut listings = self.0.borrow_mut();
         let bytes = listing.bytes();
+        if bytes > bytes_max {
+            return;
+        }
         listings.push_back((listing, bytes));
         while listings.len() > LISTINGS_MAX
             || listings.iter().map(|(_, bytes)| bytes).sum::<usize>() > bytes_max

@@ -1094,14 +1094,25 @@ fn the_bytes_of_messages_never_change() {
     let is_fixed = |answer: &&Answer| !matches!(answer, Ok(Reply::NodeReport(_)));
     let answers = answers().iter().filter(is_fixed).map(encode_answer).collect::<Vec<_>>();
     let notices = notices().iter().map(encode_notice).collect::<Vec<_>>();
+    assert_eq!(digest(&[requests, answers, notices]), "4b2c9cba148a0a58");
+}
+
+#[test]
+fn the_bytes_of_messages_of_level_4_never_change() {
+    let requests = requests_of_splits().iter().map(encode_request).collect();
+    let answers = answers_of_splits().iter().map(encode_answer).collect();
+    assert_eq!(digest(&[requests, answers]), "0");
+}
+
+fn digest(messages: &[Vec<Message>]) -> String {
     let mut hash = Xxh3Default::new();
-    for Message { head, payload } in [requests, answers, notices].iter().flatten() {
+    for Message { head, payload } in messages.iter().flatten() {
         for bytes in std::iter::once(&head[..]).chain(payload.iter().map(|piece| &piece[..])) {
             hash.update(&bytes.len().to_le_bytes());
             hash.update(bytes);
         }
     }
-    assert_eq!(format!("{:016x}", hash.digest()), "4b2c9cba148a0a58");
+    format!("{:016x}", hash.digest())
 }
 
 #[test]

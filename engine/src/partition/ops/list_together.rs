@@ -9,10 +9,12 @@ use crate::core::paused_listings::{PausedListing, ReadAhead};
 use crate::core::{Core, View};
 use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
 use crate::partition::bucket::bucket_exists;
+use buckets_env::prefetch;
 use buckets_ring::id::{BucketId, GroupId};
+use bytestring::ByteString;
 use futures::FutureExt;
 use futures::future::try_join_all;
-use std::cmp::Ordering;
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::rc::Rc;
@@ -34,49 +36,49 @@ pub(crate) async fn list_together(
     request: &ListRequest,
 ) -> Answer {
     let listing = Listing { core, bucket, request };
-    let runs = begin(listing, groups).await?;
-    let (mut ended, runs): (Vec<_>, Vec<_>) = runs.into_iter().partition(|run| run.ahead.entries.is_empty());
-    if let ([], Some(run)) = (&runs[..], ended.first()) {
+    let mut runs = begin(listing, groups).await?;
+    let mut fronts: BinaryHeap<_> = runs.iter().filter_map(Run::front).collect();
+    if let (true, Some(run)) = (fronts.is_empty(), runs.first()) {
         bucket_exists(core, run.group, &run.view, bucket).await?;
     }
-    let mut runs = BinaryHeap::from(runs);
     let mut entries = Vec::with_capacity(request.max_keys.min(ENTRIES_RESERVED_MAX));
     // For each entry that was taken from a run: the number of that, and its index in `entries`.
     let mut taken = Vec::with_capacity(entries.capacity());
     let (mut header_bytes, header_bytes_max) =
         (0, request.header_bytes_max(core.limits.listed_headers_bytes_max));
-    while let Some(mut least) = runs.peek_mut() {
-        let Some(entry) = least.ahead.entries.pop_front() else { unreachable!("empty runs are removed") };
+    while let Some(mut least) = fronts.peek_mut() {
+        let run = &mut runs[least.0.1];
+        let Some(entry) = run.ahead.entries.pop_front() else { unreachable!("an empty run has no front") };
         // Several partitions may have keys with the same common prefix.
         if !matches!(entry, ListEntry::Prefix(_)) || entries.last() != Some(&entry) {
             if entries.len() == request.max_keys || header_bytes > header_bytes_max {
-                least.ahead.entries.push_front(entry);
+                run.ahead.entries.push_front(entry);
                 break;
             }
             header_bytes += entry.header_bytes();
             entries.push(entry);
         }
-        taken.push((least.number, entries.len() - 1));
-        if least.ahead.entries.is_empty() && !least.ahead.has_ended {
-            least.limit = least.limit.min(ENTRIES_AHEAD.max(request.max_keys - entries.len() + 1));
-            least.read(listing, entries.last().map(Marker::of)).await?;
+        taken.push((run.number, entries.len() - 1));
+        if run.ahead.entries.is_empty() && !run.ahead.has_ended {
+            run.limit = run.limit.min(ENTRIES_AHEAD.max(request.max_keys - entries.len() + 1));
+            Box::pin(run.read(listing, entries.last().map(Marker::of))).await?;
             core.env.yield_if_needed().await;
         }
-        if least.ahead.entries.is_empty() {
-            ended.push(PeekMut::pop(least));
+        match run.front() {
+            Some(front) => *least = front,
+            None => drop(PeekMut::pop(least)),
         }
     }
-    let more = !runs.is_empty();
-    if more && groups.len() >= PAUSED_PARTITIONS_MIN {
-        ended.extend(runs);
-        pause(listing, ended, &entries, &taken);
+    let more = !fronts.is_empty();
+    // Entries with all their headers are too large to be read ahead.
+    if more && groups.len() >= PAUSED_PARTITIONS_MIN && !request.with_metadata && !request.with_acls {
+        pause(listing, runs, &entries, &taken);
     }
     Ok(Reply::Listed { entries, more })
 }
 
-/// The first entries of each partition. Only a run that has ended is empty.
-#[expect(clippy::vec_box, reason = "a heap moves them for each entry")]
-async fn begin(listing: Listing<'_>, groups: &[(GroupId, ReadFrom)]) -> Result<Vec<Box<Run>>, Refusal> {
+/// The first entries of each partition, in their order. Only a run that has ended is empty.
+async fn begin(listing: Listing<'_>, groups: &[(GroupId, ReadFrom)]) -> Result<Vec<Run>, Refusal> {
     let Listing { core, bucket, request } = listing;
     let mut paused = core.caches.listings.take(bucket, request).unwrap_or_default().into_iter();
     // With this margin, a second search of some partitions costs about as much as more rows of all would.
@@ -91,7 +93,7 @@ async fn begin(listing: Listing<'_>, groups: &[(GroupId, ReadFrom)]) -> Result<V
         // If nobody changes the partition, what is read further ahead is likely to be used.
         let limit = if ahead.is_some() { share.max(ENTRIES_AHEAD) } else { share };
         let ahead = ahead.unwrap_or(ReadAhead { state, ..ReadAhead::default() });
-        let mut run = Box::new(Run { number, group: *group, view, ahead, limit });
+        let mut run = Run { number, group: *group, view, ahead, limit };
         if run.ahead.entries.is_empty() && !run.ahead.has_ended {
             run.read(listing, Marker::of_request(request)).await?;
         }
@@ -108,15 +110,14 @@ async fn begin(listing: Listing<'_>, groups: &[(GroupId, ReadFrom)]) -> Result<V
         core.env.yield_if_needed().await;
     }
     runs.extend(try_join_all(waiting).await?);
+    runs.sort_unstable_by_key(|run| run.number);
     Ok(runs)
 }
 
 /// Keeps what the runs have left, and the end of the page.
-#[expect(clippy::vec_box, reason = "they come from the heap")]
-fn pause(listing: Listing<'_>, mut runs: Vec<Box<Run>>, page: &[ListEntry], taken: &[(usize, usize)]) {
+fn pause(listing: Listing<'_>, mut runs: Vec<Run>, page: &[ListEntry], taken: &[(usize, usize)]) {
     let Listing { core, bucket, request } = listing;
     let Some(last) = page.last() else { return };
-    runs.sort_unstable_by_key(|run| run.number);
     let first = page.len().saturating_sub(ENTRIES_REPEATED_MAX);
     for (number, index) in taken.iter().rev().take_while(|(_, index)| *index >= first) {
         runs[*number].ahead.entries.push_front(page[*index].clone());
@@ -130,7 +131,7 @@ fn pause(listing: Listing<'_>, mut runs: Vec<Box<Run>>, page: &[ListEntry], take
     core.caches.listings.keep(paused, PAUSED_BYTES_MAX.min(core.caches.index.bytes_max()));
 }
 
-/// The next entries of a partition. Ordered by the first one in reverse, because `BinaryHeap` returns the greatest.
+/// The next entries of a partition.
 struct Run {
     /// Its position in the request.
     number: usize,
@@ -144,33 +145,21 @@ struct Run {
 impl Run {
     async fn read(&mut self, listing: Listing<'_>, after: Option<Marker<'_>>) -> Result<(), Refusal> {
         let (entries, has_ended) = list::read(listing, self.group, &self.view, after, self.limit).await?;
+        self.ahead.text_bytes = entries.iter().map(|entry| entry.text().len() + entry.header_bytes()).sum();
         (self.ahead.entries, self.ahead.has_ended) = (entries.into(), has_ended);
         // If it is read again, it has more than its share, for example common prefixes of many partitions.
         self.limit *= 2;
         Ok(())
     }
 
-    fn front(&self) -> Option<&str> {
-        self.ahead.entries.front().map(ListEntry::text)
+    /// Its next key or common prefix, and its number. In reverse, because `BinaryHeap` returns the greatest.
+    fn front(&self) -> Option<Reverse<(ByteString, usize)>> {
+        // What was read for an earlier page has left the CPU's caches.
+        self.ahead.entries.get(1).inspect(|next| prefetch(next.text().as_bytes()));
+        let text = match self.ahead.entries.front()? {
+            ListEntry::Object(object) => object.key.clone(),
+            ListEntry::Prefix(prefix) => prefix.as_str().into(),
+        };
+        Some(Reverse((text, self.number)))
     }
 }
-
-impl Ord for Run {
-    fn cmp(&self, other: &Self) -> Ordering {
-        other.front().cmp(&self.front())
-    }
-}
-
-impl PartialOrd for Run {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Run {
-    fn eq(&self, other: &Self) -> bool {
-        self.front() == other.front()
-    }
-}
-
-impl Eq for Run {}

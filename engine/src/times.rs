@@ -255,6 +255,12 @@ pub(crate) const RESERVE_INTERVAL_PER_NODE: Duration = Duration::from_secs(1);
 /// How long the root group may take to elect a leader after a recovery.
 pub(crate) const ROOT_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const RECOVERY_RETRY: Duration = Duration::from_millis(200);
+/// How often a disk's copy of the root group's state is brought up to date.
+pub(crate) const ROOT_COPY_INTERVAL: Duration = Duration::from_secs(2);
+/// How often that copy is read to find damage.
+pub(crate) const ROOT_COPY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long one request looks for objects whose bodies were in a lost partition.
+pub(crate) const LOST_BODIES_PAGE_TIME: Duration = Duration::from_secs(1);
 /// A node may write ahead what the throttle permits in this time, because timers are not exact.
 pub(crate) const THROTTLE_BURST: Duration = Duration::from_millis(100);
 /// Other parts wait for the pauses of a move, with unfinished chunks.

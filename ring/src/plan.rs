@@ -17,6 +17,7 @@ mod divert;
 mod error;
 mod lost_disks;
 mod lost_partitions;
+mod lost_root;
 mod rebalance;
 mod recode;
 mod shares;

@@ -12,7 +12,7 @@ mod groups;
 mod rows;
 mod v2;
 
-pub use groups::{Groups, NewGroup, ROOT_VOTERS_MAX, Splits};
+pub use groups::{Groups, NewGroup, ROOT_VOTERS_MAX, Refounded, Splits};
 
 use crate::coding::Coding;
 use crate::endpoint::{Endpoint, NodeAddress};
@@ -45,7 +45,7 @@ const PARTITIONS_OF_FEW_DISKS_MAX: usize = 512;
 pub const LEVEL_NEWEST: u16 = 5;
 /// From this level on, partitions get new groups, the root group has voters in several sets, and the topology is stored as rows.
 pub const LEVEL_OF_SPLITS: u16 = 4;
-/// From this level on, every set keeps a copy of the root group's state.
+/// From this level on, every set keeps a copy of the root group's state, from which that group can be founded again.
 pub const LEVEL_OF_ROOT_COPIES: u16 = 5;
 
 /// Most partitions of a new deployment with so many disks.

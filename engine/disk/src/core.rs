@@ -12,7 +12,7 @@ use crate::wal::Wal;
 use crate::wal::batch::BatchSeal;
 use crate::wal::record::Checkpoint;
 use crate::wal::segment::Segments;
-use buckets_env::{Env, FileLock, WaitList};
+use buckets_env::{Env, FairLock, FileLock, WaitList};
 use buckets_ring::id::{DiskUuid, GroupId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -35,6 +35,8 @@ pub(crate) struct DiskCore {
     pub(crate) segments: RefCell<Segments>,
     pub(crate) replicas: RefCell<BTreeMap<GroupId, ReplicaStore>>,
     pub(crate) group_locks: Locks<GroupId>,
+    /// Held while `topology.json` is replaced.
+    pub(crate) topology_lock: FairLock,
     pub(crate) chunks: Chunks,
     /// See [`crate::Disk::mark_old_copy`].
     pub(crate) is_old_copy: Cell<bool>,

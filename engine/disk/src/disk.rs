@@ -232,7 +232,23 @@ impl Disk {
 
     /// The same with the result of [`TopologyJson::to_bytes`], which several disks can share.
     pub async fn write_topology_file(&self, file: &[u8]) -> std::io::Result<()> {
+        let _one_at_a_time = self.core.topology_lock.lock().await;
         identity::write_topology(&self.core.env, &self.core.path, file).await
+    }
+
+    /// The disk's copy of the root group's rows, if it has one.
+    pub async fn read_root_copy(&self) -> std::io::Result<Option<Vec<u8>>> {
+        let file = identity::system_dir(&self.core.path).join(identity::ROOT_COPY_FILE);
+        match self.core.env.read_file(&file).await {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Replaces that copy, durably.
+    pub async fn write_root_copy(&self, content: &[u8]) -> std::io::Result<()> {
+        let file = identity::system_dir(&self.core.path).join(identity::ROOT_COPY_FILE);
+        self.core.env.write_file_durably(&file, content).await
     }
 
     /// The progress of the disk's rebuild; `None` where none is under way.

@@ -9,6 +9,7 @@
 //! <disk>/.buckets.sys/scrub.json       how far its data was verified (see `ring`)
 //! <disk>/.buckets.sys/topology.json    the last topology that the disk was given (see `ring`)
 //! <disk>/.buckets.sys/old-copy         no data: the disk was found to be an old copy of itself
+//! <disk>/.buckets.sys/root-copy        on some disks: a copy of the root group's rows (see `engine`)
 //! <disk>/.buckets.sys/superblock       see `superblock`
 //! <disk>/.buckets.sys/reserve          no data, see `reserve`
 //! <disk>/.buckets.sys/wal/00000000.wal ...          segments of the log, see `wal`
@@ -76,6 +77,8 @@ pub(crate) fn reserve_file(disk: &Path) -> PathBuf {
 
 /// See [`crate::Disk::mark_old_copy`].
 pub(crate) const OLD_COPY_FILE: &str = "old-copy";
+/// See [`crate::Disk::read_root_copy`].
+pub(crate) const ROOT_COPY_FILE: &str = "root-copy";
 const WAL_DIR: &str = "wal";
 const SPACE_DIR: &str = "space";
 const CHUNK_TABLE: &str = "chunks";

@@ -204,6 +204,7 @@ impl Opening {
             segments: RefCell::new(self.segments(end)),
             replicas: RefCell::new(stores),
             group_locks: Locks::default(),
+            topology_lock: Default::default(),
             chunks,
             is_old_copy: Cell::new(names.iter().any(|name| name == identity::OLD_COPY_FILE)),
             checkpoint_wanted: Cell::new(any_damage),

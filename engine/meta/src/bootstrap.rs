@@ -1,9 +1,13 @@
 //! Initialises the stores of new replicas, before [`crate::GroupHost::add_replica`] is called for the first time.
 
+use crate::era::first_term;
 use crate::error::{AddReplicaError, AddReplicaErrorKind};
 use crate::members::{BadMembers, Members};
 use buckets_disk::{Disk, DiskError, HardState, ReplicaStore};
+use buckets_index::Position;
 use buckets_ring::id::DiskUuid;
+use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// Initialises a replica of a new group, with the same voters on all of their disks. Meant for the time of formatting: if the group is not
 /// new, because the disk was emptied, the replica notices that and fails ([`crate::GroupHost::on_failure`]).
@@ -36,6 +40,37 @@ pub async fn found_alone(disk: &Disk, store: &ReplicaStore, term: u64) -> Result
 /// Initialises a replica that an existing group will add ([`crate::GroupHost::change_voters`]).
 pub async fn prepare(disk: &Disk, store: &ReplicaStore) -> Result<(), AddReplicaError> {
     initialise(disk, store, &Members::none(), 0).await
+}
+
+/// The same for a group that has begun in `era`. Leaders of earlier eras cannot add it, unless the group has numbered eras.
+pub async fn prepare_in_era(disk: &Disk, store: &ReplicaStore, era: u64) -> Result<(), AddReplicaError> {
+    initialise(disk, store, &Members::none(), first_term(era)).await
+}
+
+/// As [`found_alone`], for a group that begins in `era` with these rows, as if it had applied the entry `index`. After a crash, the replica
+/// has either its vote and all rows, or it waits to be added.
+pub async fn found_with_rows(
+    disk: &Disk,
+    store: &ReplicaStore,
+    era: u64,
+    index: u64,
+    rows: &BTreeMap<Bytes, Bytes>,
+) -> Result<(), AddReplicaError> {
+    let failed = |kind| AddReplicaError { group: store.group(), disk: disk.uuid(), kind };
+    let not_stored = |_| failed(AddReplicaErrorKind::Unreadable("its first rows could not be stored"));
+    let members = Members::of_voters(&[disk.uuid()]).map_err(|error| failed(error.into()))?;
+    prepare_in_era(disk, store, era).await?;
+    let (position, mut loader) = (Position { index, term: first_term(era) }, store.index().load());
+    for (row, record) in rows {
+        loader.push(row, record).await.map_err(not_stored)?;
+    }
+    store.begin_snapshot(position, members.encode()).await.map_err(|error| failed(error.into()))?;
+    loader.finish(position).await.map_err(not_stored)?;
+    if store.index().flushed() != position {
+        return Err(failed(DiskError::Closed.into()));
+    }
+    store.end_snapshot();
+    Ok(())
 }
 
 async fn initialise(

@@ -24,7 +24,7 @@ mod sums;
 mod terms;
 mod view;
 
-pub use bootstrap::{bootstrap, found_alone, prepare};
+pub use bootstrap::{bootstrap, found_alone, found_with_rows, prepare, prepare_in_era};
 pub use era::era;
 pub use error::{
     AddReplicaError, AddReplicaErrorKind, ProposeError, Proposed, QuorumLossError, ReadError, RecoverError,

@@ -31,7 +31,8 @@ impl Core {
 
     /// The same, also for a group that takes no requests yet.
     pub(crate) fn lead_any(&self, group: GroupId) -> Result<Lead, Refusal> {
-        let (term, view) = self.host.leader_view(group).ok_or(Refusal::NotLeader)?;
+        let led = self.host.leader_view(group).filter(|(term, _)| !self.map.is_former_root(group, *term));
+        let (term, view) = led.ok_or(Refusal::NotLeader)?;
         Ok(Lead { term, view })
     }
 

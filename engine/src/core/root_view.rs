@@ -132,6 +132,11 @@ impl Core {
 
     /// Replaces this node's copy of the root group's state, for all cores, unless the present one is better.
     pub(crate) fn set_root(&self, state: Arc<RootState>) {
+        let generation = state.topology.as_ref().map_or(0, |topology| topology.generation);
+        if generation < self.map.topology().groups.refounded.generation {
+            // It comes from voters of a former root group that have returned.
+            return;
+        }
         self.root.state.rcu(|held| match state.is_better_than(held.version, held.is_partial) {
             true => state.clone(),
             false => held.clone(),

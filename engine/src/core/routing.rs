@@ -407,6 +407,9 @@ impl Core {
             // This node does not know the disk yet, or the sender does not know yet that the group has left.
             return false;
         }
+        if self.map.is_former_root(leadership.group, leadership.term) {
+            return false;
+        }
         let mut leaders = self.leaders.borrow_mut();
         let known = leaders.get(&leadership.group);
         let is_news = known.is_none_or(|known| leadership.term > known.term);

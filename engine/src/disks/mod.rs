@@ -1,10 +1,12 @@
 //! What a core does for its own disks: it opens, fills, verifies and replaces them.
 
+pub(crate) mod new_root;
 pub(crate) mod old_copy;
 pub(crate) mod pending_chunks;
 pub mod rebuild;
 pub(crate) mod replacement;
 pub(crate) mod replicas;
+pub(crate) mod root_copy;
 pub(crate) mod scrub;
 pub(crate) mod unreferenced_chunks;
 pub(crate) mod watch;

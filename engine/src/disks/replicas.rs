@@ -10,7 +10,7 @@
 
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members, preference};
-use crate::disks::replacement;
+use crate::disks::{new_root, replacement};
 use crate::map::{DiskIndex, DiskState};
 use crate::net::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
 use crate::placement::recovery;
@@ -145,6 +145,14 @@ pub(crate) async fn add_replicas(core: &Rc<Core>, index: DiskIndex, disk: &Disk)
     groups.extend(topology.groups.new.iter().map(|new| new.group));
     groups.extend(disk.groups());
     for group in groups.into_iter().filter(|group| !core.map.has_left(*group)) {
+        let mut _one_at_a_time = None;
+        if group == GroupId::ROOT && topology.groups.refounded.era > 0 {
+            _one_at_a_time = Some(new_root::lock_replica(core, disk).await);
+            if let Err(refusal) = new_root::remove_former_replica(core, disk).await {
+                failed = Some(NoReplica { why: refusal.to_string(), is_damaged: false });
+                continue;
+            }
+        }
         let is_voter = core.map.voters(group).any(|voter| voter == index);
         let is_due = is_voter || disk.existing_replica(group).is_some();
         // A replica that was started a moment ago may have found the disk to be an old copy.
@@ -173,6 +181,9 @@ async fn add_replica(core: &Rc<Core>, group: GroupId, disk: &Disk) -> Result<(),
     if store.conf().is_empty() {
         match founded {
             Some(new) => buckets_meta::found_alone(disk, &store, new.term).await?,
+            None if group == GroupId::ROOT => {
+                buckets_meta::prepare_in_era(disk, &store, core.map.topology().groups.refounded.era).await?
+            }
             None => buckets_meta::prepare(disk, &store).await?,
         }
     }

@@ -9,7 +9,7 @@
 use crate::core::Core;
 use crate::core::workers::Next;
 use crate::disks::replicas::{self, NoReplica};
-use crate::disks::{old_copy, pending_chunks, rebuild, replacement, scrub};
+use crate::disks::{old_copy, pending_chunks, rebuild, replacement, root_copy, scrub};
 use crate::map::{DiskIndex, DiskState};
 use crate::net::message::Leadership;
 use crate::stats::report::Fullness;
@@ -264,6 +264,7 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
     }
     rebuild::maintain(core, index, disk.clone(), damaged);
     core.env.spawn(scrub::scrub_disk(core.clone(), index, disk.clone(), was_fenced));
+    root_copy::keep_current(core, index, disk.clone());
     let pending = match opening {
         Opening::AtStart => disk.chunks().pending(),
         // A write of this process, or of another node, may be about to commit its manifest.

@@ -80,6 +80,11 @@ impl NodeMap {
         self.topology.load().has_left(group)
     }
 
+    /// Whether a leader with this term is one of a root group that was lost, and founded again without it.
+    pub(crate) fn is_former_root(&self, group: GroupId, term: u64) -> bool {
+        group == GroupId::ROOT && buckets_meta::era(term) < self.topology.load().groups.refounded.era
+    }
+
     /// Whether any partition has split.
     pub(crate) fn has_split(&self) -> bool {
         self.topology.load().splits.done > 0

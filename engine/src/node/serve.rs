@@ -2,7 +2,7 @@
 
 use crate::api::ObjectError;
 use crate::core::Core;
-use crate::disks::scrub;
+use crate::disks::{new_root, scrub};
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply, Request};
 use crate::node::heartbeat;
 use crate::placement::recovery;
@@ -64,6 +64,11 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         Request::ListReplica { disk, group, from } => {
             Box::pin(partition::list_replica(core, disk, group, from)).await
         }
+        Request::ListLostBodies { group, from } => {
+            let answer = Box::pin(partition::list_lost_bodies(core, group, from)).await;
+            core.with_leader(group, answer)
+        }
+        Request::RefoundRoot { disk, step } => Box::pin(new_root::serve(core, disk, step)).await,
         Request::Root(op) => {
             let answer = Box::pin(root::serve(core, op)).await;
             core.with_leader(GroupId::ROOT, answer)

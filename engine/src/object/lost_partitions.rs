@@ -10,7 +10,7 @@ use super::store::Store;
 use crate::api::{LostKeys, ObjectError};
 use crate::map::DiskIndex;
 use crate::net::message::{PartitionOp, Refusal, Reply, Request};
-use crate::records::format_level::LOST_PARTITIONS;
+use crate::records::format_level::{LOST_BODIES, LOST_PARTITIONS};
 
 impl Store {
     /// The groups of the partitions that have too few voters left on disks that were not declared lost. Takes some seconds if there are any.
@@ -68,5 +68,19 @@ impl Store {
             }
         }
         Ok(None)
+    }
+
+    /// A page of the keys of a partition that have a version whose body was in another partition, which was given up.
+    pub async fn keys_with_lost_bodies(
+        &self,
+        group: GroupId,
+        from: Option<Bytes>,
+    ) -> Result<LostKeys, ObjectError> {
+        LOST_BODIES.check(&self.topology())?;
+        let request = |_| Request::ListLostBodies { group, from: from.clone() };
+        match self.core.find_leader(group, false, request).await? {
+            Reply::Keys(keys) => Ok(keys),
+            _ => Err(ObjectError::Internal("unexpected reply to ListLostBodies".into())),
+        }
     }
 }

@@ -4,12 +4,12 @@ use super::store::Store;
 use crate::api::ObjectError;
 use crate::map::{DiskIndex, MappedNode};
 use crate::placement::level_sets::missing_for_return;
-use crate::placement::{rebalance, recovery};
+use crate::placement::{lost_root, rebalance, recovery};
 use crate::records::format_level::LOST_PARTITIONS;
 use crate::stats::report::CheckSpace;
 use buckets_ring::placement;
 use buckets_ring::plan::{Change, Rebalancing};
-use buckets_ring::topology::TopologyJson;
+use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, TopologyJson};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -43,6 +43,19 @@ impl Store {
         }
         self.core.refresh_root().await?;
         Ok(self.topology())
+    }
+
+    /// Founds the root group again if it has lost more than half of its voters with these disks, and returns whether it has. Its last changes may
+    /// be undone, so an operator must have accepted that. [`Change::LoseDisks`] has to follow. Does nothing before format level 5.
+    pub async fn refound_root(&self, lost: &[DiskIndex]) -> Result<bool, ObjectError> {
+        let topology = self.topology();
+        if topology.level < LEVEL_OF_ROOT_COPIES {
+            return Ok(false);
+        }
+        // An interrupted attempt has to be finished even if its disks have returned.
+        let is_new = |disk: &DiskIndex| topology.disk(*disk).is_none_or(|disk| !disk.is_lost);
+        self.check_lost(&lost.iter().copied().filter(is_new).collect::<Vec<_>>())?;
+        lost_root::refound(&self.core, lost).await
     }
 
     /// Sets what this core checks, while it leads the root group, before a change that leaves less space. Whoever asks for the change

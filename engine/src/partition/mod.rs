@@ -16,6 +16,7 @@ mod holders;
 mod lifecycle;
 mod lock;
 mod lock_clock;
+mod lost_bodies;
 mod moves;
 mod next_check;
 mod ops;
@@ -45,6 +46,7 @@ pub(crate) use lifecycle::garbage::{collect_garbage, notice_stops, rescan_garbag
 pub(crate) use lifecycle::stale_uploads::expire_uploads;
 pub(crate) use lifecycle::{apply_rules, measure_expirations};
 pub(crate) use lock_clock::maintain_lock_clocks;
+pub(crate) use lost_bodies::list_lost_bodies;
 pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
 pub(crate) use ops::damaged_renames::is_always_copied;
 pub(crate) use ops::get::{find_pack, get};

@@ -4,7 +4,7 @@
 
 use crate::api::ObjectError;
 use buckets_ring::topology::LEVEL_OF_SPLITS;
-use buckets_ring::topology::{LEVEL_NEWEST, TopologyJson};
+use buckets_ring::topology::{LEVEL_NEWEST, LEVEL_OF_ROOT_COPIES, TopologyJson};
 
 /// Something that builds of an earlier level cannot read. docs/formats.md lists the same.
 pub(crate) struct Feature {
@@ -16,6 +16,9 @@ pub(crate) struct Feature {
 pub(crate) const REPLACED_KEY: Feature = Feature::since(2, "replacing the deployment's key");
 
 pub(crate) const LOST_PARTITIONS: Feature = Feature::since(LEVEL_OF_SPLITS, "giving up lost partitions");
+
+pub(crate) const LOST_BODIES: Feature =
+    Feature::since(LEVEL_OF_ROOT_COPIES, "naming the objects whose bodies are lost");
 
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LEVEL_OF_SPLITS, TopologyError, TopologyJson, contradiction};
+use super::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS, TopologyError, TopologyJson, contradiction};
 use crate::id::GroupId;
 use crate::key::KeyRanges;
 
@@ -13,6 +13,8 @@ pub const ROOT_VOTERS_MAX: usize = 32;
 /// Incarnations wrap around. So many after the last one count as later ones: a disk may have a replica of such a group if it could not store
 /// the topology before a restart.
 const INCARNATIONS_AHEAD_MAX: u16 = 4096;
+/// A term has room for so many eras.
+const ERAS_MAX: u64 = 1 << 24;
 
 /// How far the partitions have split.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +37,24 @@ pub struct Groups {
     /// See [`TopologyJson::root_partitions`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub root: Vec<u16>,
+    /// When the root group was last founded again.
+    #[serde(skip_serializing_if = "Refounded::is_never")]
+    pub refounded: Refounded,
+}
+
+/// The beginning of a root group that has replaced a lost one. Zeros if it is still the first one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refounded {
+    /// States with an earlier topology are those of former groups.
+    pub generation: u64,
+    /// Replicas and leaders of earlier eras are those of former groups.
+    pub era: u64,
+}
+
+impl Refounded {
+    fn is_never(&self) -> bool {
+        *self == Refounded::default()
+    }
 }
 
 /// A group that begins with one voter, which adds the others.
@@ -108,6 +128,16 @@ impl TopologyJson {
             && (self.splits != Splits::default() || self.groups != Groups::default())
         {
             return Err(contradiction(format!("it has new groups at format level {}", self.level)));
+        }
+        let Refounded { generation, era } = self.groups.refounded;
+        let is_possible = self.level >= LEVEL_OF_ROOT_COPIES
+            && generation <= self.generation.min(u32::MAX.into())
+            && era < ERAS_MAX;
+        if !self.groups.refounded.is_never() && !is_possible {
+            return Err(contradiction(format!(
+                "its root group cannot have begun in generation {generation} and era {era} at format level {}",
+                self.level
+            )));
         }
         if let Some(partition) = self.groups.root.iter().find(|partition| usize::from(**partition) >= count) {
             return Err(contradiction(format!(

@@ -29,6 +29,7 @@
 //! POST   topology?dryRun=true   TopologyChange -> the same, and nothing is changed
 //! GET    partitions/lost                       -> [GroupId]: the partitions that are lost with the disks that were declared lost
 //! GET    partitions/lost/objects?group=N&after=POSITION -> LostObjects: some keys of one of them; `null` if no replica is left
+//! GET    partitions/lost/objects?group=N&lostBodies=true&after=POSITION -> LostObjects: keys of another one whose bodies were given up
 //! POST   partitions/lost        GiveUpPartitions -> PartitionsGivenUp: their objects are gone for good; 409 if one is not lost
 //! GET    batch-jobs                            -> [BatchJob]
 //! POST   batch-jobs     BatchRequest           -> BatchJob: starts, pauses, resumes or cancels a job
@@ -75,8 +76,8 @@ pub use measurements::{
     WARNINGS_PATH,
 };
 pub use partitions::{
-    GROUP_PARAMETER, GiveUpPartitions, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, LostObject, LostObjects,
-    PartitionsGivenUp, PartitionsInfo,
+    GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH,
+    LostObject, LostObjects, PartitionsGivenUp, PartitionsInfo,
 };
 pub use placements::{FormerCode, PlaceInfo, Placements};
 pub use requests::{

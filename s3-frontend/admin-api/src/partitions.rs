@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 pub const LOST_PARTITIONS_PATH: &str = "/buckets/admin/v1/partitions/lost";
 /// GET: [`LostObjects`], or `null` if no replica of the partition is left.
 pub const LOST_OBJECTS_PATH: &str = "/buckets/admin/v1/partitions/lost/objects";
+/// Query parameter of [`LOST_OBJECTS_PATH`]. With `true`, the partition is not lost, and those of its objects are named whose bodies were in
+/// partitions that were given up.
+pub const LOST_BODIES_PARAMETER: &str = "lostBodies";
 /// Query parameter of [`LOST_OBJECTS_PATH`]: the group of the partition.
 pub const GROUP_PARAMETER: &str = "group";
 
@@ -30,6 +33,9 @@ pub struct PartitionsInfo {
     pub missing_disks: Vec<u16>,
     /// Partitions that were given up, and accept no requests yet.
     pub opening: u64,
+    /// Whether more than half of the root group's voters are out of service. Then no partition can be used.
+    #[serde(default)]
+    pub is_root_unavailable: bool,
 }
 
 impl PartitionsInfo {

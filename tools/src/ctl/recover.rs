@@ -12,7 +12,7 @@ use crate::verdict::Exit;
 use buckets_admin_api::{LostObjects, ServerInfo, TopologyChange, TopologyMoves};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::id::GroupId;
-use buckets_ring::topology::LEVEL_OF_SPLITS;
+use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS};
 use buckets_ring::{MemberState, TopologyJson};
 use serde::Serialize;
 use std::fs::{File, OpenOptions};
@@ -29,6 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const NEXT: &str =
     "replace them (bucketsctl disk replace, on their nodes), or remove them (bucketsctl disk remove)";
+const ROOT_IS_LOST: &str = "the buckets, users and keys are restored from a copy, which may lack the last changes before the loss: \
+                            check that revoked keys and permissions are still revoked";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RecoverArgs {
@@ -56,6 +58,8 @@ struct GivenUp {
     unknown_partitions: usize,
     /// Lines that were added to the report.
     objects: u64,
+    /// Those among them that are in other partitions, and have lost only their bodies. `None` if these are not all known.
+    lost_bodies: Option<u64>,
     report: String,
 }
 
@@ -65,6 +69,8 @@ struct Recovered<'a> {
     #[serde(flatten)]
     moves: &'a TopologyMoves,
     given_up: &'a GivenUp,
+    /// Whether buckets and users were restored from a copy.
+    is_root_restored: bool,
 }
 
 pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -82,6 +88,13 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         writeln!(out, "{consequence}")?;
         out.flush()?;
     }
+    let has_copies = info.level >= Some(LEVEL_OF_ROOT_COPIES);
+    let is_root_restored =
+        accept_loss && has_copies && info.partitions.as_ref().is_some_and(|all| all.is_root_unavailable);
+    if is_root_restored && !out.is_json {
+        writeln!(out, "{ROOT_IS_LOST}")?;
+        out.flush()?;
+    }
     let request = TopologyChange::LoseDisks { disks, accept_loss };
     let moves = client.change_topology(&request, change.dry_run)?;
     let lost = if may_give_up && !change.dry_run { client.lost_partitions()? } else { Vec::new() };
@@ -89,22 +102,45 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         return change.follow(out, &client, &request, &moves, NEXT);
     }
     let path = report.unwrap_or_else(|| format!("lost-objects-{}.jsonl", unix_ms() / 1000).into());
-    let given_up = write_report(&path, &lost, |group, after| client.lost_objects(group, after))?;
+    let mut given_up = write_report(&path, &lost, |group, after| client.lost_objects(group, after))?;
     if !out.is_json {
         write_findings(out, &given_up)?;
         out.flush()?;
     }
     let generation = client.give_up_partitions(lost)?.generation;
     wait_until_open(&client, generation)?;
+    let named = if has_copies {
+        report_lost_bodies(&client, &path)
+    } else {
+        Err("it needs format level 5".to_owned())
+    };
+    given_up.lost_bodies = named.as_ref().ok().copied();
+    given_up.objects += given_up.lost_bodies.unwrap_or(0);
     if change.wait {
         change::wait(&client, generation, false)?;
     }
     let moves = TopologyMoves { generation, ..client.moves().unwrap_or(moves) };
-    out.show(&Recovered { moves: &moves, given_up: &given_up }, |out| {
+    out.show(&Recovered { moves: &moves, given_up: &given_up, is_root_restored }, |out| {
         writeln!(out, "done: {} partitions were given up; all keys can be written and listed again", given_up.partitions)?;
-        writeln!(out, "next: run `bucketsctl verify`, which names objects of other partitions that had their data on these disks")?;
+        match &named {
+            Ok(0) => {}
+            Ok(objects) => writeln!(out, "next: delete or restore the last {objects} objects in the report: they are still listed, but their data was on these disks")?,
+            Err(why) => writeln!(out, "next: run `bucketsctl verify`, which names objects of other partitions that had their data on these disks; the search for them failed: {why}")?,
+        }
         writeln!(out, "next: if `bucketsctl disk list` still shows the disks, {NEXT}")
     })
+}
+
+/// Appends the objects of other partitions whose bodies were given up. Returns their number. It reads all records, so it comes last.
+fn report_lost_bodies(client: &AdminClient, path: &Path) -> Result<u64, String> {
+    let topology = client.topology().map_err(|error| error.to_string())?;
+    let groups: Vec<GroupId> =
+        (0..topology.key_ranges().count).map(|number| topology.group_of(number)).collect();
+    let page = |group, after: Option<&str>| client.objects_with_lost_bodies(group, after).map(Some);
+    let not_written = |error: io::Error| CtlError::Other(format!("{}: {error}", path.display()));
+    append_keys(path, &groups, page, not_written)
+        .map(|named| named.objects)
+        .map_err(|error| error.to_string())
 }
 
 /// The numbers of these disks. With `skips_removed`, without those that have left the deployment: an earlier attempt may have removed their set.
@@ -162,6 +198,16 @@ fn write_report(
             "{path}: {error}; no object was given up: repeat the command with another --report FILE"
         ))
     };
+    append_keys(path, lost, page, not_written)
+}
+
+/// Appends all pages of these partitions to a file, and flushes it.
+fn append_keys(
+    path: &Path,
+    lost: &[GroupId],
+    page: impl Fn(GroupId, Option<&str>) -> Result<Option<LostObjects>, AdminClientError>,
+    not_written: impl Fn(io::Error) -> CtlError + Copy,
+) -> Result<GivenUp, CtlError> {
     let mut file =
         OpenOptions::new().append(true).create(true).mode(0o600).open(path).map_err(not_written)?;
     let mut given_up =
@@ -195,7 +241,7 @@ fn write_report(
 }
 
 fn write_findings(out: &mut dyn Write, given_up: &GivenUp) -> io::Result<()> {
-    let GivenUp { partitions, unknown_partitions, objects, report } = given_up;
+    let GivenUp { partitions, unknown_partitions, objects, report, .. } = given_up;
     writeln!(out, "{report} names {objects} lost objects; the newest ones may be missing in it")?;
     if *unknown_partitions > 0 {
         writeln!(

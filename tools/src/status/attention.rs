@@ -9,7 +9,7 @@ use buckets_admin_api::{
     AfterLoss, Concern, DiskCondition, DiskInfo, DrainState, FailingWork, FullnessInfo, HealDelay,
     LateTarget, NodeCondition, NodeInfo, ServerInfo, SetInfo, Severity, StopCheck, Verdict,
 };
-use buckets_ring::topology::LEVEL_OF_SPLITS;
+use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS};
 use std::collections::BTreeSet;
 
 /// A disk with errors on so many of the last 30 days will probably fail. A single damaged block in months is normal.
@@ -215,11 +215,21 @@ fn of_unavailable_partitions(info: &ServerInfo) -> Option<Concern> {
     let disks: Vec<String> = partitions.missing_disks.iter().map(u16::to_string).collect();
     let upgrade =
         if info.level < Some(LEVEL_OF_SPLITS) { ", which needs `bucketsctl upgrade finish`" } else { "" };
-    let detail = format!(
-        "requests for these keys and all listings fail; bring the disks back, or if they are permanently lost, give up these objects \
-         for good{upgrade}: bucketsctl recover --accept-loss {}",
-        disks.join(" ")
-    );
+    let command = format!("bucketsctl recover --accept-loss {}", disks.join(" "));
+    let detail = match (partitions.is_root_unavailable, info.level >= Some(LEVEL_OF_ROOT_COPIES)) {
+        (false, _) => format!(
+            "requests for these keys and all listings fail; bring the disks back, or if they are permanently lost, give up these objects \
+             for good{upgrade}: {command}"
+        ),
+        (true, true) => format!(
+            "all requests fail, because these disks also have the buckets and users; bring the disks back, or if they are permanently lost, \
+             continue with a copy of the buckets and users, and give up these objects for good: {command}"
+        ),
+        (true, false) => {
+            "all requests fail, because these disks also have the buckets and users; bring the disks back"
+                .to_owned()
+        }
+    };
     Some(concern(Severity::Critical, format!("{}, are unavailable", partitions.unavailable_text()), detail))
 }
 

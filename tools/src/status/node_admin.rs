@@ -253,6 +253,11 @@ impl NodeAdmin for StoreAdmin {
             let missing = numbers(|state| !state.is_in_service());
             change::check_given_up(&change, &self.store.topology(), &silent)
                 .map_err(ObjectError::Conflict)?;
+            if let TopologyChange::LoseDisks { disks, accept_loss: true } = &change
+                && !is_dry_run
+            {
+                self.store.refound_root(disks).await?;
+            }
             let change = match change {
                 TopologyChange::Rebalance {} => Change::Rebalance(self.store.plan_rebalancing().await?),
                 TopologyChange::FinishUpgrade {} => {

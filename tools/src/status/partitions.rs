@@ -23,6 +23,7 @@ pub(crate) fn partitions_info(topology: &TopologyJson, missing: &BTreeSet<u16>) 
         unavailable_share: share_of_keys(topology.key_ranges(), &unavailable),
         missing_disks: missing_disks.into_iter().collect(),
         opening: topology.groups.new.iter().filter(|new| topology.is_current(new.group)).count() as u64,
+        is_root_unavailable: false,
     }
 }
 

@@ -9,8 +9,8 @@ use crate::verdict::{SetHealth, accepts_writes, overall};
 use buckets_admin_api::{
     AfterLoss, ConnectionsInfo, DamageInfo, DeploymentKeyInfo, DiskCondition, DiskInfo, ExpirationInfo,
     FailingWork, FullnessInfo, HealDelay, HealthInfo, KeyServiceFailure, LateTarget, LatencyInfo,
-    MachineInfo, NodeCondition, NodeInfo, Placements, RepairInfo, ScrubInfo, ScrubState, ServerInfo, SetInfo,
-    SpaceInfo, Verdict,
+    MachineInfo, NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo, ScrubInfo, ScrubState,
+    ServerInfo, SetInfo, SpaceInfo, Verdict,
 };
 use buckets_engine::counters::{CoreCounters, RefusedConnections};
 use buckets_engine::map::{DiskState, NodeState};
@@ -68,6 +68,8 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         |disk: &&DiskInfo| !disk.condition.is_in_service() && disk.condition != DiskCondition::Unknown;
     let missing: BTreeSet<u16> =
         sets.iter().flat_map(|set| &set.disks).filter(is_missing).map(|disk| disk.number).collect();
+    let root = status.groups.iter().find(|of| of.group.as_partition().is_none());
+    let is_root_unavailable = root.is_some_and(|root| !root.voters.intersects_every_quorum());
     ServerInfo {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         deployment_id: status.deployment,
@@ -87,7 +89,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         nodes,
         machines: status.nodes.iter().filter_map(machine_info).collect(),
         sets,
-        partitions: Some(partitions_info(topology, &missing)),
+        partitions: Some(PartitionsInfo { is_root_unavailable, ..partitions_info(topology, &missing) }),
         moves: topology.moves_under_way().count() as u64,
         waiting_disks: topology.waiting_disks().len() as u64,
         moves_wait_for: moves_wait_for(status, topology),

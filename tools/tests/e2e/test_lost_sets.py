@@ -95,3 +95,50 @@ def test_a_lost_set_takes_only_its_own_objects(lost_set: int, lost_disks: int) -
         server.kill()
         check(server.start(60), bodies)
         assert listed(server) == sorted(bodies)
+
+
+@pytest.mark.seconds(400)
+def test_one_of_three_sets_is_enough_to_continue() -> None:
+    with three_sets() as server:
+        server.start(60)
+        bodies = {f"k{number:02}": body(300 * KIB, str(number)) for number in range(36)}
+        with Wire(server) as wire:
+            assert wire.request("PUT", f"/{BUCKET}").status == 200
+            for key, data in bodies.items():
+                assert wire.put(BUCKET, f"draft-{key}", data).status == 200
+                assert wire.request("PUT", f"/{BUCKET}/{key}", [("renameObject", "")], {"x-amz-rename-source": f"draft-{key}"}).status == 200
+        wait_until(lambda: len((topology(server) or {}).get("groups", {}).get("root", [])) == 3, tell=server.log_tail)
+        # The new voters of the root group join one after the other.
+        time.sleep(3)
+        server.settle()
+        lost = [disk for of_set in server.info()["sets"][:2] for disk in of_set["disks"]]
+        server.kill()
+        for disk in server.disks:
+            if str(disk) in [known["path"] for known in lost]:
+                damage.empty(disk)
+        server.spawn()
+
+        numbers = [str(disk["number"]) for disk in lost]
+        advice = f"bucketsctl recover --accept-loss {' '.join(numbers)}\n"
+        wait_until(lambda: advice in server.control("info").stdout, tell=lambda: server.control("info"))
+        assert "all requests fail" in server.control("info").stdout
+        assert server.control("recover", *numbers).returncode == 1
+        report = server.directory / "lost.jsonl"
+        command = ["recover", "--accept-loss", *numbers, "--report", report]
+        assert "revoked keys" in server.control(*command, "--dry-run", check=True).stdout
+        assert server.ask("/ready")[0] == 503
+        done = json.loads(server.control(*command, "--json", check=True).stdout)
+
+        # No replica of the lost partitions is left, so the report has only the objects that were renamed out of them.
+        named = {json.loads(line)["key"] for line in report.read_text().splitlines()}
+        assert done["isRootRestored"] and done["givenUp"]["lostBodies"] == len(named) > 0, done
+        left = listed(server)
+        assert {key for key, status in statuses(server, left).items() if status != 200} == named
+        check(server, {key: bodies[key] for key in left if key not in named})
+        with Wire(server) as wire:
+            assert wire.request("PUT", "/afterwards").status == 200
+            for key, data in bodies.items():
+                assert (answer := wire.put(BUCKET, key, data)).status == 200, (key, answer)
+        server.kill()
+        check(server.start(60), bodies)
+        assert listed(server) == sorted(bodies)

@@ -49,6 +49,16 @@ impl GroupHost {
         eras.max()
     }
 
+    /// Whether one of the voters that are not `lost` has every committed entry, as far as the replica on `disk` knows the members.
+    pub fn has_enough_voters(&self, group: GroupId, disk: DiskUuid, lost: &BTreeSet<DiskUuid>) -> bool {
+        let Some(handle) = self.core.replica((group, disk)) else { return false };
+        let replica = handle.replica.borrow();
+        let possible = replica.possible_members();
+        let left = &all_voters(&possible) - lost;
+        replica.has_members()
+            && possible.iter().all(|members| members.intersects_every_quorum(left.iter().copied()))
+    }
+
     /// Lets a group go on without the voters in `lost`. Has to be called on every core with replicas of the group, because only the replica with
     /// the newest log acts. `next` returns the number of the era after the present one, or why there is none.
     pub async fn recover(

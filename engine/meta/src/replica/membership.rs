@@ -172,7 +172,9 @@ impl Replica {
     /// A message for a replica without members. If a leader sends it, its group has added this replica. The leader's snapshot will contain
     /// the members.
     pub(super) fn added_to_group(&mut self, from: DiskUuid, message: &Message) {
-        if is_from_leader(message) && self.rows.state() != RowsState::Loading {
+        // Its disk may be a voter in the earlier era, and would be taken for an emptied one.
+        let is_former = !self.has_numbered_eras() && era(message.term) < era(self.node.raft.term);
+        if is_from_leader(message) && !is_former && self.rows.state() != RowsState::Loading {
             self.rows.added_by(from);
         }
     }

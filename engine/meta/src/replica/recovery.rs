@@ -132,7 +132,7 @@ impl Replica {
         Some(stage)
     }
 
-    fn has_numbered_eras(&self) -> bool {
+    pub(super) fn has_numbered_eras(&self) -> bool {
         (self.core.options.has_numbered_eras)(self.group)
     }
 

@@ -136,6 +136,14 @@ pub enum Request {
         /// The row to start from; `None`: the first one.
         from: Option<Bytes>,
     },
+    /// To the leader of a partition: reads a page of the keys whose bodies were in partitions that were given up.
+    ListLostBodies {
+        group: GroupId,
+        /// The row to start from; `None`: the first one.
+        from: Option<Bytes>,
+    },
+    /// Has a disk take a step in founding the root group again.
+    RefoundRoot { disk: DiskIndex, step: RefoundStep },
     /// To the leader of the root group.
     Root(RootOp),
     /// A change of the root group's state. The reply is sent once the node has applied it.
@@ -184,6 +192,38 @@ pub enum Request {
     Drain(bool),
 }
 
+/// A step in founding a lost root group again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RefoundStep {
+    /// Asks what is left of the group without these disks.
+    Survey { lost: Vec<DiskIndex> },
+    /// Asks for the node's topology.
+    GetTopology,
+    /// Saves the newest state on the disk: its own, or that in the memory of the node of the disk `newest`.
+    Save { newest: DiskIndex },
+    /// Applies and stores the topology that ends the former group.
+    Fence { topology: Bytes },
+    /// Founds the group of this era from the saved state.
+    Found { era: u64 },
+}
+
+/// What a disk and its node have of the root group. A version is 0 if there is no such state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RootRemains {
+    /// That of the node's topology.
+    pub generation: u64,
+    /// That of the state in the node's memory.
+    pub held_version: u64,
+    /// That of the copy on the disk.
+    pub copy_version: u64,
+    /// The last entry that the disk's replica has applied.
+    pub replica_version: u64,
+    /// `None` if the disk has no replica that the group has added.
+    pub replica_era: Option<u64>,
+    /// Whether enough of that replica's voters are left to know every committed entry.
+    pub has_enough_voters: bool,
+}
+
 /// What an operator wants of a scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScrubChange {
@@ -200,7 +240,7 @@ impl Request {
     pub fn must_complete(&self) -> bool {
         match self {
             Request::Partition { op, .. } => !op.is_read(),
-            Request::Root(_) => true,
+            Request::Root(_) | Request::RefoundRoot { .. } => true,
             _ => false,
         }
     }
@@ -453,8 +493,10 @@ pub enum Reply {
         /// Whether the partition has more entries after the last one.
         more: bool,
     },
-    /// To `ListReplica`.
+    /// To `ListReplica` and `ListLostBodies`.
     Keys(LostKeys),
+    /// To the steps `Survey` and `Save` of `RefoundRoot`.
+    RootRemains(RootRemains),
     /// To `GetUpload`.
     Upload(Box<UploadRecord>),
     /// To `CompleteUpload` and `Append`, and to the `Put` of a copy that was stored with a later time than its writer has said.

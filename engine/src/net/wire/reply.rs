@@ -8,7 +8,7 @@ use crate::api::{
     BodyError, Deleted, ListEntry, ListedVersion, ObjectError, ObjectSummary, PartInfo, PartsPage,
     PutOutcome, UploadInfo, UploadsPage, VersionId,
 };
-use crate::net::message::{DiskHeartbeat, Heartbeat, Refusal, Reply, SmallBody};
+use crate::net::message::{DiskHeartbeat, Heartbeat, Refusal, Reply, RootRemains, SmallBody};
 use crate::stats::activity::TracedRequests;
 use crate::stats::report::DiskSpeed;
 use crate::stats::slow_commits::SlowCommit;
@@ -63,6 +63,7 @@ wire! { enum Reply "reply" {
     36 => LastUses(uses),
     37 => Needed { chunks, next },
     38 (keys, next) => Keys(LostKeys { keys, next }),
+    39 => RootRemains(remains),
 } }
 
 wire! { enum Option<SmallBody> "body" {
@@ -78,6 +79,7 @@ wire! { enum ListEntry "listing entry" {
 
 wire! {
     struct BadPart { bucket, what, needed, present, silent }
+    struct RootRemains { generation, held_version, copy_version, replica_version, replica_era, has_enough_voters }
     struct DamagedRecord { bucket, what }
     struct Deleted { marker }
     struct DiskHeartbeat { disk, state, reason, is_nearly_full }

@@ -2,7 +2,7 @@
 
 use super::codec::{Codec, In, Out, Wire, get, put, wire};
 use super::values::Micros32;
-use crate::net::message::{ReadFrom, Request, ScrubChange};
+use crate::net::message::{ReadFrom, RefoundStep, Request, ScrubChange};
 use crate::stats::activity::TraceQuery;
 use buckets_fields::BadField;
 use bytes::Bytes;
@@ -43,6 +43,16 @@ wire! { enum Request "request" {
     33 => GetTestData { bytes },
     34 => List { groups, bucket, request },
     35 => ListReplica { disk, group, from },
+    36 => ListLostBodies { group, from },
+    37 => RefoundRoot { disk, step },
+} }
+
+wire! { enum RefoundStep "step in founding the root group" {
+    1 => Survey { lost },
+    2 => GetTopology,
+    3 => Save { newest },
+    4 => Fence { topology },
+    5 => Found { era },
 } }
 
 wire! { enum ReadFrom "replica to read from" {

@@ -14,8 +14,8 @@ use crate::api::{
 };
 use crate::map::DiskState;
 use crate::net::message::{
-    Answer, Block, ChunkId, DiskHeartbeat, EndedPhase, Heartbeat, Leadership, PartitionOp, ReadFrom, Refusal,
-    Removal, Reply, Request, RootOp, ScrubChange, SmallBody,
+    Answer, Block, ChunkId, DiskHeartbeat, EndedPhase, Heartbeat, Leadership, PartitionOp, ReadFrom,
+    RefoundStep, Refusal, Removal, Reply, Request, RootOp, RootRemains, ScrubChange, SmallBody,
 };
 use crate::records::manifest::{
     Body, ChunkOwner, FormerPart, Manifest, PackedAt, Part, PartRecord, Placement, RenameRecord, SealedKey,
@@ -591,6 +591,48 @@ fn answers_of_splits() -> Vec<Answer> {
     vec![Ok(Reply::Keys(keys)), Ok(Reply::Keys(LostKeys::default())), Err(Refusal::Split)]
 }
 
+/// Those with which the root group is founded again, and lost objects are named (format level 5).
+fn requests_of_lost_sets() -> Vec<Request> {
+    let steps = [
+        RefoundStep::Survey { lost: vec![514, 2] },
+        RefoundStep::GetTopology,
+        RefoundStep::Save { newest: 514 },
+        RefoundStep::Fence { topology: Bytes::from_static(b"{}") },
+        RefoundStep::Found { era: 1 << 20 },
+    ];
+    let list = Request::ListLostBodies { group: GroupId(5), from: Some(Bytes::from_static(b"v row")) };
+    steps.into_iter().map(|step| Request::RefoundRoot { disk: 513, step }).chain([list]).collect()
+}
+
+fn root_remains() -> Answer {
+    Ok(Reply::RootRemains(RootRemains {
+        generation: 1,
+        held_version: 2,
+        copy_version: 3,
+        replica_version: 4,
+        replica_era: Some(5),
+        has_enough_voters: true,
+    }))
+}
+
+#[test]
+fn the_bytes_of_messages_about_lost_sets_never_change() {
+    let requests = requests_of_lost_sets();
+    let heads = requests.iter().map(encode_request).chain([encode_answer(&root_remains())]);
+    let hex =
+        |message: Message| message.head[2..].iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let expected = [
+        "250102010200000002020200",
+        "25010202",
+        "250102030202",
+        "25010204020000007b7d",
+        "250102050000100000000000",
+        "240500000001050000007620726f77",
+        "0027010000000000000002000000000000000300000000000000040000000000000001050000000000000001",
+    ];
+    assert_eq!(heads.map(hex).collect::<Vec<_>>(), expected);
+}
+
 fn errors() -> Vec<ObjectError> {
     vec![
         ObjectError::NoSuchBucket,
@@ -1008,10 +1050,12 @@ fn first_to_without(last: u8, gone: &[u8]) -> Vec<u8> {
 
 #[test]
 fn every_request_survives() {
-    let requests = || requests().into_iter().chain(requests_of_splits()).collect::<Vec<_>>();
+    let requests = || {
+        requests().into_iter().chain(requests_of_splits()).chain(requests_of_lost_sets()).collect::<Vec<_>>()
+    };
     check(&requests(), encode_request, decode_request);
     // All variants are tested: their numbers have no gaps, and a new variant does not compile without a number.
-    assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(35, &[9, 10]));
+    assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(37, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
     assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(39));
     let root = |request: &&Request| matches!(request, Request::Root(_));
@@ -1060,12 +1104,13 @@ fn conditional_changes_of_settings_survive() {
 
 #[test]
 fn every_reply_survives() {
-    let answers = || answers().into_iter().chain(answers_of_splits()).collect::<Vec<_>>();
+    let answers =
+        || answers().into_iter().chain(answers_of_splits()).chain([root_remains()]).collect::<Vec<_>>();
     check(&answers(), encode_answer, decode_answer);
     let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
     assert_eq!(
         numbers(with(false).map(|answer| encode_answer(&answer)), 3),
-        first_to_without(38, &[12, 13, 34])
+        first_to_without(39, &[12, 13, 34])
     );
     assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(13));
     let errors = with(true).filter(|answer| matches!(answer, Err(Refusal::Object(_))));

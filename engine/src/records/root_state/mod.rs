@@ -178,7 +178,7 @@ impl RootState {
     }
 
     /// All rows starting at `from`, in order.
-    fn rows(&self, from: &[u8]) -> impl Iterator<Item = (Bytes, Bytes)> + '_ {
+    pub(crate) fn rows(&self, from: &[u8]) -> impl Iterator<Item = (Bytes, Bytes)> + '_ {
         // Names are UTF-8.
         let name = std::str::from_utf8(from.get(1..).unwrap_or_default()).unwrap_or_default().to_owned();
         let (from_bucket, from_job, from_identity) = match from.first() {

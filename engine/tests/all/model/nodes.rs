@@ -96,6 +96,16 @@ impl Plan {
         self.found(vec![self.endpoints()], partitions, random)
     }
 
+    /// Each set has all disks of so many nodes, and one partition.
+    pub(crate) fn with_separate_sets(&self, nodes: usize, random: &mut SimRng) -> TopologyJson {
+        let of_node = |node| {
+            expand(&[format!("http://{}:{PORT}/d{{1...{}}}", name(node), self.disks_per_node)]).unwrap()
+        };
+        let of_set = |set| (set * nodes..(set + 1) * nodes).flat_map(of_node).collect();
+        let sets = self.nodes / nodes;
+        self.found((0..sets).map(of_set).collect(), sets as u16, random)
+    }
+
     fn endpoints(&self) -> Vec<Endpoint> {
         let pattern = format!("http://n{{1...{}}}:{PORT}/d{{1...{}}}", self.nodes, self.disks_per_node);
         expand(&[pattern]).unwrap()
@@ -491,6 +501,11 @@ impl Life {
             Some(store) => store.ready().err(),
             None => Some("it has not started".into()),
         }
+    }
+
+    /// The store of a core, if it has started.
+    pub(crate) fn started(&self, core: usize) -> Option<Store> {
+        self.stores.borrow()[core].clone()
     }
 
     /// The store of a core, if it is ready.

@@ -8,6 +8,7 @@ mod grow;
 mod joins;
 mod listings;
 mod lost_chunks;
+mod lost_root;
 mod lost_sets;
 mod master_keys;
 mod narrow_parts;

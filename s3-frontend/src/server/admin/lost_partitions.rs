@@ -9,7 +9,8 @@ use crate::server::request_body::RequestBody;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_admin_api::{
-    AFTER_PARAMETER, GROUP_PARAMETER, GiveUpPartitions, LostObject, LostObjects, PartitionsGivenUp,
+    AFTER_PARAMETER, GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LostObject, LostObjects,
+    PartitionsGivenUp,
 };
 use buckets_engine::api::ObjectError;
 use buckets_policy::Action;
@@ -23,7 +24,7 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<GroupId>> {
     Ok(call.store.lost_partitions().await?)
 }
 
-/// One page of the keys of a lost partition. `None` if no replica is left.
+/// One page of the keys of a lost partition, or of those in another one whose bodies are lost. `None` if no replica is left.
 pub(super) async fn objects(call: &Call<'_>) -> AdminResult<Option<LostObjects>> {
     // As for a verification, which also names objects of all buckets.
     check_deployment(call, Action::Heal)?;
@@ -34,12 +35,17 @@ pub(super) async fn objects(call: &Call<'_>) -> AdminResult<Option<LostObjects>>
     let from =
         from.map_err(|_| Code::InvalidRequest.with_message("The position in the partition is not valid."))?;
     let topology = call.store.topology();
-    if !topology.lost_partitions().into_iter().any(|partition| topology.group_of(partition) == group) {
+    let page = if call.query(LOST_BODIES_PARAMETER) == Some("true") {
+        if group == GroupId::ROOT || !topology.is_current(group) {
+            return Err(ObjectError::Conflict(format!("{group} is not the group of a partition")).into());
+        }
+        Some(call.store.keys_with_lost_bodies(group, from.map(Bytes::from)).await?)
+    } else if topology.lost_partitions().into_iter().any(|partition| topology.group_of(partition) == group) {
+        call.store.keys_in_lost_partition(group, from.map(Bytes::from)).await?
+    } else {
         return Err(not_lost(group).into());
-    }
-    let Some(page) = call.store.keys_in_lost_partition(group, from.map(Bytes::from)).await? else {
-        return Ok(None);
     };
+    let Some(page) = page else { return Ok(None) };
     // Packs are no objects of clients, and those of removed buckets are not missed.
     let buckets = page.keys.iter().map(|(bucket, _)| *bucket).filter(|bucket| *bucket != BucketId::PACKS);
     let names = call.store.bucket_names(&buckets.collect());

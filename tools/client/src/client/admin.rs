@@ -10,13 +10,13 @@ use buckets_admin_api::{
     BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEFAULT_ENCRYPTION_PATH,
     DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags, EVENT_TARGETS_PATH,
     EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, GROUP_PARAMETER, GiveUpPartitions,
-    IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, LiveRequests,
-    LogWarning, LostObjects, NETWORK_SPEED_PATH, NODE_PARAMETER, NetworkSpeed, PROFILE_PATH,
-    PartitionsGivenUp, Quota, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER,
-    REQUESTS_PATH, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER, SLOW_REQUESTS_PATH,
-    ScrubChange, ScrubChanged, ServerInfo, SessionCredentials, SlowRequest, StopCheck, TOPOLOGY_FILE_PATH,
-    TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH,
-    VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
+    IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH,
+    LOST_PARTITIONS_PATH, LiveRequests, LogWarning, LostObjects, NETWORK_SPEED_PATH, NODE_PARAMETER,
+    NetworkSpeed, PROFILE_PATH, PartitionsGivenUp, Quota, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
+    REQUEST_PARAMETER, REQUESTS_PATH, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER,
+    SLOW_REQUESTS_PATH, ScrubChange, ScrubChanged, ServerInfo, SessionCredentials, SlowRequest, StopCheck,
+    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH,
+    UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
@@ -230,6 +230,18 @@ impl AdminClient {
     ) -> Result<Option<LostObjects>, AdminClientError> {
         let group = group.0.to_string();
         let mut query = vec![(GROUP_PARAMETER, group.as_str())];
+        query.extend(after.map(|after| (AFTER_PARAMETER, after)));
+        self.ask("GET", LOST_OBJECTS_PATH, &query, b"")
+    }
+
+    /// Some keys of a partition whose bodies were in partitions that were given up.
+    pub fn objects_with_lost_bodies(
+        &self,
+        group: GroupId,
+        after: Option<&str>,
+    ) -> Result<LostObjects, AdminClientError> {
+        let group = group.0.to_string();
+        let mut query = vec![(GROUP_PARAMETER, group.as_str()), (LOST_BODIES_PARAMETER, "true")];
         query.extend(after.map(|after| (AFTER_PARAMETER, after)));
         self.ask("GET", LOST_OBJECTS_PATH, &query, b"")
     }

@@ -1,0 +1,122 @@
+//! What a disk does when the root group is founded again. [`crate::placement::lost_root`] has the order of the steps.
+//!
+//! What must hold:
+//! - A replica of a former root group never runs once its node knows the topology of the new one. It is removed.
+//! - The founder gets its rows and its vote in one step, and only on request. After a crash it has both or neither.
+
+use super::root_copy::{self, failed};
+use crate::api::ObjectError;
+use crate::core::groups::preference;
+use crate::core::latches::KeyLatch;
+use crate::core::{Core, root_view};
+use crate::map::DiskIndex;
+use crate::net::message::{Answer, RefoundStep, Refusal, Reply, Request, RootRemains};
+use crate::records::rows;
+use buckets_disk::Disk;
+use buckets_meta::era;
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::{Refounded, TopologyJson};
+use bytes::Bytes;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The log of a new root group begins at its generation times this. So its versions are higher than those of all former ones, and so are
+/// the numbers of changes of buckets, which partitions compare.
+const ENTRIES_PER_GENERATION: u64 = 1 << 20;
+
+/// Serves [`Request::RefoundRoot`].
+pub(crate) async fn serve(core: &Rc<Core>, index: DiskIndex, step: RefoundStep) -> Answer {
+    let disk = core.own_disk(index)?;
+    match step {
+        RefoundStep::Survey { lost } => Ok(Reply::RootRemains(remains(core, &disk, &lost).await)),
+        RefoundStep::GetTopology => Ok(Reply::Document(Some(core.map.topology().to_short_bytes().into()))),
+        RefoundStep::Save { newest } => {
+            root_view::catch_up(core, async |query| core.ask_owner(newest, Request::GetRoot(query)).await)
+                .await?;
+            if let Some(topology) = root_copy::save_newest(core, &disk).await?.topology {
+                core.map.apply_topology(&topology);
+            }
+            Ok(Reply::RootRemains(remains(core, &disk, &[]).await))
+        }
+        RefoundStep::Fence { topology } => {
+            let topology = Arc::new(TopologyJson::parse(&topology).map_err(|error| failed(&disk, &error))?);
+            core.map.apply_topology(&topology);
+            let now = topology_in_era(core, topology.groups.refounded.era)?;
+            disk.write_topology(&now).await.map_err(|error| failed(&disk, &error))?;
+            Ok(Reply::Done)
+        }
+        RefoundStep::Found { era } => found(core, &disk, era).await.map(|()| Reply::Done),
+    }
+}
+
+async fn remains(core: &Core, disk: &Disk, lost: &[DiskIndex]) -> RootRemains {
+    let copy_version = root_copy::read(disk).await.version;
+    let applied = core.host.replica_view(GroupId::ROOT, disk.uuid()).map(|view| view.applied().index);
+    let gone = core.map.former_voters();
+    let gone = lost.iter().chain(&gone).filter_map(|disk| core.map.uuid_of(*disk)).collect();
+    RootRemains {
+        generation: core.map.generation(),
+        held_version: core.root.version().unwrap_or(0),
+        copy_version,
+        replica_version: applied.unwrap_or(0),
+        replica_era: core.host.era(GroupId::ROOT, Some(disk.uuid())),
+        has_enough_voters: core.host.has_enough_voters(GroupId::ROOT, disk.uuid(), &gone),
+    }
+}
+
+/// This node's topology. Fails unless its root group is the one of this era.
+fn topology_in_era(core: &Core, era: u64) -> Result<Arc<TopologyJson>, ObjectError> {
+    let topology = core.map.topology();
+    match topology.groups.refounded.era == era {
+        true => Ok(topology),
+        false => Err(ObjectError::Conflict(
+            "another recovery of the root group is under way: repeat the command".into(),
+        )),
+    }
+}
+
+/// Makes the disk the only voter of the new group, with the rows of its copy.
+async fn found(core: &Rc<Core>, disk: &Disk, era: u64) -> Result<(), Refusal> {
+    let _one_at_a_time = lock_replica(core, disk).await;
+    let topology = topology_in_era(core, era)?;
+    let Refounded { generation, .. } = topology.groups.refounded;
+    let mut copy = root_copy::read(disk).await;
+    if core.host.era(GroupId::ROOT, Some(disk.uuid())) >= Some(era) {
+        return Ok(());
+    }
+    if copy.version == 0 || topology.generation != generation {
+        return Err(failed(disk, &"it has no copy of buckets and users to begin with"));
+    }
+    // Higher than that of any attempt that has begun with the same topology.
+    let first = TopologyJson { generation: generation + 1, ..TopologyJson::clone(&topology) };
+    copy.rows.retain(|row, _| row.first() != Some(&rows::ROOT_TOPOLOGY));
+    let of_topology = first.to_rows().into_iter().enumerate();
+    copy.rows.extend(of_topology.map(|(number, record)| (rows::root_topology_row(number), record.into())));
+    remove_replica(core, disk).await?;
+    let store = disk.replica(GroupId::ROOT).await.map_err(|error| failed(disk, &error))?;
+    let founded = async {
+        buckets_meta::found_with_rows(disk, &store, era, generation * ENTRIES_PER_GENERATION, &copy.rows)
+            .await?;
+        core.host.add_replica(disk, store.clone(), &preference(core, GroupId::ROOT)).await
+    };
+    founded.await.map_err(|error| failed(disk, &error))
+}
+
+/// Held while the disk's replica of a root group that was founded again is created or removed.
+pub(crate) async fn lock_replica(core: &Core, disk: &Disk) -> KeyLatch {
+    core.partitions.latches.lock(GroupId::ROOT, Bytes::from(format!("replica on {}", disk.uuid()))).await
+}
+
+/// Removes the disk's replica if it belongs to a former root group. The caller holds [`lock_replica`].
+pub(crate) async fn remove_former_replica(core: &Core, disk: &Disk) -> Result<(), Refusal> {
+    let first_era = core.map.topology().groups.refounded.era;
+    match disk.existing_replica(GroupId::ROOT) {
+        Some(store) if era(store.hard_state().term) < first_era => remove_replica(core, disk).await,
+        _ => Ok(()),
+    }
+}
+
+async fn remove_replica(core: &Core, disk: &Disk) -> Result<(), Refusal> {
+    core.host.remove_replica(GroupId::ROOT, disk.uuid()).await;
+    disk.remove_replica(GroupId::ROOT).await.map_err(|error| failed(disk, &error))
+}

@@ -1,0 +1,171 @@
+//! Keeps copies of the root group's state in the sets in which it does not vote.
+//!
+//! What must hold:
+//! - A copy is made from the state that every node has in memory. Only documents of buckets that have changed are read from the
+//!   group's leader, so copies cost nothing while nothing changes.
+//! - A copy is replaced only by a newer one. A disk that has one keeps it current, so that no replaced key stays in it.
+
+use crate::api::{DocumentId, ObjectError};
+use crate::core::Core;
+use crate::core::workers::Next;
+use crate::map::{DiskIndex, NodeMap};
+use crate::net::message::Refusal;
+use crate::records::root_copy::{RootCopy, Rows, documents_of};
+use crate::records::root_state::RootState;
+use crate::records::rows;
+use crate::times;
+use buckets_disk::Disk;
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, MemberState};
+use bytes::Bytes;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// So many disks of a set keep a copy.
+const COPIES_PER_SET: usize = 2;
+/// A large copy is written less often: so many bytes per second on average.
+const BYTES_PER_SECOND_MAX: usize = 1 << 20;
+
+/// Keeps the copy on a disk current, if it has one or should have one.
+pub(crate) fn keep_current(core: &Rc<Core>, index: DiskIndex, disk: Disk) {
+    // The version on the disk, and when it was read.
+    let mut stored = None;
+    core.start_worker("root copies", Next::After(times::ROOT_COPY_INTERVAL), async move |core| {
+        if !core.is_open(index, &disk) {
+            return Next::End;
+        }
+        let (topology, now) = (core.map.topology(), core.env.now());
+        let mut pause = times::ROOT_COPY_INTERVAL;
+        if topology.level < LEVEL_OF_ROOT_COPIES
+            || topology.sets.len() == 1 && topology.groups.refounded.era == 0
+        {
+            return Next::After(pause);
+        }
+        let (version, read_at) = match stored {
+            Some((version, read_at)) if now.since(read_at) < times::ROOT_COPY_CHECK_INTERVAL => {
+                (version, read_at)
+            }
+            _ => (read(&disk).await.version, now),
+        };
+        stored = Some((version, read_at));
+        if core.root.version() > Some(version) && (version > 0 || should_keep(&core.map, index)) {
+            let updated = update(core, &disk).await;
+            if let Some((version, bytes)) =
+                core.attempted("copy buckets and users", core.map.disk_name(index), updated)
+            {
+                stored = Some((version, read_at));
+                pause += Duration::from_secs((bytes / BYTES_PER_SECOND_MAX) as u64);
+            }
+        }
+        Next::After(pause)
+    });
+}
+
+fn should_keep(map: &NodeMap, disk: DiskIndex) -> bool {
+    let (set, topology) = (map.disk(disk).set, map.topology());
+    let disks = topology.sets.get(usize::from(set)).into_iter().flat_map(|set| &set.disks);
+    let present = disks.filter(|disk| !disk.is_lost && disk.state != MemberState::Removed);
+    present.take(COPIES_PER_SET).any(|keeper| keeper.number == disk)
+        && map.voters(GroupId::ROOT).all(|voter| map.disk(voter).set != set)
+}
+
+/// Writes this node's state to a disk. Returns the version that the disk has then, and the number of bytes written.
+async fn update(core: &Rc<Core>, disk: &Disk) -> Result<(u64, usize), Refusal> {
+    let (state, RootCopy { rows: mut known, .. }) = (core.root.state.load_full(), read(disk).await);
+    for record in state.buckets.values() {
+        for (document, id) in documents_of(record) {
+            let row = rows::bucket_document(record.info.id, document.code());
+            if known.get(&row).is_none_or(|text| DocumentId::of(text) != id) {
+                // If it has changed again, so has the state, and the next copy is exact.
+                match core.get_document(&record.info.name, record.info.id, document).await {
+                    Ok(text) => known.extend(text.map(|text| (row, text))),
+                    Err(ObjectError::NoSuchBucket) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }
+        core.env.yield_if_needed().await;
+    }
+    let (copy, _) = copy_of(core, &state, &known).await;
+    Ok((copy.version, write(core, disk, &copy).await?))
+}
+
+/// Writes the newest state that this node or the disk has, without asking the root group. Returns that state.
+pub(crate) async fn save_newest(core: &Rc<Core>, disk: &Disk) -> Result<RootState, Refusal> {
+    let mut sources = [read(disk).await, of_replica(core, disk).await?];
+    sources.sort_by_key(|copy| copy.version);
+    let [older, newer] = sources;
+    let held = core.root.state.load_full();
+    let state = if held.version > newer.version { RootState::clone(&held) } else { newer.state() };
+    let mut known = older.rows;
+    known.extend(newer.rows);
+    let (copy, undone) = copy_of(core, &state, &known).await;
+    for bucket in undone {
+        tracing::warn!(
+            bucket,
+            "the last change of the bucket's policy, rules or other settings is lost: set them again"
+        );
+    }
+    write(core, disk, &copy).await?;
+    Ok(state)
+}
+
+/// A state with the documents among `known`, and the buckets of which some are not there.
+async fn copy_of(core: &Core, state: &RootState, known: &Rows) -> (RootCopy, Vec<String>) {
+    let (mut copy, mut undone) = (RootCopy { version: state.version, rows: Rows::new() }, Vec::new());
+    for record in state.buckets.values() {
+        if !copy.put_bucket(record, known) {
+            undone.push(record.info.name.clone());
+        }
+        core.env.yield_if_needed().await;
+    }
+    for (row, record) in state.rows(&[rows::ROOT_JOB]) {
+        copy.rows.insert(row, record);
+        core.env.yield_if_needed().await;
+    }
+    (copy, undone)
+}
+
+/// What the disk's replica of the root group has applied.
+async fn of_replica(core: &Core, disk: &Disk) -> Result<RootCopy, Refusal> {
+    let Some(view) = core.host.replica_view(GroupId::ROOT, disk.uuid()) else {
+        return Ok(RootCopy::default());
+    };
+    let (mut scan, _) = view.scan_shown(Bytes::new());
+    let mut copy = RootCopy { version: view.applied().index, rows: Rows::new() };
+    while let Some((row, record)) = scan.next().await.map_err(|error| failed(disk, &error))? {
+        copy.rows.insert(row, record);
+        core.env.yield_if_needed().await;
+    }
+    Ok(copy)
+}
+
+/// The copy on a disk. A damaged one counts as none.
+pub(crate) async fn read(disk: &Disk) -> RootCopy {
+    let found = match disk.read_root_copy().await {
+        Ok(None) => return RootCopy::default(),
+        Ok(Some(file)) => RootCopy::decode(&file.into()).map_err(|error| error.to_string()),
+        Err(error) => Err(error.to_string()),
+    };
+    found.unwrap_or_else(|error| {
+        tracing::warn!(disk = %disk.path().display(), error, "the copy of buckets and users cannot be read");
+        RootCopy::default()
+    })
+}
+
+/// Writes a copy, unless the disk has a newer one. Returns the number of bytes written.
+async fn write(core: &Core, disk: &Disk, copy: &RootCopy) -> Result<usize, Refusal> {
+    let of_disk = Bytes::from(format!("copy on {}", disk.uuid()));
+    let _one_at_a_time = core.partitions.latches.lock(GroupId::ROOT, of_disk).await;
+    if read(disk).await.version > copy.version {
+        return Ok(0);
+    }
+    let file = copy.encode();
+    disk.write_root_copy(&file).await.map_err(|error| failed(disk, &error))?;
+    Ok(file.len())
+}
+
+/// The refusal after a disk has failed to read or write.
+pub(crate) fn failed(disk: &Disk, error: &dyn std::fmt::Display) -> Refusal {
+    ObjectError::Unavailable(format!("{}: {error}", disk.path().display())).into()
+}

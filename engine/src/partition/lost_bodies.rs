@@ -1,0 +1,78 @@
+//! Finds the objects whose bodies were in another partition, which was given up: renamed ones, and small ones that were packed before a split.
+//!
+//! What must hold: as in a verification, a body counts as lost only if its partition says that it does not have it, and the version
+//! still refers to it afterwards.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+
+use super::ops::get::find_pack;
+use super::ops::rename::find_kept;
+use super::references::{Versions, Walked};
+use super::version::Key;
+use crate::api::LostKeys;
+use crate::core::Core;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::records::manifest::{Body, Manifest};
+use crate::records::rows;
+use crate::times;
+
+/// Serves [`crate::net::message::Request::ListLostBodies`].
+pub(crate) async fn list_lost_bodies(core: &Rc<Core>, group: GroupId, from: Option<Bytes>) -> Answer {
+    let (lead, began) = (core.lead(group)?, core.env.now());
+    let mut versions = Versions::of_partition(&lead.view, from.unwrap_or(Bytes::from_static(b"v")));
+    let (mut page, mut packs) = (LostKeys::default(), BTreeMap::new());
+    while let Some(Walked { row, record, .. }) =
+        versions.next().await.map_err(|error| core.index_refusal(group, &error))?
+    {
+        if page.keys.len() == core.limits.page_rows_max
+            || core.env.now().since(began) > times::LOST_BODIES_PAGE_TIME
+        {
+            page.next = Some(row);
+            break;
+        }
+        core.env.yield_if_needed().await;
+        // A verification names damaged records.
+        let (Ok(manifest), Some((bucket, key))) = (Manifest::decode(&record), rows::parse_key(&row)) else {
+            continue;
+        };
+        if is_lost(core, &manifest.body, &mut packs).await? {
+            let name = String::from_utf8_lossy(&key).into_owned();
+            let now = Key { core, group, view: &lead.view, bucket, key: &name }
+                .version_of_write(manifest.object)
+                .await?;
+            if now.is_some_and(|now| now.manifest.body == manifest.body) {
+                versions.seek(rows::after_versions(bucket, &key));
+                page.keys.push((bucket, name));
+            }
+        }
+    }
+    core.confirm_leader(group, lead.term).await?;
+    Ok(Reply::Keys(page))
+}
+
+/// `packs`: whether each is lost, of those that were looked for.
+async fn is_lost(
+    core: &Rc<Core>,
+    body: &Body,
+    packs: &mut BTreeMap<ObjectId, bool>,
+) -> Result<bool, Refusal> {
+    // A partition that was given up is in a later era, and so are its halves.
+    let may_be_lost =
+        |bucket, key: &str| core.map.topology().eras_of(core.map.partition_for(bucket, key)).written > 0;
+    match body {
+        Body::Renamed(kept) if may_be_lost(kept.bucket, &kept.key) => {
+            Ok(find_kept(core, kept).await?.is_none())
+        }
+        Body::Packed(at) if packs.contains_key(&at.pack) => Ok(packs[&at.pack]),
+        Body::Packed(at) if may_be_lost(BucketId::PACKS, &at.pack.to_string()) => {
+            let is_lost = find_pack(core, at.pack).await?.is_none();
+            packs.insert(at.pack, is_lost);
+            Ok(is_lost)
+        }
+        _ => Ok(false),
+    }
+}

@@ -1,0 +1,157 @@
+//! Founds the root group again after it has lost more than half of its voters, from what the remaining disks and nodes know.
+//!
+//! What must hold:
+//! - Only an operator who accepts the loss begins this, and every disk that is not declared lost must answer.
+//! - The new group has the newest topology and the newest state that any of them has. Later changes of the former group are lost.
+//! - The steps have this order: the state is saved on some disks; every remaining node stores a topology that ends the former group
+//!   ([`TopologyJson::with_new_root`](buckets_ring::topology::TopologyJson::with_new_root)); one disk founds the new group.
+//! - No step is repeated by itself. The next attempt begins anew, and finds the topology of every earlier one that may have founded
+//!   a group. So it ends that group, too. Of two attempts at the same time, no node accepts both unless one ends the other.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::map::DiskIndex;
+use crate::net::message::{Answer, RefoundStep, Reply, Request, RootRemains};
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::TopologyJson;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// So many disks save the state before the replicas of the former group are removed.
+const SAVED_COPIES: usize = 3;
+/// So many disks are asked at the same time.
+const ASKED_AT_ONCE: usize = 64;
+
+type Survey = Vec<(DiskIndex, RootRemains)>;
+
+/// Founds the root group again without these disks. Returns false if enough of its voters are left, so that nothing is lost.
+pub(crate) async fn refound(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<bool, ObjectError> {
+    if core.map.surely_has_majority(GroupId::ROOT) && core.refresh_root().await.is_ok() {
+        return Ok(false);
+    }
+    let (topology, remains, founder) = loop {
+        let topology = core.map.topology();
+        let remains = survey(core, lost).await?;
+        if learn_topology(core, &remains).await? > topology.generation {
+            continue;
+        }
+        if can_continue(&topology, &remains) {
+            return Ok(false);
+        }
+        // A replica may have a topology that no node has heard of.
+        let saved = save(core, &remains).await?;
+        if learn_topology(core, &saved).await? == topology.generation {
+            break (topology, remains, saved[0].0);
+        }
+    };
+    let known_era = remains.iter().filter_map(|(_, of_disk)| of_disk.replica_era).max().unwrap_or(0);
+    let next = topology.with_new_root(lost, known_era, core.env.random_u64());
+    let next = next.map_err(|error| ObjectError::Conflict(error.to_string()))?;
+    let (era, file) = (next.groups.refounded.era, Bytes::from(next.to_short_bytes()));
+    // A node starts with the newest topology on any of its disks.
+    let in_service = remains.iter().map(|(disk, _)| *disk).filter(|disk| core.map.in_service(*disk));
+    let of_nodes: BTreeMap<_, _> = in_service.map(|disk| (core.map.disk(disk).node, disk)).collect();
+    ask_all(core, of_nodes.into_values(), RefoundStep::Fence { topology: file }).await?;
+    ask_all(core, [founder], RefoundStep::Found { era }).await?;
+    // This node may have no disks.
+    core.map.apply_topology(&Arc::new(next));
+    tracing::warn!(
+        founder = core.map.disk_name(founder),
+        "the root group was founded again: the last changes of buckets, users, keys and jobs may be undone"
+    );
+    Ok(true)
+}
+
+/// What the disks that are not lost have of the root group.
+async fn survey(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<Survey, ObjectError> {
+    let disks = core.map.disks();
+    let left = disks.filter(|(index, disk)| !lost.contains(index) && !disk.is_lost() && !disk.is_removed());
+    remains_on(core, left.map(|(index, _)| index), RefoundStep::Survey { lost: lost.to_vec() }).await
+}
+
+/// Whether the newest replica has enough voters left for an ordinary recovery.
+fn can_continue(topology: &TopologyJson, remains: &Survey) -> bool {
+    let replicas = remains.iter().map(|(_, of_disk)| of_disk);
+    let current = replicas.filter(|of_disk| of_disk.replica_era >= Some(topology.groups.refounded.era));
+    let newest = current.max_by_key(|of_disk| (of_disk.replica_version, of_disk.has_enough_voters));
+    newest.is_some_and(|newest| newest.has_enough_voters)
+}
+
+/// Saves the newest state on the disks that have the newest documents. Returns at least one, the best first.
+async fn save(core: &Rc<Core>, remains: &Survey) -> Result<Survey, ObjectError> {
+    let stored = |of_disk: &RootRemains| of_disk.copy_version.max(of_disk.replica_version);
+    let mut best: Survey = remains.iter().filter(|(disk, _)| core.map.in_service(*disk)).copied().collect();
+    best.sort_by_key(|(_, of_disk)| Reverse((stored(of_disk), of_disk.held_version)));
+    let newest = remains.iter().max_by_key(|(_, of_disk)| of_disk.held_version);
+    match (best.first(), newest) {
+        (Some((_, first)), Some((newest, held))) if stored(first).max(held.held_version) > 0 => {
+            let disks = best.iter().take(SAVED_COPIES).map(|(disk, _)| *disk);
+            remains_on(core, disks, RefoundStep::Save { newest: *newest }).await
+        }
+        _ => Err(ObjectError::Conflict(
+            "no remaining disk has a copy of the buckets, users and keys: bring more disks back".into(),
+        )),
+    }
+}
+
+/// Takes over the newest topology that the nodes of these disks have. Returns the generation that this node has then.
+async fn learn_topology(core: &Rc<Core>, remains: &Survey) -> Result<u64, ObjectError> {
+    let newest = remains.iter().max_by_key(|(_, of_disk)| of_disk.generation);
+    if let Some((disk, _)) = newest.filter(|(_, of_disk)| of_disk.generation > core.map.generation()) {
+        let Reply::Document(Some(file)) = ask(core, *disk, RefoundStep::GetTopology).await? else {
+            return Err(unexpected());
+        };
+        let topology =
+            TopologyJson::parse(&file).map_err(|error| ObjectError::Internal(error.to_string()))?;
+        core.map.apply_topology(&Arc::new(topology));
+    }
+    Ok(core.map.generation())
+}
+
+async fn remains_on(
+    core: &Rc<Core>,
+    disks: impl IntoIterator<Item = DiskIndex>,
+    step: RefoundStep,
+) -> Result<Survey, ObjectError> {
+    let remains = |(disk, reply)| match reply {
+        Reply::RootRemains(remains) => Ok((disk, remains)),
+        _ => Err(unexpected()),
+    };
+    ask_all(core, disks, step).await?.into_iter().map(remains).collect()
+}
+
+/// The replies of these disks, in their order. Fails unless all of them take the step.
+async fn ask_all(
+    core: &Rc<Core>,
+    disks: impl IntoIterator<Item = DiskIndex>,
+    step: RefoundStep,
+) -> Result<Vec<(DiskIndex, Reply)>, ObjectError> {
+    let disks: Vec<DiskIndex> = disks.into_iter().collect();
+    let answers = stream::iter(disks).map(async |disk| (disk, ask(core, disk, step.clone()).await));
+    let (mut replies, mut failures) = (Vec::new(), Vec::new());
+    for (disk, answer) in answers.buffered(ASKED_AT_ONCE).collect::<Vec<_>>().await {
+        match answer {
+            Ok(reply) => replies.push((disk, reply)),
+            Err(refusal) => failures.push(format!("{} ({refusal})", core.map.disk_name(disk))),
+        }
+    }
+    match failures.is_empty() {
+        true => Ok(replies),
+        false => Err(ObjectError::Unavailable(format!(
+            "the root group cannot continue without these disks: {}; start their nodes or declare them lost, too, and repeat the command",
+            failures.join(", ")
+        ))),
+    }
+}
+
+async fn ask(core: &Rc<Core>, disk: DiskIndex, step: RefoundStep) -> Answer {
+    core.ask_owner(disk, Request::RefoundRoot { disk, step }).await
+}
+
+fn unexpected() -> ObjectError {
+    ObjectError::Internal("unexpected reply to RefoundRoot".into())
+}

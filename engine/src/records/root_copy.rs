@@ -1,0 +1,167 @@
+//! A copy of the root group's rows in one file, from which the group can be founded again.
+//!
+//! What must hold: a copy has the documents that the records of its buckets name, and no others.
+//!
+//! ```text
+//! magic "BKRC" | version u8 = 1 | version of the state u64 | (row bytes, record bytes) ... in ascending order | XXH3-128 of all before
+//! ```
+
+use super::root_state::records::{BucketRecord, encode_bucket};
+use super::root_state::{Change, RootState};
+use super::rows;
+use crate::api::{BucketDocument, DocumentId};
+use buckets_fields::{BadField, Fields, PutFields};
+use bytes::{BufMut, Bytes};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
+
+const MAGIC: [u8; 4] = *b"BKRC";
+const VERSION: u8 = 1;
+const CHECKSUM_BYTES: usize = 16;
+
+/// Records by row.
+pub(crate) type Rows = BTreeMap<Bytes, Bytes>;
+
+/// Rows of the root group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RootCopy {
+    /// See [`RootState::version`]; 0 if there is no copy.
+    pub(crate) version: u64,
+    pub(crate) rows: Rows,
+}
+
+impl RootCopy {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = MAGIC.to_vec();
+        out.put_u8(VERSION);
+        out.put_u64_le(self.version);
+        for (row, record) in &self.rows {
+            out.put_bytes_of(row);
+            out.put_bytes_of(record);
+        }
+        let checksum = xxh3_128(&out);
+        out.put_u128_le(checksum);
+        out
+    }
+
+    pub(crate) fn decode(file: &Bytes) -> Result<RootCopy, BadField> {
+        let content = file.slice(..file.len().saturating_sub(CHECKSUM_BYTES));
+        if file[content.len()..] != xxh3_128(&content).to_le_bytes() {
+            return Err(BadField::Invalid("the checksum"));
+        }
+        let mut fields = Fields::of(&content);
+        if fields.array()? != MAGIC {
+            return Err(BadField::Invalid("the magic"));
+        }
+        fields.expect("version of the copy", VERSION)?;
+        let mut copy = RootCopy { version: fields.u64()?, rows: Rows::new() };
+        while !fields.is_empty() {
+            copy.rows.insert(fields.shared()?, fields.shared()?);
+        }
+        Ok(copy)
+    }
+
+    /// What every node has in memory of these rows.
+    pub(crate) fn state(&self) -> RootState {
+        let shown = self.rows.iter().filter(|(row, _)| rows::is_on_every_node(row));
+        let changes: Vec<Change> = shown.map(|(row, record)| (row.clone(), Some(record.clone()))).collect();
+        RootState::of_rows(self.version, false, &changes)
+    }
+
+    /// Adds a bucket with its documents, which are among `known`. Returns false if the last change of one had to be undone, because its
+    /// text is not known. Former rules are not brought back: they might remove objects.
+    pub(crate) fn put_bucket(&mut self, record: &BucketRecord, known: &Rows) -> bool {
+        let (mut record, mut is_exact) = (record.clone(), true);
+        for (document, id) in documents_of(&record) {
+            let row = rows::bucket_document(record.info.id, document.code());
+            let mut text = known.get(&row);
+            let known_id = text.map(|text| DocumentId::of(text));
+            if known_id != Some(id) {
+                is_exact = false;
+                if drop_rules(&mut record, document, self.version) {
+                    text = None;
+                } else {
+                    let documents = &mut Arc::make_mut(&mut record.info).documents;
+                    documents.retain(|(kind, _)| *kind != document);
+                    documents.extend(known_id.map(|id| (document, id)));
+                }
+            }
+            self.rows.extend(text.map(|text| (row, text.clone())));
+        }
+        self.rows.insert(rows::root_bucket(&record.info.name), encode_bucket(&record));
+        is_exact
+    }
+}
+
+/// The documents that the root group has of a bucket. New rules replace the former ones as soon as their change begins.
+pub(crate) fn documents_of(record: &BucketRecord) -> Vec<(BucketDocument, DocumentId)> {
+    let settings = record.changing.as_ref().map_or(&record.info.settings, |(_, settings)| settings);
+    let rules = [
+        (BucketDocument::Lifecycle, settings.lifecycle),
+        (BucketDocument::Notification, settings.notification),
+    ];
+    let rules = rules.into_iter().filter_map(|(document, id)| Some((document, id?)));
+    record.info.documents.iter().copied().chain(rules).collect()
+}
+
+/// Begins a change of settings that removes these rules, which the group's leader then finishes. False for other documents.
+fn drop_rules(record: &mut BucketRecord, document: BucketDocument, version: u64) -> bool {
+    let mut settings = record.changing.as_ref().map_or(&record.info.settings, |(_, next)| next).clone();
+    match document {
+        BucketDocument::Lifecycle => settings.lifecycle = None,
+        BucketDocument::Notification => settings.notification = None,
+        _ => return false,
+    }
+    record.changing = Some((version + 1, settings));
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{AccountId, BucketInfo, BucketSettings};
+    use buckets_ring::id::BucketId;
+
+    #[test]
+    fn a_damaged_copy_is_refused() {
+        let rows = [(rows::root_key(), Bytes::from_static(b"key"))].into();
+        let copy = RootCopy { version: 7, rows };
+        let file = copy.encode();
+        assert_eq!(
+            &file[..file.len() - CHECKSUM_BYTES],
+            b"BKRC\x01\x07\0\0\0\0\0\0\0\x01\0\0\0K\x03\0\0\0key"
+        );
+        assert_eq!(RootCopy::decode(&file.clone().into()), Ok(copy));
+        for at in 0..file.len() {
+            let mut damaged = file.clone();
+            damaged[at] ^= 1;
+            assert!(RootCopy::decode(&damaged.into()).is_err());
+            assert!(RootCopy::decode(&file[..at].to_vec().into()).is_err());
+        }
+    }
+
+    #[test]
+    fn changes_of_documents_whose_text_is_not_known_are_undone() {
+        use BucketDocument::{Cors, Lifecycle, Policy, Tagging};
+        let (id, old, new) = (BucketId::from_random([3; 16]), DocumentId::of(b"old"), DocumentId::of(b"new"));
+        let info = BucketInfo {
+            id,
+            name: "bucket".to_owned(),
+            created_unix_ms: 1,
+            location: String::new(),
+            owner: AccountId::DEFAULT,
+            settings: BucketSettings { lifecycle: Some(new), ..BucketSettings::default() },
+            documents: vec![(Tagging, old), (Policy, new), (Cors, new)],
+        };
+        let row = |document: BucketDocument| (rows::bucket_document(id, document.code()), Bytes::from("old"));
+        let record = BucketRecord { info: Arc::new(info), deleting: None, changing: None };
+        let mut copy = RootCopy { version: 7, rows: Rows::new() };
+        assert!(!copy.put_bucket(&record, &[Tagging, Policy, Lifecycle].map(row).into()));
+        let kept = copy.state().buckets.get("bucket").unwrap().clone();
+        assert_eq!(documents_of(&kept), [(Tagging, old), (Policy, old)]);
+        assert_eq!(kept.changing, Some((8, BucketSettings::default())));
+        copy.rows.remove(&rows::root_bucket("bucket"));
+        assert_eq!(copy.rows, Rows::from([Tagging, Policy].map(row)));
+    }
+}

@@ -101,7 +101,7 @@ def test_a_lost_set_takes_only_its_own_objects(lost_set: int, lost_disks: int) -
 def test_one_of_three_sets_is_enough_to_continue() -> None:
     with three_sets() as server:
         server.start(60)
-        bodies = {f"k{number:02}": body(300 * KIB, str(number)) for number in range(36)}
+        bodies = {f"k{number:02}": body(1100 * KIB, str(number)) for number in range(48)}
         with Wire(server) as wire:
             assert wire.request("PUT", f"/{BUCKET}").status == 200
             for key, data in bodies.items():

@@ -153,6 +153,12 @@ impl Core {
                 "the node is starting and has not loaded the buckets yet".into(),
             ));
         }
+        if self.map.is_founding_root() {
+            return Err(ObjectError::Unavailable(
+                "the root group is being founded again; if `bucketsctl recover` was interrupted, repeat it"
+                    .into(),
+            ));
+        }
         if !self.map.has_others() {
             return Ok(());
         }

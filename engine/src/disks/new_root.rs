@@ -9,7 +9,7 @@ use crate::api::ObjectError;
 use crate::core::groups::preference;
 use crate::core::latches::KeyLatch;
 use crate::core::{Core, root_view};
-use crate::map::DiskIndex;
+use crate::map::{DiskIndex, DiskState};
 use crate::net::message::{Answer, RefoundStep, Refusal, Reply, Request, RootRemains};
 use crate::records::rows;
 use buckets_disk::Disk;
@@ -28,6 +28,14 @@ const ENTRIES_PER_GENERATION: u64 = 1 << 20;
 pub(crate) async fn serve(core: &Rc<Core>, index: DiskIndex, step: RefoundStep) -> Answer {
     let disk = core.own_disk(index)?;
     match step {
+        // Its replica may not run yet.
+        RefoundStep::Survey { .. }
+            if core.map.disk(index).state() == DiskState::Starting
+                && disk.existing_replica(GroupId::ROOT).is_some()
+                && !core.host.has_replica(GroupId::ROOT, disk.uuid()) =>
+        {
+            Err(failed(&disk, &"it is being opened"))
+        }
         RefoundStep::Survey { lost } => Ok(Reply::RootRemains(remains(core, &disk, &lost).await)),
         RefoundStep::GetTopology => Ok(Reply::Document(Some(core.map.topology().to_short_bytes().into()))),
         RefoundStep::Save { newest } => {

@@ -85,6 +85,12 @@ impl NodeMap {
         group == GroupId::ROOT && buckets_meta::era(term) < self.topology.load().groups.refounded.era
     }
 
+    /// Whether the former root group was ended, and this node has not heard from the new one yet.
+    pub(crate) fn is_founding_root(&self) -> bool {
+        let topology = self.topology.load();
+        topology.generation == topology.groups.refounded.generation
+    }
+
     /// Whether any partition has split.
     pub(crate) fn has_split(&self) -> bool {
         self.topology.load().splits.done > 0

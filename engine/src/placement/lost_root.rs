@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// As in [`TopologyJson::with_new_root`].
+const GENERATIONS_SKIPPED: u64 = 1 << 20;
 /// So many disks save the state before the replicas of the former group are removed.
 const SAVED_COPIES: usize = 3;
 /// So many disks are asked at the same time.
@@ -30,12 +32,16 @@ type Survey = Vec<(DiskIndex, RootRemains)>;
 
 /// Founds the root group again without these disks. Returns false if enough of its voters are left, so that nothing is lost.
 pub(crate) async fn refound(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<bool, ObjectError> {
-    if core.map.surely_has_majority(GroupId::ROOT) && core.refresh_root().await.is_ok() {
+    if !core.map.is_founding_root()
+        && core.map.surely_has_majority(GroupId::ROOT)
+        && core.refresh_root().await.is_ok()
+    {
         return Ok(false);
     }
     let (topology, remains, founder) = loop {
         let topology = core.map.topology();
         let remains = survey(core, lost).await?;
+        check_not_overtaken(core, &remains)?;
         if learn_topology(core, &remains).await? > topology.generation {
             continue;
         }
@@ -71,6 +77,21 @@ async fn survey(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<Survey, ObjectErr
     let disks = core.map.disks();
     let left = disks.filter(|(index, disk)| !lost.contains(index) && !disk.is_lost() && !disk.is_removed());
     remains_on(core, left.map(|(index, _)| index), RefoundStep::Survey { lost: lost.to_vec() }).await
+}
+
+/// Fails if an attempt has reached only some nodes, and the former group has returned and changed the topology with the others.
+fn check_not_overtaken(core: &Core, remains: &Survey) -> Result<(), ObjectError> {
+    let newest = remains.iter().map(|(_, of_disk)| of_disk.generation).fold(core.map.generation(), u64::max);
+    // An attempt skips whole multiples, so the remainder counts the committed changes.
+    let is_ahead = |other: u64| other % GENERATIONS_SKIPPED > newest % GENERATIONS_SKIPPED;
+    match remains.iter().find(|(_, of_disk)| is_ahead(of_disk.generation)) {
+        Some((disk, _)) => Err(ObjectError::Conflict(format!(
+            "the former root group has gone on with {} since a recovery was interrupted, and repeating that would lose objects: stop the \
+             nodes that show generation {newest}, and replace their disks",
+            core.map.disk_name(*disk)
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Whether the newest replica has enough voters left for an ordinary recovery.

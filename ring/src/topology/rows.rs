@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::v2::{File, Piece};
+use super::v2::File;
 use super::{TopologyError, TopologyJson};
 use crate::sealed_json::SealError;
 
@@ -33,21 +33,41 @@ impl TopologyJson {
 
     /// Reads [`TopologyJson::to_rows`], or the single row of earlier format levels. `None`: rows are missing, or of another generation.
     pub fn from_rows(rows: &[&[u8]]) -> Result<Option<TopologyJson>, TopologyError> {
-        let Some((first, others)) = rows.split_first() else { return Ok(None) };
-        if !first.starts_with(br#"{"rows":"#) {
-            return TopologyJson::parse(first).map(Some);
-        }
-        let misshapen = |error: serde_json::Error| SealError::Shape(error.to_string());
-        let Head { rows, mut rest } = serde_json::from_slice(first).map_err(misshapen)?;
-        if rows != checksum(others.iter().copied()) {
-            return Ok(None);
-        }
-        let pieces: Result<Vec<Piece>, _> = others.iter().map(|row| serde_json::from_slice(row)).collect();
-        rest.put_pieces(pieces.map_err(misshapen)?)?;
-        let topology = rest.into_unchecked()?;
-        topology.check()?;
-        Ok(Some(topology))
+        read(rows, None)
     }
+
+    /// As [`TopologyJson::from_rows`], but it parses only the rows that differ from `own`, from which this topology was read.
+    pub fn with_rows(&self, own: &[&[u8]], rows: &[&[u8]]) -> Result<Option<TopologyJson>, TopologyError> {
+        let known = own.split_first().filter(|_| own.len() <= rows.len()).map(|(_, others)| (self, others));
+        // The rows may be of a generation that lacks sets, disks or partitions of this one.
+        read(rows, known).or_else(|_| read(rows, None))
+    }
+}
+
+/// `known`: another topology, and its rows after the first.
+fn read(
+    rows: &[&[u8]],
+    known: Option<(&TopologyJson, &[&[u8]])>,
+) -> Result<Option<TopologyJson>, TopologyError> {
+    let Some((first, others)) = rows.split_first() else { return Ok(None) };
+    if !first.starts_with(br#"{"rows":"#) {
+        return TopologyJson::parse(first).map(Some);
+    }
+    let misshapen = |error: serde_json::Error| SealError::Shape(error.to_string());
+    let Head { rows, rest } = serde_json::from_slice(first).map_err(misshapen)?;
+    if rows != checksum(others.iter().copied()) {
+        return Ok(None);
+    }
+    let (older, older_rows) = known.unzip();
+    let mut pieces = Vec::new();
+    for (index, row) in others.iter().enumerate() {
+        if older_rows.and_then(|older| older.get(index)) != Some(row) {
+            pieces.push((index * NUMBERS_PER_ROW, serde_json::from_slice(row).map_err(misshapen)?));
+        }
+    }
+    let topology = rest.with_pieces(older, pieces, NUMBERS_PER_ROW)?;
+    topology.check()?;
+    Ok(Some(topology))
 }
 
 fn to_json(value: &impl Serialize) -> Vec<u8> {
@@ -67,7 +87,7 @@ fn checksum<'a>(rows: impl Iterator<Item = &'a [u8]>) -> String {
 mod tests {
     use super::*;
     use crate::plan::Change;
-    use crate::plan::tests::topology;
+    use crate::plan::tests::{disk_uuid, new_disk, topology};
 
     fn read(rows: &[Vec<u8>]) -> Option<TopologyJson> {
         TopologyJson::from_rows(&rows.iter().map(Vec::as_slice).collect::<Vec<_>>()).unwrap()
@@ -84,5 +104,57 @@ mod tests {
         assert_eq!(read(&[&new[..1], &old[1..]].concat()), None);
         assert_eq!(read(&new[..7]), None);
         assert_eq!(read(&[before.to_short_bytes()]), Some(before));
+    }
+
+    /// Generations with every kind of change to sets, disks and partitions.
+    fn history() -> Vec<TopologyJson> {
+        let mut all = vec![topology(17)];
+        for change in [
+            Change::ReplaceDisk { old: disk_uuid(9, 2), new: new_disk(9, 9) },
+            Change::Recode { set: Some(8), coding: "2+1".parse().unwrap() },
+            Change::LoseDisks { disks: vec![66] },
+            Change::ReadmitDisk { disk: 66 },
+            Change::AddSet { disks: (0..4).map(|disk| new_disk(17, disk)).collect() },
+            Change::AddDisks { set: 0, disks: (4..34).map(|disk| new_disk(0, disk)).collect() },
+        ] {
+            let mut next = all.last().unwrap().after(&change).unwrap();
+            all.push(next.clone());
+            for _ in 0..2 {
+                for (partition, place, moving) in next.clone().moves() {
+                    next = next.after_phase(partition, place, moving.since, moving.phase).unwrap_or(next);
+                }
+                all.push(next.clone());
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn changed_rows_give_the_same_topology_as_all_rows() {
+        let split = topology(17).after(&Change::SplitPartitions { partitions: 68 }).unwrap().after_splits();
+        for history in [history(), vec![topology(17), split]] {
+            let rows: Vec<_> = history.iter().map(TopologyJson::to_rows).collect();
+            let rows: Vec<Vec<&[u8]>> =
+                rows.iter().map(|rows| rows.iter().map(Vec::as_slice).collect()).collect();
+            for (known, own) in history.iter().zip(&rows) {
+                for (wanted, rows) in history.iter().zip(&rows) {
+                    assert_eq!(known.with_rows(own, rows).unwrap().as_ref(), Some(wanted));
+                    // The single row of an earlier format level.
+                    assert_eq!(known.with_rows(&[b"{}"], rows).unwrap().as_ref(), Some(wanted));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn rows_that_have_not_changed_are_not_parsed() {
+        let before = topology(50);
+        let after = before.after(&Change::LoseDisks { disks: vec![100] }).unwrap();
+        let (old, new) = (before.to_rows(), after.to_rows());
+        let [old, new] = [&old, &new].map(|rows| rows.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        let mut marked = before;
+        marked.sets[0].disks[0].capacity_bytes = 7;
+        let read = marked.with_rows(&old, &new).unwrap().unwrap();
+        assert!(read.sets[0].disks[0].capacity_bytes == 7 && read.disk(100).unwrap().is_lost);
     }
 }

@@ -223,69 +223,65 @@ impl File {
         pieces
     }
 
-    /// Undoes [`File::take_pieces`].
-    pub(super) fn put_pieces(&mut self, pieces: Vec<Piece>) -> Result<(), TopologyError> {
-        let mut disks = Vec::new();
-        for piece in pieces {
-            self.sets.extend(piece.sets);
-            disks.extend(piece.disks);
-            self.partitions.extend(piece.partitions);
-            self.moves.extend(piece.moves);
+    pub(super) fn into_unchecked(mut self) -> Result<TopologyJson, TopologyError> {
+        let mut all = Piece {
+            sets: std::mem::take(&mut self.sets),
+            disks: Vec::new(),
+            partitions: std::mem::take(&mut self.partitions),
+            moves: std::mem::take(&mut self.moves),
+        };
+        for (number, set) in all.sets.iter_mut().enumerate() {
+            all.disks.extend(set.disks.drain(..).map(|disk| (number, disk)));
         }
-        for (set, disk) in disks {
-            let of_set =
-                self.sets.get_mut(set).ok_or_else(|| contradiction(format!("there is no set {set}")))?;
-            of_set.disks.push(disk);
-        }
-        Ok(())
+        self.with_pieces(None, vec![(0, all)], usize::MAX)
     }
 
-    pub(super) fn into_unchecked(self) -> Result<TopologyJson, TopologyError> {
-        let disk = |d: Disk| {
-            let endpoint = d.endpoint.parse().map_err(|error| contradiction(format!("{error}")))?;
-            Ok(TopologyDisk {
-                number: d.number,
-                uuid: d.uuid,
-                endpoint,
-                capacity_bytes: d.capacity,
-                state: d.state,
-                is_lost: d.lost,
-                since: d.since,
-            })
-        };
-        let set = |set: Set| {
-            Ok(TopologySet {
-                pool: set.pool,
-                state: set.state,
-                coding: set.erasure.unwrap_or(self.erasure),
-                is_uneven: set.uneven,
-                is_full: set.full,
-                disks: set.disks.into_iter().map(disk).collect::<Result<_, TopologyError>>()?,
-            })
-        };
-        let sets: Vec<TopologySet> = self.sets.into_iter().map(set).collect::<Result<_, TopologyError>>()?;
+    /// Undoes [`File::take_pieces`], and does not check the result. Each piece comes with the first of its `each` numbers. What is in none
+    /// is taken from `older`.
+    pub(super) fn with_pieces(
+        self,
+        older: Option<&TopologyJson>,
+        pieces: Vec<(usize, Piece)>,
+        each: usize,
+    ) -> Result<TopologyJson, TopologyError> {
+        let (mut sets, mut partitions) =
+            older.map(|older| (older.sets.clone(), older.partitions.clone())).unwrap_or_default();
+        let (mut disks, mut moves) = (Vec::new(), Vec::new());
+        let older_disks: usize = sets.iter().map(|set| set.disks.len()).sum();
+        for (first, piece) in pieces {
+            let lacks = |has: usize, all: usize| has < all.saturating_sub(first).min(each);
+            if lacks(piece.sets.len(), sets.len())
+                || lacks(piece.disks.len(), older_disks)
+                || lacks(piece.partitions.len(), partitions.len())
+            {
+                return Err(contradiction("it lacks sets, disks or partitions of the generation before"));
+            }
+            for (number, set) in (first..).zip(piece.sets) {
+                let disks = sets.get_mut(number).map(|known| std::mem::take(&mut known.disks));
+                put(&mut sets, number, set.with_disks(disks.unwrap_or_default(), self.erasure));
+            }
+            for (number, places) in (first..).zip(piece.partitions) {
+                put(&mut partitions, number, places.into_partition(self.erasure));
+            }
+            disks.extend(piece.disks);
+            moves.extend(piece.moves);
+        }
+        for (set, disk) in disks {
+            let of_set = sets.get_mut(set).ok_or_else(|| contradiction(format!("there is no set {set}")))?;
+            let known = (usize::from(disk.number) < older_disks)
+                .then(|| of_set.disks.iter().position(|known| known.number == disk.number));
+            put(&mut of_set.disks, known.flatten().unwrap_or(usize::MAX), disk.parse()?);
+        }
         let codings: BTreeMap<u16, Coding> =
             sets.iter().flat_map(|set| set.disks.iter().map(|disk| (disk.number, set.coding))).collect();
-        let former = |former: Former| FormerPlaces {
-            coding: former.erasure,
-            places: places(former.disks),
-            since: former.since,
-            phase: former.phase,
-        };
-        let partition = |of: Places| Partition {
-            coding: of.disks.first().and_then(|disk| codings.get(disk)).copied().unwrap_or(self.erasure),
-            first_place: of.first_place,
-            places: places(of.disks),
-            settled: of.settled,
-            emptied: of.emptied,
-            former: of.former.map(former),
-            incarnation: of.incarnation,
-        };
-        let mut partitions: Vec<Partition> = self.partitions.into_iter().map(partition).collect();
-        if let Some(at) = partitions.iter().position(|of| of.first_place > super::PLACES_MAX) {
-            return Err(contradiction(format!("partition {at} numbers its places in a wrong way")));
+        for (number, partition) in partitions.iter_mut().enumerate() {
+            let of_set = partition.places.first().and_then(|place| codings.get(&place.disk));
+            partition.coding = of_set.copied().unwrap_or(self.erasure);
+            if partition.first_place > super::PLACES_MAX {
+                return Err(contradiction(format!("partition {number} numbers its places in a wrong way")));
+            }
         }
-        for Move { partition, place, from, since, phase, goes_back, may_lack_chunks } in self.moves {
+        for Move { partition, place, from, since, phase, goes_back, may_lack_chunks } in moves {
             let of_partition = partitions.get_mut(usize::from(partition));
             match of_partition.and_then(|of_partition| of_partition.place_mut(place)) {
                 Some(Place { moving: moving @ None, .. }) => {
@@ -315,5 +311,61 @@ impl File {
             splits: self.splits,
             groups: self.groups,
         })
+    }
+}
+
+/// Replaces an item, or adds it at the end if there is none at `index`.
+fn put<T>(items: &mut Vec<T>, index: usize, item: T) {
+    match items.get_mut(index) {
+        Some(known) => *known = item,
+        None => items.push(item),
+    }
+}
+
+impl Set {
+    fn with_disks(self, disks: Vec<TopologyDisk>, founding_coding: Coding) -> TopologySet {
+        TopologySet {
+            pool: self.pool,
+            state: self.state,
+            coding: self.erasure.unwrap_or(founding_coding),
+            is_uneven: self.uneven,
+            is_full: self.full,
+            disks,
+        }
+    }
+}
+
+impl Disk {
+    fn parse(self) -> Result<TopologyDisk, TopologyError> {
+        Ok(TopologyDisk {
+            number: self.number,
+            uuid: self.uuid,
+            endpoint: self.endpoint.parse().map_err(|error| contradiction(format!("{error}")))?,
+            capacity_bytes: self.capacity,
+            state: self.state,
+            is_lost: self.lost,
+            since: self.since,
+        })
+    }
+}
+
+impl Places {
+    /// Its moves, and the code of its set, are added later.
+    fn into_partition(self, coding: Coding) -> Partition {
+        let former = |former: Former| FormerPlaces {
+            coding: former.erasure,
+            places: places(former.disks),
+            since: former.since,
+            phase: former.phase,
+        };
+        Partition {
+            coding,
+            first_place: self.first_place,
+            places: places(self.disks),
+            settled: self.settled,
+            emptied: self.emptied,
+            former: self.former.map(former),
+            incarnation: self.incarnation,
+        }
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct RootState {
     pub(crate) topology: Option<Arc<TopologyJson>>,
     /// The rows that it was read from.
     pub(crate) topology_rows: RedBlackTreeMapSync<Bytes, Bytes>,
+    /// What they were when it was read. They differ while the pages of a newer one arrive.
+    read_topology_rows: RedBlackTreeMapSync<Bytes, Bytes>,
     /// Whether it was read without a majority: it may lack buckets whose last change may not be committed.
     pub(crate) is_partial: bool,
     /// The most recently changed rows, each with the version in which this node got the change; oldest first. `None`: the version came without
@@ -259,9 +261,17 @@ impl RootState {
             }
         }
         if changes.iter().any(|(row, _)| row.first() == Some(&rows::ROOT_TOPOLOGY)) {
-            let rows: Vec<&[u8]> = self.topology_rows.values().map(|record| &record[..]).collect();
-            match TopologyJson::from_rows(&rows) {
-                Ok(Some(topology)) => self.topology = Some(Arc::new(topology)),
+            let [rows, read] = [&self.topology_rows, &self.read_topology_rows]
+                .map(|rows| rows.values().map(|record| &record[..]).collect::<Vec<&[u8]>>());
+            let topology = match &self.topology {
+                Some(known) => known.with_rows(&read, &rows),
+                None => TopologyJson::from_rows(&rows),
+            };
+            match topology {
+                Ok(Some(topology)) => {
+                    self.topology = Some(Arc::new(topology));
+                    self.read_topology_rows = self.topology_rows.clone();
+                }
                 // The next pages have the rest.
                 Ok(None) => {}
                 Err(error) => tracing::error!(%error, "this version cannot read the topology"),

@@ -251,11 +251,7 @@ impl TopologyJson {
     /// The most places that a partition of a set has in one failure domain now. With another code it has as large a part of its places there,
     /// but a domain that may be lost now may still be lost then.
     fn most_in_domain(&self, set: usize, coding: Coding, domain: FailureDomain) -> usize {
-        let known = self.failure_domains(domain);
-        let domains: BTreeMap<u16, usize> = self
-            .active_disks(set)
-            .filter_map(|disk| Some((disk.number, *known.get(&disk.number)?)))
-            .collect();
+        let domains = self.domains_of(self.active_disks(set), domain);
         let tolerated = |coding: Coding| usize::from(coding.read_failures_tolerated());
         let most = |partition: &Partition| {
             let places = partition.places_with(coding);
@@ -318,14 +314,21 @@ impl TopologyJson {
 
     /// The number of each disk's failure domain of this kind.
     pub fn failure_domains(&self, kind: FailureDomain) -> BTreeMap<u16, usize> {
-        let mut known: Vec<Option<Domain>> = Vec::new();
+        self.domains_of(self.disks().map(|(.., disk)| disk), kind)
+    }
+
+    /// The same for some disks, with numbers of their own.
+    fn domains_of<'a>(
+        &self,
+        disks: impl Iterator<Item = &'a TopologyDisk>,
+        kind: FailureDomain,
+    ) -> BTreeMap<u16, usize> {
+        let mut known: BTreeMap<Option<Domain>, usize> = BTreeMap::new();
         let mut number_of = |domain: Option<Domain>| {
-            known.iter().position(|other| *other == domain).unwrap_or_else(|| {
-                known.push(domain);
-                known.len() - 1
-            })
+            let next = known.len();
+            *known.entry(domain).or_insert(next)
         };
-        self.disks().map(|(.., disk)| (disk.number, number_of(self.domain(disk, kind)))).collect()
+        disks.map(|disk| (disk.number, number_of(self.domain(disk, kind)))).collect()
     }
 
     /// How many bytes of objects fit in each set if the disks have so much space, by number. Others are taken to have enough. Objects are spread evenly
@@ -509,7 +512,13 @@ impl TopologyJson {
             }
         }
         let kinds = [FailureDomain::Node, FailureDomain::Rack, FailureDomain::Zone];
-        let domains = kinds.map(|kind| self.failure_domains(kind));
+        // Places may come from other sets.
+        let present = partitions.iter().flat_map(|partition| &self.partitions[*partition].places);
+        let involved: BTreeSet<u16> =
+            present.map(|place| place.disk).chain(numbers.iter().copied()).collect();
+        let involved: Vec<&TopologyDisk> =
+            self.disks().map(|(.., disk)| disk).filter(|disk| involved.contains(&disk.number)).collect();
+        let domains = kinds.map(|kind| self.domains_of(involved.iter().copied(), kind));
         for (partition, disks) in partitions.into_iter().zip(layout) {
             let disks: Vec<u16> = disks.into_iter().map(|disk| numbers[disk]).collect();
             self.put_on(partition, &disks, &domains, &mut leads);
@@ -591,7 +600,7 @@ fn leading_place(partition: usize, coding: Coding) -> usize {
 }
 
 /// The nodes of a zone, the nodes of a rack, or one node.
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Domain {
     zone: Option<String>,
     rack: Option<String>,

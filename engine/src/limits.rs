@@ -42,6 +42,10 @@ pub struct Limits {
     pub(crate) cached_rules_bytes_max: usize,
     /// Partitions split if they have more versions: a new voter has to copy all rows, and scans read all of them.
     pub(crate) partition_versions_max: u64,
+    /// With up to so many other nodes, a node sends heartbeats to all of them all the time. With more, only to those that matter to it.
+    pub watched_nodes_max: usize,
+    /// A topology with up to so many partitions is written to all disks at each change.
+    pub(crate) small_topology_partitions_max: usize,
 }
 
 impl Limits {
@@ -64,6 +68,8 @@ impl Limits {
         cached_blocks_max: 1_000_000,
         cached_rules_bytes_max: 16 << 20,
         partition_versions_max: 20_000_000,
+        watched_nodes_max: 128,
+        small_topology_partitions_max: 512,
     };
 
     /// What the simulator's tests use.
@@ -85,6 +91,8 @@ impl Limits {
         cached_blocks_max: 10_000,
         cached_rules_bytes_max: 512 << 10,
         partition_versions_max: 3000,
+        watched_nodes_max: 128,
+        small_topology_partitions_max: 8,
     };
 }
 

@@ -113,8 +113,16 @@ pub(crate) const GARBAGE_RETRY: Duration = Duration::from_secs(30);
 
 /// The interval between two heartbeats to a node, in small deployments.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(300);
-/// The interval is never longer than this: with more than 128 nodes, each sends more heartbeats again.
+/// The interval grows with the number of nodes, up to this.
 pub(crate) const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(2);
+/// The pause between the first heartbeats to two nodes of a large deployment: each needs a new connection.
+pub(crate) const FIRST_HEARTBEAT_PAUSE: Duration = Duration::from_millis(1);
+/// A node is watched for about so long after a request to it.
+pub(crate) const USED_NODE_WATCHED_FOR: Duration = Duration::from_secs(30);
+/// A node that was not watched has replied, or counts as unreachable, after this time.
+pub(crate) const WATCHED_AFTER_MAX: Duration = Duration::from_secs(3);
+/// Connections to a node that is not watched are closed after this time without use.
+pub(crate) const UNWATCHED_CONNECTION_MAX: Duration = Duration::from_secs(5);
 /// Timeout of a heartbeat.
 pub(crate) const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1000);
 /// A node is unreachable if connecting to it has failed for this long.
@@ -234,6 +242,8 @@ pub(crate) const APPLY_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
 /// All nodes that can be reached know a new topology after this time.
 pub(crate) const TOPOLOGY_KNOWN_AFTER: Duration = Duration::from_secs(2);
+/// How often a large topology is written to the disks that its changes do not concern.
+pub(crate) const TOPOLOGY_FILE_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a disk keeps chunks that have moved: other nodes learn of the move within a second, and read from here until then.
 pub(crate) const MOVED_CHUNKS_KEPT: Duration = Duration::from_secs(5);
 /// How long clients may take to send the first stripe of a part. Until then no disk knows of the write.
@@ -355,6 +365,8 @@ const _: () =
 const _: () = assert!(is_less(RUNNING_INTERVAL, STOPPED_MIN));
 // One late heartbeat does not make a node unreachable.
 const _: () = assert!(is_less(HEARTBEAT_INTERVAL.saturating_add(HEARTBEAT_TIMEOUT), SILENT_AFTER));
+// A node is watched until the requests to it have ended.
+const _: () = assert!(is_less(REQUEST_TIMEOUT.saturating_add(POLL), USED_NODE_WATCHED_FOR));
 // Nobody reads moved chunks any more when they are removed.
 const _: () = assert!(is_less(TOPOLOGY_KNOWN_AFTER, MOVED_CHUNKS_KEPT));
 // Repairs try a full disk again before its moves count as blocked.

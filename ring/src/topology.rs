@@ -8,6 +8,7 @@
 //!   the numbers in a part always name the right disks.
 //! - A [`TopologyJson`] in memory satisfies [`TopologyJson::check`].
 
+mod difference;
 mod groups;
 mod rows;
 mod v2;
@@ -21,6 +22,7 @@ use crate::placement::SLOTS_MAX;
 use crate::sealed_json::{self, SealError};
 use crate::times_of_day::TimesOfDay;
 use serde::{Deserialize, Serialize};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use xxhash_rust::xxh3::xxh3_64;
@@ -490,7 +492,8 @@ impl TopologyJson {
                 disks.len()
             )));
         }
-        let (used, needed) = (self.used_disks(), self.needed_disks());
+        // Usually all disks are active.
+        let (used, needed) = (LazyCell::new(|| self.used_disks()), LazyCell::new(|| self.needed_disks()));
         let mut uuids = BTreeSet::new();
         let mut endpoints = BTreeSet::new();
         for (number, (_, disk)) in disks.iter().enumerate() {
@@ -570,16 +573,17 @@ impl TopologyJson {
         if have != n {
             return Err(contradiction(format!("partition {partition} has {have} places, {n} are expected")));
         }
-        let mut seen = BTreeSet::new();
+        let mut seen = Vec::with_capacity(2 * n);
         for number in places.iter().flat_map(Place::disks) {
             if usize::from(number) >= disks.len() {
                 return Err(contradiction(format!(
                     "partition {partition} names disk {number}, which is not in it"
                 )));
             }
-            if !seen.insert(number) {
+            if seen.contains(&number) {
                 return Err(contradiction(format!("partition {partition} names disk {number} twice")));
             }
+            seen.push(number);
         }
         let set_of = |place: &Place| disks[usize::from(place.disk)].0;
         if places.iter().any(|place| set_of(place) != set_of(&places[0])) {

@@ -26,7 +26,8 @@ pub(crate) fn start(map: Arc<NodeMap>) -> std::io::Result<()> {
                 let node = map.node(index);
                 let is_up = node.state() == NodeState::Up;
                 let rounds = if is_up { ROUNDS_UP } else { ROUNDS_UNREACHABLE };
-                if known.insert(index) || round.is_multiple_of(rounds) {
+                // A node that is not watched will be as soon as it does not answer.
+                if known.insert(index) || node.is_watched() && round.is_multiple_of(rounds) {
                     resolve(&node.name, node.address(), is_up, |address| node.set_address(address));
                 }
             }

@@ -39,6 +39,7 @@ pub(crate) mod rules;
 pub(crate) mod scrubs;
 pub(crate) mod splits;
 pub(crate) mod unpacked_bodies;
+mod watched_nodes;
 pub(crate) mod workers;
 
 use crate::format::DiskSizes;

@@ -8,5 +8,6 @@ pub(crate) mod replacement;
 pub(crate) mod replicas;
 pub(crate) mod root_copy;
 pub(crate) mod scrub;
+mod topology_files;
 pub(crate) mod unreferenced_chunks;
 pub(crate) mod watch;

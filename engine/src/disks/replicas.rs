@@ -10,6 +10,7 @@
 
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members, preference};
+use crate::disks::topology_files::TopologyFiles;
 use crate::disks::{new_root, replacement};
 use crate::map::{DiskIndex, DiskState};
 use crate::net::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
@@ -21,7 +22,7 @@ use buckets_ring::id::GroupId;
 use buckets_ring::topology::NewGroup;
 use buckets_ring::topology::RecodePhase;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -31,7 +32,7 @@ const IDLE_CHECK_PERIOD: u64 = 8;
 /// Brings the replicas on this core's disks, and the members of the groups that it leads, in line with the topology.
 pub(crate) fn apply_topology(core: &Rc<Core>) {
     let (mut followed, mut is_done) = (0, false);
-    let (written, updates) = (Rc::new(RefCell::new(BTreeMap::new())), Rc::default());
+    let (mut files, updates) = (TopologyFiles::default(), Rc::default());
     let mut checks = 0u64;
     core.work_every("replica placement", times::POLL_FOR_OPERATORS, async move |core| {
         core.nodes.tidy();
@@ -42,7 +43,7 @@ pub(crate) fn apply_topology(core: &Rc<Core>) {
             return;
         }
         if followed != generation || is_due {
-            write_topology_to_disks(core, &written);
+            files.update(core);
         }
         if followed != generation {
             core.forget_left_groups();
@@ -70,49 +71,6 @@ pub(crate) fn apply_topology(core: &Rc<Core>) {
         recovery::recover_all(core).await;
         is_done &= update_members(core).await;
     });
-}
-
-/// What is known of the topology on a disk.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Written {
-    /// It is being written. That may take as long as a disk hangs, so nothing waits for it.
-    UnderWay,
-    Failed,
-    Generation(u64),
-}
-
-/// Writes the topology, for the next start, to the open disks that do not have it.
-fn write_topology_to_disks(core: &Core, written: &Rc<RefCell<BTreeMap<DiskIndex, Written>>>) {
-    let topology = core.map.topology();
-    let disks = core.disks.borrow().clone();
-    written.borrow_mut().retain(|index, of_disk| disks.contains_key(index) || *of_disk == Written::UnderWay);
-    // Encoded once for all disks: that of a large deployment takes long.
-    let mut encoded: Option<Rc<Vec<u8>>> = None;
-    for (index, disk) in disks {
-        let before = written.borrow().get(&index).copied();
-        match before {
-            Some(Written::UnderWay) => continue,
-            Some(Written::Generation(generation)) if generation == topology.generation => continue,
-            _ => {}
-        }
-        let has_failed = before == Some(Written::Failed);
-        written.borrow_mut().insert(index, Written::UnderWay);
-        let file = encoded.get_or_insert_with(|| Rc::new(topology.to_bytes())).clone();
-        let (generation, written) = (topology.generation, written.clone());
-        core.env.spawn(async move {
-            let now = match disk.write_topology_file(&file).await {
-                Ok(()) => Written::Generation(generation),
-                Err(error) => {
-                    // It is tried again and again, and reported once.
-                    if !has_failed {
-                        tracing::warn!(disk = %disk.path().display(), %error, "cannot write the topology to a disk");
-                    }
-                    Written::Failed
-                }
-            };
-            written.borrow_mut().insert(index, now);
-        });
-    }
 }
 
 /// Why a replica cannot be used.

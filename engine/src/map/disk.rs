@@ -109,8 +109,8 @@ impl MappedDisk {
         self.reason.lock().map(|reason| reason.clone()).unwrap_or_default()
     }
 
-    /// Only for the core that owns it.
-    pub(crate) fn set_state(&self, state: DiskState, reason: &str) {
+    /// Only for the core that owns it, and for simulations that do not open all disks.
+    pub fn set_state(&self, state: DiskState, reason: &str) {
         if let Ok(mut held) = self.reason.lock() {
             reason.clone_into(&mut held);
         }

@@ -17,6 +17,7 @@ mod throttle;
 mod voters;
 
 use arc_swap::ArcSwap;
+use buckets_env::Instant;
 use buckets_peer::NodeId;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::{Endpoint, NodeAddress};
@@ -77,6 +78,8 @@ pub struct NodeMap {
     nodes: boxcar::Vec<MappedNode>,
     /// Those of them that have disks.
     by_id: ArcSwap<BTreeMap<NodeId, NodeIndex>>,
+    /// See [`NodeMap::take_new_uses`].
+    has_new_uses: AtomicBool,
     /// This node, if it has no disks.
     gateway: MappedNode,
     disks: boxcar::Vec<MappedDisk>,
@@ -85,7 +88,7 @@ pub struct NodeMap {
     /// See [`NodeMap::root_partitions`]: their numbers plus one, 16 bits each.
     root_partitions: AtomicU64,
     /// See [`NodeMap::partitions_of`].
-    partitions_by_disk: ArcSwap<BTreeMap<DiskIndex, Vec<u16>>>,
+    partitions_by_disk: ArcSwap<Vec<Vec<u16>>>,
     topology: ArcSwap<TopologyJson>,
     /// Its format level, which handshakes check.
     pub(crate) level: Arc<AtomicU16>,
@@ -121,6 +124,7 @@ impl NodeMap {
             inline_bytes_max,
             nodes: boxcar::Vec::new(),
             by_id: ArcSwap::default(),
+            has_new_uses: AtomicBool::new(false),
             gateway: MappedNode::new(node_id(assembly.deployment, &own_name), own_name.clone()),
             disks: boxcar::Vec::new(),
             by_uuid: ArcSwap::default(),
@@ -157,17 +161,23 @@ impl NodeMap {
     /// Applies a newer topology while the node serves. Returns false if it is not newer.
     pub(crate) fn apply_topology(&self, topology: &Arc<TopologyJson>) -> bool {
         let _one_at_a_time = self.update_lock.lock();
-        if topology.generation <= self.generation() {
+        let before = self.topology();
+        if topology.generation <= before.generation {
             return false;
         }
         // Disks first, because places refer to them.
-        self.add_disks(topology, true, |_, _| (None, None));
-        // Before the places, so that whoever sees a move also finds it through its disks.
-        self.partitions_by_disk.store(Arc::new(partitions_by_disk(topology)));
-        for (number, partition) in topology.partitions.iter().enumerate() {
-            match self.partitions.get(number) {
-                Some(mapped) => mapped.set(partition),
-                None => drop(self.partitions.push(MappedPartition::new(partition))),
+        if topology.sets != before.sets {
+            self.add_disks(topology, true, |_, _| (None, None));
+        }
+        if topology.partitions != before.partitions {
+            // Before the places, so that whoever sees a move also finds it through its disks.
+            self.partitions_by_disk.store(Arc::new(partitions_by_disk(topology)));
+            for (number, partition) in topology.partitions.iter().enumerate() {
+                match self.partitions.get(number) {
+                    Some(_) if before.partitions.get(number) == Some(partition) => {}
+                    Some(mapped) => mapped.set(partition),
+                    None => drop(self.partitions.push(MappedPartition::new(partition))),
+                }
             }
         }
         self.root_partitions.store(voters::pack_root_partitions(topology), Ordering::Release);
@@ -189,6 +199,8 @@ impl NodeMap {
             .collect();
         described.sort_by_key(|(_, disk)| disk.number);
         let mut by_uuid = BTreeMap::clone(&self.by_uuid.load());
+        let mut by_name: BTreeMap<String, NodeIndex> =
+            self.nodes.iter().map(|(index, node)| (node.name.clone(), index as NodeIndex)).collect();
         for (set, disk) in described {
             let is_removed = disk.state == MemberState::Removed;
             if let Some(known) = self.disks.get(usize::from(disk.number)) {
@@ -196,7 +208,8 @@ impl NodeMap {
                 known.is_lost.store(disk.is_lost, Ordering::Release);
                 continue;
             }
-            let node = self.node_named(disk.endpoint.node().map(NodeAddress::name).unwrap_or_default());
+            let name = disk.endpoint.node().map(NodeAddress::name).unwrap_or_default();
+            let node = self.node_named(name, &mut by_name);
             let (found_at, absent) = find(disk.uuid, &disk.endpoint);
             let state = if absent.is_some() { DiskState::Absent } else { DiskState::Starting };
             let endpoint = found_at.as_ref().unwrap_or(&disk.endpoint);
@@ -226,14 +239,14 @@ impl NodeMap {
     }
 
     /// The node with this name, added if missing.
-    fn node_named(&self, name: String) -> NodeIndex {
+    fn node_named(&self, name: String, by_name: &mut BTreeMap<String, NodeIndex>) -> NodeIndex {
         // This node was named while it ran; it uses the name from its next start on.
         if self.own != GATEWAY && self.own_node().name.is_empty() {
             return self.own;
         }
-        let known = self.nodes.iter().position(|(_, node)| node.name == name);
-        let add = || self.nodes.push(MappedNode::new(node_id(self.deployment, &name), name.clone()));
-        known.unwrap_or_else(add) as NodeIndex
+        *by_name.entry(name).or_insert_with_key(|name| {
+            self.nodes.push(MappedNode::new(node_id(self.deployment, name), name.clone())) as NodeIndex
+        })
     }
 
     // ---- the topology, and where keys belong ----
@@ -251,7 +264,7 @@ impl NodeMap {
     /// The partitions with a place that is on a disk, or moves away from it, in ascending order. Periodic work of a disk looks only at these, so that
     /// its cost does not grow with the deployment.
     pub(crate) fn partitions_of(&self, disk: DiskIndex) -> Vec<u16> {
-        self.partitions_by_disk.load().get(&disk).cloned().unwrap_or_default()
+        self.partitions_by_disk.load().get(usize::from(disk)).cloned().unwrap_or_default()
     }
 
     /// Whether the set of a key takes no uploads, because its space is kept for the chunks of a lost node ([`crate::placement::reserve`]).
@@ -389,6 +402,23 @@ impl NodeMap {
         by_id.len() - usize::from(by_id.contains_key(&self.own_node().id))
     }
 
+    /// The number after this one, and the first after the last. That node may have been removed.
+    pub(crate) fn node_after(&self, index: NodeIndex) -> NodeIndex {
+        ((usize::from(index) + 1) % self.nodes.count()) as NodeIndex
+    }
+
+    /// Notes that a request is sent to a node, so that it is watched.
+    pub(crate) fn note_use(&self, index: NodeIndex, now: Instant) {
+        if self.node(index).note_use(now) {
+            self.has_new_uses.store(true, Ordering::Release);
+        }
+    }
+
+    /// Whether a node may have come into use since the last call.
+    pub(crate) fn take_new_uses(&self) -> bool {
+        self.has_new_uses.swap(false, Ordering::AcqRel)
+    }
+
     /// Whether this node can trust its clock: every other node has replied or is unreachable, and a majority agrees.
     pub(crate) fn is_time_known(&self) -> bool {
         let is_awaited = |node| self.node(node).state() == NodeState::Awaited;
@@ -406,15 +436,16 @@ impl NodeMap {
     }
 }
 
-fn partitions_by_disk(topology: &TopologyJson) -> BTreeMap<DiskIndex, Vec<u16>> {
-    let mut by_disk: BTreeMap<DiskIndex, Vec<u16>> = BTreeMap::new();
+/// By the number of the disk.
+fn partitions_by_disk(topology: &TopologyJson) -> Vec<Vec<u16>> {
+    let mut by_disk = vec![Vec::new(); topology.sets.iter().map(|set| set.disks.len()).sum()];
     for (number, partition) in (0u16..).zip(&topology.partitions) {
         for disk in partition.numbered_places().flat_map(|(_, place)| place.disks()) {
-            by_disk.entry(disk).or_default().push(number);
+            by_disk[usize::from(disk)].push(number);
         }
     }
     // A disk may also have a place of the former erasure code.
-    by_disk.values_mut().for_each(Vec::dedup);
+    by_disk.iter_mut().for_each(Vec::dedup);
     by_disk
 }
 
@@ -436,7 +467,6 @@ fn node_id(deployment: DeploymentId, name: &str) -> NodeId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use buckets_env::Instant;
     use buckets_ring::coding::Coding;
     use buckets_ring::endpoint::expand;
     use buckets_ring::format::BlockChecksum;

@@ -1,6 +1,7 @@
 //! A node, as all cores of this node see it.
 
 use super::DiskIndex;
+use crate::times;
 use arc_swap::ArcSwapOption;
 use buckets_env::Instant;
 use buckets_peer::NodeId;
@@ -45,6 +46,9 @@ pub struct MappedNode {
     found_at: AtomicU64,
     /// When the first heartbeat without a reply was sent, in nanoseconds of the clock; 0 if there is none.
     silent_since: AtomicU64,
+    /// Until when it counts as in use, in nanoseconds of the clock.
+    in_use_until: AtomicU64,
+    watched: AtomicBool,
     draining: AtomicBool,
     ending: AtomicBool,
     node_slow: AtomicBool,
@@ -67,6 +71,8 @@ impl MappedNode {
             state: AtomicU8::new(NodeState::Awaited as u8),
             found_at: AtomicU64::new(0),
             silent_since: AtomicU64::new(0),
+            in_use_until: AtomicU64::new(0),
+            watched: AtomicBool::new(true),
             draining: AtomicBool::new(false),
             ending: AtomicBool::new(false),
             node_slow: AtomicBool::new(false),
@@ -180,6 +186,29 @@ impl MappedNode {
             0 => Duration::ZERO,
             since => now.since(Instant(since)),
         }
+    }
+
+    /// Whether it gets heartbeats all the time, so that what is known of it is recent.
+    pub fn is_watched(&self) -> bool {
+        self.watched.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_watched(&self, watched: bool) {
+        self.watched.store(watched, Ordering::Release);
+    }
+
+    /// Whether any core has sent it a request lately.
+    pub(crate) fn is_in_use(&self, now: Instant) -> bool {
+        now.0 < self.in_use_until.load(Ordering::Acquire)
+    }
+
+    /// Returns false if a use was noted a moment ago: all cores call this for each request, so it must rarely write.
+    pub(super) fn note_use(&self, now: Instant) -> bool {
+        let is_news = !self.is_in_use(now.after(times::USED_NODE_WATCHED_FOR - times::POLL));
+        if is_news {
+            self.in_use_until.store(now.after(times::USED_NODE_WATCHED_FOR).0, Ordering::Release);
+        }
+        is_news
     }
 
     pub(crate) fn set_draining(&self, draining: bool) {

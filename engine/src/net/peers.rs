@@ -105,11 +105,26 @@ pub(crate) struct Nodes {
     /// `None` if the deployment has only one node.
     identity: Option<Arc<Identity>>,
     options: PeerOptions,
-    /// Each with the time when its node was last known to be reachable again.
-    peers: RefCell<BTreeMap<(CoreId, Traffic), (Peer, Instant)>>,
+    peers: RefCell<BTreeMap<(CoreId, Traffic), Connection>>,
     /// Raft messages, sent after all tasks that are ready have run.
     outbox: RefCell<BTreeMap<CoreId, Outgoing>>,
     is_flush_due: Cell<bool>,
+}
+
+struct Connection {
+    peer: Peer,
+    /// When its node was last known to be reachable again.
+    found_at: Instant,
+    used_at: Instant,
+}
+
+impl Connection {
+    /// Connects without waiting if its node was found to be reachable again since the last call.
+    fn retry_if_found(&mut self, found_at: Instant) {
+        if std::mem::replace(&mut self.found_at, found_at) != found_at {
+            self.peer.retry();
+        }
+    }
 }
 
 #[derive(Default)]
@@ -148,13 +163,17 @@ impl Nodes {
     /// The connection to a core; `None` if the address of its node is unknown.
     fn peer(&self, to: CoreId, traffic: Traffic) -> Option<Peer> {
         let node = self.map.node(to.node);
-        let (address, found_at) = (node.address()?, node.found_at());
+        let (address, found_at, now) = (node.address()?, node.found_at(), self.env.now());
+        if traffic == Traffic::Data {
+            self.map.note_use(to.node, now);
+        }
         let mut peers = self.peers.borrow_mut();
-        if let Some((peer, known)) = peers.get_mut(&(to, traffic))
-            && peer.address().address == address
+        if let Some(known) = peers.get_mut(&(to, traffic))
+            && known.peer.address().address == address
         {
-            retry_if_found(peer, known, found_at);
-            return Some(peer.clone());
+            known.retry_if_found(found_at);
+            known.used_at = now;
+            return Some(known.peer.clone());
         }
         let target = Target { node: Some(node.id), core: to.core as u16 };
         let identity = self.identity.clone()?;
@@ -170,24 +189,33 @@ impl Nodes {
             }
         };
         let peer = Peer::new(&self.env, self.core, identity, at, options);
-        peers.insert((to, traffic), (peer.clone(), found_at));
+        peers.insert((to, traffic), Connection { peer: peer.clone(), found_at, used_at: now });
         Some(peer)
     }
 
     /// Closes connections that are of no use any more, and those for requests to nodes that are unreachable. Connects to nodes that are
     /// reachable again, before elections need it. To be called often.
     pub(crate) fn tidy(&self) {
-        self.peers.borrow_mut().retain(|(to, traffic), (peer, known)| {
+        let now = self.env.now();
+        self.peers.borrow_mut().retain(|(to, traffic), known| {
             let node = self.map.node(to.node);
-            retry_if_found(peer, known, node.found_at());
+            known.retry_if_found(node.found_at());
             if *traffic != Traffic::Control && node.state() == NodeState::Unreachable {
-                peer.reset();
+                known.peer.reset();
             }
             // The node may have returned with fewer cores, or at another address, or it was removed.
             let has_core = node.cores().is_none_or(|cores| to.core < usize::from(cores));
-            let is_used = self.map.is_other_node(to.node);
-            has_core && is_used && node.address() == Some(peer.address().address)
+            let is_used = self.map.is_other_node(to.node)
+                && (node.is_watched()
+                    || node.is_in_use(now)
+                    || now.since(known.used_at) < times::UNWATCHED_CONNECTION_MAX);
+            has_core && is_used && node.address() == Some(known.peer.address().address)
         });
+    }
+
+    /// Closes the connection for the heartbeats to a node, once its requests have ended.
+    pub(crate) fn end_heartbeats(&self, node: NodeIndex) {
+        self.peers.borrow_mut().remove(&(CoreId { node, core: 0 }, Traffic::Control));
     }
 
     /// Sends a request to a core of another node.
@@ -248,7 +276,7 @@ impl Nodes {
     /// The state of this core's connections, by node.
     pub(crate) fn links(&self) -> BTreeMap<NodeIndex, LinkStats> {
         let mut links: BTreeMap<NodeIndex, LinkStats> = BTreeMap::new();
-        for ((CoreId { node, .. }, _), (peer, _)) in &*self.peers.borrow() {
+        for ((CoreId { node, .. }, _), Connection { peer, .. }) in &*self.peers.borrow() {
             match links.get_mut(node) {
                 Some(link) => link.add(LinkStats::of(peer)),
                 None => drop(links.insert(*node, LinkStats::of(peer))),
@@ -263,14 +291,7 @@ impl Nodes {
             server.close();
         }
         let peers = std::mem::take(&mut *self.peers.borrow_mut());
-        peers.values().for_each(|(peer, _)| peer.close());
-    }
-}
-
-/// Connects without waiting if the node was found to be reachable again since `known`.
-fn retry_if_found(peer: &Peer, known: &mut Instant, found_at: Instant) {
-    if std::mem::replace(known, found_at) != found_at {
-        peer.retry();
+        peers.values().for_each(|known| known.peer.close());
     }
 }
 

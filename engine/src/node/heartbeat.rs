@@ -3,6 +3,7 @@
 //! What must hold:
 //! - Every node periodically asks every other one for its state: its disks, the groups it leads, its version of the
 //!   root group's state. If a node does not reply, only the node that asked considers its disks absent.
+//! - Only the nodes that it watches ([`Core::must_watch`]) have a task and a connection. It asks the others in turn, about three a second.
 //! - The work for one heartbeat does not grow with the number of nodes, disks or groups of the deployment.
 //! - A node is believed only about its own disks.
 //! - Requests for a whole node ([`Request::NodeReport`], [`Request::Drain`]) cover all its cores.
@@ -20,14 +21,11 @@ use buckets_env::Instant;
 use buckets_peer::{Message, PeerServer, Remote, RequestError, Service};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
-
-/// Maximum number of heartbeats that a node sends per second, so that their cost does not grow with the deployment.
-/// With 100 nodes, each gets one every 1.5 s.
-const HEARTBEATS_PER_SECOND_MAX: u32 = 64;
 
 /// Starts the server for other nodes, and the heartbeats to them.
 pub(crate) fn start(core: &Rc<Core>, setup: NetworkSetup) -> io::Result<Option<PeerServer>> {
@@ -122,63 +120,114 @@ pub(crate) fn own_heartbeat(core: &Core) -> Heartbeat {
     }
 }
 
+/// The heartbeats of a node.
+struct Heartbeats {
+    core: Rc<Core>,
+    /// See [`Core::neighbours`].
+    neighbours: RefCell<BTreeSet<NodeIndex>>,
+    /// The nodes that have a task.
+    asked: RefCell<BTreeSet<NodeIndex>>,
+}
+
 /// Sends heartbeats to every other node, including nodes added later.
 async fn send_all_heartbeats(core: Rc<Core>) {
-    let mut watched = BTreeSet::new();
+    let heartbeats =
+        Rc::new(Heartbeats { core: core.clone(), neighbours: RefCell::default(), asked: RefCell::default() });
+    let (mut followed, mut in_turn) = (None, core.map.own);
     loop {
-        let generation = core.map.generation();
-        let others: BTreeSet<NodeIndex> = core.map.other_nodes().collect();
-        for node in others.difference(&watched) {
-            core.env.spawn(send_heartbeats(core.clone(), *node));
+        let present = Some((core.map.generation(), core.watches_all()));
+        let has_changed = std::mem::replace(&mut followed, present) != present;
+        if has_changed {
+            let neighbours = if core.has_many_nodes() { core.neighbours() } else { BTreeSet::new() };
+            heartbeats.neighbours.replace(neighbours.clone());
+            neighbours.into_iter().for_each(|node| heartbeats.begin(node));
         }
-        // Without removed nodes, which may return.
-        watched = others;
-        while core.map.generation() == generation {
-            core.env.sleep(times::HEARTBEAT_INTERVAL).await;
+        if core.map.take_new_uses() || has_changed {
+            heartbeats.begin_watching().await;
         }
+        if core.has_many_nodes() {
+            in_turn = core.map.node_after(in_turn);
+            heartbeats.begin(in_turn);
+        }
+        core.env.sleep(times::HEARTBEAT_INTERVAL).await;
     }
 }
 
-/// Sends heartbeats to a node until it is removed.
-async fn send_heartbeats(core: Rc<Core>, node: NodeIndex) {
-    let to = CoreId { node, core: 0 };
-    let mapped = core.map.node(node);
-    for turn in 0.. {
-        if !core.map.is_other_node(node) {
-            core.note_round_trips(|round_trips| round_trips.remove(node));
-            core.note_clocks(|clocks| clocks.remove(node));
-            return;
-        }
-        let sent = core.env.now();
-        mapped.expect_answer(sent);
-        let answer = core.nodes.try_ask(to, &Request::Heartbeat, times::HEARTBEAT_TIMEOUT).await;
-        let now = core.env.now();
-        match answer {
-            Ok(Ok(Reply::Heartbeat(heartbeat))) => {
-                mapped.set_answered();
-                core.note_round_trips(|round_trips| {
-                    round_trips.note_heartbeat(node, now.since(sent), heartbeat.median_round_trip)
-                });
-                let own_unix_ms = core.env.unix_millis();
-                core.note_clocks(|clocks| clocks.record(node, heartbeat.unix_ms, own_unix_ms));
-                apply_heartbeat(&core, node, *heartbeat).await;
-                report_slow_node(&core, node).await;
-            }
-            // The node is overloaded. If instead this node is, that tells nothing about the other one.
-            Err(RequestError::Declined) => mapped.set_answered(),
-            other => {
-                let limit = match other {
-                    Err(RequestError::Unreachable) => times::UNREACHABLE_AFTER,
-                    _ => times::SILENT_AFTER,
-                };
-                if mapped.silent_for(now) >= limit {
-                    mark_unreachable(&core, node);
-                }
+impl Heartbeats {
+    /// Begins the heartbeats to the nodes that have to be watched.
+    async fn begin_watching(self: &Rc<Self>) {
+        let core = &self.core;
+        let is_due = |node: &NodeIndex| !self.asked.borrow().contains(node) && core.must_watch(*node);
+        let mut due: Vec<NodeIndex> = core.map.other_nodes().filter(is_due).collect();
+        // Nodes that start together must not all connect to the same one at once.
+        due.sort_by_key(|node| node.wrapping_sub(core.map.own));
+        for node in due {
+            self.begin(node);
+            if core.has_many_nodes() && core.map.node(node).state() == NodeState::Awaited {
+                core.env.sleep(times::FIRST_HEARTBEAT_PAUSE).await;
             }
         }
-        let nodes = core.map.other_node_count();
-        let is_silent = mapped.silent_for(now) > Duration::ZERO;
-        core.env.sleep(heartbeat_pause(turn, if is_silent { 0 } else { nodes })).await;
+    }
+
+    /// Sends a node one heartbeat, and more as long as it has to be watched.
+    fn begin(self: &Rc<Self>, node: NodeIndex) {
+        if self.core.map.is_other_node(node) && self.asked.borrow_mut().insert(node) {
+            self.core.env.spawn(self.clone().send(node));
+        }
+    }
+
+    async fn send(self: Rc<Self>, node: NodeIndex) {
+        let (core, mapped) = (&self.core, self.core.map.node(node));
+        for turn in (0..).take_while(|_| core.map.is_other_node(node)) {
+            send_heartbeat(core, node).await;
+            if !self.neighbours.borrow().contains(&node) && !core.must_watch(node) {
+                break;
+            }
+            let is_silent = mapped.silent_for(core.env.now()) > Duration::ZERO;
+            if !is_silent || mapped.state() == NodeState::Unreachable {
+                mapped.set_watched(true);
+            }
+            let nodes = if is_silent { 0 } else { core.map.other_node_count() };
+            core.env.sleep(heartbeat_pause(turn, nodes, core.limits.watched_nodes_max)).await;
+        }
+        mapped.set_watched(false);
+        self.asked.borrow_mut().remove(&node);
+        core.nodes.end_heartbeats(node);
+        // Old measurements would outvote recent ones.
+        core.note_round_trips(|round_trips| round_trips.remove(node));
+        core.note_clocks(|clocks| clocks.remove(node));
+    }
+}
+
+/// Asks a node for its state, and records the reply, or that there is none.
+async fn send_heartbeat(core: &Rc<Core>, node: NodeIndex) {
+    let (to, mapped) = (CoreId { node, core: 0 }, core.map.node(node));
+    let sent = core.env.now();
+    mapped.expect_answer(sent);
+    let answer = core.nodes.try_ask(to, &Request::Heartbeat, times::HEARTBEAT_TIMEOUT).await;
+    let now = core.env.now();
+    match answer {
+        Ok(Ok(Reply::Heartbeat(heartbeat))) => {
+            mapped.set_answered();
+            core.note_round_trips(|round_trips| {
+                round_trips.note_heartbeat(node, now.since(sent), heartbeat.median_round_trip)
+            });
+            let own_unix_ms = core.env.unix_millis();
+            core.note_clocks(|clocks| clocks.record(node, heartbeat.unix_ms, own_unix_ms));
+            apply_heartbeat(core, node, *heartbeat).await;
+            report_slow_node(core, node).await;
+        }
+        // The node is overloaded. If instead this node is, that tells nothing about the other one.
+        Err(RequestError::Declined) => mapped.set_answered(),
+        other => {
+            let limit = match other {
+                Err(RequestError::Unreachable) => times::UNREACHABLE_AFTER,
+                _ => times::SILENT_AFTER,
+            };
+            if mapped.silent_for(now) >= limit {
+                mark_unreachable(core, node);
+            }
+        }
     }
 }
 
@@ -195,8 +244,10 @@ async fn report_slow_node(core: &Core, node: NodeIndex) {
 
 /// The pause before the next heartbeat: evenly distributed between two thirds and four thirds of the interval. With a
 /// fixed interval, heartbeats could synchronize with other periodic work, and always meet a slow node in a good moment.
-fn heartbeat_pause(turn: u32, nodes: usize) -> Duration {
-    let interval = Duration::from_secs(nodes as u64) / HEARTBEATS_PER_SECOND_MAX;
+///
+/// The interval grows with the `nodes`, so that up to `watched_max` of them get the same number of heartbeats together: usually 64 a second.
+fn heartbeat_pause(turn: u32, nodes: usize, watched_max: usize) -> Duration {
+    let interval = times::HEARTBEAT_INTERVAL_MAX * nodes as u32 / watched_max.max(1) as u32;
     let interval = interval.clamp(times::HEARTBEAT_INTERVAL, times::HEARTBEAT_INTERVAL_MAX);
     // Multiples of the golden ratio.
     let part = turn.wrapping_mul(0x9e37_79b9) >> 22;
@@ -338,13 +389,15 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::Limits;
 
     /// Otherwise, the cost of all nodes together would grow with the square of their number.
     #[test]
-    fn a_node_sends_as_many_heartbeats_in_any_large_deployment() {
+    fn a_node_that_watches_all_others_sends_at_most_64_heartbeats_a_second() {
         const TURNS: u32 = 1024;
         for others in [1, 19, 50, 99, 127] {
-            let pauses: Duration = (0..TURNS).map(|turn| heartbeat_pause(turn, others)).sum();
+            let pauses: Duration =
+                (0..TURNS).map(|turn| heartbeat_pause(turn, others, Limits::USUAL.watched_nodes_max)).sum();
             let per_second = others as f64 * f64::from(TURNS) / pauses.as_secs_f64();
             assert!(per_second < 65.0, "{per_second} heartbeats per second to {others} nodes");
         }

@@ -26,6 +26,16 @@ impl Store {
     /// Changes the disks of the deployment. Data moves in the background, while all requests are served. Fails with
     /// `Conflict` and the reason if the change is not possible.
     pub async fn change_topology(&self, change: Change) -> Result<Arc<TopologyJson>, ObjectError> {
+        if matches!(
+            change,
+            Change::CancelMoves
+                | Change::Recode { .. }
+                | Change::LoseDisks { .. }
+                | Change::RefoundPartitions { .. }
+        ) {
+            // They are checked against the states of the disks.
+            self.core.watch_all_nodes().await;
+        }
         self.check_change(&change)?;
         match change {
             Change::LoseDisks { disks } => recovery::lose_disks(&self.core, disks).await?,

@@ -26,7 +26,11 @@ pub(crate) fn reconcile(core: &Rc<Core>, heal_after: Option<Duration>, rebalance
     let interval =
         heal_after.into_iter().chain(rebalance_every).fold(times::RECONCILE_INTERVAL, Duration::min);
     core.work_every("reconciler", interval, async move |core| {
-        // Every core knows since when disks are gone, because it may lead the root group next.
+        // Every core knows since when disks are gone, because it may lead the root group next. Of many nodes, only the voters look at all disks.
+        if core.has_many_nodes() && !core.host.groups().contains(&GroupId::ROOT) {
+            gone = GoneDisks::new(heal_after);
+            return;
+        }
         gone.observe(&core.map, core.env.now());
         let leads = || core.host.leader_term(GroupId::ROOT).is_some();
         if leads() {

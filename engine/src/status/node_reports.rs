@@ -155,6 +155,7 @@ impl Core {
 
     /// The reports of the other nodes that reply.
     pub(crate) async fn other_node_reports(self: &Rc<Self>) -> BTreeMap<NodeIndex, NodeReport> {
+        self.watch_all_nodes().await;
         let map = &self.map;
         let up = map.other_nodes().filter(|node| map.node(*node).state() == NodeState::Up);
         let requests = up.map(|node| async move {

@@ -214,7 +214,7 @@ pub(crate) fn find_repairs(core: &Rc<Core>) {
         core.partitions.progress.recode_rate.note(core.counters.bytes_recoded.get(), core.env.now());
         core.partitions.repairs.retain_counts(|group| core.leader_term(group).is_some());
         let (topology, unix_ms) = (core.map.topology(), core.env.unix_millis());
-        let is_late = topology.moves_wait_until(unix_ms).is_some();
+        let is_late = !topology.throttle.rebalance.include(unix_ms);
         let now_in = Some((topology.generation, is_late, unix_ms / HOLD_MS_MAX));
         if held_in != now_in {
             held_in = now_in;

@@ -7,6 +7,7 @@ use super::{INLINE_BYTES_MAX, MASTER_KEY, options};
 use buckets_disk::FormatMode;
 use buckets_engine::encryption::MasterKeys;
 use buckets_engine::format;
+use buckets_engine::limits::Limits;
 use buckets_engine::map::{DiskState, NodeMap};
 use buckets_engine::node::{self, NodeOptions, ScrubOptions};
 use buckets_engine::object::store::Store;
@@ -25,6 +26,7 @@ use buckets_ring::topology::{
 };
 use futures::channel::oneshot;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -67,6 +69,9 @@ pub(crate) struct Nodes {
     pub(crate) day: Cell<Duration>,
     /// [`ScrubOptions::every`] of those that are started from now on.
     pub(crate) scrub_every: Cell<Option<Duration>>,
+    limits: Cell<Limits>,
+    /// Disks that do not exist, and that their nodes report as in service.
+    pretended: BTreeSet<u16>,
 }
 
 /// A running node.
@@ -107,8 +112,9 @@ impl Plan {
     }
 
     fn endpoints(&self) -> Vec<Endpoint> {
-        let pattern = format!("http://n{{1...{}}}:{PORT}/d{{1...{}}}", self.nodes, self.disks_per_node);
-        expand(&[pattern]).unwrap()
+        // One pattern could not name so many.
+        let pattern = |node| format!("http://{}:{PORT}/d{{1...{}}}", name(node), self.disks_per_node);
+        (0..self.nodes).flat_map(|node| expand(&[pattern(node)]).unwrap()).collect()
     }
 
     fn found(&self, sets: Vec<Vec<Endpoint>>, partitions: u16, random: &mut SimRng) -> TopologyJson {
@@ -142,6 +148,13 @@ pub(crate) fn format_of(topology: &TopologyJson, disk: DiskUuid) -> FormatJson {
         block_checksum: BlockChecksum::Xxh3,
         replaces: None,
     }
+}
+
+/// The disks on which the root group is going to vote.
+fn root_disks(topology: &TopologyJson) -> BTreeSet<u16> {
+    let partitions = topology.wanted_root_partitions().into_iter();
+    let places = partitions.flat_map(|partition| &topology.partitions[usize::from(partition)].places);
+    places.map(|place| place.disk).collect()
 }
 
 fn name(node: usize) -> String {
@@ -181,13 +194,28 @@ impl Nodes {
         topology: TopologyJson,
         spares: usize,
     ) -> Nodes {
+        Nodes::format_without(simulation, plan, topology, spares, BTreeSet::new())
+    }
+
+    /// As [`Nodes::format_as`], but only the disks on which the root group votes exist. The others are reported as in service, and have no
+    /// replicas. Each disk has files that name all disks, so thousands of them would not fit in the memory.
+    pub(crate) fn format_root_disks(simulation: &Simulation, plan: Plan, topology: TopologyJson) -> Nodes {
+        let all: BTreeSet<u16> = topology.disks().map(|(.., disk)| disk.number).collect();
+        let pretended = &all - &root_disks(&topology);
+        Nodes::format_without(simulation, plan, topology, 0, pretended)
+    }
+
+    fn format_without(
+        simulation: &Simulation,
+        plan: Plan,
+        topology: TopologyJson,
+        spares: usize,
+        pretended: BTreeSet<u16>,
+    ) -> Nodes {
         let endpoints = topology.disks().map(|(_, _, disk)| disk.endpoint.clone()).collect();
         let nodes: Vec<SimNode> = (0..plan.nodes + spares).map(|node| simulation.node(&name(node))).collect();
-        let root_disks: Vec<u16> = (topology.wanted_root_partitions().into_iter())
-            .flat_map(|partition| &topology.partitions[usize::from(partition)].places)
-            .map(|place| place.disk)
-            .collect();
-        for (_, _, disk) in topology.disks() {
+        let root_disks = root_disks(&topology);
+        for (_, _, disk) in topology.disks().filter(|(.., disk)| !pretended.contains(&disk.number)) {
             let host = &disk.endpoint.node().unwrap().host;
             let node = nodes.iter().find(|node| node.name() == *host).unwrap();
             node.disk(disk.endpoint.path());
@@ -224,7 +252,16 @@ impl Nodes {
             rebalance_every,
             day,
             scrub_every: Cell::new(options().scrub.every),
+            limits: Cell::new(options().limits),
+            pretended,
         }
+    }
+
+    /// Sets [`Limits::watched_nodes_max`] of those that are started from now on.
+    pub(crate) fn watch_at_most(&self, nodes: usize) {
+        let mut limits = self.limits.get();
+        limits.watched_nodes_max = nodes;
+        self.limits.set(limits);
     }
 
     /// Damages every block of a disk. A second call undoes that.
@@ -311,8 +348,8 @@ impl Nodes {
     }
 
     fn endpoints_of(&self, node: usize) -> Vec<Endpoint> {
-        let endpoints = self.endpoints.borrow();
-        endpoints.iter().filter(|endpoint| endpoint.node().unwrap().host == name(node)).cloned().collect()
+        let (endpoints, name) = (self.endpoints.borrow(), name(node));
+        endpoints.iter().filter(|endpoint| endpoint.node().unwrap().host == name).cloned().collect()
     }
 
     /// The newest topology of any running node, or the founding one.
@@ -389,6 +426,9 @@ impl Nodes {
         let assembly = assemble(&found).unwrap_or_else(|_| self.without_disks());
         let map =
             Arc::new(NodeMap::new(&assembly, own[0].node(), self.plan.cores, INLINE_BYTES_MAX).unwrap());
+        for (_, disk) in map.disks_of(map.own).filter(|(disk, _)| self.pretended.contains(disk)) {
+            disk.set_state(DiskState::InService, "");
+        }
         self.resolve(&map);
         let life = self.run(sim, map, Some(SocketAddr::new(sim.ip(), PORT)));
         self.lives.borrow_mut()[node] = Some(life.clone());
@@ -398,8 +438,8 @@ impl Nodes {
     /// Tells a node the addresses of the others. They never change.
     pub(crate) fn resolve(&self, map: &NodeMap) {
         for (_, mapped) in map.nodes().filter(|(_, node)| node.address().is_none()) {
-            let there = self.nodes.iter().find(|other| mapped.name == format!("{}:{PORT}", other.name()));
-            mapped.set_address(SocketAddr::new(there.unwrap().ip(), PORT));
+            let number: usize = mapped.host().strip_prefix('n').unwrap().parse().unwrap();
+            mapped.set_address(SocketAddr::new(self.nodes[number - 1].ip(), PORT));
         }
     }
 
@@ -448,6 +488,7 @@ impl Nodes {
             heal_after: self.heal_after.get(),
             rebalance_every: self.rebalance_every.get(),
             lifecycle_day: self.day.get(),
+            limits: self.limits.get(),
             scrub: ScrubOptions { every: self.scrub_every.get(), ..options().scrub },
             ..options()
         };

@@ -10,6 +10,7 @@ mod listings;
 mod lost_chunks;
 mod lost_root;
 mod lost_sets;
+mod many;
 mod master_keys;
 mod narrow_parts;
 mod old_copy;

@@ -1,46 +1,121 @@
-//! How soon all nodes know a new topology. The simulator counts the time of the network and of the disks, not that of the CPU.
+//! How soon all nodes know a new topology, and what idle nodes cost if there are many. The simulator counts the time of the network and of the
+//! disks, not that of the CPU.
 
-use super::{plan, sizes};
+use super::{plan, processor_time, resident_bytes, sizes};
 use crate::model::nodes::{Nodes, Plan};
 use buckets_env::sim::Simulation;
 use buckets_ring::coding::Coding;
 use buckets_ring::plan::Change;
-use buckets_ring::topology::Throttle;
+use buckets_ring::topology::{Throttle, partitions_default};
 use std::time::Duration;
 
-const NODES: usize = 20;
+/// How long idle nodes are measured: two intervals of heartbeats.
+const IDLE_SECONDS: u32 = 4;
 
+/// What a deployment costs while it is idle, and how long a change takes.
+#[derive(Debug)]
+struct Costs {
+    /// What a node sends in a second, on average.
+    segments: u64,
+    bytes: u64,
+    /// The median of the nodes, and the most. Each connection has a task, and so have the heartbeats to a node.
+    tasks: (usize, usize),
+    /// Until all nodes know a change.
+    change: Duration,
+}
+
+/// Only the disks on which the root group votes are simulated if `is_sparse`.
+fn costs(plan: Plan, is_sparse: bool, watched_max: Option<usize>) -> Costs {
+    let simulation = Simulation::new(1);
+    let disks = plan.nodes * plan.disks_per_node;
+    let mut topology = plan.with_partitions(partitions_default(disks), &mut simulation.rng());
+    // Otherwise the root group's leader would ask for them.
+    topology.sets.iter_mut().flat_map(|set| &mut set.disks).for_each(|disk| disk.capacity_bytes = 1 << 40);
+    let deployment = match is_sparse {
+        true => Nodes::format_root_disks(&simulation, plan, topology),
+        false => Nodes::format_as(&simulation, plan, topology, 0),
+    };
+    watched_max.into_iter().for_each(|nodes| deployment.watch_at_most(nodes));
+    let (mut used, is_measured) = (processor_time(), sizes().1);
+    let mut report = |what: &str| {
+        let took = processor_time() - std::mem::replace(&mut used, processor_time());
+        if is_measured {
+            let (each, resident) = (took / plan.nodes as u32, resident_bytes() >> 20);
+            println!("{} nodes, {what}: {each:.1?} of CPU for each, {resident} MiB in all", plan.nodes);
+        }
+    };
+    deployment.start_all();
+    let env = simulation.node("operator").env(0);
+    let all_know = async |generation| {
+        while (0..plan.nodes).any(|node| deployment.life(node).unwrap().map.generation() < generation) {
+            env.sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let store = simulation.run_until(async {
+        for node in 0..plan.nodes {
+            deployment.store(&env, node, 0).await;
+        }
+        deployment.store(&env, plan.nodes - 1, 0).await
+    });
+    report("until ready");
+    simulation.run_until(async {
+        // The first change sends all rows.
+        store.change_topology(Change::SpreadRoot).await.unwrap();
+        env.sleep(Duration::from_secs(3)).await;
+    });
+    report("the first change and 3 s");
+
+    let before = simulation.network_counts();
+    simulation.run_for(Duration::from_secs(IDLE_SECONDS.into()));
+    let (after, node_seconds) = (simulation.network_counts(), plan.nodes as u64 * u64::from(IDLE_SECONDS));
+    report(&format!("{IDLE_SECONDS} s idle"));
+    let mut tasks: Vec<usize> = deployment.nodes.iter().map(|node| node.task_count()).collect();
+    tasks.sort_unstable();
+
+    let change = simulation.run_until(async {
+        let (began, generation) = (env.now(), store.topology().generation + 1);
+        let change = Change::SetThrottle(Throttle { paused: true, ..Throttle::default() });
+        assert_eq!(store.change_topology(change).await.unwrap().generation, generation);
+        all_know(generation).await;
+        env.now().since(began)
+    });
+    report("a change");
+    Costs {
+        segments: (after.segments - before.segments) / node_seconds,
+        bytes: (after.bytes - before.bytes) / node_seconds,
+        tasks: (tasks[plan.nodes / 2], tasks[plan.nodes - 1]),
+        change,
+    }
+}
+
+/// With `BUCKETS_SCALE_SPARSE`, only the disks of the root group are simulated.
 #[test]
 fn a_change_of_the_topology_reaches_all_nodes_within_a_second() {
     let (sizes, is_measured) = sizes();
+    let is_sparse = std::env::var("BUCKETS_SCALE_SPARSE").is_ok();
     let plans = match is_measured {
         true => sizes.into_iter().map(plan).collect(),
-        false => vec![Plan { disks_per_node: 1, ..plan(NODES) }],
+        false => vec![Plan { disks_per_node: 1, ..plan(10) }],
     };
     for plan in plans {
-        let simulation = Simulation::new(1);
-        let deployment = Nodes::format(&simulation, plan);
-        deployment.start_all();
-        let env = simulation.node("operator").env(0);
-        let took = simulation.run_until(async {
-            for node in 0..plan.nodes {
-                deployment.store(&env, node, 0).await;
-            }
-            let store = deployment.store(&env, plan.nodes - 1, 0).await;
-            let began = env.now();
-            let change = Change::SetThrottle(Throttle { paused: true, ..Throttle::default() });
-            let generation = store.change_topology(change).await.unwrap().generation;
-            let knows_it = |node| deployment.life(node).unwrap().map.generation() >= generation;
-            while !(0..plan.nodes).all(knows_it) {
-                env.sleep(Duration::from_millis(1)).await;
-            }
-            env.now().since(began)
-        });
+        let costs = costs(plan, is_sparse, None);
         if is_measured {
-            println!("{} nodes know a new topology after {took:.1?}", plan.nodes);
+            println!("{} nodes with {} disks each: {costs:.1?}", plan.nodes, plan.disks_per_node);
         }
-        assert!(took < Duration::from_secs(1), "{took:?} until {} nodes know it", plan.nodes);
+        assert!(costs.change < Duration::from_secs(1), "{costs:?} with {} nodes", plan.nodes);
     }
+}
+
+/// If each watched all others, all these figures would double.
+#[test]
+fn an_idle_node_costs_as_much_with_twice_as_many_nodes() {
+    let coding = Coding::new(2, 1).unwrap();
+    let [few, many] =
+        [36, 72].map(|nodes| costs(Plan { nodes, cores: 1, disks_per_node: 1, coding }, true, Some(4)));
+    let is_alike = |few: u64, many: u64| many * 4 < few * 5;
+    assert!(is_alike(few.segments, many.segments) && is_alike(few.bytes, many.bytes), "{few:?}, {many:?}");
+    assert!(is_alike(few.tasks.0 as u64, many.tasks.0 as u64), "{few:?}, {many:?}");
+    assert!(many.change < Duration::from_secs(1), "{many:?}");
 }
 
 /// The fewest bytes that nodes send until all know a change, and the size of the whole topology.

@@ -33,6 +33,7 @@ use crate::topology::{
 };
 use crate::topology::{Groups, LEVEL_OF_SPLITS, Splits};
 pub use error::PlanError;
+pub use lost_root::GENERATIONS_SKIPPED;
 pub use rebalance::{DiskUse, PlaceMove, Rebalancing, Step, Stored, first_moves};
 use std::collections::{BTreeMap, BTreeSet};
 

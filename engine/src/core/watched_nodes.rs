@@ -6,7 +6,7 @@
 //!   changes, and decides about their disks.
 //! - Every node watches those on which the root group votes. So it soon fetches a change that it has missed, or refuses requests.
 //! - A node or a disk counts as away only while it is watched, or declared lost. So what is outdated never keeps a request from being sent,
-//!   and a request makes its node watched.
+//!   and a request makes its node watched. If that has restarted with another number of cores, requests fail until its next heartbeat.
 
 use super::Core;
 use crate::map::{DiskState, NodeIndex, NodeState};

@@ -18,6 +18,7 @@ use buckets_disk::Disk;
 use buckets_ring::id::GroupId;
 use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, MemberState};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -65,7 +66,11 @@ fn should_keep(map: &NodeMap, disk: DiskIndex) -> bool {
     let (set, topology) = (map.disk(disk).set, map.topology());
     let disks = topology.sets.get(usize::from(set)).into_iter().flat_map(|set| &set.disks);
     let present = disks.filter(|disk| !disk.is_lost && disk.state != MemberState::Removed);
-    present.take(COPIES_PER_SET).any(|keeper| keeper.number == disk)
+    // The first disk of each node comes before the others, so that the copies are on different nodes.
+    let mut nodes = BTreeSet::new();
+    let (first, others): (Vec<DiskIndex>, Vec<DiskIndex>) =
+        present.map(|disk| disk.number).partition(|disk| nodes.insert(map.disk(*disk).node));
+    first.into_iter().chain(others).take(COPIES_PER_SET).any(|keeper| keeper == disk)
         && map.voters(GroupId::ROOT).all(|voter| map.disk(voter).set != set)
 }
 

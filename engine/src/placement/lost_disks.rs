@@ -54,7 +54,7 @@ impl GoneDisks {
     }
 
     pub(crate) fn observe(&mut self, map: &NodeMap, now: Instant) {
-        let up = map.nodes().filter(|(_, node)| node.state() == NodeState::Up);
+        let up = map.nodes().filter(|(_, node)| node.state() == NodeState::Up && node.is_watched());
         self.nodes_up_before = std::mem::replace(&mut self.nodes_up, up.map(|(node, _)| node).collect());
         for (disk, _) in map.disks().filter(|(disk, _)| is_gone(map, *disk)) {
             self.gone.entry(disk).or_insert((now, now)).1 = now;

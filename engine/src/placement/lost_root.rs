@@ -13,6 +13,7 @@ use crate::core::Core;
 use crate::map::DiskIndex;
 use crate::net::message::{Answer, RefoundStep, Reply, Request, RootRemains};
 use buckets_ring::id::GroupId;
+use buckets_ring::plan::GENERATIONS_SKIPPED;
 use buckets_ring::topology::TopologyJson;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -21,8 +22,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// As in [`TopologyJson::with_new_root`].
-const GENERATIONS_SKIPPED: u64 = 1 << 20;
 /// So many disks save the state before the replicas of the former group are removed.
 const SAVED_COPIES: usize = 3;
 /// So many disks are asked at the same time.

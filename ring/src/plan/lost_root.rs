@@ -7,8 +7,8 @@ use super::PlanError;
 use crate::placement::voters;
 use crate::topology::{LEVEL_OF_ROOT_COPIES, Refounded, TopologyJson};
 
-/// Parts store generations in 32 bits.
-const GENERATIONS_SKIPPED: u64 = 1 << 20;
+/// A new root group begins so many generations later. Not more, because parts store generations in 32 bits.
+pub const GENERATIONS_SKIPPED: u64 = 1 << 20;
 /// Groups with these count as having left, so their replicas are removed.
 const INCARNATIONS_SKIPPED: u16 = 1024;
 /// As many as 64 ordinary recoveries of the root group may take. There are 2^24.

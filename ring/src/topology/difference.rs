@@ -23,7 +23,7 @@ impl TopologyJson {
             maintained,
             eras,
             splits: _,
-            groups: Groups { last_incarnation: _, new, root },
+            groups: Groups { last_incarnation: _, new, root, refounded },
         } = self;
         // After a round of splits, the root group's leader changes `is_uneven` of each set in turn. No start depends on it.
         let is_same = |(now, was): (&TopologySet, &TopologySet)| {
@@ -34,8 +34,14 @@ impl TopologyJson {
         let is_rest_same = sets.len() == older.sets.len()
             && sets.iter().zip(&older.sets).all(is_same)
             && (level, throttle, keeps_reserve) == (&older.level, &older.throttle, &older.keeps_reserve)
-            && (labels, maintained, eras, root)
-                == (&older.labels, &older.maintained, &older.eras, &older.groups.root);
+            && (labels, maintained, eras, root, refounded)
+                == (
+                    &older.labels,
+                    &older.maintained,
+                    &older.eras,
+                    &older.groups.root,
+                    &older.groups.refounded,
+                );
         if !is_rest_same {
             return None;
         }

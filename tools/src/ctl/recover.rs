@@ -89,14 +89,20 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         out.flush()?;
     }
     let has_copies = info.level >= Some(LEVEL_OF_ROOT_COPIES);
-    let is_root_restored =
+    let is_root_lost =
         accept_loss && has_copies && info.partitions.as_ref().is_some_and(|all| all.is_root_unavailable);
-    if is_root_restored && !out.is_json {
+    if is_root_lost && !out.is_json {
         writeln!(out, "{ROOT_IS_LOST}")?;
         out.flush()?;
     }
-    let request = TopologyChange::LoseDisks { disks, accept_loss };
+    let root_era = || client.topology().ok().map(|topology| topology.groups.refounded.era);
+    let (request, era_before) = (TopologyChange::LoseDisks { disks, accept_loss }, root_era());
     let moves = client.change_topology(&request, change.dry_run)?;
+    // After an interrupted attempt, `info` shows the voters of the new group.
+    let is_root_restored = is_root_lost || era_before.is_some() && root_era() > era_before;
+    if is_root_restored && !is_root_lost && !out.is_json {
+        writeln!(out, "{ROOT_IS_LOST}")?;
+    }
     let lost = if may_give_up && !change.dry_run { client.lost_partitions()? } else { Vec::new() };
     if lost.is_empty() {
         return change.follow(out, &client, &request, &moves, NEXT);

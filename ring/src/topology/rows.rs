@@ -111,11 +111,11 @@ mod tests {
         let mut all = vec![topology(17)];
         for change in [
             Change::ReplaceDisk { old: disk_uuid(9, 2), new: new_disk(9, 9) },
-            Change::Recode { set: Some(8), coding: "2+1".parse().unwrap() },
             Change::LoseDisks { disks: vec![66] },
             Change::ReadmitDisk { disk: 66 },
             Change::AddSet { disks: (0..4).map(|disk| new_disk(17, disk)).collect() },
             Change::AddDisks { set: 0, disks: (4..34).map(|disk| new_disk(0, disk)).collect() },
+            Change::Recode { set: Some(8), coding: "2+1".parse().unwrap() },
         ] {
             let mut next = all.last().unwrap().after(&change).unwrap();
             all.push(next.clone());

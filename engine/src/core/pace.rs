@@ -40,6 +40,8 @@ enum Yields {
     ToRequests,
     /// While it works for clients, unless a repair waits: that may begin only when moves have ended. The requests of other moves do not count.
     ToClients,
+    /// While it works for clients, or has parts to repair.
+    ToClientsAndRepairs,
 }
 
 impl Pace {
@@ -51,7 +53,7 @@ impl Pace {
     /// Writing packs and joined parts.
     pub(crate) const PACK_OR_JOIN: Pace = Pace::new(2, Yields::Always);
     /// Writing parts with a new erasure code.
-    pub(crate) const RECODE: Pace = Pace::new(9, Yields::Always);
+    pub(crate) const RECODE: Pace = Pace::new(9, Yields::ToClientsAndRepairs);
     /// Reading the rows of a partition that splits.
     pub(crate) const SPLIT: Pace = Pace::new(4, Yields::ToClients);
     /// The reads of a scrub.
@@ -100,6 +102,7 @@ impl Core {
             Yields::Always => true,
             Yields::ToRequests => !self.current.is_idle(now),
             Yields::ToClients => self.current.has_clients(now) && !self.partitions.repairs.has_more_urgent(0),
+            Yields::ToClientsAndRepairs => self.current.has_clients(now) || self.partitions.repairs.len() > 0,
         };
         yields.then_some(pace)
     }

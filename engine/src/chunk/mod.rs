@@ -4,6 +4,7 @@ mod inventory;
 mod read;
 mod reconstruct;
 pub(crate) mod serve;
+mod shared;
 mod stripes;
 mod write;
 

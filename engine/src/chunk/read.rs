@@ -7,6 +7,7 @@
 //! - Returned blocks were verified by the disk that read them, or reconstructed from such blocks.
 //! - While one window of stripes is sent, the next one is read; if few clients read, the next two.
 
+use super::shared::{self, SharedBlocks};
 use crate::api::{BodyBlock, ObjectError};
 use crate::body::block_reader::BlockStream;
 use crate::body::compression;
@@ -83,9 +84,14 @@ impl PartStream {
         range: Range<u64>,
         owner: &Rc<ChunkOwner>,
     ) -> Result<PartStream, ObjectError> {
-        let reader = PartReader::new(core, part, Some(owner.clone()))?;
+        let reader = PartReader { is_shared: true, ..PartReader::new(core, part, Some(owner.clone()))? };
+        Ok(PartStream::of(reader, range))
+    }
+
+    fn of(reader: PartReader, range: Range<u64>) -> PartStream {
         let stripes = reader.stripes(&range);
-        Ok(PartStream {
+        let decompressed_bytes = reader.part.uncompressed_len.map_or(0, |_| compression::MEMORY_BYTES);
+        PartStream {
             reader: Rc::new(reader),
             range,
             ready: VecDeque::new(),
@@ -94,8 +100,17 @@ impl PartStream {
             ahead: VecDeque::new(),
             second_window: None,
             has_begun: false,
-            decompressed_bytes: part.uncompressed_len.map_or(0, |_| compression::MEMORY_BYTES),
-        })
+            decompressed_bytes,
+        }
+    }
+
+    /// The same for a part that is about to be replaced. Its blocks would only evict others from the caches.
+    pub(super) fn uncached(
+        core: &Rc<Core>,
+        part: &Part,
+        owner: &Rc<ChunkOwner>,
+    ) -> Result<PartStream, ObjectError> {
+        Ok(PartStream::of(PartReader::new(core, part, Some(owner.clone()))?, 0..part.size))
     }
 
     /// `has_begun`: whether the caller already has other parts of the body.
@@ -220,6 +235,8 @@ pub(super) struct PartReader {
     layout: StripeLayout,
     /// The record to which bad chunks are reported.
     owner: Option<Rc<ChunkOwner>>,
+    /// Whether it reads through the caches, and together with others.
+    is_shared: bool,
 }
 
 impl PartReader {
@@ -233,7 +250,7 @@ impl PartReader {
         let coding = Coding::new(placement.k, placement.m).ok_or_else(damaged)?;
         let layout = StripeLayout::from_stored(placement.k, placement.block_bytes).ok_or_else(damaged)?;
         let (core, codec) = (core.clone(), core.codecs.of(coding));
-        Ok(PartReader { core, codec, part: part.clone(), layout, owner })
+        Ok(PartReader { core, codec, part: part.clone(), layout, owner, is_shared: false })
     }
 
     /// The stripes that contain a range.
@@ -272,7 +289,9 @@ impl PartReader {
         let mut wanted = BTreeSet::new();
         for piece in self.pieces(stripes.clone(), range) {
             let cached = self.core.caches.blocks.borrow_mut().get(self.chunk_id(piece.chunk), piece.stripe);
-            match cached {
+            let is_right =
+                |block: &Block| self.fits(&(piece.stripe..piece.stripe + 1), std::slice::from_ref(block));
+            match cached.filter(is_right) {
                 Some(block) => drop(window.insert((piece.chunk, piece.stripe), block)),
                 None => drop(wanted.insert((piece.chunk, piece.stripe))),
             }
@@ -282,12 +301,7 @@ impl PartReader {
             return Ok(window);
         };
         let chunks: BTreeSet<u8> = wanted.iter().map(|w| w.0).collect();
-        let read = self.read_chunks(first..last + 1, &chunks).await?;
-        let mut cache = self.core.caches.blocks.borrow_mut();
-        for (at, block) in read {
-            cache.insert(self.chunk_id(at.0), at.1, block.clone());
-            window.insert(at, block);
-        }
+        window.extend(self.read_chunks(first..last + 1, &chunks).await?);
         Ok(window)
     }
 
@@ -440,7 +454,15 @@ impl PartReader {
             }
             count(&self.core.counters.blocks_reconstructed, lost.len() as u64);
             for (number, buf) in lost.iter().zip(reconstructed) {
-                window.insert((*number, stripe), Block { data: buf.freeze(), len: len as u32 });
+                let block = Block { data: buf.freeze(), len: len as u32 };
+                if self.is_shared {
+                    self.core.caches.blocks.borrow_mut().insert(
+                        self.chunk_id(*number),
+                        stripe,
+                        block.clone(),
+                    );
+                }
+                window.insert((*number, stripe), block);
             }
             self.core.env.yield_if_needed().await;
         }
@@ -455,8 +477,7 @@ impl PartReader {
     ) -> (u8, Result<Vec<Block>, Refusal>) {
         // Also records a read that is cancelled because others were faster.
         let mut noted = ReadTimer { core: &self.core, disk, start: self.core.env.now(), answered: false };
-        let (chunk, block, count) = (self.chunk_id(number), stripes.start, stripes.end - stripes.start);
-        let read = |disk| self.core.ask_disk(disk, Request::ChunkRead { disk, chunk, block, count });
+        let read = |disk| self.read_from(disk, number, &stripes);
         let mut answer = read(disk).await;
         let other = match answer {
             Err(Refusal::ChunkMissing) => self.other_holder(number, disk),
@@ -477,13 +498,34 @@ impl PartReader {
                 answer = of_other;
             }
         }
-        let answer = match answer {
-            Ok(Reply::Blocks(blocks)) if self.fits(&stripes, &blocks) => Ok(blocks),
-            Ok(_) => Err(Refusal::ChunkDamaged),
-            Err(refusal) => Err(refusal),
+        // What was cached, or read for another client, says little about the disk.
+        match answer.as_ref().is_ok_and(|read| read.were_shared) {
+            true => noted.start = self.core.env.now(),
+            false => noted.answered = true,
+        }
+        let checked = |read: SharedBlocks| {
+            self.fits(&stripes, &read.blocks).then_some(read.blocks).ok_or(Refusal::ChunkDamaged)
         };
-        noted.answered = true;
-        (number, answer)
+        (number, answer.and_then(checked))
+    }
+
+    async fn read_from(
+        &self,
+        disk: DiskIndex,
+        number: u8,
+        stripes: &Range<u32>,
+    ) -> Result<SharedBlocks, Refusal> {
+        let chunk = self.chunk_id(number);
+        if self.is_shared {
+            let block_bytes = self.layout.stripe(self.part.size, 0).map_or(0, |stripe| stripe.block_bytes);
+            return shared::read(&self.core, disk, chunk, stripes.clone(), block_bytes).await;
+        }
+        let request =
+            Request::ChunkRead { disk, chunk, block: stripes.start, count: stripes.end - stripes.start };
+        match self.core.ask_disk(disk, request).await? {
+            Reply::Blocks(blocks) => Ok(SharedBlocks { blocks, were_shared: false }),
+            _ => Err(Refusal::ChunkDamaged),
+        }
     }
 
     /// Whether the number and lengths of the blocks match the manifest.

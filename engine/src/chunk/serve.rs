@@ -1,6 +1,7 @@
 //! Serves reads and writes of chunks on this core's disks.
 
 use super::inventory;
+use super::shared::{self, SharedBlocks};
 use crate::core::Core;
 use crate::net::message::{Answer, Refusal, Reply, Request};
 use crate::times;
@@ -34,6 +35,12 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
                 ChunkReadError::Io { .. } => Refusal::DiskFailed,
             })?;
             Ok(Reply::Blocks(blocks))
+        }
+        Request::ChunkReadShared { disk, chunk, block, count } => {
+            let blocks = block..block.saturating_add(count);
+            let SharedBlocks { blocks, were_shared } =
+                Box::pin(shared::serve(core, disk, chunk, blocks)).await?;
+            Ok(Reply::SharedBlocks { blocks, were_shared })
         }
         Request::ChunkDropMoved { disk, chunk, partition, place, since } => {
             let is_dropping = || core.map.is_dropping(disk, partition, place, since);

@@ -116,7 +116,7 @@ pub(crate) async fn copy_part(
     let object = ObjectId::from_random(core.env.random_id());
     let place = || PartWriter::place(core, object, owner, Some(part.size), lost, wanted);
     let mut writer = place()?;
-    let stream = PartStream::new(core, part, 0..part.size, &Rc::new(owner.clone()))?;
+    let stream = PartStream::uncached(core, part, &Rc::new(owner.clone()))?;
     let (k, n) = (writer.codec.k() as u64, writer.disks.len() as u64);
     let mut body = BlockReader::new(PacedStream { pacer, stream, k, n });
     let mut digest = BodyDigest::off();

@@ -31,6 +31,7 @@ pub(crate) mod manifest_cache;
 pub(crate) mod open_reads;
 pub(crate) mod pace;
 pub(crate) mod paused_listings;
+pub(crate) mod reads_in_flight;
 pub(crate) mod recent_rate;
 pub(crate) mod repair_queue;
 pub(crate) mod root_view;
@@ -134,6 +135,8 @@ pub(crate) struct Core {
     pub(crate) caches: Caches,
     /// How long the disks take, of this node and others.
     pub(crate) latencies: DiskLatencies,
+    /// The blocks that are being read for clients.
+    pub(crate) reads_in_flight: reads_in_flight::ReadsInFlight,
     /// The versions that are being read.
     pub(crate) open_reads: OpenReads,
     /// Bad chunks, by part, that were reported to their partitions.
@@ -214,6 +217,7 @@ impl Core {
             codecs: Codecs::new(parts.env.clone()),
             caches: parts.caches,
             latencies: DiskLatencies::new(),
+            reads_in_flight: reads_in_flight::ReadsInFlight::default(),
             open_reads: OpenReads::default(),
             reported_chunks: RefCell::default(),
             last_upload_ms: Cell::new(0),

@@ -19,7 +19,7 @@ pub(crate) fn boxed(core: &Rc<Core>, request: Request) -> LocalBoxFuture<'_, Ans
     // Clients need these. Others, such as the removal of chunks, follow from background work.
     match &request {
         Request::Partition { op, .. } if op.is_of_client() => core.current.note_client_work(),
-        Request::List { .. } => core.current.note_client_work(),
+        Request::List { .. } | Request::ChunkReadShared { .. } => core.current.note_client_work(),
         Request::Partition { .. } | Request::ChunkAppend { .. } | Request::ChunkRead { .. } => {
             core.current.note_work();
         }
@@ -42,6 +42,7 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         | Request::ChunkDropMoved { .. }
         | Request::ChunkFinish { .. }
         | Request::ChunkRead { .. }
+        | Request::ChunkReadShared { .. }
         | Request::ChunkSizes { .. }
         | Request::ListChunks { .. }
         | Request::OldestPendingChunk { .. } => chunk::serve::serve(core, request).await,

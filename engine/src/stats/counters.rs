@@ -88,6 +88,8 @@ counters! {
         slow_disks_left_out,
         /// Reads that were also sent to another disk, because one was slow.
         reads_hedged,
+        /// Blocks that a client got from a read that was under way for another one, instead of a read of its own.
+        block_reads_coalesced,
         /// Chunks removed after deletes and overwrites.
         chunks_freed,
         /// Chunks that no object refers to, found and removed: of failed writes, and on disks that have returned.

@@ -78,6 +78,8 @@ pub enum Request {
         /// The number of blocks.
         count: u32,
     },
+    /// The same for a client: from the cache, or together with others. Only between the cores of a node.
+    ChunkReadShared { disk: DiskIndex, chunk: ChunkId, block: u32, count: u32 },
     /// Removes a chunk, finished or not. Nothing refers to it, and nothing will.
     ChunkDrop { disk: DiskIndex, chunk: ChunkId },
     /// Removes a chunk from the disk that held this place before. It may arrive late: it does nothing once that move has ended.
@@ -478,6 +480,8 @@ pub enum Reply {
     Begun(u64, BucketSettings),
     /// To `ChunkRead` and `GetTestData`.
     Blocks(Vec<Block>),
+    /// To `ChunkReadShared`. `were_shared`: no disk was read for this request.
+    SharedBlocks { blocks: Vec<Block>, were_shared: bool },
     /// To `Get`, `BeginRename` and `GetKept`.
     Object(Arc<Manifest>, Option<SmallBody>),
     /// To `Put`: the new version, if the bucket is versioned.

@@ -64,6 +64,7 @@ wire! { enum Reply "reply" {
     37 => Needed { chunks, next },
     38 (keys, next) => Keys(LostKeys { keys, next }),
     39 => RootRemains(remains),
+    40 => SharedBlocks { blocks, were_shared },
 } }
 
 wire! { enum Option<SmallBody> "body" {

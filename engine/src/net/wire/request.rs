@@ -45,6 +45,7 @@ wire! { enum Request "request" {
     35 => ListReplica { disk, group, from },
     36 => ListLostBodies { group, from },
     37 => RefoundRoot { disk, step },
+    38 => ChunkReadShared { disk, chunk, block, count },
 } }
 
 wire! { enum RefoundStep "step in founding the root group" {

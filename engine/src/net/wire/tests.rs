@@ -1051,11 +1051,21 @@ fn first_to_without(last: u8, gone: &[u8]) -> Vec<u8> {
 #[test]
 fn every_request_survives() {
     let requests = || {
-        requests().into_iter().chain(requests_of_splits()).chain(requests_of_lost_sets()).collect::<Vec<_>>()
+        requests()
+            .into_iter()
+            .chain(requests_of_splits())
+            .chain(requests_of_lost_sets())
+            .chain([Request::ChunkReadShared {
+                disk: 513,
+                chunk: ChunkId { object: OBJECT, number: 3 },
+                block: 1,
+                count: 2,
+            }])
+            .collect::<Vec<_>>()
     };
     check(&requests(), encode_request, decode_request);
     // All variants are tested: their numbers have no gaps, and a new variant does not compile without a number.
-    assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(37, &[9, 10]));
+    assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(38, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
     assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(39));
     let root = |request: &&Request| matches!(request, Request::Root(_));
@@ -1104,13 +1114,18 @@ fn conditional_changes_of_settings_survive() {
 
 #[test]
 fn every_reply_survives() {
-    let answers =
-        || answers().into_iter().chain(answers_of_splits()).chain([root_remains()]).collect::<Vec<_>>();
+    let answers = || {
+        answers()
+            .into_iter()
+            .chain(answers_of_splits())
+            .chain([root_remains(), Ok(Reply::SharedBlocks { blocks: Vec::new(), were_shared: true })])
+            .collect::<Vec<_>>()
+    };
     check(&answers(), encode_answer, decode_answer);
     let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
     assert_eq!(
         numbers(with(false).map(|answer| encode_answer(&answer)), 3),
-        first_to_without(39, &[12, 13, 34])
+        first_to_without(40, &[12, 13, 34])
     );
     assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(13));
     let errors = with(true).filter(|answer| matches!(answer, Err(Refusal::Object(_))));
@@ -1146,7 +1161,7 @@ fn the_bytes_of_messages_never_change() {
 fn the_bytes_of_messages_of_level_4_never_change() {
     let requests = requests_of_splits().iter().map(encode_request).collect();
     let answers = answers_of_splits().iter().map(encode_answer).collect();
-    assert_eq!(digest(&[requests, answers]), "0");
+    assert_eq!(digest(&[requests, answers]), "785cb32f4f5c4bb5");
 }
 
 fn digest(messages: &[Vec<Message>]) -> String {

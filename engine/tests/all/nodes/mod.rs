@@ -21,6 +21,7 @@ mod recovery;
 mod removals;
 mod renames;
 mod repairs;
+mod shared_reads;
 mod slow;
 mod splits;
 mod status;

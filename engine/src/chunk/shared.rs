@@ -1,0 +1,145 @@
+//! Reads blocks for clients, so that a node reads each once, however many of them ask for it at the same time.
+//!
+//! What must hold:
+//! - All cores of a node get a block from the same one of them, which caches it and has at most one read of it in flight. That is the core of
+//!   the disk, or any fixed one if the disk is on another node.
+//! - The asking core also caches a block that was needed before. So what is read once is stored once, and what is read often needs no message.
+//! - Repairs and checks do not read this way: they have to know what a disk has now.
+
+use crate::core::Core;
+use crate::core::reads_in_flight::ReadInFlight;
+use crate::map::DiskIndex;
+use crate::net::message::{Block, ChunkId, Refusal, Reply, Request};
+use crate::stats::counters::count;
+use futures::future::join_all;
+use std::ops::Range;
+use std::rc::Rc;
+
+/// Each core fetches shorter blocks from other nodes by itself: the way through another core would cost more than it can save.
+const SHARED_REMOTE_BLOCK_BYTES_MIN: u32 = 64 << 10;
+
+/// More than any window has of a chunk.
+const BLOCKS_MAX: usize = 4096;
+
+/// Consecutive blocks of a chunk.
+pub(crate) struct SharedBlocks {
+    pub(crate) blocks: Vec<Block>,
+    /// All of them were cached, or were being read for somebody else.
+    pub(crate) were_shared: bool,
+}
+
+/// Reads blocks of a chunk whose first block has `block_bytes`.
+pub(super) async fn read(
+    core: &Rc<Core>,
+    disk: DiskIndex,
+    chunk: ChunkId,
+    blocks: Range<u32>,
+    block_bytes: u32,
+) -> Result<SharedBlocks, Refusal> {
+    let owner = core.map.core_of(disk).ok_or(Refusal::Unreachable)?;
+    let reader = match owner.node == core.map.own {
+        true => owner.core,
+        false if block_bytes < SHARED_REMOTE_BLOCK_BYTES_MIN => core.number,
+        false => (chunk.object.0.as_u128() as u16 as usize + usize::from(chunk.number)) % core.cores(),
+    };
+    if reader == core.number {
+        return serve(core, disk, chunk, blocks).await;
+    }
+    let request =
+        Request::ChunkReadShared { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
+    let Reply::SharedBlocks { blocks: read, were_shared } = core.ask(reader, request).await? else {
+        return Err(Refusal::ChunkDamaged);
+    };
+    if were_shared {
+        cache(core, chunk, blocks, &read);
+    }
+    Ok(SharedBlocks { blocks: read, were_shared })
+}
+
+/// Where consecutive blocks come from.
+enum Source {
+    Cached(Block),
+    /// With the blocks that are needed of it.
+    Joined(ReadInFlight, Range<u32>),
+    Own(ReadInFlight),
+}
+
+/// Serves [`Request::ChunkReadShared`].
+pub(super) async fn serve(
+    core: &Rc<Core>,
+    disk: DiskIndex,
+    chunk: ChunkId,
+    blocks: Range<u32>,
+) -> Result<SharedBlocks, Refusal> {
+    if blocks.len() > BLOCKS_MAX {
+        return Err(Refusal::Overloaded);
+    }
+    let find = |block: u32| match core.caches.blocks.borrow_mut().get(chunk, block) {
+        Some(cached) => Some(Source::Cached(cached)),
+        None => core.reads_in_flight.find(disk, chunk, block).map(|read| {
+            let needed = block..read.blocks.end.min(blocks.end);
+            Source::Joined(read, needed)
+        }),
+    };
+    let (mut sources, mut next, mut own) = (Vec::with_capacity(1), blocks.start, 0);
+    while next < blocks.end {
+        let source = find(next).unwrap_or_else(|| {
+            let missing =
+                next..(next + 1..blocks.end).find(|block| find(*block).is_some()).unwrap_or(blocks.end);
+            own += missing.len();
+            let read = read_from_disk(core.clone(), disk, chunk, missing.clone());
+            Source::Own(core.reads_in_flight.add(disk, chunk, missing, read))
+        });
+        next = match &source {
+            Source::Cached(_) => next + 1,
+            Source::Joined(_, needed) => needed.end,
+            Source::Own(read) => read.blocks.end,
+        };
+        sources.push(source);
+    }
+    let parts = join_all(sources.into_iter().map(async |source| match source {
+        Source::Cached(block) => Ok(vec![block]),
+        Source::Own(read) => read.result.await,
+        Source::Joined(read, needed) => match read.result.await {
+            Ok(all) => {
+                count(&core.counters.block_reads_coalesced, needed.len() as u64);
+                Ok(all
+                    .into_iter()
+                    .skip((needed.start - read.blocks.start) as usize)
+                    .take(needed.len())
+                    .collect())
+            }
+            // The bad block may be one that this reader does not need.
+            Err(Refusal::ChunkDamaged | Refusal::DiskFailed) if needed != read.blocks => {
+                Box::pin(read_from_disk(core.clone(), disk, chunk, needed)).await
+            }
+            failed => failed,
+        },
+    }));
+    let mut found = Vec::with_capacity(blocks.len());
+    for part in parts.await {
+        found.extend(part?);
+    }
+    Ok(SharedBlocks { blocks: found, were_shared: own == 0 })
+}
+
+async fn read_from_disk(
+    core: Rc<Core>,
+    disk: DiskIndex,
+    chunk: ChunkId,
+    blocks: Range<u32>,
+) -> Result<Vec<Block>, Refusal> {
+    let request = Request::ChunkRead { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
+    match core.ask_disk(disk, request).await? {
+        Reply::Blocks(read) if read.len() == blocks.len() => {
+            cache(&core, chunk, blocks, &read);
+            Ok(read)
+        }
+        _ => Err(Refusal::ChunkDamaged),
+    }
+}
+
+fn cache(core: &Core, chunk: ChunkId, numbers: Range<u32>, blocks: &[Block]) {
+    let mut cache = core.caches.blocks.borrow_mut();
+    numbers.zip(blocks).for_each(|(number, block)| cache.insert(chunk, number, block.clone()));
+}

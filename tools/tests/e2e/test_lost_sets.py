@@ -106,7 +106,8 @@ def test_one_of_three_sets_is_enough_to_continue() -> None:
             assert wire.request("PUT", f"/{BUCKET}").status == 200
             for key, data in bodies.items():
                 assert wire.put(BUCKET, f"draft-{key}", data).status == 200
-                assert wire.request("PUT", f"/{BUCKET}/{key}", [("renameObject", "")], {"x-amz-rename-source": f"draft-{key}"}).status == 200
+                source = {"x-amz-rename-source": f"draft-{key}"}
+                assert wire.request("PUT", f"/{BUCKET}/{key}", [("renameObject", "")], source).status == 200
         wait_until(lambda: len((topology(server) or {}).get("groups", {}).get("root", [])) == 3, tell=server.log_tail)
         # The new voters of the root group join one after the other.
         time.sleep(3)

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 
 ENVIRONMENT = {**os.environ, "BUCKETS_ROOT_ACCESS_KEY": "root-user", "BUCKETS_ROOT_SECRET_KEY": "root-user-secret-key"}
 FILL_SECONDS = 15
@@ -22,7 +23,7 @@ LOAD = ("--rw", "mixed", "--size", "64KiB", "--iodepth", "4", "--runtime", "8s")
 
 
 class Node:
-    def __init__(self, binaries, home, *options, coding="2+2", formatting=()):
+    def __init__(self, binaries, home, *options, coding="2+2", formatting=(), cores=1):
         self.binaries, self.home = binaries, pathlib.Path(home)
         count = sum(map(int, coding.split("+")))
         self.disks = f"{home}/disk{{1...{count}}}"
@@ -33,7 +34,8 @@ class Node:
             address = f"127.0.0.1:{probe.getsockname()[1]}"
         self.endpoint = f"http://{address}"
         self.run("bucketsctl", "format", "--disks", self.disks, "--ec", coding, *formatting)
-        command = ["taskset", "--cpu-list", "0", binaries / "bucketsd", "--disks", self.disks, "--cores", "1", "--listen", address, *options]
+        command = ["taskset", "--cpu-list", f"0-{cores - 1}", binaries / "bucketsd", "--disks", self.disks, "--cores", str(cores)]
+        command += ["--listen", address, *options]
         with open(self.home / "log", "w") as log:
             self.server = subprocess.Popen(command, env=ENVIRONMENT, stdout=log, stderr=log)
         while subprocess.run(["curl", "--silent", "--fail", "--output", os.devnull, self.endpoint + "/ready"]).returncode:
@@ -80,6 +82,12 @@ class Node:
     def info(self):
         # It also fails while objects miss chunks.
         return json.loads(self.run("bucketsctl", "info", "--json", "--endpoint", self.endpoint, may_fail=True))
+
+    def metric(self, name):
+        """The sum of all series of a metric."""
+        with urllib.request.urlopen(self.endpoint + "/metrics") as page:
+            samples = [line.rsplit(" ", 1) for line in page.read().decode().splitlines() if not line.startswith("#")]
+        return sum(float(value) for series, value in samples if series.partition("{")[0] == name)
 
     def repairs(self):
         return self.info()["repairs"]

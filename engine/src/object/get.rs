@@ -1,5 +1,7 @@
 //! GetObject and HeadObject: from the manifest to verified bytes.
 
+mod nearer_node;
+
 use super::decrypt::DecryptedPart;
 use super::store::Store;
 use crate::api::{

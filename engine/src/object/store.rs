@@ -35,6 +35,11 @@ impl Store {
         self.core.map.own_node().id.0
     }
 
+    /// The name of this node: its host, and its port for other nodes.
+    pub fn node_name(&self) -> &str {
+        &self.core.map.own_node().name
+    }
+
     /// The environment of this core.
     pub fn env(&self) -> &buckets_env::Env {
         &self.core.env

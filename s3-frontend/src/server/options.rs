@@ -3,6 +3,7 @@
 use super::admission::NodeUsage;
 use super::console::ConsoleFiles;
 use super::events::EventTargets;
+use super::redirect_options::Redirects;
 use super::replication::target::Replication;
 use super::telemetry::audit_log::AuditLog;
 use super::telemetry::span_queue::Spans;
@@ -74,6 +75,8 @@ pub struct Options {
     pub serves: Serves,
     /// Proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` say where a request comes from.
     pub trusted_proxies: Vec<Network>,
+    /// Which downloads are redirected to the node that has their data; `None`: none.
+    pub redirects: Option<Redirects>,
     /// Where requests are logged; `None`: nowhere.
     pub audit: Option<AuditLog>,
     /// Who signs in people that have no access key; `None`: nobody.
@@ -187,6 +190,7 @@ impl Default for Options {
             new_buckets_have_acls: false,
             compatibility: Compatibility::default(),
             trusted_proxies: Vec::new(),
+            redirects: None,
             serves: Serves::default(),
             audit: None,
             identity_providers: None,

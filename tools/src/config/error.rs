@@ -67,6 +67,8 @@ pub enum ConfigError {
     UsedPort(&'static str, u16),
     #[error("trusted_proxies: `{0}` is neither an address nor a range such as 10.0.0.0/24")]
     TrustedProxy(String),
+    #[error("redirects: {0}")]
+    Redirects(&'static str),
     #[error(
         "https: `https_listen` and at least one certificate with its key are required together; for a test, `bucketsctl tls self-signed` \
          creates a certificate"

@@ -4,6 +4,7 @@
 
 use super::disks::DiskSettings;
 use super::error::ConfigError;
+use super::redirects::RedirectsSection;
 use crate::audit::AuditSection;
 use crate::cluster::ClusterFile;
 use crate::keys::credentials::CredentialsSection;
@@ -94,6 +95,8 @@ pub struct ConfigFile {
     pub telemetry: Option<TelemetrySection>,
     /// Buckets as websites: see docs/websites.md.
     pub websites: Option<WebsitesSection>,
+    /// Sends large downloads to the node that has their data: see docs/redirects.md.
+    pub redirects: Option<RedirectsSection>,
     /// Sign-in with OpenID Connect: see docs/sso.md. For a single provider, `[openid]` works, too.
     #[serde(deserialize_with = "toml_file::one_or_more")]
     pub openid: Vec<OpenIdSection>,

@@ -7,6 +7,7 @@ mod args;
 mod disks;
 mod error;
 mod file;
+mod redirects;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ pub(crate) use disks::at_node;
 pub use disks::{DiskSettings, NodeCluster, directories};
 pub use error::ConfigError;
 pub use file::{ConfigFile, LimitsSection, LogFormat, LogSection, WebsitesSection};
+pub use redirects::RedirectsSection;
 
 use crate::audit::AuditSection;
 use crate::keys::credentials::{self, CREDENTIALS_FILE, CredentialsSection};
@@ -30,7 +32,7 @@ use buckets_env::real::IoSetting;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
 use buckets_ring::Endpoint;
 use buckets_s3::Network;
-use buckets_s3::server::Compatibility;
+use buckets_s3::server::{Compatibility, Redirects};
 use disks::absolute;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
@@ -101,6 +103,8 @@ pub struct NodeConfig {
     pub access_control_lists: bool,
     /// Proxies whose headers name the client.
     pub trusted_proxies: Vec<Network>,
+    /// Which downloads are redirected to the node that has their data; `None`: none.
+    pub redirects: Option<Redirects>,
     /// Source of the master keys for server-side encryption; `None`: see [`crate::keys::master_keys::load_own`].
     pub master_keys: Option<KeySource>,
     /// Whether clients may send encryption keys over plain HTTP.
@@ -295,6 +299,7 @@ impl NodeArgs {
             simple_signatures: file.simple_signatures,
             access_control_lists: file.access_control_lists,
             trusted_proxies: file.trusted_proxies.into_iter().map(network).collect::<Result<_, _>>()?,
+            redirects: file.redirects.map(RedirectsSection::complete).transpose()?,
             master_keys: match (file.master_keys, file.master_keys_command) {
                 (Some(_), Some(_)) => return Err(ConfigError::TwoKeySources),
                 (Some(path), None) => Some(KeySource::File(path)),

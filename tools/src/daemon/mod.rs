@@ -219,6 +219,11 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
         Some(cluster) => Some(network(cluster, &map, tls.clone())?),
         None => None,
     };
+    for name in config.redirects.iter().flat_map(|redirects| redirects.urls.keys()) {
+        if !map.nodes().any(|(_, node)| node.name == *name) {
+            tracing::warn!(node = %name, "redirects.urls names a node that the deployment does not have");
+        }
+    }
     let options = node_options(&config, &origin, sizing)?;
     let event_targets = config.events.start()?;
     let replication = config.replication.start()?;
@@ -457,6 +462,7 @@ fn server_options(
         accepts_signature_v2: config.signature_v2,
         accepts_simple_signatures: config.simple_signatures,
         trusted_proxies: config.trusted_proxies.clone(),
+        redirects: config.redirects.clone(),
         accepts_sse_c_over_http: config.sse_c_over_http,
         new_buckets_have_acls: config.access_control_lists,
         compatibility: config.compatibility,
@@ -501,13 +507,14 @@ fn services(
     }
     if let Some(WebsitesConfig { listen, domains }) = config.websites.clone() {
         // Their pages may do everything: no console has their address.
-        let options = Options { serves: Serves::Websites, domains, console: None, ..options.clone() };
+        let options =
+            Options { serves: Serves::Websites, domains, console: None, redirects: None, ..options.clone() };
         services.push(Service { options, addresses: vec![(listen, None)] });
     }
     if let Some(address) = config.console_listen {
         // Its pages call S3 where they come from. If there are certificates, passwords are not sent without them.
         let addresses = vec![(address, certificates.cloned())];
-        services.push(Service { options: options.clone(), addresses });
+        services.push(Service { options: Options { redirects: None, ..options.clone() }, addresses });
         options.console = None;
     }
     let mut addresses = Vec::from_iter(config.serves_http.then_some((config.listen, None)));

@@ -17,6 +17,7 @@ use crate::server::console;
 use crate::server::op::bucket_lifecycle::add_expiration;
 use crate::server::op::encryption;
 use crate::server::op::put_object::checksum_headers;
+use crate::server::op::redirect;
 use crate::server::op::upload_part::part_number;
 use crate::server::response::{Response, ResponseBody};
 use buckets_engine::api::{
@@ -41,6 +42,12 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
             add_expiration(call, &mut response.head, object.info()).await;
         }
         let Some(range) = range.filter(|range| !range.is_empty()) else { return Ok(response) };
+        // A client must not be led to send its key to another host.
+        if key.is_none()
+            && let Some(redirect) = redirect::to_nearer_node(call, &object, &range)
+        {
+            return Ok(redirect);
+        }
         let length = range.end - range.start;
         let object = match key.clone() {
             Some(key) => object.unlocked_by(key),

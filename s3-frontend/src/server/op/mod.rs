@@ -38,6 +38,7 @@ pub(crate) mod object_tagging;
 pub(crate) mod post_object;
 pub(crate) mod public_access;
 pub(crate) mod put_object;
+mod redirect;
 pub(crate) mod rename_object;
 pub(crate) mod settings;
 pub(crate) mod upload_part;

@@ -65,6 +65,7 @@ pub(crate) struct CoreMetrics {
     pub(crate) evicted_total: Counter,
     pub(crate) refused_total: Counter,
     pub(crate) delayed_total: Counter,
+    pub(crate) redirects_total: Counter,
     pub(crate) panics_total: Counter,
     pub(crate) log_lines_dropped_total: Counter,
     pub(crate) replicated_total: Counter,
@@ -86,6 +87,7 @@ impl CoreMetrics {
             evicted_total: Counter::default(),
             refused_total: Counter::default(),
             delayed_total: Counter::default(),
+            redirects_total: Counter::default(),
             panics_total: Counter::default(),
             log_lines_dropped_total: Counter::default(),
             replicated_total: Counter::default(),
@@ -207,6 +209,9 @@ impl Metrics {
                 "Requests of busy callers that were delayed because of an overload.",
                 |core| &core.delayed_total,
             ),
+            ("s3_redirects_total", "Downloads redirected to the node that has their data.", |core| {
+                &core.redirects_total
+            }),
             ("s3_replicated_total", "Changes copied to other deployments.", |core| &core.replicated_total),
             ("s3_replication_failures_total", "Objects that other deployments do not accept.", |core| {
                 &core.replication_failures_total

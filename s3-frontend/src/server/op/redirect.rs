@@ -1,0 +1,133 @@
+//! Answers a large GetObject with 307 and the URL of the node that has its data.
+//!
+//! What must hold:
+//! - Only a request that was allowed, and would get the bytes, is redirected. The other node authenticates and authorizes it again.
+//! - The new URL allows nothing that the old one does not. A signature in a header never becomes one in a URL.
+//! - A request is redirected at most once, and never from HTTPS to HTTP.
+//! - If it is in doubt whether the new URL would work, this node sends the bytes.
+
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth::SignatureScheme;
+use crate::protocol::s3::auth::presign::ReceivedUrl;
+use crate::protocol::s3::names::bucket_of_host;
+use crate::protocol::s3::object_headers::is_replica;
+use crate::protocol::s3::xml::writer::XmlWriter;
+use crate::server::call::{Call, SignatureInfo, SignaturePlace};
+use crate::server::redirect_options::{Redirects, RequestKind};
+use crate::server::response::Response;
+use buckets_engine::object::get::ObjectReader;
+use std::ops::Range;
+
+/// The parameter that marks a request as redirected.
+const MARK: (&str, &str) = ("x-buckets-redirected", "1");
+/// A URL that expires sooner might not be valid any more at the other node.
+const VALID_SECONDS_MIN: i64 = 10;
+
+/// The redirect for a read of `range`; `None` if this node is to send it.
+pub(super) fn to_nearer_node(call: &Call<'_>, object: &ObjectReader, range: &Range<u64>) -> Option<Response> {
+    let redirects = call.options.redirects.as_ref()?;
+    if range.end - range.start < redirects.bytes_min || !may_redirect(call, redirects) {
+        return None;
+    }
+    let (is_https, host) = redirects.address_of(&object.nearer_node(range)?.name)?;
+    // A host below one of the domains would name another bucket.
+    if (!is_https && may_be_encrypted(call)) || bucket_of_host(&host, &call.options.domains).is_some() {
+        return None;
+    }
+    let target = match call.signature {
+        Some(SignatureInfo { place: SignaturePlace::Query, scheme: SignatureScheme::Version4, .. }) => {
+            signed_again(call, &host)?
+        }
+        Some(SignatureInfo { place: SignaturePlace::Query, .. })
+            if !lasts(call, call.query("Expires")?.parse().ok()?) =>
+        {
+            return None;
+        }
+        _ => marked(call)?,
+    };
+    call.counters().redirects_total.add(1);
+    let scheme = if is_https { "https" } else { "http" };
+    Some(response(call, &host, &format!("{scheme}://{host}{target}")))
+}
+
+fn may_redirect(call: &Call<'_>, redirects: &Redirects) -> bool {
+    let kind = match call.signature {
+        None => RequestKind::Anonymous,
+        Some(SignatureInfo { scheme: SignatureScheme::Bearer | SignatureScheme::Hmac, .. }) => return false,
+        Some(SignatureInfo { place: SignaturePlace::Query, .. }) => RequestKind::Presigned,
+        Some(_) => RequestKind::Signed,
+    };
+    let is_for_this_node = || {
+        let own = redirects.address_of(call.store.node_name());
+        own.is_some_and(|(_, own)| call.header("host").is_some_and(|host| host.eq_ignore_ascii_case(&own)))
+    };
+    // Clients that sign again take only the host from a redirect, and so lose the mark.
+    let may_be_redirected =
+        call.target.has_query(MARK.0) || (kind == RequestKind::Signed && is_for_this_node());
+    // Clients resolve these in a `Location`, and would ask for another key.
+    let has_dot_segments = call.key().split('/').any(|segment| matches!(segment, "." | ".."));
+    redirects.requests.contains(&kind)
+        && !may_be_redirected
+        && !has_dot_segments
+        && !is_replica(call.head)
+        && !is_for_web_page(call)
+}
+
+/// Whether a browser loads something into a page, such as the console. CORS or the page's security policy may forbid another origin.
+fn is_for_web_page(call: &Call<'_>) -> bool {
+    let is_browser = call.header("user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"));
+    call.head.header_bytes("origin").is_some()
+        || (is_browser && call.header("sec-fetch-dest") != Some("document"))
+}
+
+/// Whether the client may use HTTPS. Here, also proxies that are not trusted are believed.
+fn may_be_encrypted(call: &Call<'_>) -> bool {
+    let says_https = |(name, value): (&str, &[u8])| {
+        matches!(name, "x-forwarded-proto" | "forwarded")
+            && value.windows(5).any(|word| word.eq_ignore_ascii_case(b"https"))
+    };
+    call.context.is_encrypted || call.head.sent_headers().any(says_https)
+}
+
+/// Whether a URL that expires at this time is valid for long enough.
+fn lasts(call: &Call<'_>, end_unix_seconds: i64) -> bool {
+    end_unix_seconds.saturating_sub(call.context.unix_seconds()) >= VALID_SECONDS_MIN
+}
+
+/// The target of a presigned URL of version 4 for another host, which that version signs.
+fn signed_again(call: &Call<'_>, host: &str) -> Option<String> {
+    let url = ReceivedUrl::read(call.head, call.target).filter(|url| lasts(call, url.end_unix_seconds()))?;
+    let (caller, token) = (call.caller.as_ref()?, call.header("x-amz-security-token"));
+    let (_, secret_key) = call.access.callers.find_again(caller, token, call.context.unix_ms).ok()?;
+    Some(url.sign_for(host, &format!("/{}/{}", call.bucket(), call.key()), MARK, &secret_key))
+}
+
+/// The target as it was sent, with the bucket in its path, and with the mark. Version 2 signs neither the host nor the mark.
+fn marked(call: &Call<'_>) -> Option<String> {
+    let sent = as_sent(call.head.target(), call.target)?;
+    let bucket = call.options.bucket_of(call.head).map_or_else(String::new, |bucket| format!("/{bucket}"));
+    let separator = if sent.contains('?') { '&' } else { '?' };
+    Some(format!("{bucket}{sent}{separator}{}={}", MARK.0, MARK.1))
+}
+
+/// `None` if the target would mean something else as a part of a URL.
+fn as_sent<'a>(raw: &'a [u8], target: &Target) -> Option<&'a str> {
+    let is_plain = raw.iter().all(|byte| byte.is_ascii_graphic() && !b"#\\".contains(byte));
+    str::from_utf8(raw).ok().filter(|_| is_plain && target.authority().is_none())
+}
+
+/// As that of AWS: some clients read the document instead of `Location`. Only the header has the signature, because clients log documents.
+fn response(call: &Call<'_>, host: &str, location: &str) -> Response {
+    let mut head = call.start_response(307);
+    head.header("Location", location);
+    head.header("Cache-Control", "no-store");
+    let mut xml = XmlWriter::document();
+    xml.open("Error");
+    xml.text("Code", "TemporaryRedirect");
+    xml.text("Message", "Please re-send this request to the specified temporary endpoint.");
+    xml.text("Endpoint", host);
+    xml.text("Bucket", call.bucket());
+    xml.text("RequestId", call.context.request_id);
+    xml.close("Error");
+    call.document_with(head, xml)
+}

@@ -1,0 +1,45 @@
+//! `[redirects]` of the configuration.
+
+use super::error::ConfigError;
+use crate::text::size::ByteSize;
+use buckets_s3::server::{NodeUrl, Redirects, RequestKind};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// The AWS CLI downloads in ranges of this size.
+const BYTES_MIN_DEFAULT: ByteSize = ByteSize(8 << 20);
+/// A stripe. Shorter ranges are not spread over all data chunks.
+const BYTES_MIN_LOWEST: ByteSize = ByteSize(1 << 20);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct RedirectsSection {
+    /// Where clients reach each node; `{host}` is its host in the cluster file. Example: `"https://{host}:9443"`.
+    pub url: Option<NodeUrl>,
+    /// The same for single nodes, by their names. Example: `{ "node1:9100" = "https://a.example.com" }`.
+    pub urls: BTreeMap<String, NodeUrl>,
+    /// Which of `presigned`, `anonymous` and `signed` requests are redirected. Most SDKs fail with the last two.
+    /// Default: `["presigned"]`.
+    pub requests: Option<Vec<RequestKind>>,
+    /// Shorter downloads are not redirected; at least 1 MiB. Default: `"8MiB"`.
+    pub bytes_min: Option<ByteSize>,
+}
+
+impl RedirectsSection {
+    /// Checks the settings, and adds the defaults.
+    pub(super) fn complete(self) -> Result<Redirects, ConfigError> {
+        let RedirectsSection { url, urls, requests, bytes_min } = self;
+        let bytes_min = bytes_min.unwrap_or(BYTES_MIN_DEFAULT);
+        if url.is_none() && urls.is_empty() {
+            return Err(ConfigError::Redirects("name the nodes' addresses for clients with `url` or `urls`"));
+        }
+        if url.as_ref().is_some_and(|url| !url.depends_on_host()) {
+            return Err(ConfigError::Redirects("`url` is for all nodes, so it must contain {host}"));
+        }
+        if bytes_min < BYTES_MIN_LOWEST {
+            return Err(ConfigError::Redirects("`bytes_min` must be at least 1MiB"));
+        }
+        let requests = requests.unwrap_or_else(|| vec![RequestKind::Presigned]);
+        Ok(Redirects { url, urls, requests, bytes_min: bytes_min.0 })
+    }
+}

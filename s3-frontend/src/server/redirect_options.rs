@@ -50,6 +50,11 @@ pub struct NodeUrl {
 }
 
 impl NodeUrl {
+    /// Whether its scheme is `https`.
+    pub fn is_https(&self) -> bool {
+        self.is_https
+    }
+
     /// Whether it is another one for each host.
     pub fn depends_on_host(&self) -> bool {
         self.authority.contains(HOST)

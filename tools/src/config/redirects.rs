@@ -18,6 +18,8 @@ pub struct RedirectsSection {
     pub url: Option<NodeUrl>,
     /// The same for single nodes, by their names. Example: `{ "node1:9100" = "https://a.example.com" }`.
     pub urls: BTreeMap<String, NodeUrl>,
+    /// Accepts `http` URLs. Behind a proxy that ends TLS without a header that says so, clients then leave HTTPS. Default: `false`.
+    pub allow_http: bool,
     /// Which of `presigned`, `anonymous` and `signed` requests are redirected. Most SDKs fail with the last two.
     /// Default: `["presigned"]`.
     pub requests: Option<Vec<RequestKind>>,
@@ -28,7 +30,7 @@ pub struct RedirectsSection {
 impl RedirectsSection {
     /// Checks the settings, and adds the defaults.
     pub(super) fn complete(self) -> Result<Redirects, ConfigError> {
-        let RedirectsSection { url, urls, requests, bytes_min } = self;
+        let RedirectsSection { url, urls, allow_http, requests, bytes_min } = self;
         let bytes_min = bytes_min.unwrap_or(BYTES_MIN_DEFAULT);
         if url.is_none() && urls.is_empty() {
             return Err(ConfigError::Redirects("name the nodes' addresses for clients with `url` or `urls`"));
@@ -38,6 +40,11 @@ impl RedirectsSection {
         }
         if bytes_min < BYTES_MIN_LOWEST {
             return Err(ConfigError::Redirects("`bytes_min` must be at least 1MiB"));
+        }
+        if !allow_http && !url.iter().chain(urls.values()).all(NodeUrl::is_https) {
+            return Err(ConfigError::Redirects(
+                "use https URLs, or set `allow_http = true` if clients may download without TLS",
+            ));
         }
         let requests = requests.unwrap_or_else(|| vec![RequestKind::Presigned]);
         Ok(Redirects { url, urls, requests, bytes_min: bytes_min.0 })

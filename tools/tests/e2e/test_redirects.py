@@ -29,7 +29,8 @@ def deployment():
     """With 1+2, one node has all data of an object. The gateway redirects all kinds of requests, and the nodes only the default one."""
     with Deployment(nodes=3, disks=1, ec="1+2", partitions=3) as deployment, deployment.gateway() as gateway:
         urls = "".join(f'"{node.name}" = "{node.endpoint}"\n' for node in deployment.nodes)
-        settings = f'domains = ["{DOMAIN}"]\nsse_c_over_http = true\n[redirects.urls]\n{urls}[redirects]\nbytes_min = "1MiB"\n'
+        settings = f'domains = ["{DOMAIN}"]\nsse_c_over_http = true\n[redirects.urls]\n{urls}'
+        settings += '[redirects]\nallow_http = true\nbytes_min = "1MiB"\n'
         for node in deployment.nodes:
             node.configure(settings)
         deployment.format().start()
@@ -102,7 +103,11 @@ def test_a_bucket_in_the_host_moves_to_the_path(deployment):
         url = client.generate_presigned_url("get_object", {"Bucket": BUCKET, "Key": KEY})
         assert url.startswith(f"http://{BUCKET}.{DOMAIN}")
         assert_same(get(location(get(url))).body, DATA)
-    assert_same(get(location(get(f"http://{BUCKET}.{DOMAIN}:{front.port}/public"))).body, DATA)
+    # Other clients may take only the host from a redirect, and would lose the bucket.
+    assert get(f"http://{BUCKET}.{DOMAIN}:{front.port}/public").status == 200
+    with Wire(front) as wire:
+        assert wire.request("GET", f"/{KEY}", headers={"host": f"{BUCKET}.{DOMAIN}"}).status == 200
+    assert_same(get(location(get(f"{front.endpoint}/{BUCKET}/public"))).body, DATA)
 
 
 def test_the_new_url_allows_no_more_than_the_old_one(deployment):
@@ -214,6 +219,7 @@ def test_nobody_is_sent_to_a_node_that_is_drained_or_down(deployment):
     [
         ("", "with `url` or `urls`"),
         ('url = "http://127.0.0.1:9000"', "must contain {host}"),
+        ('url = "http://{host}"', "allow_http"),
         ('url = "http://{host}/path"', "a URL without a path"),
         ('url = "http://{host}"\nbytes_min = "4KiB"', "at least 1MiB"),
         ('url = "http://{host}"\nrequests = ["all"]', "presigned"),

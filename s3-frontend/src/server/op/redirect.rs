@@ -3,7 +3,7 @@
 //! What must hold:
 //! - Only a request that was allowed, and would get the bytes, is redirected. The other node authenticates and authorizes it again.
 //! - The new URL allows nothing that the old one does not. A signature in a header never becomes one in a URL.
-//! - A request is redirected at most once, and never from HTTPS to HTTP.
+//! - A request is redirected at most once, and not to HTTP if this node can tell that the client uses HTTPS.
 //! - If it is in doubt whether the new URL would work, this node sends the bytes.
 
 use crate::protocol::http::target::Target;
@@ -64,10 +64,13 @@ fn may_redirect(call: &Call<'_>, redirects: &Redirects) -> bool {
     // Clients that sign again take only the host from a redirect, and so lose the mark.
     let may_be_redirected =
         call.target.has_query(MARK.0) || (kind == RequestKind::Signed && is_for_this_node());
+    // A client that takes only the host would ask for the first folder of the key as a bucket.
+    let may_lose_bucket = kind != RequestKind::Presigned && call.options.bucket_of(call.head).is_some();
     // Clients resolve these in a `Location`, and would ask for another key.
-    let has_dot_segments = call.key().split('/').any(|segment| matches!(segment, "." | ".."));
+    let has_dot_segments = call.target.path().split('/').any(|segment| matches!(segment, "." | ".."));
     redirects.requests.contains(&kind)
         && !may_be_redirected
+        && !may_lose_bucket
         && !has_dot_segments
         && !is_replica(call.head)
         && !is_for_web_page(call)
@@ -99,13 +102,19 @@ fn signed_again(call: &Call<'_>, host: &str) -> Option<String> {
     let url = ReceivedUrl::read(call.head, call.target).filter(|url| lasts(call, url.end_unix_seconds()))?;
     let (caller, token) = (call.caller.as_ref()?, call.header("x-amz-security-token"));
     let (_, secret_key) = call.access.callers.find_again(caller, token, call.context.unix_ms).ok()?;
-    Some(url.sign_for(host, &format!("/{}/{}", call.bucket(), call.key()), MARK, &secret_key))
+    // The path that was signed: with MinIO's spelling of keys, it may name another key later.
+    Some(url.sign_for(host, &(bucket_in_host(call) + call.target.path()), MARK, &secret_key))
+}
+
+/// `/bucket` if the host names the bucket, and otherwise nothing.
+fn bucket_in_host(call: &Call<'_>) -> String {
+    call.options.bucket_of(call.head).map_or_else(String::new, |bucket| format!("/{bucket}"))
 }
 
 /// The target as it was sent, with the bucket in its path, and with the mark. Version 2 signs neither the host nor the mark.
 fn marked(call: &Call<'_>) -> Option<String> {
     let sent = as_sent(call.head.target(), call.target)?;
-    let bucket = call.options.bucket_of(call.head).map_or_else(String::new, |bucket| format!("/{bucket}"));
+    let bucket = bucket_in_host(call);
     let separator = if sent.contains('?') { '&' } else { '?' };
     Some(format!("{bucket}{sent}{separator}{}={}", MARK.0, MARK.1))
 }

@@ -78,12 +78,19 @@ fn start(world: &World, process: Process, op: DiskOp) -> u32 {
     world.timeline.trace(Trace::DiskStart, a ^ u64::from(process.node) << 40, b);
     let mut nodes = world.nodes.borrow_mut();
     let node = &mut nodes[process.node as usize];
-    let disk = &node.files.disks[op.disk(&node.files)];
+    let number = op.disk(&node.files);
+    let disk = &mut node.files.disks[number];
+    let (now, transfer) = (world.now(), op.transfer());
+    if let Some((file, offset, bytes)) = transfer {
+        disk.counts.seeks += u64::from(disk.head.transfer(file, offset, bytes, now));
+    }
+    let is_queued = transfer.is_some() || matches!(op, DiskOp::Flush { .. });
+    let queued_nanos = if is_queued { disk.head.queued_nanos(now) } else { 0 };
     let DiskFaults { slow_factor, delay_ms, .. } = disk.faults;
     let is_large_read = matches!(op, DiskOp::Read { len, .. } if len >= 64 << 10);
     let delay_ms = delay_ms + if is_large_read { disk.read_delay_ms } else { 0 };
     let duration = world.options.disk_latency.draw(&op, slow_factor, &mut node.disk_rng);
-    let duration = duration + u64::from(delay_ms) * 1_000_000;
+    let duration = duration + u64::from(delay_ms) * 1_000_000 + queued_nanos;
     let mut crash_now = false;
     let mut crash_after = false;
     if op.is_changing() {

@@ -6,7 +6,7 @@ use super::file_system::{FileSystem, Ino};
 use super::inode::Change;
 use super::rng::SimRng;
 use super::timeline::Timeline;
-use crate::{AlignedBuf, DiskSpace, WriteMode};
+use crate::{ALIGNMENT, AlignedBuf, DiskSpace, WriteMode};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -55,6 +55,19 @@ impl DiskOp {
             | DiskOp::Rename { .. }
             | DiskOp::Remove { .. }
             | DiskOp::SyncDirectory { .. } => true,
+        }
+    }
+
+    /// The file, the offset and the length of a read or write that reaches the device. Small files are read from the page cache.
+    pub(super) fn transfer(&self) -> Option<(Ino, u64, u64)> {
+        match self {
+            DiskOp::Read { file, offset, len } if len.is_multiple_of(ALIGNMENT) => {
+                Some((file.ino, *offset, *len as u64))
+            }
+            DiskOp::Change { file, change: Change::Write { offset, data, .. }, .. } => {
+                Some((file.ino, *offset, data.len() as u64))
+            }
+            _ => None,
         }
     }
 

@@ -22,6 +22,8 @@ pub struct DiskIoCounts {
     pub bytes_read: u64,
     /// Bytes written.
     pub bytes_written: u64,
+    /// Direct reads and writes that did not begin where the one before had ended.
+    pub seeks: u64,
     /// Faults that have occurred.
     pub faults: u64,
 }

@@ -9,6 +9,7 @@
 //! - This module has no time and no tasks: operations take effect when they are called.
 
 use super::fault::{DiskIoCounts, OneShot};
+use super::head::Head;
 use super::inode::{Change, Inode, PAGE_BYTES, Survival};
 use super::rng::SimRng;
 use crate::{AlignedBuf, DiskSpace, WriteMode};
@@ -69,6 +70,7 @@ pub(super) struct Disk {
     pub(super) flush_error: i32,
     pub(super) planned: Vec<OneShot>,
     pub(super) counts: DiskIoCounts,
+    pub(super) head: Head,
     pub(super) removed: bool,
     /// How often the disk was removed. Handles from before a removal are invalid.
     pub(super) removals: u32,
@@ -85,6 +87,7 @@ impl Disk {
             flush_error: libc::EIO,
             planned: Vec::new(),
             counts: DiskIoCounts::default(),
+            head: Head::default(),
             removed: false,
             removals: 0,
         }

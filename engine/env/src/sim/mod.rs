@@ -31,6 +31,7 @@ mod env;
 mod executor;
 mod fault;
 mod file_system;
+mod head;
 mod inode;
 mod net;
 mod plan;
@@ -351,6 +352,12 @@ impl SimDisk {
     /// Sets the probabilities of faults, and how slow the disk is.
     pub fn faults(&self, faults: DiskFaults) {
         self.with_disk(|disk| disk.faults = faults);
+    }
+
+    /// Makes it a hard disk: it does one read or write at a time, and each [seek](DiskIoCounts::seeks) takes `seek`.
+    pub fn rotate(&self, seek: Duration, bytes_per_second: u64) {
+        let speed = head::Speed { seek_nanos: clock::nanos(seek), bytes_per_second };
+        self.with_disk(|disk| disk.head.speed = Some(speed));
     }
 
     /// Makes reads of 64 KiB or more take so many milliseconds longer, but no other operations.

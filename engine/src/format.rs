@@ -115,12 +115,26 @@ pub fn format_disk<'a>(
     mode: FormatMode,
     sizes: DiskSizes,
 ) -> LocalBoxFuture<'a, Result<(), FormatFailed>> {
-    Box::pin(format_with_replicas(env, path, format, topology, mode, sizes))
+    format_disk_with(env, path, None, format, topology, mode, sizes)
+}
+
+/// As [`format_disk`], for a disk that may keep its log and indexes below the folder `fast_device`.
+pub fn format_disk_with<'a>(
+    env: &'a Env,
+    path: &'a Path,
+    fast_device: Option<&'a Path>,
+    format: &'a FormatJson,
+    topology: Option<&'a TopologyJson>,
+    mode: FormatMode,
+    sizes: DiskSizes,
+) -> LocalBoxFuture<'a, Result<(), FormatFailed>> {
+    Box::pin(format_with_replicas(env, path, fast_device, format, topology, mode, sizes))
 }
 
 async fn format_with_replicas(
     env: &Env,
     path: &Path,
+    fast_device: Option<&Path>,
     format: &FormatJson,
     topology: Option<&TopologyJson>,
     mode: FormatMode,
@@ -128,6 +142,7 @@ async fn format_with_replicas(
 ) -> Result<(), FormatFailed> {
     let failed = |error: String| FormatFailed::Replicas { path: path.to_owned(), error };
     let options = sizes.options_at(env, path, IndexOptions::new(BlockCache::new(FORMAT_CACHE_BYTES))).await;
+    let options = DiskOptions { fast_device: fast_device.map(Path::to_owned), ..options };
     Disk::format(env, path, format, mode, &options).await?;
     let Some(topology) = topology else { return Ok(()) };
     let disk = Disk::open(env, path, options).await.map_err(|error| failed(error.to_string()))?;

@@ -68,6 +68,7 @@ impl Sizing {
         ] {
             *limit = lower.min(*limit);
         }
+        options.gathered_bytes_max = options.gathered_bytes_max.map(|bytes| bytes.min(of_disk / 8));
     }
 }
 

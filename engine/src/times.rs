@@ -79,6 +79,8 @@ pub(crate) const IDLE_AFTER: Duration = Duration::from_millis(100);
 pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(20);
 /// How long to wait for the last disks once enough others have replied.
 pub(crate) const LATE_CHUNK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for hard disks. The others may have only gathered their blocks, while one writes them behind large reads.
+pub(crate) const LATE_HARD_DISK_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long to wait for a slow disk that is tried again.
 pub(crate) const TRIAL_TIMEOUT: Duration = Duration::from_millis(100);
 /// A pack leaves out a slow disk only if the writes of that disk take longer than this. No client waits for a pack, and with fewer data chunks

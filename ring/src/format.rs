@@ -7,6 +7,7 @@ use crate::id::{DeploymentId, DiskUuid};
 use crate::sealed_json::{self, SealError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 /// The directory with the identity files of a disk.
 pub const SYSTEM_DIR: &str = ".buckets.sys";
@@ -14,6 +15,10 @@ pub const SYSTEM_DIR: &str = ".buckets.sys";
 pub const FORMAT_FILE: &str = "format.json";
 /// The version of the binary formats that this build reads and writes.
 pub const FORMAT_VERSION: u32 = 1;
+/// The version of a disk whose log and indexes are on a fast device. Builds that would take them for lost refuse it.
+const FORMAT_VERSION_WITH_FAST_DEVICE: u32 = 2;
+/// The format level from which disks may have a fast device.
+pub const LEVEL_OF_FAST_DEVICES: u16 = 5;
 
 /// The kind of block checksum. It is chosen when a deployment is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -107,11 +112,17 @@ pub struct FormatJson {
 impl FormatJson {
     /// The content of the file.
     pub fn to_bytes(&self) -> Vec<u8> {
+        self.to_bytes_with(None)
+    }
+
+    /// The same for a disk that may keep its log and indexes below the folder `fast_device`.
+    pub fn to_bytes_with(&self, fast_device: Option<&Path>) -> Vec<u8> {
         sealed_json::seal(&v1::File {
             version: v1::VERSION.to_owned(),
             format: v1::FORMAT.to_owned(),
             id: self.deployment,
-            format_version: FORMAT_VERSION,
+            format_version: format_version(fast_device.is_some()),
+            fast_device: fast_device.map(|folder| folder.to_string_lossy().into_owned()),
             erasure: self.coding,
             block_checksum: self.block_checksum,
             xl: v1::Xl {
@@ -127,6 +138,11 @@ impl FormatJson {
     /// Parses and checks a file. Each set must have at least K+M disks, no disk may occur twice, and this disk must be in one of the sets if there
     /// are any.
     pub fn parse(bytes: &[u8]) -> Result<FormatJson, FormatError> {
+        FormatJson::parse_with_fast_device(bytes).map(|(format, _)| format)
+    }
+
+    /// The same with the folder that was given to [`FormatJson::to_bytes_with`].
+    pub fn parse_with_fast_device(bytes: &[u8]) -> Result<(FormatJson, Option<PathBuf>), FormatError> {
         let file: v1::File = sealed_json::open(bytes)?;
         let known = [
             ("version", file.version.as_str(), v1::VERSION),
@@ -139,12 +155,9 @@ impl FormatJson {
                 return Err(unsupported(what, found, expected));
             }
         }
-        if file.format_version != FORMAT_VERSION {
-            return Err(unsupported(
-                "formatVersion",
-                &file.format_version.to_string(),
-                &FORMAT_VERSION.to_string(),
-            ));
+        let version = format_version(file.fast_device.is_some());
+        if file.format_version != version {
+            return Err(unsupported("formatVersion", &file.format_version.to_string(), &version.to_string()));
         }
         let format = FormatJson {
             deployment: file.id,
@@ -156,7 +169,7 @@ impl FormatJson {
         };
         match format.contradiction() {
             Some(what) => Err(FormatError::Contradiction(what)),
-            None => Ok(format),
+            None => Ok((format, file.fast_device.map(PathBuf::from))),
         }
     }
 
@@ -183,6 +196,10 @@ impl FormatJson {
     }
 }
 
+fn format_version(has_fast_device: bool) -> u32 {
+    if has_fast_device { FORMAT_VERSION_WITH_FAST_DEVICE } else { FORMAT_VERSION }
+}
+
 fn unsupported(what: &'static str, found: &str, expected: &str) -> FormatError {
     FormatError::Unsupported { what, found: found.to_owned(), expected: expected.to_owned() }
 }
@@ -204,6 +221,8 @@ mod v1 {
         pub(super) format: String,
         pub(super) id: DeploymentId,
         pub(super) format_version: u32,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub(super) fast_device: Option<String>,
         pub(super) erasure: Coding,
         pub(super) block_checksum: super::BlockChecksum,
         pub(super) xl: Xl,
@@ -271,6 +290,14 @@ mod tests {
         assert_eq!(value["erasure"]["parity"], 2);
         assert_eq!(value["blockChecksum"], "xxh3");
         assert_eq!(value["checksum"], "xxh3-128:e5cd8e5098589ac8eff853363950eebd");
+    }
+
+    #[test]
+    fn a_fast_device_raises_the_version() {
+        let file = format().to_bytes_with(Some(Path::new("/ssd")));
+        assert_eq!(FormatJson::parse_with_fast_device(&file), Ok((format(), Some("/ssd".into()))));
+        let value: serde_json::Value = serde_json::from_slice(&file).unwrap();
+        assert_eq!((&value["formatVersion"], &value["fastDevice"]), (&2.into(), &"/ssd".into()));
     }
 
     #[test]

@@ -9,13 +9,14 @@
 
 pub mod add;
 pub mod cluster;
+mod fast_device;
 pub mod replace;
 
 use crate::local_disks::{self, DirectoryState, DiskLock, LockError};
 use crate::random;
 use crate::text::escape::tell;
 use crate::text::size::ByteSize;
-use buckets_disk::FormatMode;
+use buckets_disk::{FormatMode, fast_folder};
 use buckets_engine::format;
 use buckets_engine::format::DiskSizes;
 use buckets_env::Env;
@@ -66,6 +67,8 @@ pub struct FormatPlan {
     /// The deployment's topology, as far as it is known. It is written to disks of the first generation.
     pub topology: TopologyJson,
     pub sizes: DiskSizes,
+    /// The folder below which the new disks keep their logs and indexes: see [`FormatPlan::with_fast_device`].
+    pub fast_device: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -216,6 +219,8 @@ pub enum FormatDisksError {
     NoParity(usize),
     #[error("nothing was formatted: {}", reasons(.0))]
     Refused(Vec<RefusedFormat>),
+    #[error("nothing was formatted: the fast device {} {what}", folder.display())]
+    FastDevice { folder: PathBuf, what: String },
     #[error("no disk of this deployment belongs at {endpoint}; its disks belong at: {}", list(known))]
     NoSuchDisk { endpoint: Endpoint, known: Vec<Endpoint> },
     #[error(transparent)]
@@ -297,7 +302,8 @@ pub fn plan(request: &FormatRequest) -> Result<FormatPlan, FormatDisksError> {
             _lock: claim.lock,
         })
         .collect();
-    FormatPlan { disks, kept: Vec::new(), topology, sizes: request.sizes }.checked(request.force)
+    FormatPlan { disks, kept: Vec::new(), topology, sizes: request.sizes, fast_device: None }
+        .checked(request.force)
 }
 
 /// What is to be done with a disk of an existing deployment.
@@ -314,7 +320,7 @@ impl FormatPlan {
         sizes: DiskSizes,
         force: bool,
     ) -> Result<FormatPlan, FormatDisksError> {
-        let mut plan = FormatPlan { disks: Vec::new(), kept: Vec::new(), topology, sizes };
+        let mut plan = FormatPlan { disks: Vec::new(), kept: Vec::new(), topology, sizes, fast_device: None };
         for disk in all_or_refused(decisions)? {
             match disk {
                 Decision::Keep(disk) => plan.kept.push(disk),
@@ -452,7 +458,8 @@ pub fn execute(plan: FormatPlan) -> Result<(), FormatDisksError> {
     if plan.disks.is_empty() {
         return Ok(());
     }
-    let paths: Vec<&Path> = plan.disks.iter().map(|disk| Path::new(disk.endpoint.path())).collect();
+    let paths = plan.disks.iter().map(|disk| Path::new(disk.endpoint.path()));
+    let paths: Vec<&Path> = paths.chain(plan.fast_device.as_deref()).collect();
     for warning in real::preflight(&paths).map_err(FormatDisksError::Start)? {
         // Formatting opens few files. A node logs all warnings when it opens the disks.
         if matches!(warning, Warning::NoDirectIo { .. }) && !tracing::dispatcher::has_been_set() {
@@ -482,17 +489,26 @@ async fn format_one(env: &Env, disk: &PlannedDisk, plan: &FormatPlan) -> Result<
     let mode = if disk.destroys.is_some() { FormatMode::Overwrite } else { FormatMode::New };
     let path = Path::new(disk.endpoint.path());
     let topology = Some(&plan.topology).filter(|_| !disk.format.sets.is_empty());
-    format::format_disk(env, path, &disk.format, topology, mode, plan.sizes)
-        .await
-        .map_err(|error| failed(disk, &error))?;
+    format::format_disk_with(
+        env,
+        path,
+        plan.fast_device.as_deref(),
+        &disk.format,
+        topology,
+        mode,
+        plan.sizes,
+    )
+    .await
+    .map_err(|error| failed(disk, &error))?;
     match rustix::process::geteuid().is_root() {
-        true => hand_over(&disk.endpoint, &plan.topology).map_err(|error| failed(disk, &error)),
+        true => hand_over(disk, plan).map_err(|error| failed(disk, &error)),
         false => Ok(()),
     }
 }
 
 /// Gives the files of a disk to the owner of its directory. If that is root, as after mkfs, the directory gets the owner of the node's other disks.
-fn hand_over(disk: &Endpoint, topology: &TopologyJson) -> io::Result<()> {
+fn hand_over(planned: &PlannedDisk, plan: &FormatPlan) -> io::Result<()> {
+    let (disk, topology) = (&planned.endpoint, &plan.topology);
     let owner_of = |disk: &Endpoint| fs::metadata(disk.path()).map(|found| (found.uid(), found.gid()));
     let is_neighbour = |other: &&Endpoint| other.node() == disk.node() && other.path() != disk.path();
     let mut owner = owner_of(disk)?;
@@ -503,6 +519,10 @@ fn hand_over(disk: &Endpoint, topology: &TopologyJson) -> io::Result<()> {
             return Ok(());
         };
         owner = found;
+    }
+    if let Some(folder) = &plan.fast_device {
+        let device = open(folder, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        change_owner(&device, &fast_folder(Path::new(""), planned.format.disk), owner)?;
     }
     // The operator may name the directory by a link.
     let directory = open(disk.path(), OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;

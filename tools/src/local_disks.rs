@@ -58,6 +58,13 @@ pub fn identify(disk: &Endpoint) -> FoundDisk {
     FoundDisk { endpoint: disk.clone(), format, topology }
 }
 
+/// The fast device that the `format.json` of a disk names, and the disk's folder there.
+pub(crate) fn fast_device(disk: &Endpoint) -> Option<(PathBuf, PathBuf)> {
+    let FoundFile::Bytes(bytes) = identity_file(&system_dir(disk).join(FORMAT_FILE)) else { return None };
+    let (format, device) = FormatJson::parse_with_fast_device(&bytes).ok()?;
+    device.map(|device| (device.clone(), buckets_disk::fast_folder(&device, format.disk)))
+}
+
 /// As [`identify`], for all disks of a node. One that hangs cannot be read.
 pub(crate) fn identify_all(disks: &[Endpoint]) -> Vec<FoundDisk> {
     let found = ask_each(disks, identify, RESPONSE_TIMEOUT).into_iter().zip(disks);

@@ -55,6 +55,7 @@ pub fn idle_node() -> NodeOptions {
         cache_bytes: None,
         // A log that is still short is not extended: the disk may be full.
         disk_sizes: DiskSizes::OnDemand,
+        hard_disks: false,
         sizing: Default::default(),
         upload_age_max: None,
         heal_after: None,

@@ -22,8 +22,14 @@ use std::rc::Rc;
 pub(crate) struct DiskCore {
     pub(crate) env: Env,
     pub(crate) path: PathBuf,
+    /// Has the log, the indexes and the reserve file: `path`, or the disk's folder on the fast device.
+    pub(crate) metadata_path: PathBuf,
     /// Held until the last handle of the disk is dropped.
-    pub(crate) _lock: FileLock,
+    pub(crate) _locks: Vec<FileLock>,
+    /// See [`crate::use_count`].
+    pub(crate) use_count: Cell<u64>,
+    /// Whether the count was raised since the disk was opened.
+    pub(crate) is_use_recorded: Cell<bool>,
     pub(crate) uuid: DiskUuid,
     /// As it was when the disk was opened.
     pub(crate) identity: Identity,

@@ -9,6 +9,7 @@ use crate::limits::DiskOptions;
 use crate::log_scrub::LogScrub;
 use crate::raft_log::{HardState, Log};
 use crate::replica::{ReplicaState, ReplicaStore, group_key, index_identity};
+use crate::use_count;
 use crate::wal::Wal;
 use buckets_env::Env;
 use buckets_index::{Index, IndexCounters, IndexError};
@@ -83,6 +84,27 @@ impl Disk {
     /// Its directory.
     pub fn path(&self) -> &Path {
         &self.core.path
+    }
+
+    /// The folder below which it keeps its log and indexes, if they are not on the disk itself.
+    pub fn fast_device(&self) -> Option<&Path> {
+        self.core.identity.fast_device.as_deref()
+    }
+
+    /// Records that a disk with a fast device goes into service. From then on, formatting does not overwrite its folder there, and earlier copies of
+    /// that folder are refused.
+    pub async fn record_use(&self) -> std::io::Result<()> {
+        let core = &self.core;
+        if self.fast_device().is_none() {
+            return Ok(());
+        }
+        core.is_use_recorded.set(true);
+        // Twice, because a difference of one may be left by a crash.
+        for _ in 0..2 {
+            let count = use_count::raise(&core.env, &core.path, &core.metadata_path, core.use_count.get());
+            core.use_count.set(count.await?);
+        }
+        Ok(())
     }
 
     /// Fails if it accepts no writes any more.
@@ -178,7 +200,7 @@ impl Disk {
             return Ok(replica);
         }
         core.fence.check()?;
-        let dir = identity::group_dir(&core.path, group, 0);
+        let dir = identity::group_dir(&core.metadata_path, group, 0);
         let key = group_key(group);
         let options = core.options.index.clone();
         // The index is durable before the first record, so that a replica whose records are lost is known by its index.
@@ -216,7 +238,7 @@ impl Disk {
         let removed = replica.log_removed()?;
         core.wal.durable(removed).await?;
         replica.index().clone().close().await;
-        if let Err(error) = identity::remove_group_files(&core.env, &core.path, group).await {
+        if let Err(error) = identity::remove_group_files(&core.env, &core.metadata_path, group).await {
             // The record of the removal must stay in the log until it is complete. The next open completes it.
             core.fence.fail("removal of a replica", &error);
             return Err(ReplicaError::Remove { what: error.to_string().into() });
@@ -308,6 +330,10 @@ impl Disk {
         };
         for index in indexes.into_iter().chain([core.chunks.inner.table.clone()]) {
             index.close().await;
+        }
+        if outcome.is_ok() && core.is_use_recorded.get() {
+            // If this fails, copies that were made while the disk was open are not detected here.
+            let _ = self.record_use().await;
         }
         outcome
     }

@@ -59,6 +59,19 @@ pub enum DiskOpenError {
         /// The disk's UUID in the superblock.
         superblock: String,
     },
+    /// Its folder on the fast device is missing, is that of another disk, or is older or newer than the disk.
+    #[error(
+        "{path}: its log and indexes belong in {folder}, which {what}: mount the right fast device and the right disk; only if one of them \
+         is lost, and other disks have all data (`bucketsctl info`), empty the disk and replace it"
+    )]
+    FastDevice {
+        /// The disk's directory.
+        path: PathBuf,
+        /// Its folder on the fast device.
+        folder: PathBuf,
+        /// What is wrong with the folder.
+        what: String,
+    },
     /// The options contradict each other.
     #[error("disk options: {what}")]
     Options {
@@ -80,6 +93,12 @@ pub enum DiskOpenError {
 /// Why a disk could not be formatted.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskFormatError {
+    /// A disk with the same UUID has used the fast device. It may only be unmounted.
+    #[error("{folder} has the log and the indexes of a disk that was in service: mount that disk")]
+    FastFolderInUse {
+        /// The folder on the fast device.
+        folder: PathBuf,
+    },
     /// It is formatted already.
     #[error(
         "{path} is already formatted as disk {disk} of deployment {deployment}: formatting destroys its data"

@@ -16,6 +16,8 @@ use std::rc::Rc;
 const DELETIONS_PERIOD: u32 = 120;
 /// An index that has not changed for so many intervals is at rest.
 const REST_PERIOD: u32 = 30;
+/// The blocks that a chunk has gathered are written when it has got none for so many intervals.
+const STALLED_PERIOD: u32 = 10;
 /// Surplus segments that are kept for reuse.
 const REUSABLE_SEGMENTS_KEPT: usize = 2;
 /// While space is short, a new segment is begun once so many are retired. Beginning one uses one, so that a smaller number would free
@@ -34,10 +36,11 @@ pub(crate) async fn run(core: Rc<DiskCore>) {
             return;
         }
         // If the file system cannot be asked, nothing changes.
-        let space = core.env.disk_space(&core.path).await.ok();
+        let space = core.env.disk_space(&core.metadata_path).await.ok();
         let needs_spares = !is_little_used(&core, space);
         check_space(&core, space, needs_spares).await;
         core.chunks.expire_writers();
+        core.chunks.write_stalled(interval * STALLED_PERIOD);
         compact_logs(&core).await;
         bound_retained(&core);
         if core.env.now().since(deletions_flushed) >= interval * DELETIONS_PERIOD {
@@ -74,7 +77,7 @@ async fn check_space(core: &Rc<DiskCore>, space: Option<DiskSpace>, needs_spares
             (space.free_bytes + core.reserve.present_bytes()).saturating_sub(core.reserve.bytes());
         let short = usable_bytes < core.options.floor_bytes;
         if short != core.short_of_space.replace(short) {
-            let (disk, free_bytes) = (core.path.display(), space.free_bytes);
+            let (disk, free_bytes) = (core.metadata_path.display(), space.free_bytes);
             match short {
                 true => tracing::warn!(
                     %disk, free_bytes,
@@ -88,9 +91,9 @@ async fn check_space(core: &Rc<DiskCore>, space: Option<DiskSpace>, needs_spares
         if needs_spares && let Err(error) = core.reserve.update(space.free_bytes, core.lacks_space()).await {
             core.fence.fail("flush of the disk's directory", &error);
         }
-        // Before it counts as short.
+        // Before it counts as short. Space of the disk is of no use to a fast device.
         let wanted_bytes = core.options.space_reserve_bytes / 4 * 3;
-        if usable_bytes < wanted_bytes {
+        if usable_bytes < wanted_bytes && core.identity.fast_device.is_none() {
             core.chunks.inner.space.give_back(wanted_bytes - usable_bytes).await;
         }
     }

@@ -17,6 +17,10 @@
 //! <disk>/.buckets.sys/space/00000000.space ...      chunk space
 //! <disk>/.buckets.sys/groups/00000001.0/ ...        index of one Raft group: number, generation
 //! ```
+//!
+//! If `format.json` names a fast device, then `reserve`, `wal`, `chunks.0` and `groups` are in `<fast device>/<disk uuid>/.buckets.sys`, with a copy of
+//! the superblock that says whose they are. Only formatting creates that folder: without it the disk is not opened. Both places have a file
+//! `use-count` (see `use_count`).
 
 use crate::error::{DiskFormatError, DiskOpenError};
 use crate::limits::{DiskOptions, WAL_SEGMENTS_INITIAL, wal_step_bytes};
@@ -26,7 +30,7 @@ use crate::wal::record::Checkpoint;
 use crate::wal::segment;
 use buckets_env::{ALIGNMENT, Env, OpenMode, WriteMode};
 use buckets_ring::format::{FORMAT_FILE, FormatJson, SYSTEM_DIR};
-use buckets_ring::id::GroupId;
+use buckets_ring::id::{DiskUuid, GroupId};
 use buckets_ring::rebuild_progress::{REBUILD_FILE, RebuildProgress};
 use buckets_ring::scrub::{SCRUB_FILE, ScrubJson};
 use buckets_ring::topology::{TOPOLOGY_FILE, TopologyJson};
@@ -52,6 +56,25 @@ pub(crate) struct Identity {
     /// The bytes that `format` was parsed from.
     format_file: Vec<u8>,
     pub(crate) superblock: Superblock,
+    /// As `format.json` names it.
+    pub(crate) fast_device: Option<PathBuf>,
+}
+
+impl Identity {
+    /// The disk's folder on the fast device.
+    pub(crate) fn fast_folder(&self) -> Option<PathBuf> {
+        self.fast_device.as_deref().map(|device| fast_folder(device, self.format.disk))
+    }
+}
+
+/// Where a disk keeps its log and indexes on a fast device.
+pub fn fast_folder(fast_device: &Path, disk: DiskUuid) -> PathBuf {
+    fast_device.join(disk.to_string())
+}
+
+/// The file that a disk with a fast device, and its folder there, have once they were in service.
+pub fn use_count_file(disk_or_folder: &Path) -> PathBuf {
+    system_dir(disk_or_folder).join("use-count")
 }
 
 pub(crate) fn system_dir(disk: &Path) -> PathBuf {
@@ -156,6 +179,16 @@ pub(crate) async fn format(
     options.check().map_err(|error| DiskFormatError::Options { what: error.to_string() })?;
     let failed =
         |doing: &'static str| move |source| DiskFormatError::Io { path: path.to_owned(), doing, source };
+    let folder = options.fast_device.as_deref().map(|device| fast_folder(device, format.disk));
+    if let Some(folder) = &folder {
+        match env.read_file(&use_count_file(folder)).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(failed("read its folder on the fast device")(error)),
+            Ok(_) => return Err(DiskFormatError::FastFolderInUse { folder: folder.clone() }),
+        }
+        // Before anything is destroyed.
+        env.create_dir_all(folder).await.map_err(failed("create its folder on the fast device"))?;
+    }
     let old = system_dir(path).join(FORMAT_FILE);
     match env.read_file(&old).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -175,8 +208,12 @@ pub(crate) async fn format(
         }
         Err(error) => return Err(failed("read format.json")(error)),
     }
-    clear(env, path).await.map_err(failed("remove old files"))?;
-    for dir in [system_dir(path), wal_dir(path), space_dir(path), groups_dir(path)] {
+    let places = || std::iter::once(path).chain(folder.as_deref());
+    for place in places() {
+        clear(env, place).await.map_err(failed("remove old files"))?;
+    }
+    let metadata = folder.as_deref().unwrap_or(path);
+    for dir in [system_dir(path), wal_dir(metadata), space_dir(path), groups_dir(metadata)] {
         env.create_dir_all(&dir).await.map_err(failed("create directories"))?;
     }
     let superblock = Superblock {
@@ -185,9 +222,12 @@ pub(crate) async fn format(
         wal_segment_bytes: options.wal_segment_bytes,
         space_file_bytes: options.space_file_bytes,
     };
-    write_superblock(env, path, &superblock).await.map_err(failed("write the superblock"))?;
-    create_log(env, path, format, options).await.map_err(failed("create the log"))?;
-    env.write_file_durably(&old, &format.to_bytes()).await.map_err(failed("write format.json"))
+    for place in places() {
+        write_superblock(env, place, &superblock).await.map_err(failed("write the superblock"))?;
+    }
+    create_log(env, metadata, format, options).await.map_err(failed("create the log"))?;
+    let file = format.to_bytes_with(options.fast_device.as_deref());
+    env.write_file_durably(&old, &file).await.map_err(failed("write format.json"))
 }
 
 async fn clear(env: &Env, path: &Path) -> io::Result<()> {
@@ -275,12 +315,14 @@ pub(crate) async fn read(
         }
         Err(source) => return Err(DiskOpenError::Io { path: file, doing: "read it", source }),
     };
-    let format = match known.filter(|known| known.format_file == bytes) {
-        Some(known) => known.format.clone(),
-        None => FormatJson::parse(&bytes).map(Rc::new).map_err(|error| DiskOpenError::FormatDamaged {
-            path: path.to_owned(),
-            what: error.to_string(),
-        })?,
+    let (format, fast_device) = match known.filter(|known| known.format_file == bytes) {
+        Some(known) => (known.format.clone(), known.fast_device.clone()),
+        None => FormatJson::parse_with_fast_device(&bytes)
+            .map(|(format, fast_device)| (Rc::new(format), fast_device))
+            .map_err(|error| DiskOpenError::FormatDamaged {
+                path: path.to_owned(),
+                what: error.to_string(),
+            })?,
     };
     let superblock = read_superblock(env, path).await?;
     if (superblock.disk, superblock.deployment) != (format.disk, format.deployment) {
@@ -290,7 +332,28 @@ pub(crate) async fn read(
             superblock: superblock.disk.to_string(),
         });
     }
-    Ok(Identity { format, format_file: bytes, superblock })
+    let identity = Identity { format, format_file: bytes, superblock, fast_device };
+    let Some(folder) = identity.fast_folder() else { return Ok(identity) };
+    let what = match read_superblock(env, &folder).await {
+        Ok(found) if found == superblock => return Ok(identity),
+        Ok(found) => format!("has those of disk {} of deployment {}", found.disk, found.deployment),
+        Err(DiskOpenError::SuperblockDamaged { what, .. }) => {
+            format!("is missing or cannot be read ({what})")
+        }
+        Err(error) => return Err(error),
+    };
+    Err(DiskOpenError::FastDevice { path: path.to_owned(), folder, what })
+}
+
+/// Fails if the folder of a disk that was in service lacks the log or the chunk table. A copy of it may have been cut short, and recovery would give
+/// up the chunks of all disks of that device.
+pub(crate) async fn check_complete(env: &Env, path: &Path, folder: &Path) -> Result<(), DiskOpenError> {
+    let has_log = env.list_dir(&wal_dir(folder)).await.is_ok_and(|names| !names.is_empty());
+    if has_log && chunk_table_generations(env, folder).await.is_ok_and(|found| !found.is_empty()) {
+        return Ok(());
+    }
+    let what = "is not complete".to_owned();
+    Err(DiskOpenError::FastDevice { path: path.to_owned(), folder: folder.to_owned(), what })
 }
 
 /// The identity in the directory of an open disk, which was `known` when it was opened. `format.json` or the superblock is written again if it
@@ -337,6 +400,10 @@ pub(crate) async fn rewrite(env: &Env, path: &Path, known: &Identity) -> io::Res
         Ok(found) if found.format == known.format => {
             let dir = system_dir(path);
             env.write_file_durably(&dir.join(FORMAT_FILE), &known.format_file).await?;
+            if let Some(folder) = known.fast_folder() {
+                let file = system_dir(&folder).join(SUPERBLOCK_FILE);
+                env.write_file_durably(&file, &known.superblock.encode()).await?;
+            }
             env.write_file_durably(&dir.join(SUPERBLOCK_FILE), &known.superblock.encode()).await
         }
         _ => Ok(()),

@@ -8,7 +8,7 @@
 //!
 //! Modules, from the top: `open` (recovery, in order) and `disk` (the handle); `log_scrub` (verifies the log); `housekeeping` (frees and prepares log segments) and
 //! `flusher` (writes the log) with `group_commit` (when a write starts); `core` (the state that these share); `replica` (a Raft group's log and index) and `chunk` (chunk space
-//! and its table); `identity` and `superblock` (files that say which disk this is); `wal` (the log: one write commits everything that
+//! and its table); `identity`, `superblock` and `use_count` (files that say which disk this is); `wal` (the log: one write commits everything that
 //! waits); at the bottom `chunk_entry` and `raft_log` (what records consist of). docs/formats/disk.md describes the bytes.
 
 mod chunk;
@@ -34,6 +34,7 @@ mod read_again;
 mod replica;
 mod reserve;
 mod superblock;
+mod use_count;
 mod wal;
 
 pub use chunk::read::{Block, ChunkShape};
@@ -43,7 +44,7 @@ pub use chunk_entry::ChunkId;
 pub use counters::CounterValues;
 pub use disk::Disk;
 pub use error::{ChunkReadError, ChunkWriteError, DiskError, DiskFormatError, DiskOpenError, ReplicaError};
-pub use identity::FormatMode;
+pub use identity::{FormatMode, fast_folder, use_count_file};
 pub use limits::{
     BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, DiskOptions, OWNER_BYTES_MAX, RECORD_BYTES_MAX, UNIT_BYTES,
 };

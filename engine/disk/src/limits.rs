@@ -6,6 +6,7 @@
 use crate::error::DiskOpenError;
 use buckets_env::ALIGNMENT;
 use buckets_index::IndexOptions;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The unit of chunk space: one page.
@@ -13,6 +14,8 @@ pub const UNIT_BYTES: u64 = ALIGNMENT as u64;
 
 /// Longest single read or write, in bytes. Longer ones are split.
 pub(crate) const IO_BYTES_MAX: usize = 1 << 20;
+/// A hard disk writes so many bytes of a chunk at once. That takes three times as long as a seek.
+pub(crate) const GATHERED_CHUNK_BYTES_MAX: usize = 4 << 20;
 /// Longest record of the log, in bytes: enough for a chunk with the most blocks and the longest checksums.
 pub const RECORD_BYTES_MAX: usize = 8 << 20;
 /// A batch of the log is closed at this size, in bytes: with a usual last record it still fits one write.
@@ -58,6 +61,11 @@ pub struct DiskOptions {
     /// Whether a disk takes little space while it is little used: its log is one short segment that grows, it has no reserve file, and its
     /// space files grow in small steps. Such a disk can also be opened without this.
     pub grows_on_demand: bool,
+    /// The folder on a faster device below which the disk keeps its log and indexes. Applies when the disk is formatted.
+    pub fast_device: Option<PathBuf>,
+    /// For a hard disk: the memory in which unfinished chunks gather their blocks, in bytes. As much again may be being written. `None`: each block
+    /// is written when it arrives.
+    pub gathered_bytes_max: Option<usize>,
     /// Size of a log segment. Applies when the disk is formatted.
     pub wal_segment_bytes: u64,
     /// With more segments in use, the indexes that need the oldest ones are flushed.
@@ -103,6 +111,8 @@ impl DiskOptions {
     pub fn new(index: IndexOptions) -> Self {
         DiskOptions {
             grows_on_demand: false,
+            fast_device: None,
+            gathered_bytes_max: None,
             wal_segment_bytes: 64 << 20,
             wal_segments_soft_max: 8,
             wal_segments_max: 24,
@@ -130,6 +140,8 @@ impl DiskOptions {
     pub fn small(index: IndexOptions) -> Self {
         DiskOptions {
             grows_on_demand: false,
+            fast_device: None,
+            gathered_bytes_max: None,
             wal_segment_bytes: 256 << 10,
             wal_segments_soft_max: 3,
             wal_segments_max: 6,

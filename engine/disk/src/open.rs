@@ -24,7 +24,7 @@ use crate::wal::batch::BatchSeal;
 use crate::wal::record::{Checkpoint, Record};
 use crate::wal::replay::{Item, LogEnd, Replay};
 use crate::wal::segment::{self, Segments};
-use crate::{flusher, housekeeping};
+use crate::{flusher, housekeeping, use_count};
 use buckets_env::{Env, FileLock, WaitList};
 use buckets_index::{Index, IndexError, IndexOptions, Position};
 use buckets_ring::id::GroupId;
@@ -51,10 +51,23 @@ impl Disk {
         })?;
         // Until now another process could format it.
         let identity = identity::read(env, path, Some(&before)).await?;
+        let (mut locks, mut use_count, folder) = (vec![lock], 0, identity.fast_folder());
+        if let Some(folder) = &folder {
+            // A copy of the disk names the same folder.
+            let lock = env.lock_directory(folder).await;
+            let doing = "lock the folder";
+            locks.push(lock.map_err(|source| DiskOpenError::Io { path: folder.clone(), doing, source })?);
+            use_count = use_count::check(env, path, folder).await?;
+            if use_count > 0 {
+                identity::check_complete(env, path, folder).await?;
+            }
+        }
         let opening = Opening {
             env: env.clone(),
             path: path.to_owned(),
-            lock,
+            metadata_path: folder.unwrap_or_else(|| path.to_owned()),
+            locks,
+            use_count,
             identity,
             options,
             fence: Fence::new(),
@@ -87,7 +100,10 @@ impl Disk {
 struct Opening {
     env: Env,
     path: PathBuf,
-    lock: FileLock,
+    /// See [`DiskCore::metadata_path`].
+    metadata_path: PathBuf,
+    locks: Vec<FileLock>,
+    use_count: u64,
     identity: Identity,
     options: DiskOptions,
     fence: Fence,
@@ -117,11 +133,16 @@ impl Opening {
         let wal_segment_bytes =
             self.options.wal_segment_bytes.max(self.identity.superblock.wal_segment_bytes);
         let options = DiskOptions { wal_segment_bytes, ..self.options.clone() };
-        let reserve = Reserve::open(&self.env, &self.path, &options).await;
+        let reserve = Reserve::open(&self.env, &self.metadata_path, &options).await;
         let reserve = reserve.map_err(|source| self.io("remove the reserve file", source))?;
         let names = self.env.list_dir(&identity::system_dir(&self.path)).await;
         let names = names.map_err(|source| self.io("list its files", source))?;
-        let (table, table_lost) = self.open_chunk_table(&names).await?;
+        let metadata_names = match self.identity.fast_device {
+            Some(_) => self.env.list_dir(&identity::system_dir(&self.metadata_path)).await,
+            None => Ok(names.clone()),
+        };
+        let metadata_names = metadata_names.map_err(|source| self.io("list its indexes", source))?;
+        let (table, table_lost) = self.open_chunk_table(&metadata_names).await?;
         let groups = self.open_groups().await?;
         let has_failed = |replayed: &Result<Replayed, _>| replayed.as_ref().is_ok_and(|r| r.end.unreadable);
         let replayed = read_again(&self.env, has_failed, async || self.replay(&table, &groups).await).await;
@@ -153,7 +174,8 @@ impl Opening {
             if replay.is_removed() {
                 continue;
             }
-            let index = self.open_index(identity::group_dir(&self.path, group, 0), &group_key(group)).await;
+            let index =
+                self.open_index(identity::group_dir(&self.metadata_path, group, 0), &group_key(group)).await;
             let index = index.map_err(|error| self.index_error(error))?;
             if let Some(store) = self.replica(group, index, true, damaged, Some(replay), &wal) {
                 stores.insert(group, store);
@@ -193,7 +215,10 @@ impl Opening {
         Ok(Rc::new(DiskCore {
             env: self.env.clone(),
             path: self.path.clone(),
-            _lock: self.lock.clone(),
+            metadata_path: self.metadata_path.clone(),
+            _locks: self.locks.clone(),
+            use_count: Cell::new(self.use_count),
+            is_use_recorded: Cell::new(false),
             uuid: self.identity.format.disk,
             identity: self.identity.clone(),
             options: self.options.clone(),
@@ -229,9 +254,10 @@ impl Opening {
     /// system directory.
     async fn open_chunk_table(&self, names: &[String]) -> Result<(Index, bool), DiskOpenError> {
         let found = identity::chunk_table_generations_among(names);
-        let found =
-            self.existing(found, |generation| identity::chunk_table_dir(&self.path, generation)).await?;
-        let dir = |generation| identity::chunk_table_dir(&self.path, generation);
+        let found = self
+            .existing(found, |generation| identity::chunk_table_dir(&self.metadata_path, generation))
+            .await?;
+        let dir = |generation| identity::chunk_table_dir(&self.metadata_path, generation);
         let (index, lost) = self.open_newest(&found, dir, b"chunk table").await?;
         if lost {
             add(&self.counters.table_damages, 1);
@@ -241,20 +267,21 @@ impl Opening {
 
     async fn remove_old_chunk_tables(&self) -> Result<(), DiskOpenError> {
         let failed = |source| self.io("remove a damaged chunk table", source);
-        let found = identity::chunk_table_generations(&self.env, &self.path).await.map_err(failed)?;
+        let found =
+            identity::chunk_table_generations(&self.env, &self.metadata_path).await.map_err(failed)?;
         for generation in found.iter().rev().skip(1) {
-            let dir = identity::chunk_table_dir(&self.path, *generation);
+            let dir = identity::chunk_table_dir(&self.metadata_path, *generation);
             identity::clear_dir(&self.env, &dir).await.map_err(failed)?;
         }
         Ok(())
     }
 
     async fn open_groups(&self) -> Result<BTreeMap<GroupId, OpenedGroup>, DiskOpenError> {
-        let found = identity::group_generations(&self.env, &self.path).await;
+        let found = identity::group_generations(&self.env, &self.metadata_path).await;
         let found = found.map_err(|source| self.io("list the groups", source))?;
         let mut opened = BTreeMap::new();
         for (group, generations) in found {
-            let dir = |generation| identity::group_dir(&self.path, group, generation);
+            let dir = |generation| identity::group_dir(&self.metadata_path, group, generation);
             let generations = self.existing(generations, dir).await?;
             if generations.is_empty() {
                 continue;
@@ -331,7 +358,7 @@ impl Opening {
         table: &Index,
         groups: &BTreeMap<GroupId, OpenedGroup>,
     ) -> Result<Replayed, DiskOpenError> {
-        let dir = identity::wal_dir(&self.path);
+        let dir = identity::wal_dir(&self.metadata_path);
         let seal = BatchSeal::new(self.identity.format.disk);
         let segment_bytes = self.identity.superblock.wal_segment_bytes;
         let replay = Replay::begin(&self.env, &dir, seal, segment_bytes, self.options.grows_on_demand).await;
@@ -374,7 +401,7 @@ impl Opening {
 
     /// Flushes the log and the names of the disk's files. The indexes and the chunk space flush their own files.
     async fn flush_log(&self, end: &LogEnd) -> io::Result<()> {
-        let dir = identity::wal_dir(&self.path);
+        let dir = identity::wal_dir(&self.metadata_path);
         for unreadable in &end.unreadable_unused {
             self.env.remove_file(&segment::path(&dir, unreadable.slot)).await?;
         }
@@ -382,6 +409,9 @@ impl Opening {
             live.segment.file.sync_data().await?;
         }
         self.env.sync_dir(&dir).await?;
+        if self.identity.fast_device.is_some() {
+            self.env.sync_dir(&identity::system_dir(&self.metadata_path)).await?;
+        }
         self.env.sync_dir(&identity::system_dir(&self.path)).await
     }
 
@@ -418,14 +448,14 @@ impl Opening {
     }
 
     async fn remove_group(&self, group: GroupId) -> Result<(), DiskOpenError> {
-        identity::remove_group_files(&self.env, &self.path, group)
+        identity::remove_group_files(&self.env, &self.metadata_path, group)
             .await
             .map_err(|source| self.io("remove a group", source))
     }
 
     fn segments(&self, end: LogEnd) -> Segments {
         let mut segments =
-            Segments::new(identity::wal_dir(&self.path), self.identity.superblock.wal_segment_bytes);
+            Segments::new(identity::wal_dir(&self.metadata_path), self.identity.superblock.wal_segment_bytes);
         segments.number_used(end.newest_number);
         for live in end.live {
             segments.slot_used(live.segment.slot);

@@ -63,6 +63,8 @@ pub(crate) struct PartStream {
     ahead: VecDeque<WindowAhead>,
     /// Held while two windows may be read ahead.
     second_window: Option<Reservation>,
+    /// The size of its windows, if that is more than [`WINDOW_BYTES`].
+    large_windows: Option<(u32, Reservation)>,
     /// Whether the caller already has a part of the body.
     has_begun: bool,
     /// Memory that each window takes after it is decompressed.
@@ -92,6 +94,9 @@ impl PartStream {
         let stripes = reader.stripes(&range);
         let decompressed_bytes = reader.part.uncompressed_len.map_or(0, |_| compression::MEMORY_BYTES);
         PartStream {
+            large_windows: reader
+                .core
+                .reserve_large_windows(reader.part.placement.k, range.end - range.start),
             reader: Rc::new(reader),
             range,
             ready: VecDeque::new(),
@@ -124,7 +129,8 @@ impl PartStream {
     }
 
     fn next_window(&self) -> Range<u32> {
-        let end = self.stripes.end.min(self.stripes.start + self.reader.stripes_per(WINDOW_BYTES));
+        let bytes = self.large_windows.as_ref().map_or(WINDOW_BYTES, |(bytes, _)| *bytes);
+        let end = self.stripes.end.min(self.stripes.start + self.reader.stripes_per(bytes));
         self.stripes.start..end
     }
 

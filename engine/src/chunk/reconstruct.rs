@@ -40,7 +40,7 @@ pub(crate) async fn reconstruct(
     let reader = PartReader::new(core, &readable, None)?;
     let mut left: Vec<(u8, DiskIndex)> = chunks.to_vec();
     let stripes = reader.stripes(&(0..part.size));
-    let per_window = reader.stripes_per(WINDOW_BYTES);
+    let per_window = reader.stripes_per(core.large_window_bytes(part.placement.k).unwrap_or(WINDOW_BYTES));
     let mut start = stripes.start;
     while start < stripes.end && !left.is_empty() {
         // The disk that it moves from may have failed since the last stripe.
@@ -142,7 +142,7 @@ pub(crate) async fn is_intact(
     let reader = PartReader::new(core, part, None)?;
     let chunk = ChunkId { object: part.object, number };
     let stripes = reader.stripes(&(0..part.size));
-    let per_window = reader.stripes_per(WINDOW_BYTES);
+    let per_window = reader.stripes_per(core.large_window_bytes(part.placement.k).unwrap_or(WINDOW_BYTES));
     let mut start = stripes.start;
     while start < stripes.end {
         let window = start..stripes.end.min(start + per_window);

@@ -509,7 +509,11 @@ impl<'a> PartWriter<'a> {
                         break;
                     }
                     waits_for_trial = false;
-                    timeout.set(core.env.sleep(times::LATE_CHUNK_TIMEOUT - times::TRIAL_TIMEOUT).fuse());
+                    let late = match core.options.hard_disks {
+                        true => times::LATE_HARD_DISK_TIMEOUT,
+                        false => times::LATE_CHUNK_TIMEOUT,
+                    };
+                    timeout.set(core.env.sleep(late - times::TRIAL_TIMEOUT).fuse());
                 }
             }
             if asks.is_empty() {

@@ -66,6 +66,11 @@ impl Budget {
         }
     }
 
+    /// What is not reserved.
+    pub(crate) fn unreserved(&self) -> usize {
+        self.state.borrow().free
+    }
+
     /// Reserves `bytes` if they are free and no task waits.
     pub(crate) fn try_take(&self, bytes: usize) -> Option<Reservation> {
         let mut state = self.state.borrow_mut();

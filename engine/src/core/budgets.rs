@@ -29,10 +29,20 @@ const SMALL_COPIES_MAX: usize = 64;
 /// Limits two things on each core: the stripes whose write began while earlier ones of their body were in flight, and the bodies of which two windows
 /// are read ahead. Many bodies keep the disks busy without either. Slow clients hold such windows, too.
 const AHEAD_MAX: usize = 16;
+/// From hard disks, so many bytes of each chunk are read at once. That takes three times as long as a seek, and fits a reply between nodes.
+const LARGE_READ_BYTES: u32 = 4 << 20;
+/// But a window has no more bytes of a body than this.
+const LARGE_WINDOW_BYTES_MAX: u32 = 16 << 20;
+/// A body gets at most one part in so many of what is left for large windows, so that later ones get some, too.
+const LARGE_WINDOW_DIVISOR: usize = 4;
+/// A body holds so many windows at most: one is sent, and two are read ahead.
+const WINDOWS_PER_BODY: usize = 3;
 /// Memory of one core for blocks that are compressed, in bytes. Whoever has some may wait for other memory, but not the reverse.
 const COMPRESSION_BYTES_MAX: usize = 64 << 20;
 /// Memory of one core for chunks that are repaired, in bytes: windows of eight large parts, so that some are read while others are written.
 const REPAIR_BYTES_MAX: usize = 16 << 20;
+/// With large windows it is so many times as much, so that two parts or more are repaired at once.
+const LARGE_REPAIRS_FACTOR: usize = 4;
 /// While the core serves clients, each byte counts so many times. That leaves many small parts, or one window: more would let clients wait longer.
 const REPAIR_WEIGHT_WITH_CLIENTS: usize = 8;
 /// Listings of one core at the same time. Each collects the entries of all partitions: some MB, if keys are long.
@@ -51,6 +61,9 @@ pub(crate) struct Budgets {
     pub(crate) extra_stripes: Budget,
     /// See [`AHEAD_MAX`].
     pub(crate) second_windows: Budget,
+    /// With hard disks and enough memory: the sum of the window sizes of bodies that have larger ones than usual. `body_bytes` has room for these
+    /// windows, so they take nothing from other requests.
+    large_windows: Option<Budget>,
     compression_bytes: Budget,
     repair_bytes: Budget,
     /// Stripes of large parts that are moved while the core serves clients.
@@ -62,21 +75,23 @@ pub(crate) struct Budgets {
 
 impl Budgets {
     /// For one of so many `cores` of this node.
-    pub(super) fn new(env: &Env, cores: usize, sizing: &Sizing) -> Budgets {
+    pub(super) fn new(env: &Env, cores: usize, sizing: &Sizing, hard_disks: bool) -> Budgets {
         let available = usize::try_from(env.available_memory().unwrap_or(0)).unwrap_or(usize::MAX);
         let sized = |usual| sizing.of_core(usual, cores);
         // It shrinks later than the others, because each slow client holds some.
         let body_bytes_min = sized(2 * BODY_BYTES_MIN).min(BODY_BYTES_MIN);
         let body_bytes = (available / BODY_MEMORY_SHARE / cores).max(body_bytes_min);
+        let large_windows = (hard_disks && sizing.memory_bytes().is_none()).then_some(body_bytes / 2);
         Budgets {
-            body_bytes: Budget::new(body_bytes),
+            body_bytes: Budget::new(body_bytes + WINDOWS_PER_BODY * large_windows.unwrap_or(0)),
+            large_windows: large_windows.map(Budget::new),
             body_copy_bytes: Budget::new(body_bytes / 2),
             part_copy_bytes: Budget::new(body_bytes / 2),
             small_copies: Budget::new(sized(SMALL_COPIES_MAX)),
             extra_stripes: Budget::new(sized(AHEAD_MAX)),
             second_windows: Budget::new(sized(AHEAD_MAX)),
             compression_bytes: Budget::new(sized(COMPRESSION_BYTES_MAX)),
-            repair_bytes: Budget::new(REPAIR_BYTES_MAX),
+            repair_bytes: Budget::new(REPAIR_BYTES_MAX * large_windows.map_or(1, |_| LARGE_REPAIRS_FACTOR)),
             moving_stripes: Budget::new(1),
             listings: Budget::new(sized(LISTINGS_MAX)),
             hedges: Hedges::new(),
@@ -90,6 +105,23 @@ fn repair_cost(bytes: usize, has_clients: bool) -> usize {
 }
 
 impl Core {
+    /// The best size of a window of a part with `k` data chunks on hard disks; `None` if the usual one has to do.
+    pub(crate) fn large_window_bytes(&self, k: u8) -> Option<u32> {
+        let bytes = (LARGE_READ_BYTES * u32::from(k)).min(LARGE_WINDOW_BYTES_MAX);
+        self.budgets.large_windows.is_some().then_some(bytes)
+    }
+
+    /// The same for a body of which `len` bytes are read. It may be smaller if many others are. It is valid while the reservation is held.
+    pub(crate) fn reserve_large_windows(&self, k: u8, len: u64) -> Option<(u32, Reservation)> {
+        let budget = self.budgets.large_windows.as_ref()?;
+        let share = 1_u64 << (budget.unreserved() / LARGE_WINDOW_DIVISOR).checked_ilog2()?;
+        let bytes = u64::from(self.large_window_bytes(k)?).min(share).min(len.next_power_of_two());
+        if bytes <= STRIPE_BYTES {
+            return None;
+        }
+        Some((bytes as u32, budget.try_take(bytes as usize)?))
+    }
+
     /// Waits for memory for blocks that are repaired.
     pub(crate) async fn repair_memory(&self, bytes: usize) -> Reservation {
         let cost = repair_cost(bytes, self.current.has_clients(self.env.now()));

@@ -158,6 +158,8 @@ pub(crate) struct Core {
 /// The settings of a core.
 pub(crate) struct CoreOptions {
     pub(crate) disk_sizes: DiskSizes,
+    /// Whether seeks take most of the time of the disks.
+    pub(crate) hard_disks: bool,
     pub(crate) sizing: Sizing,
     pub(crate) scrub: ScrubOptions,
     /// The length of a day for lifecycle rules.
@@ -196,7 +198,13 @@ impl Core {
         Rc::new(Core {
             number: parts.number,
             started: parts.env.now(),
-            budgets: Budgets::new(&parts.env, parts.exchange.cores(), &parts.options.sizing),
+            budgets: Budgets::new(
+                &parts.env,
+                parts.exchange.cores(),
+                &parts.options.sizing,
+                parts.options.hard_disks,
+            ),
+            latencies: DiskLatencies::new(parts.options.hard_disks),
             options: parts.options,
             limits: parts.limits,
             serve: parts.serve,
@@ -216,7 +224,6 @@ impl Core {
             keys: parts.keys,
             codecs: Codecs::new(parts.env.clone()),
             caches: parts.caches,
-            latencies: DiskLatencies::new(),
             reads_in_flight: reads_in_flight::ReadsInFlight::default(),
             open_reads: OpenReads::default(),
             reported_chunks: RefCell::default(),

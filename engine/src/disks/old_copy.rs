@@ -8,9 +8,9 @@
 
 use crate::core::Core;
 use crate::disks::rebuild::are_repairs_pending;
-use crate::format::format_disk;
+use crate::format::format_disk_with;
 use crate::map::{DiskIndex, DiskState, NodeMap};
-use buckets_disk::{Disk, FormatMode};
+use buckets_disk::{Disk, FormatMode, fast_folder};
 use buckets_ring::format::FormatJson;
 use buckets_ring::id::{DiskUuid, GroupId};
 use std::rc::Rc;
@@ -78,11 +78,15 @@ pub(crate) async fn format_as_replacement(core: &Rc<Core>, index: DiskIndex, dis
     let Some(old) = found.filter(|found| found.disk == mapped.uuid) else { return };
     let new = DiskUuid::from_random(core.env.random_id());
     let format = FormatJson { disk: new, sets: Vec::new(), replaces: Some(mapped.uuid), ..old };
-    let sizes = core.options.disk_sizes;
+    let (sizes, fast_device) = (core.options.disk_sizes, disk.fast_device());
     if let Err(error) =
-        format_disk(&core.env, &mapped.path, &format, None, FormatMode::Overwrite, sizes).await
+        format_disk_with(&core.env, &mapped.path, fast_device, &format, None, FormatMode::Overwrite, sizes)
+            .await
     {
         tracing::error!(disk = %mapped.path.display(), %error, "cannot format an old copy of a disk: replace it");
         mapped.set_state(DiskState::Absent, &error.to_string());
+    } else if let Some(device) = fast_device {
+        let folder = fast_folder(device, mapped.uuid);
+        tracing::warn!(folder = %folder.display(), "the old copy of a disk has left its log and indexes on the fast device: remove them");
     }
 }

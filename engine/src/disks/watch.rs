@@ -12,6 +12,7 @@ use crate::disks::replicas::{self, NoReplica};
 use crate::disks::{old_copy, pending_chunks, rebuild, replacement, root_copy, scrub};
 use crate::map::{DiskIndex, DiskState};
 use crate::net::message::Leadership;
+use crate::records::format_level;
 use crate::stats::report::Fullness;
 use crate::times;
 use buckets_disk::{Disk, DiskError, DiskOpenError, DiskOptions};
@@ -33,6 +34,9 @@ use std::time::Duration;
 const SPACE_CHECK_PERIOD: u64 = 10;
 /// An absent disk is looked for every n-th time.
 const ABSENT_CHECK_PERIOD: u64 = 4;
+
+/// Memory in which a hard disk gathers the blocks of chunks, in bytes. The disk writes as much in a fifth of a second.
+const GATHERED_BYTES_MAX: usize = 32 << 20;
 
 /// When a disk is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,6 +205,7 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
     let of_index = IndexOptions::new(core.caches.index.clone());
     let mut options = DiskOptions {
         gives_up_unreadable: matches!(opening, Opening::Again { gives_up: true, .. }),
+        gathered_bytes_max: core.options.hard_disks.then_some(GATHERED_BYTES_MAX),
         ..core.options.disk_sizes.options_at(&core.env, &mapped.path, of_index).await
     };
     let (disks, groups) = (core.map.disks_of(core.map.own).count(), core.map.groups().count());
@@ -230,6 +235,10 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
         }
     };
     let was_fenced = matches!(opening, Opening::Again { was_fenced: true, .. });
+    if let Err(reason) = begin_to_use_fast_device(core, &disk).await {
+        let _ = disk.close().await;
+        return mapped.set_state(if was_fenced { DiskState::Fenced } else { DiskState::Absent }, &reason);
+    }
     // A replacement disk has no topology yet, and without one it would not be accepted after a restart.
     if (was_fenced || !Disk::has_topology(&core.env, &mapped.path).await)
         && let Err(error) = disk.write_topology(&core.map.topology()).await
@@ -271,6 +280,17 @@ async fn open_disk(core: &Rc<Core>, index: DiskIndex, opening: Opening) {
         Opening::Again { .. } => Vec::new(),
     };
     pending_chunks::resolve(core, index, disk, &pending);
+}
+
+/// Does nothing for a disk without a fast device. Errors: why the disk cannot go into service.
+async fn begin_to_use_fast_device(core: &Core, disk: &Disk) -> Result<(), String> {
+    // A node that only answers requests may be verifying a copy of the disk, which names the same folder.
+    if disk.fast_device().is_none() || !core.options.maintains {
+        return Ok(());
+    }
+    // `bucketsctl disk prepare` may not know the level.
+    format_level::FAST_DEVICE.check(&core.map.topology()).map_err(|error| error.to_string())?;
+    disk.record_use().await.map_err(|error| format!("cannot write to it, or to its fast device: {error}"))
 }
 
 /// Closes a disk. Fails if it hangs.
@@ -345,6 +365,12 @@ async fn note_fullness(core: &Core, index: DiskIndex, disk: &Disk, known: &mut F
     core.map.disk(index).set_nearly_full(fullness != Fullness::HasSpace);
     if std::mem::replace(known, fullness) == fullness {
         return;
+    }
+    if let Some(fast) = core.space_of_short_fast_device(disk).await {
+        tracing::warn!(
+            disk = %disk.path().display(), free_bytes = fast.free_bytes, total_bytes = fast.total_bytes,
+            "the fast device of a disk is nearly full, and the disk counts as equally full"
+        );
     }
     let (disk, free_bytes, total_bytes) = (disk.path().display(), space.free_bytes, space.total_bytes);
     match fullness {

@@ -18,6 +18,8 @@ const SLOW_READ_RATIO: u32 = 4;
 /// And more than this many times as long as those of the fastest disk. More than for reads, because objects with fewer data chunks take more
 /// space for good.
 const SLOW_WRITE_RATIO: u32 = 10;
+/// Hard disks may take so many times as long before they are slow: most blocks are only gathered, and the last one waits for all of them.
+const HARD_DISK_FACTOR: u32 = 20;
 
 /// The latencies of all disks that a core uses.
 pub(crate) struct DiskLatencies {
@@ -27,10 +29,15 @@ pub(crate) struct DiskLatencies {
 }
 
 impl DiskLatencies {
-    pub(crate) fn new() -> DiskLatencies {
+    pub(crate) fn new(hard_disks: bool) -> DiskLatencies {
+        let factor = if hard_disks { HARD_DISK_FACTOR } else { 1 };
         DiskLatencies {
-            reads: Latencies::new(times::SLOW_READ, SLOW_READ_RATIO, times::SLOW_READ_RETRY_AFTER),
-            writes: Latencies::new(times::SLOW_WRITE, SLOW_WRITE_RATIO, times::SLOW_WRITE_RETRY_AFTER),
+            reads: Latencies::new(times::SLOW_READ * factor, SLOW_READ_RATIO, times::SLOW_READ_RETRY_AFTER),
+            writes: Latencies::new(
+                times::SLOW_WRITE * factor,
+                SLOW_WRITE_RATIO,
+                times::SLOW_WRITE_RETRY_AFTER,
+            ),
         }
     }
 }

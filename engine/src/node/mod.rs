@@ -53,6 +53,8 @@ pub struct NodeOptions {
     pub cache_bytes: Option<usize>,
     /// Sizes of logs, tables and space files; the same as when formatting.
     pub disk_sizes: DiskSizes,
+    /// Whether the disks rotate, so that seeks take most of their time: chunks are then read and written in pieces of several MiB.
+    pub hard_disks: bool,
     /// The limits of a small machine.
     pub sizing: Sizing,
     /// Sizes of pages, queues and caches: [`Limits::USUAL`] but in tests.
@@ -205,6 +207,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
         limits: options.limits,
         options: CoreOptions {
             disk_sizes: options.disk_sizes,
+            hard_disks: options.hard_disks,
             sizing: options.sizing.clone(),
             scrub: options.scrub,
             day_ms: (options.lifecycle_day.as_millis() as u64).max(1),

@@ -3,6 +3,7 @@
 //! What must hold: whoever writes such a record calls [`Feature::check`] first. The level never goes down, so one check is enough.
 
 use crate::api::ObjectError;
+use buckets_ring::format::LEVEL_OF_FAST_DEVICES;
 use buckets_ring::topology::LEVEL_OF_SPLITS;
 use buckets_ring::topology::{LEVEL_NEWEST, LEVEL_OF_ROOT_COPIES, TopologyJson};
 
@@ -19,6 +20,8 @@ pub(crate) const LOST_PARTITIONS: Feature = Feature::since(LEVEL_OF_SPLITS, "giv
 
 pub(crate) const LOST_BODIES: Feature =
     Feature::since(LEVEL_OF_ROOT_COPIES, "naming the objects whose bodies are lost");
+
+pub(crate) const FAST_DEVICE: Feature = Feature::since(LEVEL_OF_FAST_DEVICES, "a disk with a fast device");
 
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {

@@ -104,6 +104,9 @@ pub struct FileSystem {
     pub id: String,
     /// What is free in the disk's own files, where no other disk can use it.
     pub own_free_bytes: u64,
+    /// The id of the file system that has the disk's log and indexes, if they are on a fast device.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fast_device: Option<String>,
 }
 
 /// Notifications for a target, or changes to be made there.
@@ -533,7 +536,10 @@ mod tests {
     fn disks_on_one_file_system_divide_its_space() {
         let report = |disks: &[(DiskIndex, &str, u64)]| {
             let file_system = |(disk, id, own_free_bytes): &(DiskIndex, &str, u64)| {
-                (*disk, FileSystem { id: (*id).to_owned(), own_free_bytes: *own_free_bytes })
+                (
+                    *disk,
+                    FileSystem { id: (*id).to_owned(), own_free_bytes: *own_free_bytes, fast_device: None },
+                )
             };
             // 60 bytes are free beside the files of the disks.
             let space = |(disk, _, own): &(DiskIndex, &str, u64)| {

@@ -22,6 +22,9 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+/// A fast device is short of space if less than one part in so many is free: somewhat more than where a disk is nearly full.
+const FAST_DEVICE_FREE_DIVISOR: u64 = 8;
+
 impl Core {
     /// The report of this core.
     pub(crate) async fn core_report(&self) -> NodeReport {
@@ -86,7 +89,7 @@ impl Core {
         let readable = disks.iter().filter(|(index, _)| map.is_readable(**index));
         let spaces = join_all(readable.map(async |(index, disk)| {
             let answers = async {
-                let file_system = self.env.file_system_id(&self.map.disk(*index).path).await;
+                let file_system = self.file_system_of(disk).await;
                 (self.space_of(*index, disk).await.ok(), file_system.ok())
             };
             (*index, disk, self.env.timeout(times::SPACE_TIMEOUT, answers).await.unwrap_or_default())
@@ -95,10 +98,18 @@ impl Core {
             report.health.insert(index, self.env.disk_health(&map.disk(index).path));
             report.stored.insert(index, disk.chunks().used_bytes());
             report.spaces.extend(space.map(|space| (index, space)));
-            let own_free_bytes = disk.chunks().free_bytes();
-            report.file_systems.extend(file_system.map(|id| (index, FileSystem { id, own_free_bytes })));
+            report.file_systems.extend(file_system.map(|file_system| (index, file_system)));
         }
         report
+    }
+
+    async fn file_system_of(&self, disk: &Disk) -> io::Result<FileSystem> {
+        let id = self.env.file_system_id(disk.path()).await?;
+        let fast_device = match disk.fast_device() {
+            Some(folder) => Some(self.env.file_system_id(folder).await?),
+            None => None,
+        };
+        Ok(FileSystem { id, own_free_bytes: disk.chunks().free_bytes(), fast_device })
     }
 
     fn machine(&self) -> Machine {
@@ -134,12 +145,22 @@ impl Core {
         latencies
     }
 
-    /// The size of a disk, and what is free for objects.
+    /// The space of a disk's fast device, if little of it is free.
+    pub(crate) async fn space_of_short_fast_device(&self, disk: &Disk) -> Option<DiskSpace> {
+        let space = self.env.disk_space(disk.fast_device()?).await.ok()?;
+        (space.free_bytes < space.total_bytes / FAST_DEVICE_FREE_DIVISOR).then_some(space)
+    }
+
+    /// The size of a disk, and what is free for objects. It is at least as full as a fast device that is short of space, so that the same warnings
+    /// come before that refuses writes.
     pub(crate) async fn space_of(&self, index: DiskIndex, disk: &Disk) -> io::Result<DiskSpace> {
         let mapped = self.map.disk(index);
         let total_bytes = self.env.disk_space(&mapped.path).await?.total_bytes;
         let free_bytes = if mapped.state().is_in_service() { disk.free_for_chunks().await? } else { 0 };
-        Ok(DiskSpace { free_bytes, total_bytes })
+        let usable_bytes = self.space_of_short_fast_device(disk).await.map_or(u64::MAX, |fast| {
+            (u128::from(total_bytes) * u128::from(fast.free_bytes) / u128::from(fast.total_bytes)) as u64
+        });
+        Ok(DiskSpace { free_bytes: free_bytes.min(usable_bytes), total_bytes })
     }
 
     /// The report of this node, over all its cores.

@@ -12,6 +12,7 @@ mod damaged_records;
 mod damaged_renames;
 mod events;
 mod faults;
+mod hard_disks;
 mod joins;
 mod key_service;
 mod lifecycle;

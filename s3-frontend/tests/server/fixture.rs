@@ -425,6 +425,7 @@ fn start_engine(node: &SimNode, assembly: &Assembly, has_master_key: bool) -> St
     let options = NodeOptions {
         cache_bytes: Some(1 << 20),
         disk_sizes: DiskSizes::Tiny,
+        hard_disks: false,
         sizing: Default::default(),
         upload_age_max: None,
         heal_after: None,

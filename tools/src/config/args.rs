@@ -23,6 +23,12 @@ pub struct NodeArgs {
     /// is not in the file
     #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
     pub disks: Vec<String>,
+    /// Directory on an SSD for the logs and indexes of disks that are formatted from now on; if it is lost, these disks are lost, too
+    #[arg(long, value_name = "DIR")]
+    pub fast_device: Option<PathBuf>,
+    /// The disks rotate: read and write them in large pieces, which takes more memory [default: if there is a fast device]
+    #[arg(long)]
+    pub hard_disks: bool,
     /// Cluster file of a deployment of several nodes (see `bucketsctl topology new`); it names the disks of its nodes
     #[arg(long, value_name = "FILE")]
     pub cluster: Option<PathBuf>,
@@ -129,6 +135,8 @@ impl NodeArgs {
             io: self.io.or(file.io),
             disks_named_in: file.disks_named_in.filter(|_| self.disks.is_empty()),
             disks: if self.disks.is_empty() { file.disks } else { self.disks },
+            fast_device: self.fast_device.or(file.fast_device),
+            hard_disks: self.hard_disks.then_some(true).or(file.hard_disks),
             cluster: self.cluster.or(file.cluster),
             node: self.node.or(file.node),
             gateway: self.gateway || file.gateway,

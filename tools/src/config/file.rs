@@ -52,6 +52,10 @@ pub struct ConfigFile {
     /// The file that names `disks`; `None` if flags do.
     #[serde(skip)]
     pub disks_named_in: Option<PathBuf>,
+    /// As `--fast-device`. Example: `"/mnt/ssd"`.
+    pub fast_device: Option<PathBuf>,
+    /// As `--hard-disks`. Example: `true`.
+    pub hard_disks: Option<bool>,
     /// As `--cluster`. Example: `"cluster.toml"`.
     pub cluster: Option<PathBuf>,
     /// As `--node`. Example: `"node1:9100"`.
@@ -174,7 +178,8 @@ impl ConfigFile {
         };
         file.disks_named_in = Some(path.to_owned());
         if let Some(directory) = path.parent() {
-            let files = [&mut file.cluster, &mut file.master_keys, &mut file.credentials.file];
+            let files =
+                [&mut file.cluster, &mut file.fast_device, &mut file.master_keys, &mut file.credentials.file];
             files.into_iter().flatten().for_each(|path| *path = directory.join(&*path));
             file.audit.resolve_in(directory);
             file.ldap.iter_mut().for_each(|ldap| ldap.resolve_in(directory));

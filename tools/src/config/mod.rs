@@ -80,6 +80,10 @@ pub struct NodeConfig {
     pub io: Option<IoSetting>,
     /// This node's disks: absolute paths, or with a cluster file URLs whose paths are the directories.
     pub disks: Vec<Endpoint>,
+    /// The folder for the logs and indexes of disks that this process formats.
+    pub fast_device: Option<PathBuf>,
+    /// Whether the disks rotate; `None`: if there is a fast device.
+    pub hard_disks: Option<bool>,
     /// The cluster file; `None` if the deployment has local disks only.
     pub cluster: Option<NodeCluster>,
     /// TLS between nodes; set exactly if the cluster file says https.
@@ -287,6 +291,8 @@ impl NodeArgs {
             cores: file.cores,
             io: file.io,
             disks,
+            fast_device: file.fast_device,
+            hard_disks: file.hard_disks,
             cluster,
             tls,
             cache_bytes: file.cache_bytes.map(|size| size.0),

@@ -32,6 +32,9 @@ pub(super) struct FormatArgs {
     /// For tests with directories instead of disks: an empty disk takes 130 MiB instead of 320, but is slower under high load
     #[arg(long)]
     small_disks: bool,
+    /// Directory on an SSD for the logs and indexes of the disks; if it is lost, they are lost, too
+    #[arg(long, value_name = "DIR")]
+    fast_device: Option<PathBuf>,
     /// Cluster file of a deployment of several nodes: format this node's disks. Disks that are already formatted are not changed
     #[arg(long, value_name = "FILE", conflicts_with_all = ["disks", "ec", "checksum", "partitions", "small_disks"])]
     cluster: Option<PathBuf>,
@@ -91,7 +94,7 @@ fn format_local(args: &FormatArgs, coding: Coding, out: &mut Output<'_>) -> Resu
         create_missing: false,
         sizes: if args.small_disks { DiskSizes::Dev } else { DiskSizes::Full },
     };
-    let plan = format::plan(&request)?;
+    let plan = format::plan(&request)?.with_fast_device(args.fast_device.as_deref(), args.force)?;
     let report = report(&plan, coding, request.block_checksum, None);
     format::execute(plan)?;
     if out.is_json {
@@ -109,6 +112,8 @@ fn format_node(args: &FormatArgs, path: &Path, out: &mut Output<'_>) -> Result<E
     let cluster = ClusterFile::load(path)?;
     let node = cluster.own_node(args.node.as_deref())?;
     let plan = plan_cluster(&ClusterFormatRequest { cluster: &cluster, node: &node, force: args.force })?;
+    let plan = plan.with_fast_device(args.fast_device.as_deref(), args.force)?;
+    plan.check_level(plan.topology.level)?;
     let mut report = report(&plan, cluster.coding, cluster.block_checksum, Some(&node));
     report.warnings.extend(cluster.exposure());
     let nothing_to_do = plan.disks.is_empty();
@@ -195,6 +200,6 @@ fn report(
         sets: sets.len(),
         node: node.map(ToString::to_string),
         disks,
-        warnings: plan.disks.iter().filter_map(warn).collect(),
+        warnings: plan.disks.iter().filter_map(warn).chain(plan.fast_device_warnings()).collect(),
     }
 }

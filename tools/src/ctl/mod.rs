@@ -57,8 +57,8 @@ use output::{Confirmation, Consent, Output, or_unknown, write_json};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use target::{
-    AccessArgs, INSTALLED_CONFIG, OwnDisksArgs, ServerArgs, endpoint_of, installed_config, own_disks,
-    start_command,
+    AccessArgs, FastDeviceArgs, INSTALLED_CONFIG, OwnDisksArgs, ServerArgs, endpoint_of, installed_config,
+    own_disks, start_command,
 };
 
 const EXIT_CODES: &str = "Exit codes:

@@ -1,7 +1,7 @@
 //! Disks to be added: directories of this machine, or disks that `bucketsctl disk prepare` has formatted on other machines.
 
 use super::change::ChangeArgs;
-use super::{AccessArgs, CtlError, Output, OwnDisksArgs, own_disks, start_command};
+use super::{AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, own_disks, start_command};
 use crate::cluster::ClusterFile;
 use crate::format::{self, FormatPlan};
 use crate::text::escape::tell;
@@ -26,6 +26,8 @@ pub(super) struct PrepareArgs {
     directories: Vec<String>,
     #[command(flatten)]
     own: OwnDisksArgs,
+    #[command(flatten)]
+    fast: FastDeviceArgs,
     /// Destroy the data of another deployment there; disks of this deployment and other files are never destroyed
     #[arg(long)]
     force: bool,
@@ -45,6 +47,8 @@ pub(super) struct AddArgs {
 pub(super) struct DeploymentArgs {
     #[command(flatten)]
     pub(super) own: OwnDisksArgs,
+    #[command(flatten)]
+    fast: FastDeviceArgs,
     /// Destroy the data of another deployment there; disks of this deployment and other files are never destroyed
     #[arg(long)]
     force: bool,
@@ -61,26 +65,30 @@ struct Directories {
 }
 
 impl Directories {
-    fn inspect(patterns: &[String], own: OwnDisksArgs, force: bool) -> Result<Directories, CtlError> {
+    fn inspect(
+        patterns: &[String],
+        own: OwnDisksArgs,
+        fast: FastDeviceArgs,
+        force: bool,
+    ) -> Result<Directories, CtlError> {
+        let fast_device = fast.resolve(&own)?;
         let directories = config::directories(patterns)?;
         let mut settings = own.settings()?;
         if settings.cluster.is_some() {
             // A node that is not in the cluster file is only accepted with disks.
             (settings.disks, settings.named_in) = (patterns.to_vec(), None);
         }
-        match own_disks(settings)? {
-            (known, None) => {
-                Ok(Directories { plan: format::add::plan_local(&known, directories, force)?, cluster: None })
-            }
+        let (plan, cluster) = match own_disks(settings)? {
+            (known, None) => (format::add::plan_local(&known, directories, force)?, None),
             (_, Some((file, node))) => {
                 let disks = directories.iter().map(|directory| config::at_node(&node, directory));
                 let disks = disks.collect::<Result<Vec<_>, _>>().map_err(config::ConfigError::from)?;
-                Ok(Directories {
-                    plan: format::add::plan_in_cluster(&file, disks, force)?,
-                    cluster: Some(file),
-                })
+                (format::add::plan_in_cluster(&file, disks, force)?, Some(file))
             }
-        }
+        };
+        let plan = plan.with_fast_device(fast_device.as_deref(), force)?;
+        plan.fast_device_warnings().into_iter().for_each(tell);
+        Ok(Directories { plan, cluster })
     }
 
     fn disks(&self) -> Vec<AddedDisk> {
@@ -110,7 +118,11 @@ fn from_token(token: &str) -> Option<AddedDisk> {
 
 /// `bucketsctl disk prepare`
 pub(super) fn prepare(args: PrepareArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let directories = Directories::inspect(&args.directories, args.own, args.force)?;
+    let directories = Directories::inspect(&args.directories, args.own, args.fast, args.force)?;
+    // A cluster file only has the level at which the deployment was founded.
+    if directories.cluster.is_none() {
+        directories.plan.check_level(directories.plan.topology.level)?;
+    }
     let disks = directories.disks();
     format::execute(directories.plan)?;
     out.show(&disks, |out| {
@@ -132,14 +144,14 @@ pub(super) fn add(
     out: &mut Output<'_>,
     change_of: impl FnOnce(&AdminClient, Vec<AddedDisk>) -> Result<TopologyChange, CtlError>,
 ) -> Result<Exit, CtlError> {
-    let AddArgs { new, deployment: DeploymentArgs { own, force, access, change } } = args;
+    let AddArgs { new, deployment: DeploymentArgs { own, fast, force, access, change } } = args;
     let config = own.config_path();
     let mut disks: Vec<AddedDisk> = new.iter().filter_map(|token| from_token(token)).collect();
     let patterns: Vec<String> = new.into_iter().filter(|token| from_token(token).is_none()).collect();
     let (directories, answer_max) = match patterns.is_empty() {
         true => (None, ANSWER_MAX),
         // A new node does not run yet: its disks are only formatted now.
-        false => (Some(Directories::inspect(&patterns, own, force)?), Duration::ZERO),
+        false => (Some(Directories::inspect(&patterns, own, fast, force)?), Duration::ZERO),
     };
     disks.extend(directories.iter().flat_map(Directories::disks));
     let cluster = directories.as_ref().and_then(|directories| directories.cluster.as_ref());
@@ -152,6 +164,9 @@ pub(super) fn add(
         && info.deployment_id != expected
     {
         return Err(CtlError::OtherServer { found: info.deployment_id, expected });
+    }
+    if let Some(directories) = &directories {
+        directories.plan.check_level(info.level.unwrap_or(0))?;
     }
     let known: BTreeSet<String> = info.nodes.into_iter().map(|node| node.name).collect();
     let request = change_of(&client, disks)?;

@@ -69,6 +69,24 @@ impl OwnDisksArgs {
     }
 }
 
+/// Where new disks keep their logs and indexes.
+#[derive(Debug, clap::Args)]
+pub(super) struct FastDeviceArgs {
+    /// Directory on an SSD for the logs and indexes of the new disks; if it is lost, they are lost, too [default: `fast_device` of --config]
+    #[arg(long, value_name = "DIR")]
+    fast_device: Option<PathBuf>,
+}
+
+impl FastDeviceArgs {
+    /// The folder that the flag or the configuration names.
+    pub(super) fn resolve(self, own: &OwnDisksArgs) -> Result<Option<PathBuf>, CtlError> {
+        match (self.fast_device, own.config_path()) {
+            (None, Some(config)) => Ok(ConfigFile::load(&config)?.fast_device),
+            (folder, _) => Ok(folder),
+        }
+    }
+}
+
 /// The disks of this node. If it has a cluster file: also this file, and the node's address in it.
 pub(super) type OwnDisks = (Vec<Endpoint>, Option<(ClusterFile, NodeAddress)>);
 

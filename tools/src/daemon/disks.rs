@@ -54,6 +54,22 @@ pub(super) fn adopt_master_key(config: &mut NodeConfig, assembly: &Assembly) {
     }
 }
 
+/// Disks that have a fast device are taken for hard disks, however the node is started. What disks say about themselves is often wrong in virtual
+/// machines.
+pub(super) fn adopt_fast_device(config: &mut NodeConfig, assembly: &Assembly) {
+    let disks: Vec<Endpoint> = assembly.members.iter().map(|member| member.endpoint.clone()).collect();
+    let devices = local_disks::ask_all(&disks, local_disks::fast_device);
+    let without = devices.iter().filter(|device| **device == Some(None)).count();
+    if config.fast_device.is_some() && without > 0 {
+        tracing::warn!(
+            disks = without,
+            "some disks were formatted without a fast device, and keep their logs and indexes until they are replaced"
+        );
+    }
+    let has_fast_device = config.fast_device.is_some() || devices.iter().flatten().any(Option::is_some);
+    config.hard_disks.get_or_insert(has_fast_device);
+}
+
 /// The deployment that this node belongs to. Fails if its disks do not match the configuration, or if none of them can be used.
 fn find_deployment(config: &NodeConfig) -> Result<Assembly, DaemonError> {
     let assembly = match &config.cluster {
@@ -138,7 +154,7 @@ fn create_dev_disks(config: &NodeConfig) -> Result<(), DaemonError> {
         create_missing: true,
         sizes: DiskSizes::Dev,
     };
-    format::execute(format::plan(&request)?)?;
+    format::execute(format::plan(&request)?.with_fast_device(config.fast_device.as_deref(), false)?)?;
     std::fs::remove_file(&unfinished).and_then(|()| sync()).map_err(failed)
 }
 

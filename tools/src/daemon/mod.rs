@@ -201,6 +201,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
         server.adopt(&mut config, &assembly)?;
     }
     disks::adopt_master_key(&mut config, &assembly);
+    disks::adopt_fast_device(&mut config, &assembly);
     let (root, origin) = match server.and_then(|server| server.root.clone()) {
         Some(root) => (root, Origin::MinioEnvironment),
         None => root_credentials(&config, config.cluster.as_ref().map(|cluster| &cluster.file.credentials))?,
@@ -338,6 +339,7 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
             None if config.is_server => DiskSizes::OnDemand,
             None => DiskSizes::Full,
         },
+        hard_disks: config.hard_disks == Some(true),
         upload_age_max: config.upload_age_max,
         heal_after: config.heal_after,
         pack_after: config.pack_after,

@@ -135,7 +135,7 @@ fn plan(
     let claimed = lock.map_err(Obstacle::Lock).and_then(|lock| claim_locked(&endpoint, lock, force));
     let claim = all_or_refused([(&endpoint, claimed)].into_iter())?.remove(0);
     let disk = PlannedDisk { endpoint, format, destroys: claim.stored, _lock: claim.lock };
-    FormatPlan { disks: vec![disk], kept: Vec::new(), topology, sizes }.checked(force)
+    FormatPlan { disks: vec![disk], kept: Vec::new(), topology, sizes, fast_device: None }.checked(force)
 }
 
 #[cfg(test)]

@@ -63,6 +63,7 @@ fn is_unfinished(folder: &Endpoint) -> bool {
 /// Formats the folders of a single node.
 pub(super) fn format_local(
     folders: &[Endpoint],
+    fast_device: Option<&Path>,
     coding: Coding,
     needs_master_key: bool,
 ) -> Result<(), ServerError> {
@@ -84,7 +85,7 @@ pub(super) fn format_local(
                 .map_err(|error| not_written(folder, error))?;
         }
     }
-    execute(plan)?;
+    execute(plan, fast_device)?;
     match needs_master_key {
         true => key_files::store(folders, MASTER_KEYS_FILE, &master_keys::generate()),
         false => Ok(()),
@@ -95,6 +96,7 @@ pub(super) fn format_local(
 pub(super) fn format_node(
     layout: &Layout,
     node: &NodeAddress,
+    fast_device: Option<&Path>,
     root: &Credentials,
 ) -> Result<(), ServerError> {
     let (folders, coding) = (layout.folders_of(Some(node)), layout.coding()?);
@@ -115,7 +117,7 @@ pub(super) fn format_node(
     let text = compose(id, secret);
     let mut cluster = ClusterFile::parse(&path, &text)?;
     cluster.disk_sizes = DiskSizes::OnDemand;
-    execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }))?;
+    execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }), fast_device)?;
     key_files::store(&folders, CLUSTER_FILE, &text)
 }
 
@@ -171,13 +173,19 @@ fn mark_and_clear(folders: &[Endpoint], id: &str) -> Result<(), ServerError> {
 }
 
 /// Replaces the errors that advise `--force`, which this command neither has nor needs.
-fn execute(plan: Result<FormatPlan, FormatDisksError>) -> Result<(), ServerError> {
+fn execute(
+    plan: Result<FormatPlan, FormatDisksError>,
+    fast_device: Option<&Path>,
+) -> Result<(), ServerError> {
     if let Err(FormatDisksError::Refused(refused)) = &plan
         && let Some(disk) = refused.iter().find(|disk| matches!(disk.obstacle, Obstacle::NotMounted))
     {
         return Err(ServerError::NotMounted(disk.endpoint.path().to_owned()));
     }
-    let plan = plan?;
+    let plan = plan?.with_fast_device(fast_device, false)?;
+    for warning in plan.fast_device_warnings() {
+        tracing::warn!("{warning}");
+    }
     let (folders, sets, code) = (plan.disks.len(), plan.topology.sets.len(), plan.topology.founding_coding);
     tracing::info!(folders, sets, %code, "formatting the folders of a new deployment");
     format::execute(plan).map_err(|error| match error {

@@ -52,7 +52,8 @@ impl Server {
             (None, Some(node)) => Some(self.prepare_cluster(config, node, &folders)?),
             (None, None) => {
                 if first_start::is_due(&folders) {
-                    first_start::format_local(&folders, self.layout.coding()?, config.master_keys.is_none())?;
+                    let (coding, fast_device) = (self.layout.coding()?, config.fast_device.as_deref());
+                    first_start::format_local(&folders, fast_device, coding, config.master_keys.is_none())?;
                 }
                 None
             }
@@ -78,7 +79,7 @@ impl Server {
     ) -> Result<PathBuf, ServerError> {
         let root = self.shared_root(config)?;
         if first_start::is_due(folders) {
-            first_start::format_node(&self.layout, node, &root)?;
+            first_start::format_node(&self.layout, node, config.fast_device.as_deref(), &root)?;
         }
         let missing = || ServerError::NoClusterFile(system_dir(&folders[0]).join(CLUSTER_FILE));
         key_files::find(folders, CLUSTER_FILE).ok_or_else(missing)

@@ -15,7 +15,7 @@ use buckets_admin_api::{
 use buckets_engine::counters::{CoreCounters, RefusedConnections};
 use buckets_engine::map::{DiskState, NodeState};
 use buckets_engine::object::status::{DiskStatus, NodeStatus, PeerStatus, SetStatus};
-use buckets_engine::report::{self, Fullness, NodeReport, WaitingEvents};
+use buckets_engine::report::{self, FileSystem, Fullness, NodeReport, WaitingEvents};
 use buckets_engine::reserve::{DiskUsage, Reserve, kept_free};
 use buckets_env::DiskSpace;
 use buckets_ring::id::DiskUuid;
@@ -475,11 +475,31 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
     sets
 }
 
-/// Adds what the sets tolerate if the disks of a file system fail together. `well`: the disks that have all their chunks.
+/// The device of each disk. Disks have the same one if they share a file system for their chunks or as their fast device, also by way of others.
+fn devices<'a>(file_systems: &BTreeMap<&u16, &'a FileSystem>) -> BTreeMap<u16, &'a str> {
+    let mut joined: BTreeMap<&'a str, &'a str> = BTreeMap::new();
+    let last = |joined: &BTreeMap<&'a str, &'a str>, mut id: &'a str| -> &'a str {
+        while let Some(next) = joined.get(id) {
+            id = *next;
+        }
+        id
+    };
+    for file_system in file_systems.values().copied() {
+        let Some(fast_device) = file_system.fast_device.as_deref() else { continue };
+        let (own, fast) = (last(&joined, file_system.id.as_str()), last(&joined, fast_device));
+        if own != fast {
+            joined.insert(own, fast);
+        }
+    }
+    file_systems.iter().map(|(&&disk, &file_system)| (disk, last(&joined, file_system.id.as_str()))).collect()
+}
+
+/// Adds what the sets tolerate if the disks of a device fail together. `well`: the disks that have all their chunks.
 fn note_devices(status: &NodeStatus, sets: &mut [SetInfo], well: &BTreeSet<u16>) {
     let file_systems: BTreeMap<_, _> = reports(status).flat_map(|report| &report.file_systems).collect();
+    let device_ids = devices(&file_systems);
     // A disk that has not reported its file system counts as a device of its own.
-    let device_of = |disk: u16| Some(file_systems.get(&disk).map(|file_system| &file_system.id).ok_or(disk));
+    let device_of = |disk: u16| Some(device_ids.get(&disk).ok_or(disk));
     let if_well = |disk: u16| device_of(disk).filter(|_| well.contains(&disk));
     for set in sets {
         set.device_failures_tolerated = set.failures_tolerated;
@@ -684,6 +704,32 @@ mod tests {
         let disks = &status(NodeState::Up, None).sets[0].disks;
         let space = DiskSpace { free_bytes: GIB, total_bytes: GIB + GIB / 2 };
         assert!(crate::status::node_admin::spaces_for_chunks(disks).into_values().eq([space; 4]));
+    }
+
+    #[test]
+    fn disks_that_share_a_fast_device_fail_together() {
+        // The file system and the fast device of each disk, and how many devices may fail with 2+2.
+        for (disks, expected) in [
+            ("a- b- c- d-", 2),
+            ("ax bx cy dy", 1),
+            ("ax bx cx dx", 0),
+            ("ax bx x- d-", 0),
+            ("ax ay cy d-", 0),
+        ] {
+            let file_system = |disk: &str| FileSystem {
+                id: disk[..1].to_owned(),
+                own_free_bytes: 0,
+                fast_device: Some(disk[1..].to_owned()).filter(|id| id != "-"),
+            };
+            let file_systems = (0..).zip(disks.split(' ').map(file_system)).collect();
+            let report = NodeReport { file_systems, ..NodeReport::default() };
+            let set = server_info(&status(NodeState::Up, Some(report))).sets.remove(0);
+            assert_eq!(
+                (set.device_failures_tolerated, set.no_redundancy),
+                (Some(expected), expected == 0),
+                "{disks}"
+            );
+        }
     }
 
     #[test]

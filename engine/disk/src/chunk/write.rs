@@ -2,6 +2,9 @@
 //!
 //! What must hold: a block is written from the caller's buffer without a copy, and flushed only when the chunk is finished. Each write runs in
 //! its own task to its end, whatever the caller does. So units are never allocated to another chunk while a write to them may be in flight.
+//!
+//! On a hard disk, a chunk *gathers* copies of its blocks, and writes several MiB at once. It gets its units only then. Otherwise chunks that are
+//! written at the same time would need a seek for each block. Unfinished chunks have equal shares of the memory for that.
 
 use super::apply::{Change, Lookup, Replaced, Unapplied, release};
 use super::space::FlushTicket;
@@ -10,16 +13,18 @@ use crate::chunk_entry::{ChunkEntry, ChunkId, EXTENT_BYTES, Extent, cut, units_o
 use crate::counters::add;
 use crate::error::{ChunkWriteError, DiskError};
 use crate::limits::{
-    ABORTED_WRITERS_MAX, BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, OWNER_BYTES_MAX, ROW_BLOCKS_MAX, UNIT_BYTES,
+    ABORTED_WRITERS_MAX, BLOCK_BYTES_MAX, CHUNK_BLOCKS_MAX, GATHERED_CHUNK_BYTES_MAX, OWNER_BYTES_MAX,
+    ROW_BLOCKS_MAX, UNIT_BYTES,
 };
 use crate::wal::record::ChunkOp;
 use crate::wal::{Lsn, Urgency};
-use buckets_env::{AlignedBytes, FairLock, Instant, WaitList};
+use buckets_env::{AlignedBuf, AlignedBytes, FairLock, Instant, WaitList};
 use buckets_ring::format::BlockChecksum;
 use buckets_stripe::checksum::checksum;
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// From its second block on, a chunk allocates as many units ahead as it has, up to this many, so that chunks that are written at the same
 /// time are not fragmented.
@@ -48,6 +53,8 @@ struct WriterState {
     extents: Vec<Extent>,
     reserved_units: u64,
     used_units: u64,
+    /// The last blocks, which have no units yet.
+    gathered: Vec<AlignedBuf>,
     blocks: u32,
     block_bytes: u32,
     last_block_bytes: u32,
@@ -63,6 +70,7 @@ impl Writer {
             extents: Vec::new(),
             reserved_units: 0,
             used_units: 0,
+            gathered: Vec::new(),
             blocks: 0,
             block_bytes: 0,
             last_block_bytes: 0,
@@ -95,10 +103,14 @@ impl Writer {
 }
 
 impl WriterState {
-    /// How many units to allocate so that `units` more fit, with some ahead if the chunk has a block already.
-    fn wanted(&self, units: u32) -> u32 {
+    fn gathered_bytes(&self) -> usize {
+        self.gathered.iter().map(|blocks| blocks.len()).sum()
+    }
+
+    /// How many units to allocate so that `units` more fit, with some ahead if the chunk has a block already and may get more.
+    fn wanted(&self, units: u32, is_last: bool) -> u32 {
         let missing = (self.used_units + u64::from(units)).saturating_sub(self.reserved_units);
-        let ahead = if self.blocks == 0 { 0 } else { self.used_units.min(AHEAD_UNITS_MAX) };
+        let ahead = if is_last { 0 } else { self.used_units.min(AHEAD_UNITS_MAX) };
         missing.max(ahead) as u32
     }
 
@@ -116,10 +128,12 @@ impl WriterState {
         }
     }
 
-    /// The position of the next `units` units.
-    fn place(&self, units: u32) -> Vec<Extent> {
+    /// Uses the next `units` units, and returns their position.
+    fn place(&mut self, units: u32) -> Vec<Extent> {
         assert!(self.used_units + u64::from(units) <= self.reserved_units, "units were allocated");
-        cut(&self.extents, self.used_units, units.into())
+        let places = cut(&self.extents, self.used_units, units.into());
+        self.used_units += u64::from(units);
+        places
     }
 
     /// Removes the units that were allocated ahead and not used.
@@ -152,41 +166,93 @@ impl Chunks {
             return Err(ChunkWriteError::NotOpen);
         }
         self.check_blocks(&writer, block, &data, len)?;
-        let units = (data.len() as u64 / UNIT_BYTES) as u32;
-        if let Err(error) = self.reserve(&writer, units).await {
-            // If another caller has begun the chunk again, that one stays.
-            if self.is_current(&writer) {
-                self.abort(chunk);
-            }
-            return Err(error);
+        if let Some(bytes_max) = self.inner.options.gathered_bytes_max {
+            self.add_blocks(&writer, &data, len);
+            // A copy, because `data` may keep the memory of a whole stripe.
+            writer.state.borrow_mut().gathered.push(AlignedBuf::padded_copy(&data));
+            let share = (bytes_max / self.open_writers()).min(GATHERED_CHUNK_BYTES_MAX);
+            let is_enough = writer.state.borrow().gathered_bytes() >= share;
+            return if is_enough { self.write_gathered(&writer, false).await } else { Ok(()) };
         }
-        self.inner.fence.check()?;
-        // While space was being allocated, the chunk may have been aborted, or another caller may have written this block.
-        if !self.is_current(&writer) || writer.state.borrow().blocks != block {
-            return Err(ChunkWriteError::NotOpen);
-        }
-        let places = {
-            let mut state = writer.state.borrow_mut();
-            let places = state.place(units);
-            state.used_units += u64::from(units);
-            if block == 0 {
-                state.block_bytes = len;
-            }
-            state.last_block_bytes = len;
-            for padded in data.chunks(padded_bytes(len)) {
-                let data = &padded[..len as usize];
-                let sum = checksum(self.inner.kind, &self.identity(chunk), state.blocks, data);
-                state.blocks += 1;
-                state.checksums.extend_from_slice(sum.as_bytes());
-            }
-            state.touched = self.inner.env.now();
-            places
-        };
+        let places = self.place(&writer, data.len(), false).await?;
+        self.add_blocks(&writer, &data, len);
         let ended = self.write_block(&writer, places, data);
         drop(turn);
         writer.idle.wait(0, || ended.get().then_some(())).await;
         let failed = writer.state.borrow().failed.clone();
         failed.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Counts the next blocks, and computes their checksums.
+    fn add_blocks(&self, writer: &Writer, data: &[u8], len: u32) {
+        let mut state = writer.state.borrow_mut();
+        if state.blocks == 0 {
+            state.block_bytes = len;
+        }
+        state.last_block_bytes = len;
+        for padded in data.chunks(padded_bytes(len)) {
+            let data = &padded[..len as usize];
+            let sum = checksum(self.inner.kind, &self.identity(writer.chunk), state.blocks, data);
+            state.blocks += 1;
+            state.checksums.extend_from_slice(sum.as_bytes());
+        }
+        state.touched = self.inner.env.now();
+    }
+
+    /// The units for the next `bytes` of a chunk. Aborts it if there are none. The caller has the writer's turn.
+    async fn place(
+        &self,
+        writer: &Rc<Writer>,
+        bytes: usize,
+        is_last: bool,
+    ) -> Result<Vec<Extent>, ChunkWriteError> {
+        let units = (bytes as u64 / UNIT_BYTES) as u32;
+        if let Err(error) = self.reserve(writer, units, is_last).await {
+            // If another caller has begun the chunk again, that one stays.
+            if self.is_current(writer) {
+                self.abort(writer.chunk);
+            }
+            return Err(error);
+        }
+        self.inner.fence.check()?;
+        // While space was being allocated, the chunk may have been aborted.
+        if !self.is_current(writer) {
+            return Err(ChunkWriteError::NotOpen);
+        }
+        Ok(writer.state.borrow_mut().place(units))
+    }
+
+    /// Starts to write the gathered blocks, once the write before has ended. The caller has the writer's turn.
+    async fn write_gathered(&self, writer: &Rc<Writer>, is_last: bool) -> Result<(), ChunkWriteError> {
+        let bytes = writer.state.borrow().gathered_bytes();
+        if bytes == 0 {
+            return Ok(());
+        }
+        writer.idle.wait(0, || (writer.inflight.get() == 0).then_some(())).await;
+        let places = self.place(writer, bytes, is_last).await?;
+        let mut data = AlignedBuf::with_len(bytes);
+        data.set_len(0);
+        writer.state.borrow_mut().gathered.drain(..).for_each(|blocks| data.put_slice(&blocks));
+        self.write_block(writer, places, data.freeze());
+        Ok(())
+    }
+
+    /// Writes what chunks have gathered that got no block for so long: their share of the memory may be smaller by now.
+    pub(crate) fn write_stalled(&self, idle_max: Duration) {
+        let env = &self.inner.env;
+        let is_stalled = |writer: &&Rc<Writer>| {
+            !writer.state.borrow().gathered.is_empty() && env.now().since(writer.touched()) > idle_max
+        };
+        let stalled: Vec<Rc<Writer>> =
+            self.inner.state.borrow().writers.values().filter(is_stalled).cloned().collect();
+        for writer in stalled {
+            let chunks = self.clone();
+            env.spawn(async move {
+                let _turn = writer.turn.lock().await;
+                // After an error, the chunk is aborted or the disk is fenced. Its next block finds that out.
+                let _ = chunks.write_gathered(&writer, false).await;
+            });
+        }
     }
 
     fn begin(&self, chunk: ChunkId) -> Result<Rc<Writer>, ChunkWriteError> {
@@ -261,7 +327,7 @@ impl Chunks {
     }
 
     /// Allocates space for `units` more units of the writer.
-    async fn reserve(&self, writer: &Rc<Writer>, units: u32) -> Result<(), ChunkWriteError> {
+    async fn reserve(&self, writer: &Rc<Writer>, units: u32, is_last: bool) -> Result<(), ChunkWriteError> {
         let space = &self.inner.space;
         let (missing, wanted, goal) = {
             let state = writer.state.borrow();
@@ -269,7 +335,7 @@ impl Chunks {
                 return Ok(());
             }
             let missing = state.used_units + u64::from(units) - state.reserved_units;
-            (missing as u32, state.wanted(units), state.extents.last().map(Extent::end))
+            (missing as u32, state.wanted(units, is_last), state.extents.last().map(Extent::end))
         };
         let extents = match space.allocate_now(wanted, goal) {
             Some(extents) => extents,
@@ -371,8 +437,12 @@ impl Chunks {
         if blocks == 0 {
             return Err(ChunkWriteError::Invalid("the chunk has no blocks"));
         }
+        if self.inner.options.gathered_bytes_max.is_some() {
+            let _turn = writer.turn.lock().await;
+            self.write_gathered(&writer, true).await?;
+        }
         writer.idle.wait(0, || (writer.inflight.get() == 0).then_some(())).await;
-        if writer.state.borrow().blocks != blocks {
+        if writer.state.borrow().blocks != blocks || !writer.state.borrow().gathered.is_empty() {
             return Err(ChunkWriteError::NotOpen);
         }
         if let Some(error) = writer.state.borrow().failed.clone() {

@@ -8,7 +8,7 @@
 use crate::rig::{Content, chunk, entry, holds};
 use buckets_disk::{ChunkId, ChunkReadError, Disk, DiskOptions, HardState, LogEntry, ReplicaStore};
 use buckets_env::Env;
-use buckets_env::sim::{SimNode, SimRng, Simulation, sweep_with_found};
+use buckets_env::sim::{SimNode, SimRng, Simulation, sweep, sweep_with_found};
 use buckets_index::{Position, WriteBatch};
 use buckets_ring::id::GroupId;
 use std::cell::RefCell;
@@ -74,11 +74,32 @@ fn acknowledged_data_survives_a_crash_at_any_operation() {
     });
 }
 
+#[test]
+fn a_hard_disk_with_a_fast_device_survives_a_crash_at_any_operation() {
+    sweep(0..40, |seed| {
+        let options = DiskOptions {
+            // From single blocks to whole chunks.
+            gathered_bytes_max: Some(16 << 10 << (seed % 4 * 2)),
+            ..crate::fast_device::options()
+        };
+        let (simulation, node) = crate::fast_device::formatted(seed);
+        let model: Shared = Rc::default();
+        let mut rng = simulation.rng();
+        for round in 0..5 {
+            node.crash_at_io(1 + rng.below(if round % 2 == 0 { 40 } else { 700 }));
+            assert_eq!(work_until_crash(&node, &model, options.clone(), rng.fork()), None);
+            node.cancel_crash();
+            check(&node, &model, options.clone());
+        }
+    });
+}
+
 /// Opens the disk and writes to it. `None`: the node crashed.
 fn work_until_crash(node: &SimNode, model: &Shared, options: DiskOptions, mut rng: SimRng) -> Option<()> {
     let model = model.clone();
     node.try_run(0, |env| async move {
         let disk = Disk::open(&env, crate::rig::path(), options).await.unwrap();
+        disk.record_use().await.unwrap();
         for group in 0..GROUPS {
             env.spawn(append_for_ever(env.clone(), disk.clone(), GroupId(group), model.clone(), rng.fork()));
         }

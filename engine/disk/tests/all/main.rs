@@ -2,6 +2,7 @@
 
 mod crash;
 mod damage;
+mod fast_device;
 mod full;
 mod hanging;
 mod log;

@@ -694,7 +694,8 @@ fn report() -> NodeReport {
         },
         refused: refused.clone(),
         spaces: [(513, DiskSpace { free_bytes: 4, total_bytes: 5 })].into(),
-        file_systems: [(513, FileSystem { id: "boot 7".to_owned(), own_free_bytes: 3 })].into(),
+        file_systems: [(513, FileSystem { id: "boot 7".to_owned(), own_free_bytes: 3, fast_device: None })]
+            .into(),
         stored: [(513, 6), (7, u64::MAX)].into(),
         health: [
             (

@@ -28,6 +28,7 @@ use buckets_ring::id::{DeploymentId, DiskUuid, UploadId};
 use buckets_ring::topology::{NewDisk, TopologyJson, TopologySet};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,6 +124,17 @@ pub(crate) fn new_node_with_sizes(
     keeps_reserve: bool,
     sizes: format::DiskSizes,
 ) -> (Simulation, SimNode) {
+    new_node_with_fast_device(seed, layout, keeps_reserve, sizes, None)
+}
+
+/// The same with the logs and indexes of all disks in this folder.
+pub(crate) fn new_node_with_fast_device(
+    seed: u64,
+    layout: Layout,
+    keeps_reserve: bool,
+    sizes: format::DiskSizes,
+    fast_device: Option<&Path>,
+) -> (Simulation, SimNode) {
     let simulation = Simulation::new(seed);
     let node = simulation.node("a");
     let mut random = simulation.rng();
@@ -155,9 +167,17 @@ pub(crate) fn new_node_with_sizes(
         };
         let topology = topology.clone();
         node.run(0, |env| async move {
-            format::format_disk(&env, path(disk).as_ref(), &format, Some(&topology), FormatMode::New, sizes)
-                .await
-                .unwrap();
+            format::format_disk_with(
+                &env,
+                path(disk).as_ref(),
+                fast_device,
+                &format,
+                Some(&topology),
+                FormatMode::New,
+                sizes,
+            )
+            .await
+            .unwrap();
         });
     }
     (simulation, node)
@@ -185,6 +205,7 @@ pub(crate) fn options() -> NodeOptions {
     NodeOptions {
         cache_bytes: Some(1 << 20),
         disk_sizes: format::DiskSizes::Tiny,
+        hard_disks: false,
         sizing: Default::default(),
         upload_age_max: None,
         heal_after: Some(HEAL_AFTER),

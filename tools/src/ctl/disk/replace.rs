@@ -1,9 +1,9 @@
 //! `bucketsctl disk replace`: formats an empty disk as the replacement of a lost one.
 
 use super::super::change::{write_course, write_moves};
-use super::super::{AccessArgs, CtlError, Output, OwnDisksArgs, or_unknown};
+use super::super::{AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, or_unknown};
 use crate::format::replace::{self, ReplaceError};
-use crate::format::{self, FormatPlan};
+use crate::format::{self, FormatPlan, PlannedDisk};
 use crate::text::escape::tell;
 use crate::text::size::ByteSize;
 use crate::topology::change::{check_readable, moves_to_replacements};
@@ -12,6 +12,7 @@ use crate::verdict::Exit;
 use crate::{config, local_disks};
 use buckets_admin_api::{DiskCondition, DiskInfo, ServerInfo, TopologyMoves};
 use buckets_client::AdminClient;
+use buckets_disk::fast_folder;
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::NewDisk;
 use buckets_ring::{Endpoint, TopologyJson};
@@ -26,6 +27,8 @@ pub(in crate::ctl) struct ReplaceArgs {
     directory: String,
     #[command(flatten)]
     disks: OwnDisksArgs,
+    #[command(flatten)]
+    fast: FastDeviceArgs,
     /// UUID of the lost disk, as shown by `bucketsctl disk list --json`; required if all disks of the node are lost, this one was a
     /// replacement itself, and no running node is named with --endpoint
     #[arg(long, value_name = "UUID", conflicts_with = "disks")]
@@ -74,6 +77,7 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         return Err(ReplaceError::SeveralDisks(directories.len()).into());
     }
     let config = args.disks.config_path();
+    let fast_device = args.fast.resolve(&args.disks)?;
     let (disks, cluster) = args.disks.resolve()?;
     if args.lost.is_some() && cluster.is_none() {
         return Err(CtlError::Other(
@@ -93,8 +97,10 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             replace::plan_in_cluster(file, node, &disks, directory, lost, args.force, present)
         }
     });
+    let plans = plans.map(|plan| Ok(plan?.with_fast_device(fast_device.as_deref(), args.force)?));
     let plans = plans.collect::<Result<Vec<_>, ReplaceError>>()?;
     let present = present_state(&client, &plans);
+    plans[0].check_level(present.as_ref().map_or(plans[0].topology.level, |(topology, _)| topology.level))?;
     let mut moves = None;
     if let Ok((topology, info)) = &present {
         if let Some(lost) = args.lost {
@@ -105,8 +111,10 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         }
         moves = rebuilt(topology, info, &plans);
     }
-    let mut replaced = Vec::new();
+    let (mut replaced, mut notes) = (Vec::new(), BTreeSet::new());
     for plan in plans {
+        notes.extend(plan.fast_device_warnings());
+        notes.extend(unused_folders(&plan).filter(|_| !args.dry_run));
         replaced.extend(plan.disks.iter().map(|disk| Replaced {
             path: disk.endpoint.path().to_owned(),
             uuid: (!args.dry_run).then(|| disk.format.disk.to_string()),
@@ -119,6 +127,7 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             format::execute(plan)?;
         }
     }
+    notes.into_iter().for_each(tell);
     let warning = present.as_ref().err().filter(|_| !args.accept_loss).map(|why| {
         format!("no node was asked whether objects still need what the lost disk had ({why}); name a running one with --endpoint")
     });
@@ -148,6 +157,14 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             ),
         }
     })
+}
+
+/// Names the folders that the lost disks have left on the fast device.
+fn unused_folders(plan: &FormatPlan) -> impl Iterator<Item = String> {
+    let folder = |disk: &PlannedDisk| Some(fast_folder(plan.fast_device.as_ref()?, disk.format.replaces?));
+    let folders = plan.disks.iter().filter_map(folder).filter(|folder| folder.exists());
+    folders
+        .map(|folder| format!("{} belongs to the lost disk: remove it after the rebuild", folder.display()))
 }
 
 fn write_text(out: &mut dyn Write, disk: &Replaced) -> io::Result<()> {

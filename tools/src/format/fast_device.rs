@@ -1,0 +1,163 @@
+//! Lets the disks of a plan keep their logs and indexes on a faster device.
+//!
+//! Invariants: the folder of a disk that was in service is never overwritten or removed, not even with force. That disk may only be unmounted,
+//! or the disk here may be a copy of it.
+
+use super::{FormatDisksError, FormatPlan, PlannedDisk};
+use crate::local_disks;
+use crate::text::size::ByteSize;
+use buckets_disk::{fast_folder, use_count_file};
+use buckets_engine::format::bytes_needed_on;
+use buckets_ring::Endpoint;
+use buckets_ring::format::LEVEL_OF_FAST_DEVICES;
+use buckets_ring::topology::TopologyDisk;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The types of tmpfs, ramfs and overlayfs, which end with the machine's power or with a container.
+const VOLATILE_FILE_SYSTEMS: [u32; 3] = [0x0102_1994, 0x8584_58f6, 0x794c_7630];
+
+impl FormatPlan {
+    /// The plan in which new disks use the fast device at `folder`, if there is one. `force`: even if it does not seem to be mounted.
+    pub fn with_fast_device(
+        self,
+        folder: Option<&Path>,
+        force: bool,
+    ) -> Result<FormatPlan, FormatDisksError> {
+        let Some(folder) = folder.filter(|_| !self.disks.is_empty()) else { return Ok(self) };
+        let refused = |what: String| FormatDisksError::FastDevice { folder: folder.to_owned(), what };
+        let folder =
+            std::path::absolute(folder).map_err(|error| refused(format!("cannot be used ({error})")))?;
+        self.check_fast_device(&folder, force).map_err(refused)?;
+        Ok(FormatPlan { fast_device: Some(folder), ..self })
+    }
+
+    /// Errors: the end of a sentence that begins with the folder.
+    fn check_fast_device(&self, folder: &Path, force: bool) -> Result<(), String> {
+        if !folder.is_dir() {
+            return Err("is no directory; mount the device there, or create the directory".to_owned());
+        }
+        if folder.to_str().is_none() {
+            return Err("has a path that is not UTF-8; choose another one".to_owned());
+        }
+        for disk in &self.disks {
+            let (endpoint, own) = (&disk.endpoint, fast_folder(folder, disk.format.disk));
+            if folder.starts_with(endpoint.path()) {
+                return Err(format!("is on the disk {endpoint}; name a directory on a faster device"));
+            }
+            if use_count_file(&own).exists() {
+                return Err(format!(
+                    "has the log and the indexes of the disk that was in service at {endpoint}; mount that disk, or replace it (bucketsctl disk \
+                     replace); only if the whole deployment is to be created again, remove {}",
+                    own.display()
+                ));
+            }
+        }
+        let is_volatile = rustix::fs::statfs(folder)
+            .is_ok_and(|stats| VOLATILE_FILE_SYSTEMS.contains(&(stats.f_type as u32)));
+        if is_volatile && self.disk_beside(folder).is_none() && !force {
+            return Err(
+                "is in memory, or in the file system of a container; mount the device there".to_owned()
+            );
+        }
+        let lacks_folder = |disk: &&TopologyDisk| {
+            local_disks::fast_device(&disk.endpoint).is_some_and(|(_, own)| !own.exists())
+        };
+        if let Some(other) = self.other_users_of(folder).find(lacks_folder).filter(|_| !force) {
+            return Err(format!(
+                "lacks the log and the indexes of {}; mount the device; if it is a new one, empty all disks that used the former one first, or \
+                 repeat with --force",
+                other.endpoint
+            ));
+        }
+        let stats = rustix::fs::statvfs(folder).map_err(|error| format!("cannot be used ({error})"))?;
+        let free = stats.f_bavail.saturating_mul(stats.f_frsize);
+        // The sizes of logs and reserves follow from those of the disks.
+        let total =
+            self.disks.iter().filter_map(|disk| local_disks::capacity_bytes(&disk.endpoint).ok()).max();
+        let needed = bytes_needed_on(self.sizes, self.disks.len() as u64, total.unwrap_or(u64::MAX));
+        // A file system without a size (ramfs) counts as unlimited.
+        if stats.f_blocks > 0 && free < needed {
+            return Err(format!(
+                "has {} free, and the disks need {} there before the first object; use a larger file system",
+                ByteSize(free),
+                ByteSize(needed)
+            ));
+        }
+        Ok(())
+    }
+
+    /// The disks of this node that use the fast device at `folder` already, and stay as they are.
+    fn other_users_of<'a>(&'a self, folder: &'a Path) -> impl Iterator<Item = &'a TopologyDisk> {
+        let node = self.disks.first().and_then(|disk| disk.endpoint.node());
+        self.topology.disks().map(|(.., disk)| disk).filter(move |disk| {
+            disk.endpoint.node() == node
+                && !self.formats(&disk.endpoint)
+                && local_disks::fast_device(&disk.endpoint).is_some_and(|(named, _)| named == folder)
+        })
+    }
+
+    /// A new disk on the file system of `folder`.
+    fn disk_beside(&self, folder: &Path) -> Option<&Endpoint> {
+        let device = local_disks::device(folder);
+        let mut endpoints = self.disks.iter().map(|disk| &disk.endpoint);
+        endpoints.find(|disk| local_disks::device(Path::new(disk.path())) == device)
+    }
+
+    fn formats(&self, endpoint: &Endpoint) -> bool {
+        self.disks.iter().any(|disk| disk.endpoint == *endpoint)
+    }
+
+    /// Fails if the plan has a fast device, and a deployment of this format level cannot have one.
+    pub fn check_level(&self, level: u16) -> Result<(), FormatDisksError> {
+        let Some(folder) = self.fast_device.clone().filter(|_| level < LEVEL_OF_FAST_DEVICES) else {
+            return Ok(());
+        };
+        let what = format!(
+            "needs format level {LEVEL_OF_FAST_DEVICES}, and the deployment has level {level}; when all nodes and gateways run this version, run \
+             `bucketsctl upgrade finish`"
+        );
+        Err(FormatDisksError::FastDevice { folder, what })
+    }
+
+    /// What the operator should know about the plan's fast device.
+    pub fn fast_device_warnings(&self) -> Vec<String> {
+        let Some(folder) = &self.fast_device else { return Vec::new() };
+        let mut warnings = Vec::new();
+        if let Some(disk) = self.disk_beside(folder) {
+            warnings.push(format!(
+                "the fast device {} is on the file system of {disk}, so it is not faster; check that it is mounted",
+                folder.display()
+            ));
+        } else if local_disks::device(folder) == local_disks::device(Path::new("/")) {
+            warnings.push(format!(
+                "the fast device {} is on the root file system; if it should be a device of its own, that is not mounted",
+                folder.display()
+            ));
+        }
+        if self.depends_on(folder) {
+            warnings.push(format!(
+                "if the fast device {} fails, all its disks are lost; where they have more chunks of an object than it has parity chunks, \
+                 there is no redundancy: use a mirror (RAID 1), or more nodes",
+                folder.display()
+            ));
+        }
+        warnings
+    }
+
+    /// Whether a partition has more places on the disks that use this fast device than it may lose.
+    fn depends_on(&self, folder: &Path) -> bool {
+        let known = self.topology.disks().map(|(.., disk)| disk);
+        let users = known.filter(|disk| self.formats(&disk.endpoint)).chain(self.other_users_of(folder));
+        let users: BTreeSet<u16> = users.map(|disk| disk.number).collect();
+        // Which places added disks get is not known yet, but on a single node they may all be those of one partition.
+        let is_added = |disk: &&PlannedDisk| disk.format.sets.is_empty() && disk.format.replaces.is_none();
+        let has_one_node =
+            self.topology.disks().all(|(.., disk)| disk.endpoint.node() == self.disks[0].endpoint.node());
+        let added = if has_one_node { self.disks.iter().filter(is_added).count() } else { 0 };
+        self.topology.partitions.iter().flat_map(|partition| partition.layouts()).any(|(coding, places)| {
+            places.iter().filter(|place| users.contains(&place.disk)).count() + added
+                > usize::from(coding.m())
+        })
+    }
+}

@@ -34,7 +34,7 @@ def test_disks_are_formatted_replaced_and_added_with_a_fast_device():
         assert not list(node.directory.glob("disk*/.buckets.sys/wal"))
 
         # Not mounted at the start.
-        node.kill()
+        assert node.terminate() == 0
         fast.rename(away := node.directory / "away")
         fast.mkdir()
         node.spawn()

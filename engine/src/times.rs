@@ -77,6 +77,8 @@ pub(crate) const IDLE_AFTER: Duration = Duration::from_millis(100);
 
 /// How long to wait for a disk before others are read, too.
 pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(20);
+/// The same for hard disks, which take 30 ms for each large read in their queue.
+pub(crate) const HEDGE_HARD_DISK_AFTER: Duration = Duration::from_millis(400);
 /// How long to wait for the last disks once enough others have replied.
 pub(crate) const LATE_CHUNK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for hard disks. The others may have only gathered their blocks, while one writes them behind large reads.

@@ -28,6 +28,7 @@ use futures::{FutureExt, select_biased};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// Bytes of a body that are read at once. While they are sent, the next ones are read.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
@@ -214,6 +215,10 @@ impl BlockStream for PartStream {
     }
 }
 
+fn hedge_after(core: &Core) -> Duration {
+    if core.options.hard_disks { times::HEDGE_HARD_DISK_AFTER } else { times::HEDGE_AFTER }
+}
+
 /// Records the latency of a read, also if it is cancelled.
 struct ReadTimer<'a> {
     core: &'a Core,
@@ -227,7 +232,7 @@ impl Drop for ReadTimer<'_> {
         let took = self.core.env.now().since(self.start);
         self.core.current.note(|timings| timings.disk_answered(self.disk, false, took));
         // A read that was cancelled early says nothing about the disk.
-        if self.answered || took >= times::HEDGE_AFTER {
+        if self.answered || took >= hedge_after(self.core) {
             self.core.latencies.reads.note(self.disk, took, self.core.env.now());
         }
     }
@@ -367,7 +372,7 @@ impl PartReader {
         // If all wanted chunks can be read, no other is requested; otherwise any K will do.
         let mut need_any_k = reads.len() < wanted.len();
         self.core.budgets.hedges.save();
-        let mut hedge = Box::pin(self.core.env.sleep(times::HEDGE_AFTER).fuse());
+        let mut hedge = Box::pin(self.core.env.sleep(hedge_after(&self.core)).fuse());
         let mut last_refusal = Refusal::ChunkMissing;
         loop {
             let all_wanted = wanted.iter().all(|number| have.contains_key(number));
@@ -419,7 +424,7 @@ impl PartReader {
                     }
                     // These disks may hang as well, because a node has several.
                     if !spare.is_empty() {
-                        hedge = Box::pin(self.core.env.sleep(times::HEDGE_AFTER).fuse());
+                        hedge = Box::pin(self.core.env.sleep(hedge_after(&self.core)).fuse());
                     }
                 }
             }

@@ -248,7 +248,7 @@ def write_disks(directory: pathlib.Path, target_port: int) -> dict[str, Any]:
             users[name] = write_identities(server, name)
             if name == "packed":
                 # An optimized build writes no tiny packs.
-                for number in range(60):
+                for number in range(200):
                     s3.put_object(Bucket="packed-objects", Key=f"many/{number}", Body=body(8000, name))
                 wait_until(lambda server=server: server.metric("buckets_bodies_packed_total") >= 60, tell=server.log_tail)
                 if server.info()["level"] >= 2:

@@ -62,6 +62,8 @@ def restart_each(deployment, clients, binaries, after_each=lambda node: None):
             assert node.terminate() == 0
             node.binaries = binaries
             node.start(60)
+        # Until the others have noticed it, an older node sees even its own changes of users late.
+        deployment.wait_whole()
         after_each(node)
 
 

@@ -23,13 +23,19 @@ impl Store {
         self.core.root.state.load().is_nearly_full_of_identities()
     }
 
-    /// Changes identity records, all or none. All nodes know the changes before this returns. Fails with `OperationAborted` if a record is
-    /// not what the caller expects: this node then has the newest records, and the caller can decide again.
+    /// Changes identity records, all or none. This node, and all that the root group's leader reaches, know the changes before this returns.
+    /// Fails with `OperationAborted` if a record is not what the caller expects: this node then has the newest records, and the caller
+    /// can decide again.
     pub async fn change_identities(&self, changes: Vec<IdentityChange>) -> Result<(), ObjectError> {
         match self.core.ask_root(RootOp::ChangeIdentities(changes)).await {
             Err(Refusal::Object(ObjectError::OperationAborted)) => {
                 self.core.refresh_root().await?;
                 Err(ObjectError::OperationAborted)
+            }
+            Ok(_) if self.core.map.has_others() => {
+                // The leader sends nothing to a node whose return it has not noticed yet. If this fails, a heartbeat brings the change.
+                let _ = self.core.refresh_root().await;
+                Ok(())
             }
             answer => Ok(answer.map(drop)?),
         }

@@ -5,6 +5,7 @@ mod deployment_key;
 mod drain;
 mod faults;
 mod grow;
+mod identities;
 mod joins;
 mod listings;
 mod lost_chunks;

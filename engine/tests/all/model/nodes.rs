@@ -221,7 +221,7 @@ impl Nodes {
             node.disk(disk.endpoint.path());
             // The topology of so many disks does not fit in a record of a tiny log.
             let is_large = root_disks.contains(&disk.number) && plan.nodes * plan.disks_per_node > 300;
-            let sizes = if is_large { format::DiskSizes::Dev } else { format::DiskSizes::Tiny };
+            let sizes = if is_large { format::DiskSizes::Dev } else { disk_sizes() };
             let (topology, disk) = (topology.clone(), disk.clone());
             let format = format_of(&topology, disk.uuid);
             node.run(0, |env| async move {
@@ -317,7 +317,7 @@ impl Nodes {
         let (inside, path) = (env.clone(), PathBuf::from(path));
         let (done, wait) = oneshot::channel();
         env.spawn(async move {
-            format::format_disk(&inside, &path, &format, None, mode, format::DiskSizes::Tiny).await.unwrap();
+            format::format_disk(&inside, &path, &format, None, mode, disk_sizes()).await.unwrap();
             done.send(()).unwrap();
         });
         wait.await.unwrap();
@@ -552,5 +552,14 @@ impl Life {
     /// The store of a core, if it is ready.
     pub(crate) fn ready(&self, core: usize) -> Option<Store> {
         self.stores.borrow()[core].clone().filter(|store| store.ready().is_ok())
+    }
+}
+
+/// A deployment that grows to hundreds of disks has changes that do not fit in a record of a tiny log.
+fn disk_sizes() -> format::DiskSizes {
+    if std::env::var("BUCKETS_GROWN_DISKS").is_ok() {
+        format::DiskSizes::Dev
+    } else {
+        format::DiskSizes::Tiny
     }
 }

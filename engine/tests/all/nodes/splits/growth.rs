@@ -100,10 +100,10 @@ fn partitions_split_only_after_the_format_level_was_raised() {
     });
 }
 
-/// `BUCKETS_SCALE_DISKS=400` is what a deployment must reach, and takes minutes.
+/// `BUCKETS_GROWN_DISKS=400` is what a deployment must reach, and takes minutes.
 #[test]
 fn a_deployment_of_an_earlier_level_grows_set_by_set() {
-    let goal = std::env::var("BUCKETS_SCALE_DISKS").map_or(20, |disks| disks.parse().unwrap());
+    let goal = std::env::var("BUCKETS_GROWN_DISKS").map_or(20, |disks| disks.parse().unwrap());
     let plan = Plan { disks_per_node: 4, coding: Coding::new(2, 2).unwrap(), ..one_node() };
     run_fixed(0, plan, async |_, nodes, env| {
         let store = with_bucket(nodes, &env).await;

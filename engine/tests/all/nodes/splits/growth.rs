@@ -100,7 +100,7 @@ fn partitions_split_only_after_the_format_level_was_raised() {
     });
 }
 
-/// `BUCKETS_GROWN_DISKS=400` is what a deployment must reach, and takes minutes.
+/// `BUCKETS_GROWN_DISKS` sets another size. With 400, the moves do not end within the two simulated minutes that this waits.
 #[test]
 fn a_deployment_of_an_earlier_level_grows_set_by_set() {
     let goal = std::env::var("BUCKETS_GROWN_DISKS").map_or(20, |disks| disks.parse().unwrap());

@@ -2,7 +2,7 @@
 //!
 //! What must hold:
 //! - All cores of a node get a block from the same one of them, which caches it and has at most one read of it in flight. That is the core of
-//!   the disk, or any fixed one if the disk is on another node.
+//!   the disk, or any fixed one if the disk is on another node. Short blocks of other nodes are shared only within each core.
 //! - The asking core also caches a block that was needed before. So what is read once is stored once, and what is read often needs no message.
 //! - Repairs and checks do not read this way: they have to know what a disk has now.
 

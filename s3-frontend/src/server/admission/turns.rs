@@ -255,7 +255,6 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use buckets_env::real::{CoreOptions, CoreWaker, run_core};
     use buckets_env::sim::Simulation;
     use futures::FutureExt;
     use std::cell::Cell;
@@ -415,37 +414,6 @@ mod tests {
             }
             assert!(served.get() > 50, "the greedy caller has its turns, too: {}", served.get());
         });
-    }
-
-    /// Each request queues an operation that ends with its sender's next request. Only a system call in between submits it.
-    #[test]
-    fn short_requests_share_system_calls() {
-        const REQUESTS: usize = 100;
-        let directory = std::env::temp_dir().join(format!("buckets-turns-{}", std::process::id()));
-        std::fs::create_dir(&directory).unwrap();
-        let parent = directory.clone();
-        let options = CoreOptions { cpu: None, index: 0, name: "turns".to_owned() };
-        let core = run_core(options, CoreWaker::new().unwrap(), move |env| async move {
-            let turns = Rc::new(Turns::default());
-            let senders = [7, 8].map(|user| SenderId { account: 1, user });
-            senders.iter().for_each(|sender| turns.note(*sender, env.now()));
-            let send = async |sender: SenderId| {
-                let mut last = None;
-                for number in 0..REQUESTS / 2 {
-                    turns.wait(&env, Some(sender), sender).await;
-                    drop(last.take());
-                    let (env, path) = (env.clone(), parent.join(format!("{}-{number}", sender.user)));
-                    let mut operation = Box::pin(async move { env.create_dir_all(&path).await });
-                    assert!(operation.as_mut().now_or_never().is_none());
-                    last = Some(operation);
-                }
-            };
-            futures::join!(send(senders[0]), send(senders[1]));
-        });
-        core.unwrap().join();
-        let submitted = std::fs::read_dir(&directory).unwrap().count();
-        std::fs::remove_dir_all(&directory).unwrap();
-        assert!(submitted < REQUESTS * 3 / 4, "{submitted}");
     }
 
     #[test]

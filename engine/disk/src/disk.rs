@@ -99,6 +99,7 @@ impl Disk {
             return Ok(());
         }
         core.is_use_recorded.set(true);
+        use_count::record_path(&core.env, &core.path, &core.metadata_path).await;
         // Twice, because a difference of one may be left by a crash.
         for _ in 0..2 {
             let count = use_count::raise(&core.env, &core.path, &core.metadata_path, core.use_count.get());

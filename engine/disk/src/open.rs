@@ -57,6 +57,7 @@ impl Disk {
             let lock = env.lock_directory(folder).await;
             let doing = "lock the folder";
             locks.push(lock.map_err(|source| DiskOpenError::Io { path: folder.clone(), doing, source })?);
+            use_count::check_original(env, path, &identity, folder).await?;
             use_count = use_count::check(env, path, folder).await?;
             if use_count > 0 {
                 identity::check_complete(env, path, folder).await?;

@@ -1,7 +1,8 @@
 //! Detects that a disk and its folder on the fast device are not from the same time: one of them was restored from a copy.
 //!
 //! What must hold: both have a count, which grows when the disk goes into service and when it is closed. The folder gets the next count first, so
-//! after any crash it has that of the disk, or one more. A count that cannot be read proves nothing, and is written again.
+//! after any crash it has that of the disk, or one more. A count that cannot be read proves nothing, and is written again. The folder also has
+//! the path of its disk, so that a copy of the disk does not take it from the original.
 //!
 //! ```text
 //! .buckets.sys/use-count, little-endian
@@ -10,10 +11,55 @@
 //! ```
 
 use crate::error::DiskOpenError;
-use crate::identity::use_count_file;
+use crate::identity::{self, Identity, system_dir, use_count_file};
 use buckets_env::Env;
+use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+
+const DISK_PATH_FILE: &str = "disk-path";
+
+/// Fails if the folder was last used by the same disk in another directory, which is still there.
+pub(crate) async fn check_original(
+    env: &Env,
+    disk: &Path,
+    known: &Identity,
+    folder: &Path,
+) -> Result<(), DiskOpenError> {
+    let Ok(recorded) = env.read_file(&system_dir(folder).join(DISK_PATH_FILE)).await else { return Ok(()) };
+    let other = Path::new(OsStr::from_bytes(&recorded));
+    if other == disk
+        || !identity::read(env, other, None).await.is_ok_and(|found| found.superblock == known.superblock)
+        || are_same(env, disk, other).await
+    {
+        return Ok(());
+    }
+    let what = format!(
+        "belongs to {}, of which this is a copy (if it is to take its place, rename that)",
+        other.display()
+    );
+    Err(DiskOpenError::FastDevice { path: disk.to_owned(), folder: folder.to_owned(), what })
+}
+
+/// Whether two paths lead to one disk, through links or mounts.
+async fn are_same(env: &Env, disk: &Path, other: &Path) -> bool {
+    let (probe, id) = (system_dir(disk).join("probe"), env.random_id());
+    let is_seen = env.write_file_durably(&probe, &id).await.is_ok()
+        && env.read_file(&system_dir(other).join("probe")).await.is_ok_and(|found| found == id);
+    // One that stays is harmless.
+    let _ = env.remove_file(&probe).await;
+    is_seen
+}
+
+/// Notes in the folder where its disk is. A full device is no reason to refuse the disk, so neither is any other failure.
+pub(crate) async fn record_path(env: &Env, disk: &Path, folder: &Path) {
+    let file = system_dir(folder).join(DISK_PATH_FILE);
+    let path = std::path::absolute(disk).unwrap_or_else(|_| disk.to_owned());
+    if env.read_file(&file).await.ok().as_deref() != Some(path.as_os_str().as_bytes()) {
+        let _ = env.write_file_durably(&file, path.as_os_str().as_bytes()).await;
+    }
+}
 
 /// The count of a disk; 0 if it was never in service. Errors: its folder is older or newer.
 pub(crate) async fn check(env: &Env, disk: &Path, folder: &Path) -> Result<u64, DiskOpenError> {

@@ -103,6 +103,25 @@ fn a_folder_of_another_time_or_disk_is_refused() {
 }
 
 #[test]
+fn a_copy_of_the_disk_gets_the_folder_only_when_the_original_is_gone() {
+    let (_simulation, node) = formatted(3);
+    node.disk("/copy");
+    node.run(0, async |env: Env| {
+        open(&env).await.close().await.unwrap();
+        let copy = Path::new("/copy");
+        env.create_dir_all(&copy.join(".buckets.sys/space")).await.unwrap();
+        for file in node.files(PATH) {
+            let content = env.read_file(&file).await.unwrap();
+            env.write_file_durably(&copy.join(file.strip_prefix(PATH).unwrap()), &content).await.unwrap();
+        }
+        let refused = Disk::open(&env, copy, options()).await.map(drop).unwrap_err().to_string();
+        assert!(refused.contains(&format!("belongs to {PATH}, of which this is a copy")), "{refused}");
+        env.remove_file(&path().join(".buckets.sys/format.json")).await.unwrap();
+        Disk::open(&env, copy, options()).await.unwrap().close().await.unwrap();
+    });
+}
+
+#[test]
 fn formatting_can_be_repeated_after_a_crash_but_not_after_use() {
     async fn format(env: Env) -> Result<(), DiskFormatError> {
         Disk::format(&env, path(), &format_json(BlockChecksum::Xxh3), FormatMode::Overwrite, &options()).await

@@ -22,6 +22,8 @@ use std::vec::IntoIter;
 
 /// The longest key of an object, in bytes (AWS: 1,024).
 const KEY_BYTES_MAX: usize = 1024;
+/// A core of this node merges its partitions if it leads so many. With fewer, the second merge costs more than the requests that it saves.
+const MERGED_HERE_MIN: usize = 4;
 
 impl Store {
     /// A page of a bucket's listing.
@@ -94,10 +96,12 @@ impl Store {
                 None => sources.push(Source::Partition(share)),
             }
         }
-        sources.extend(of_cores.into_values().map(|(disk, shares)| match shares[..] {
-            [share] => Source::Partition(share),
-            _ => Source::Core(disk, shares),
-        }));
+        for (core, (disk, shares)) in of_cores {
+            match shares.len() < if core.node == map.own { MERGED_HERE_MIN } else { 2 } {
+                true => sources.extend(shares.into_iter().map(Source::Partition)),
+                false => sources.push(Source::Core(disk, shares)),
+            }
+        }
         sources
     }
 

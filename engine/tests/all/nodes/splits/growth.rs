@@ -21,6 +21,11 @@ async fn grow(nodes: &Nodes, env: &Env, store: &Store, change: Change) {
     let stop = start_load_with(env, store.clone(), "busy", super::content);
     let partitions = store.topology().partitions.len();
     store.change_topology(change).await.unwrap();
+    // Hundreds of disks take minutes.
+    let (began, time_max) = (env.now(), Duration::from_secs(2) * store.topology().disks().count() as u32);
+    while !nodes.are_complete() && env.now().since(began) < time_max {
+        env.sleep(Duration::from_millis(200)).await;
+    }
     wait_until_complete(env, nodes).await;
     stop.set(true);
     let topology = store.topology();
@@ -100,7 +105,7 @@ fn partitions_split_only_after_the_format_level_was_raised() {
     });
 }
 
-/// `BUCKETS_GROWN_DISKS` sets another size. With 400, the moves do not end within the two simulated minutes that this waits.
+/// `BUCKETS_GROWN_DISKS` sets another size. 400 take seven simulated minutes, 11 GB of memory and half an hour.
 #[test]
 fn a_deployment_of_an_earlier_level_grows_set_by_set() {
     let goal = std::env::var("BUCKETS_GROWN_DISKS").map_or(20, |disks| disks.parse().unwrap());

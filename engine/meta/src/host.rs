@@ -243,16 +243,16 @@ impl GroupHost {
         self.propose_with_sums(group, term, batch, None).await
     }
 
-    /// As [`GroupHost::propose`], for a change that also adds to a row with sums.
+    /// As [`GroupHost::propose`], for a change that also adds to rows with sums.
     pub async fn propose_with_sums(
         &self,
         group: GroupId,
         term: u64,
         batch: &WriteBatch,
-        sums: Option<SumChange>,
+        sums: impl IntoIterator<Item = SumChange>,
     ) -> Result<Position, ProposeError> {
-        let core = &self.core;
-        let payload = payload::encode(batch, sums.as_ref().map(SumChange::row));
+        let (core, sums) = (&self.core, Vec::from_iter(sums));
+        let payload = payload::encode(batch, sums.iter().map(SumChange::row));
         let payload = payload.map_err(|_| ProposeError::TooLarge)?;
         let leader = core
             .leading_replica(group)

@@ -30,12 +30,15 @@ pub(crate) struct TooLarge {
     pub(crate) bytes: usize,
 }
 
-/// Encodes a batch as the payload of an entry. `sums`: a row that comes last, with zeroes in place of its [`SUMS_BYTES`].
-pub(crate) fn encode(batch: &WriteBatch, sums: Option<&Bytes>) -> Result<BytesMut, TooLarge> {
+/// Encodes a batch as the payload of an entry. `sums`: rows that come last, with zeroes in place of their [`SUMS_BYTES`].
+pub(crate) fn encode<'a>(
+    batch: &WriteBatch,
+    sums: impl IntoIterator<Item = &'a Bytes> + Clone,
+) -> Result<BytesMut, TooLarge> {
     let row = |(key, value): (&Bytes, Option<&Bytes>)| {
         key.len() + value.map_or(DELETE_HEAD_BYTES, |value| PUT_HEAD_BYTES + value.len())
     };
-    let sums_bytes = sums.map_or(0, |row| PUT_HEAD_BYTES + row.len() + SUMS_BYTES);
+    let sums_bytes: usize = sums.clone().into_iter().map(sums_bytes).sum();
     let bytes = 1 + batch.iter().map(row).sum::<usize>() + sums_bytes;
     let is_too_long = |value: Option<&Bytes>| value.is_some_and(|value| value.len() > VALUE_BYTES_MAX);
     if bytes > ENTRY_BYTES_MAX || batch.iter().any(|(_, value)| is_too_long(value)) {
@@ -55,7 +58,7 @@ pub(crate) fn encode(batch: &WriteBatch, sums: Option<&Bytes>) -> Result<BytesMu
             payload.put_slice(value);
         }
     }
-    if let Some(row) = sums {
+    for row in sums {
         payload.put_u8(PUT);
         payload.put_u16_le(row.len() as u16);
         payload.put_u32_le(SUMS_BYTES as u32);
@@ -64,6 +67,11 @@ pub(crate) fn encode(batch: &WriteBatch, sums: Option<&Bytes>) -> Result<BytesMu
     }
     debug_assert_eq!(payload.len(), bytes);
     Ok(payload)
+}
+
+/// What a row with sums takes in a payload. Its value comes last.
+pub(crate) fn sums_bytes(row: &Bytes) -> usize {
+    PUT_HEAD_BYTES + row.len() + SUMS_BYTES
 }
 
 /// Decodes the payload of an entry. Keys and values share its memory.

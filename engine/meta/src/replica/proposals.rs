@@ -5,6 +5,7 @@
 
 use crate::error::{ProposeError, Proposed};
 use crate::limits::{PACED_WAIT_MAX, PROPOSE_TIMEOUT};
+use crate::payload::sums_bytes;
 use crate::sums::{SUMS_BYTES, SumChange, put_sums};
 use buckets_env::Instant;
 use buckets_index::Position;
@@ -17,8 +18,8 @@ use std::collections::VecDeque;
 /// A batch that is to be appended to the log.
 pub(crate) struct Proposal {
     pub(crate) payload: BytesMut,
-    /// Its row is the last one of the payload, and gets its value when the entry is appended.
-    pub(crate) sums: Option<SumChange>,
+    /// Their rows are the last ones of the payload, and get their values when the entry is appended.
+    pub(crate) sums: Vec<SumChange>,
     pub(crate) term: u64,
     pub(crate) deadline: Instant,
     pub(crate) answer: oneshot::Sender<Proposed>,
@@ -90,9 +91,10 @@ impl Proposals {
                 continue;
             }
             bytes += proposal.payload.len();
-            if let Some(change) = proposal.sums.take() {
-                let value = proposal.payload.len() - SUMS_BYTES;
-                put_sums(change.append(), &mut proposal.payload[value..]);
+            let mut end = proposal.payload.len();
+            while let Some(change) = proposal.sums.pop() {
+                put_sums(change.append(), &mut proposal.payload[end - SUMS_BYTES..end]);
+                end -= sums_bytes(change.row());
                 batch.sums.push(change);
             }
             batch.entries.push(Entry { data: proposal.payload.freeze(), ..Entry::default() });

@@ -33,6 +33,7 @@ fn manifest(size: u64) -> Arc<Manifest> {
         part_checksums: Vec::new(),
         body: Body::Inline,
         former_part: FormerPart::default(),
+        sharing: Default::default(),
     })
 }
 

@@ -43,6 +43,7 @@ pub fn manifests(data: &[u8]) {
 /// Valid records as seeds for mutations.
 pub fn manifest_seeds() -> Vec<Vec<u8>> {
     let part = |number: u16| Part {
+        borrowed: None,
         object: ObjectId::from_random([number as u8; 16]),
         number,
         size: 35_000_000,
@@ -82,6 +83,7 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
         part_checksums: (0..16).collect(),
         body: Body::Chunked(vec![part(1), part(2)]),
         former_part: FormerPart::default(),
+        sharing: Default::default(),
     };
     let inline = Manifest {
         size: 3,

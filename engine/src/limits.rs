@@ -25,8 +25,11 @@ pub struct Limits {
     pub(crate) pack_block_bytes: u32,
     /// Rows with what a pack need not keep that are read at once.
     pub(crate) released_rows_max: usize,
-    /// A rename leaves longer bodies where they are; then each read asks another partition where that is.
+    /// Renames and copies leave longer bodies where they are, and only longer parts are deduplicated. Each read then asks another partition where
+    /// the bytes are.
     pub(crate) rename_copied_bytes_max: u64,
+    /// From this length on, the body of a PUT is spread like the parts of an upload.
+    pub spread_bytes_min: u64,
     /// How long a rename can be repeated.
     pub(crate) rename_remembered_ms: u64,
     /// Notifications in memory that wait for others of the same keys, or are large and wait for other large ones.
@@ -61,6 +64,7 @@ impl Limits {
         pack_block_bytes: 32 << 10,
         released_rows_max: 1024,
         rename_copied_bytes_max: 1 << 20,
+        spread_bytes_min: 64 << 20,
         rename_remembered_ms: 24 * 3600 * 1000,
         waiting_notifications_max: 1000,
         queued_repairs_max: 65_536,
@@ -84,6 +88,7 @@ impl Limits {
         pack_block_bytes: 8 << 10,
         released_rows_max: 8,
         rename_copied_bytes_max: 64 << 10,
+        spread_bytes_min: 64 << 20,
         rename_remembered_ms: 600 * 1000,
         waiting_notifications_max: 100,
         queued_repairs_max: 256,

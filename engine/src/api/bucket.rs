@@ -2,9 +2,11 @@
 
 use super::ObjectHeaders;
 use super::lock::BucketLock;
+use super::sharing::{BucketSharing, Layer, SharingChange};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use std::fmt;
+use std::sync::Arc;
 
 /// What S3 returns for objects that were stored without a content type.
 pub const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
@@ -133,6 +135,25 @@ pub struct BucketSettings {
     pub notification: Option<DocumentId>,
     /// The number of its change feed, if it has one. Each time a feed is switched on, it has a higher number.
     pub feed: Option<u64>,
+    /// `None` for a bucket that has never used any of it.
+    pub sharing: Option<Arc<BucketSharing>>,
+}
+
+impl BucketSettings {
+    /// See [`BucketSharing::epoch`].
+    pub(crate) fn epoch(&self) -> u64 {
+        self.sharing.as_ref().map_or(0, |sharing| sharing.epoch)
+    }
+
+    /// See [`BucketSharing::lower`]. Empty unless the bucket is a fork.
+    pub fn lower(&self) -> &[Layer] {
+        self.sharing.as_ref().map_or(&[], |sharing| &sharing.lower)
+    }
+
+    /// See [`BucketSharing::deduplication`].
+    pub fn deduplication(&self) -> Option<AccountId> {
+        self.sharing.as_ref()?.deduplication
+    }
 }
 
 /// Which new objects of a bucket are compressed.
@@ -322,6 +343,8 @@ pub enum SettingsChange {
         /// The rules that the caller has checked. If the bucket has others by now, nothing changes.
         checked_rules: Option<DocumentId>,
     },
+    /// Snapshots and deduplication.
+    Sharing(SharingChange),
 }
 
 /// Whether a bucket keeps versions that were replaced or deleted.

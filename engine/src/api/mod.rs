@@ -10,6 +10,7 @@ mod etag;
 mod event;
 mod listing;
 mod lock;
+mod sharing;
 
 pub use bucket::{
     AccountId, BucketDocument, BucketInfo, BucketSettings, CompressionRules, DEFAULT_CONTENT_TYPE,
@@ -25,6 +26,10 @@ pub use event::{
 pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, ObjectSummary, rolled_up};
 pub use lock::{
     BucketLock, DefaultRetention, LockChange, ObjectLock, Retention, RetentionMode, RetentionPeriod,
+};
+pub use sharing::{
+    BucketSharing, Difference, DifferencePage, FORK_DEPTH_MAX, Layer, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX,
+    SharedUsage, SharingChange, Snapshot, SnapshotKind, SnapshotSchedule, SnapshotUsage,
 };
 
 use buckets_env::AlignedBytes;
@@ -606,6 +611,9 @@ pub enum ObjectError {
     /// No such version of that key.
     #[error("the version does not exist")]
     NoSuchVersion,
+    /// The bucket has no such snapshot, or not any more.
+    #[error("the snapshot does not exist")]
+    NoSuchSnapshot,
     /// The current version of the key, or the requested version, is a delete marker.
     #[error("the version is a delete marker")]
     DeleteMarker {
@@ -699,6 +707,12 @@ pub enum ObjectError {
 }
 
 impl ObjectError {
+    /// The refusal to remove a bucket that has snapshots.
+    pub fn has_snapshots() -> ObjectError {
+        let why = "The bucket has snapshots. Remove its forks and its snapshots first (`bucketsctl snapshot remove`).";
+        ObjectError::InvalidBucketState(why.into())
+    }
+
     /// Why an append to a versioned bucket is refused.
     pub(crate) fn versions_never_change() -> ObjectError {
         let why = "Versions never change: objects of a versioned bucket cannot be appended to.";

@@ -111,7 +111,7 @@ impl PartStream {
     }
 
     /// The same for a part that is about to be replaced. Its blocks would only evict others from the caches.
-    pub(super) fn uncached(
+    pub(crate) fn uncached(
         core: &Rc<Core>,
         part: &Part,
         owner: &Rc<ChunkOwner>,

@@ -88,7 +88,7 @@ pub(crate) async fn write_part(
             let degraded = writer.into_part(size);
             count(&core.counters.parts_copied, 1);
             let pacer = Pacer::begin(core, Class::Clients);
-            let copied = copy_part(core, &degraded, owner, &lost, Wanted::Enough, &pacer).await;
+            let copied = copy_part(core, &degraded, [owner; 2], &lost, Wanted::Enough, &pacer).await;
             // In the background, because some of its disks may hang.
             let core = core.clone();
             core.env.clone().spawn(async move {
@@ -103,11 +103,11 @@ pub(crate) async fn write_part(
     }
 }
 
-/// Writes a part again under a new id, with the present erasure code of its partition, but not to the disks in `lost`.
+/// Writes the part of `former` again for `owner`, under a new id and with the present erasure code of that partition, but not to the disks in `lost`.
 pub(crate) async fn copy_part(
     core: &Rc<Core>,
     part: &Part,
-    owner: &ChunkOwner,
+    [former, owner]: [&ChunkOwner; 2],
     lost: &[DiskIndex],
     wanted: Wanted,
     pacer: &Pacer<'_>,
@@ -116,7 +116,7 @@ pub(crate) async fn copy_part(
     let object = ObjectId::from_random(core.env.random_id());
     let place = || PartWriter::place(core, object, owner, Some(part.size), lost, wanted);
     let mut writer = place()?;
-    let stream = PartStream::uncached(core, part, &Rc::new(owner.clone()))?;
+    let stream = PartStream::uncached(core, part, &Rc::new(former.clone()))?;
     let (k, n) = (writer.codec.k() as u64, writer.disks.len() as u64);
     let mut body = BlockReader::new(PacedStream { pacer, stream, k, n });
     let mut digest = BodyDigest::off();
@@ -158,8 +158,9 @@ fn too_few() -> ObjectError {
 
 /// Removes the chunks of a part that nothing refers to. Those on lost disks are removed when these return ([`crate::disks::unreferenced_chunks`]).
 pub(crate) async fn drop_part(core: &Rc<Core>, part: &Part) -> Vec<Answer> {
+    let places = part.placement.disks.iter().enumerate().filter(|_| part.borrowed.is_none());
     // During a move, two disks may have the chunk.
-    let chunks = part.placement.disks.iter().enumerate().flat_map(|(number, place)| {
+    let chunks = places.flat_map(|(number, place)| {
         let place = core.map.place(part.placement.partition, *place);
         let disks = place.map(|place| [Some(place.disk), place.moving.and_then(|moving| moving.from)]);
         let chunk = ChunkId { object: part.object, number: number as u8 };
@@ -623,6 +624,7 @@ impl<'a> PartWriter<'a> {
             uncompressed_len: None,
             joined_sizes: Vec::new(),
             placement,
+            borrowed: None,
         }
     }
 

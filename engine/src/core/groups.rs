@@ -75,16 +75,16 @@ impl Core {
         term: u64,
         batch: WriteBatch,
     ) -> Result<Position, Refusal> {
-        self.propose_with_sums(group, term, batch, None).await
+        self.propose_with_sums(group, term, batch, Vec::new()).await
     }
 
-    /// As [`Core::propose`], for a batch that also adds to a row with sums.
+    /// As [`Core::propose`], for a batch that also adds to rows with sums.
     pub(crate) async fn propose_with_sums(
         self: &Rc<Self>,
         group: GroupId,
         term: u64,
         batch: WriteBatch,
-        sums: Option<SumChange>,
+        sums: Vec<SumChange>,
     ) -> Result<Position, Refusal> {
         self.check_may_write(group, term).await?;
         self.replicate(group, term, batch, sums).await
@@ -96,7 +96,7 @@ impl Core {
         group: GroupId,
         term: u64,
         batch: WriteBatch,
-        sums: Option<SumChange>,
+        sums: impl IntoIterator<Item = SumChange>,
     ) -> Result<Position, Refusal> {
         let start = self.env.now();
         let proposed = self.host.propose_with_sums(group, term, &batch, sums).await;

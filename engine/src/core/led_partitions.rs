@@ -1,5 +1,6 @@
 //! What a core has in memory for the partitions that it leads. Their next leader makes its own from their rows.
 
+use super::cuts::Cuts;
 use super::event_queue::EventQueue;
 use super::garbage_queue::GarbageQueue;
 use super::latches::Latches;
@@ -26,6 +27,7 @@ const DAMAGED_REPORTED_MAX: usize = 10;
 /// The state of the partitions that a core leads.
 pub(crate) struct LedPartitions {
     pub(crate) latches: Latches,
+    pub(crate) cuts: Cuts,
     pub(crate) garbage: GarbageQueue,
     pub(crate) repairs: RepairQueue,
     pub(crate) events: EventQueue,
@@ -98,6 +100,7 @@ impl LedPartitions {
     ) -> LedPartitions {
         LedPartitions {
             latches: Latches::default(),
+            cuts: Cuts::default(),
             garbage: GarbageQueue::default(),
             repairs: RepairQueue::new(limits.queued_repairs_max),
             events: EventQueue::new(events_waiting_max),

@@ -247,12 +247,17 @@ fn cost(row: &Bytes, manifest: &Manifest) -> usize {
         Body::Chunked(parts) => {
             let part = |part: &Part| {
                 let lists = part.placement.disks.len() + size_of_val(part.joined_sizes.as_slice());
-                size_of::<Part>() + lists + ALLOCATION_BYTES
+                let borrowed = part.borrowed.as_deref().map_or(0, |borrowed| {
+                    size_of_val(borrowed)
+                        + text(&borrowed.lender.key)
+                        + size_of_val(borrowed.shown_sizes.as_slice())
+                });
+                size_of::<Part>() + lists + borrowed + ALLOCATION_BYTES
             };
             parts.iter().map(part).sum()
         }
     };
-    let parts = parts + manifest.part_checksums.len();
+    let parts = parts + manifest.part_checksums.len() + size_of_val(manifest.sharing.part_etags.as_slice());
     let encryption = manifest.encryption.as_ref().map_or(0, |SealedKey { scheme, sealed }| {
         let named = match scheme {
             EncryptionScheme::Kms { key_id, context, .. } => key_id.len() + context.len(),
@@ -313,6 +318,7 @@ mod tests {
             part_checksums: Vec::new(),
             body: Body::Inline,
             former_part: FormerPart::default(),
+            sharing: Default::default(),
         })
     }
 

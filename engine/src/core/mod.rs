@@ -14,6 +14,7 @@ pub(crate) mod budget;
 pub(crate) mod budgets;
 pub(crate) mod caches;
 pub(crate) mod codecs;
+pub(crate) mod cuts;
 mod disk_workers;
 pub(crate) mod eras;
 pub(crate) mod event_queue;

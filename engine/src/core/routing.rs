@@ -4,17 +4,19 @@
 //! What must hold: a request that may change something is repeated only if it is certain that it was not executed.
 
 use super::Core;
-use crate::api::ObjectError;
+use crate::api::{ObjectError, SharedUsage};
 use crate::map::Share;
 use crate::map::{CoreId, DiskIndex, Voters};
 use crate::net::message::Reply;
 use crate::net::message::{Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp};
+use crate::records::format_level::LEVEL_OF_SHARING;
+use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::count;
 use crate::stats::timings::GroupTime;
 use crate::times;
 use buckets_env::Instant;
 use buckets_env::panics::never_contain;
-use buckets_ring::id::GroupId;
+use buckets_ring::id::{BucketId, GroupId};
 use buckets_ring::plan::Change;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
@@ -102,7 +104,13 @@ impl Core {
         };
         let answer = self.follow_key(group, &op, op.is_read(), request).await;
         // `Store::read_bucket` repeats these.
-        let is_repeated = matches!(op, PartitionOp::Get { .. } | PartitionOp::List { .. });
+        let is_repeated = matches!(
+            op,
+            PartitionOp::Get { .. }
+                | PartitionOp::List { .. }
+                | PartitionOp::GetAt { .. }
+                | PartitionOp::ListLayer { .. }
+        );
         match answer {
             Err(Refusal::Object(ObjectError::NoSuchBucket)) if !is_repeated => {
                 Err(self.removed_meanwhile().await.into())
@@ -160,6 +168,28 @@ impl Core {
     /// Sends a request to every partition.
     pub(crate) async fn ask_all_partitions(self: &Rc<Self>, op: PartitionOp) -> Result<Vec<Reply>, Refusal> {
         self.in_all_partitions(usize::MAX, async |share| self.ask_group(share.group, op.clone()).await).await
+    }
+
+    /// The sums that a partition has for the snapshots of a bucket, or for shared bytes.
+    pub(crate) async fn sums_in(
+        self: &Rc<Self>,
+        group: GroupId,
+        bucket: BucketId,
+    ) -> Result<Vec<(u64, (u64, u64))>, Refusal> {
+        if self.map.topology().level < LEVEL_OF_SHARING {
+            return Ok(Vec::new());
+        }
+        match self.ask_group(group, PartitionOp::GetSums { bucket }).await? {
+            Reply::Sums(sums) => Ok(sums),
+            _ => Err(ObjectError::Internal("unexpected reply to GetSums".into()).into()),
+        }
+    }
+
+    /// What a partition borrows, and what it keeps for others.
+    pub(crate) async fn shared_usage_in(self: &Rc<Self>, group: GroupId) -> Result<SharedUsage, Refusal> {
+        let (_, (borrowed_bytes, kept_bytes)) =
+            self.sums_in(group, SHARED_PARTS).await?.pop().unwrap_or_default();
+        Ok(SharedUsage { borrowed_bytes, kept_bytes })
     }
 
     /// The disk that is known to lead a group, if it is in service, and its core.

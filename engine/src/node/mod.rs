@@ -272,6 +272,9 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
         partition::pack_new_bodies(core);
     }
     partition::join_parts(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
+    partition::deduplicate(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
+    partition::tidy_shared_bodies(core);
+    root::snapshots::follow_schedules(core);
     watch_disks(core, hanging);
     replicas::apply_topology(core);
     reconciler::reconcile(core, options.heal_after, options.rebalance_every);

@@ -1,5 +1,5 @@
 //! Appends to objects. A body in chunks gets another part. A small one, which is inline or in a pack, is written again, and so is one whose
-//! chunks another partition keeps because it was renamed, or that is to be encrypted from now on.
+//! chunks are those of another object because it was renamed or copied, or that is to be encrypted from now on.
 
 use super::get::{CopySource, Found};
 use super::put::{BodyWriter, Stored, check_length, commit, is_compressed};
@@ -11,7 +11,7 @@ use crate::api::{
 };
 use crate::digest::BodyDigest;
 use crate::net::message::{PartitionOp, Refusal, Reply};
-use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, SHARED_PARTS};
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, ObjectId};
 
@@ -39,7 +39,7 @@ impl Store {
         if request.lock != ObjectLock::default() {
             return Err(ObjectError::NoObjectLock);
         }
-        let info = found.manifest.info(found.versioning);
+        let info = found.info();
         request.condition.check(Some((&info.etag, info.size, info.modified_unix_ms)))?;
         if info.size != offset {
             return Err(ObjectError::WrongOffset);
@@ -59,11 +59,9 @@ impl Store {
         // Nothing is added unencrypted where new objects are encrypted: then all of the object is.
         let becomes_encrypted = info.encryption.is_none()
             && self.encryption_for(&request.bucket, request.encryption.clone()).is_some();
-        match found.manifest.body {
-            Body::Chunked(_) if found.kept_for.is_none() && !becomes_encrypted => {
-                self.add_part(request, customer_key, found.bucket, &found.manifest, offset, body).await
-            }
-            _ => self.write_longer(request, customer_key, found, body).await,
+        match takes_parts(&found) && !becomes_encrypted {
+            true => self.add_part(request, customer_key, found.bucket, &found.manifest, offset, body).await,
+            false => self.write_longer(request, customer_key, found, body).await,
         }
     }
 
@@ -75,9 +73,9 @@ impl Store {
         found: Found,
         body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
-        let object = found.manifest.object;
+        let object = found.inherited_as.unwrap_or(found.manifest.object);
         // Others may add a part to it meanwhile.
-        let may_grow = matches!(found.manifest.body, Body::Chunked(_)) && found.kept_for.is_none();
+        let may_grow = takes_parts(&found);
         let reader = self.reader(&request.key, found)?;
         let ObjectInfo { size, headers, encryption, checksum, seen, .. } = reader.info().clone();
         let reader = match customer_key.clone() {
@@ -133,7 +131,10 @@ impl Store {
         let object = ObjectId::from_random(core.env.random_id());
         let owner = ChunkOwner { bucket, key: request.key.clone(), version: manifest.object, upload: None };
         let key = match &manifest.encryption {
-            Some(sealed) => Some(core.data_key(sealed, &owner, customer_key.as_ref()).await?),
+            Some(sealed) => Some(
+                core.data_key(sealed, &manifest.sealed_owner(bucket, &request.key), customer_key.as_ref())
+                    .await?,
+            ),
             None => None,
         };
         let key = key.as_ref();
@@ -177,6 +178,15 @@ impl Store {
         count(&core.counters.bytes_written, digested.size);
         Ok(*outcome)
     }
+}
+
+/// Whether an append adds a part. Not to a copy: a chain of copies and appends would make reads ever slower.
+fn takes_parts(found: &Found) -> bool {
+    let is_own =
+        |part: &Part| part.borrowed.as_ref().is_none_or(|borrowed| borrowed.lender.bucket == SHARED_PARTS);
+    matches!(&found.manifest.body, Body::Chunked(parts) if parts.iter().all(is_own))
+        && found.kept_for.is_none()
+        && found.inherited_as.is_none()
 }
 
 /// Another write has created or changed the object first.

@@ -3,9 +3,10 @@
 use super::store::Store;
 use crate::api::{
     BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, IdentityChange,
-    ListRequest, NewBucket, ObjectError, SettingsChange, Versioning,
+    Layer, ListRequest, NewBucket, ObjectError, SettingsChange, Versioning,
 };
 use crate::net::message::{Refusal, RootOp};
+use crate::records::format_level;
 use crate::records::lifecycle_rules::{Lifecycle, Subject};
 use crate::records::root_state::records::BucketRecord;
 use buckets_index::VALUE_BYTES_MAX;
@@ -87,10 +88,21 @@ impl Store {
 
     /// Creates a bucket. Fails with `BucketExists`.
     pub async fn add_bucket(&self, bucket: NewBucket) -> Result<(), ObjectError> {
-        let core = &self.core;
         let (name, has_lock) = (bucket.name.clone(), bucket.has_lock);
-        let id = BucketId::from_random(core.env.random_id());
-        let op = RootOp::CreateBucket { id, created_unix_ms: core.wall_unix_ms(), bucket };
+        let id = BucketId::from_random(self.core.env.random_id());
+        let op = RootOp::CreateBucket { id, created_unix_ms: self.core.wall_unix_ms(), bucket };
+        self.create_with(op, name, id, has_lock).await
+    }
+
+    /// Sends the operation that creates a bucket.
+    pub(super) async fn create_with(
+        &self,
+        op: RootOp,
+        name: String,
+        id: BucketId,
+        has_lock: bool,
+    ) -> Result<(), ObjectError> {
+        let core = &self.core;
         match core.ask_root(op).await {
             Err(Refusal::Object(ObjectError::BucketExists)) => {
                 // The client will write to the bucket at once, but its creator may have crashed before versioning was enabled.
@@ -119,6 +131,12 @@ impl Store {
         if !self.list(name, any).await?.entries.is_empty() {
             return Err(ObjectError::BucketNotEmpty);
         }
+        self.delete_without_own_objects(name).await
+    }
+
+    /// The same for a fork that still shows objects of its source.
+    pub async fn delete_without_own_objects(&self, name: &str) -> Result<(), ObjectError> {
+        let source = self.find_bucket(name, |record| record.info.settings.lower().first().copied()).await?;
         let removal = self.core.begin_removal(name, self.known_bucket(name).await?).await?;
         match self.core.seal_everywhere(&removal).await {
             Ok(()) => self.core.ask_root(RootOp::RemoveBucket(removal)).await.map(drop)?,
@@ -126,6 +144,9 @@ impl Store {
                 self.core.reopen_bucket(removal).await?;
                 return Err(error);
             }
+        }
+        if let Some(source) = source {
+            self.remove_snapshot_of_fork(source).await;
         }
         Ok(())
     }
@@ -183,6 +204,9 @@ impl Store {
         | SettingsChange::Replication { rules, .. } = &change
         {
             check_length(rules.as_ref())?;
+        }
+        if let SettingsChange::Sharing(_) = &change {
+            format_level::SHARING.check(&self.core.map.topology())?;
         }
         match self.core.change_settings(&bucket.name, bucket.id, change).await {
             Err(ObjectError::NoSuchBucket) => Err(self.core.removed_meanwhile().await),
@@ -266,9 +290,19 @@ impl Store {
         }
     }
 
-    /// The id of a bucket.
+    /// The id of a bucket, for what cannot be done with a snapshot.
     pub(crate) async fn known_bucket(&self, name: &str) -> Result<BucketId, ObjectError> {
+        if self.epoch.is_some() {
+            return Err(ObjectError::InvalidBucketState("A snapshot can only be listed and read.".into()));
+        }
         self.find_bucket(name, |record| record.info.id).await
+    }
+
+    /// The layers below a bucket that was just found; none unless it is a fork.
+    pub(super) fn lower_of(&self, name: &str, id: BucketId) -> Result<Vec<Layer>, ObjectError> {
+        let lower =
+            self.look_at_bucket(name, |bucket| (bucket.id == id).then(|| bucket.settings.lower().to_vec()));
+        lower.flatten().ok_or(ObjectError::NoSuchBucket)
     }
 
     /// A part of the record of a bucket. While somebody tries to remove it, it is still there: it may have objects after all.

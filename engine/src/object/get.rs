@@ -1,5 +1,6 @@
 //! GetObject and HeadObject: from the manifest to verified bytes.
 
+mod layers;
 mod nearer_node;
 
 use super::decrypt::DecryptedPart;
@@ -14,12 +15,13 @@ use crate::chunk::{PartStream, find_cached};
 use crate::core::Core;
 use crate::core::budget::Reservation;
 use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
+use crate::partition;
+use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, find_kept, find_pack, too_many_lenders};
 use crate::partition::retain_reads::{self, Reading};
-use crate::partition::{self, find_kept};
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, SealedKey};
 use crate::stats::counters::count;
 use buckets_env::panics::never_contain;
-use buckets_ring::id::BucketId;
+use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -41,8 +43,7 @@ impl Store {
         key: &str,
         version: Option<VersionId>,
     ) -> Result<ObjectInfo, ObjectError> {
-        let Found { versioning, manifest, .. } = self.find(bucket, key, version, false).await?;
-        Ok(manifest.info(versioning))
+        Ok(self.find(bucket, key, version, false).await?.info())
     }
 
     /// Opens an object for reading. It stays readable as long as the result exists, even if the object is replaced or
@@ -56,89 +57,67 @@ impl Store {
         self.reader(key, self.find(bucket, key, version, true).await?)
     }
 
-    pub(super) fn reader(
+    /// The same for the source of [`Store::copy`] or [`Store::copy_part`].
+    pub async fn open_to_copy(
         &self,
+        bucket: &str,
         key: &str,
-        Found { bucket, versioning, manifest, small, kept_for }: Found,
+        version: Option<VersionId>,
     ) -> Result<ObjectReader, ObjectError> {
-        let info = manifest.info(versioning);
+        let found = self.find(bucket, key, version, true).await?;
+        let origin = Some(Box::new(found.origin(key)));
+        Ok(ObjectReader { origin, ..self.reader(key, found)? })
+    }
+
+    pub(super) fn reader(&self, key: &str, found: Found) -> Result<ObjectReader, ObjectError> {
+        let info = found.info();
+        let Found { bucket, manifest, small, kept_for, .. } = found;
+        let lock =
+            manifest.encryption.clone().map(|sealed| (sealed, Rc::new(manifest.sealed_owner(bucket, key))));
         let version = manifest.object;
-        let owner = || Rc::new(ChunkOwner { bucket, key: key.to_owned(), version, upload: None });
-        let lock = manifest.encryption.clone().map(|sealed| (sealed, owner()));
-        let source = match (&manifest.body, small) {
-            (Body::Inline, Some(SmallBody::Inline(body))) if body.len() as u64 == manifest.small_len() => {
-                Source::Inline { manifest, body }
-            }
-            (&Body::Packed(at), Some(SmallBody::Packed(pack))) if at.pack == pack.object => {
-                let mut name = [0; UUID_CHARS];
-                let name = at.pack.0.hyphenated().encode_lower(&mut name);
-                Source::Packed {
-                    manifest,
-                    at,
-                    _reading: retain_reads::begin(&self.core, BucketId::PACKS, name, at.pack),
-                    pack,
-                }
-            }
-            (Body::Inline | Body::Packed(_), _) => {
-                return Err(ObjectError::Internal("the body does not match the manifest".into()));
-            }
-            (Body::Deleted, _) => return Err(ObjectError::Internal("a delete marker has no body".into())),
-            (Body::Chunked(_), _) => {
-                let owner = kept_for.unwrap_or_else(owner);
-                let reading = retain_reads::begin(&self.core, owner.bucket, &owner.key, owner.version);
-                Source::Chunked { manifest, owner, _reading: reading }
-            }
-            (Body::Renamed(_), _) => {
-                return Err(ObjectError::Internal("the chunks of a renamed object were not found".into()));
-            }
-        };
-        Ok(ObjectReader { core: self.core.clone(), info, lock, source, customer_key: None })
+        let owner = || kept_for.unwrap_or_else(|| Rc::new(ChunkOwner::of_version(bucket, key, version)));
+        let source = Source::of(&self.core, (manifest, small), owner)?;
+        Ok(ObjectReader { core: self.core.clone(), info, lock, source, customer_key: None, origin: None })
     }
 
     pub(super) async fn find(
         &self,
-        bucket: &str,
+        name: &str,
         key: &str,
         version: Option<VersionId>,
         body: bool,
     ) -> Result<Found, ObjectError> {
         let get = async |bucket, versioning| {
             for _ in 0..KEPT_ATTEMPTS {
-                let Reply::Object(mut manifest, mut small) = self.ask(bucket, key, version, body).await?
-                else {
-                    return Err(ObjectError::Internal("unexpected reply to Get".into()));
+                let own = match self.epoch {
+                    None => self.ask(bucket, key, version, body).await?,
+                    Some(_) => Reply::Below,
                 };
-                let mut kept_for = None;
-                if let Body::Renamed(owner) = &manifest.body
-                    && (body || manifest.etag.parts() > 0)
+                let mut found = match own {
+                    Reply::Object(manifest, small) => {
+                        Found { bucket, versioning, manifest, small, kept_for: None, inherited_as: None }
+                    }
+                    // Boxed, as below, because it is rare.
+                    Reply::Below => {
+                        Box::pin(self.find_below((name, bucket, versioning), key, version, body)).await?
+                    }
+                    _ => return Err(ObjectError::Internal("unexpected reply to Get".into())),
+                };
+                if let Body::Renamed(owner) = &found.manifest.body
+                    && (body || found.manifest.etag.parts() > 0)
                 {
-                    // Otherwise it was removed or renamed again since. Boxed because it is rare.
+                    // Otherwise it was removed or renamed again since.
                     let Some(kept) = Box::pin(find_kept(&self.core, owner)).await? else { continue };
-                    kept_for = Some(Rc::new((**owner).clone()));
-                    manifest = Arc::new(manifest.with_chunks_of(&kept));
+                    found.kept_for = Some(Rc::new((**owner).clone()));
+                    found.manifest = Arc::new(found.manifest.with_chunks_of(&kept));
                 }
-                if let (Body::Packed(at), None, true) = (&manifest.body, &small, body) {
-                    // Since a split, another partition has the pack. Otherwise the body has moved on.
-                    let Some(pack) = Box::pin(partition::find_pack(&self.core, at.pack)).await? else {
-                        continue;
-                    };
-                    small = Some(SmallBody::Packed(pack));
+                if locate_chunks(&self.core, &found.manifest, &mut found.small, body).await? {
+                    return Ok(found);
                 }
-                let packed = match &small {
-                    Some(SmallBody::Packed(pack)) => pack.parts(),
-                    _ => &[],
-                };
-                let parts = manifest.parts().iter().chain(packed);
-                let newest = parts.map(|part| part.placement.generation).max();
-                if newest.is_some_and(|generation| u64::from(generation) > self.core.map.generation()) {
-                    // This node does not know the disks yet that have the newest part.
-                    Box::pin(self.core.refresh_root()).await?;
-                }
-                return Ok(Found { bucket, versioning, manifest, small, kept_for });
             }
-            Err(ObjectError::Unavailable("the object is being renamed or moved: retry the read; if that lasts, its body was in a lost partition".into()))
+            Err(not_found_in_time())
         };
-        self.read_bucket(bucket, get).await
+        self.read_bucket(name, get).await
     }
 
     /// Asks the leader of the key's partition. If that is on this core, it needs no request.
@@ -169,7 +148,37 @@ impl Store {
     }
 }
 
+/// Finds the pack of a body if that is wanted, and the disks of its chunks. False if the body has moved on.
+async fn locate_chunks(
+    core: &Rc<Core>,
+    manifest: &Manifest,
+    small: &mut Option<SmallBody>,
+    body: bool,
+) -> Result<bool, ObjectError> {
+    if let (Body::Packed(at), None, true) = (&manifest.body, &small, body) {
+        // Since a split, another partition has the pack.
+        let Some(pack) = Box::pin(find_pack(core, at.pack)).await? else { return Ok(false) };
+        *small = Some(SmallBody::Packed(pack));
+    }
+    let packed = match &small {
+        Some(SmallBody::Packed(pack)) => pack.parts(),
+        _ => &[],
+    };
+    let newest = manifest.parts().iter().chain(packed).map(|part| part.placement.generation).max();
+    if newest.is_some_and(|generation| u64::from(generation) > core.map.generation()) {
+        // This node does not know the disks yet that have the newest part.
+        Box::pin(core.refresh_root()).await?;
+    }
+    Ok(true)
+}
+
+fn not_found_in_time() -> ObjectError {
+    let why = "the object is being renamed or moved: retry the read; if that lasts, its body was in a lost partition";
+    ObjectError::Unavailable(why.into())
+}
+
 pub(super) struct Found {
+    /// The bucket that has it: for a fork, that may be one below.
     pub(super) bucket: BucketId,
     /// As known to this node; determines whether the version id `null` is returned.
     pub(super) versioning: Versioning,
@@ -178,6 +187,36 @@ pub(super) struct Found {
     small: Option<SmallBody>,
     /// If it was renamed: the version whose chunks it has.
     pub(super) kept_for: Option<Rc<ChunkOwner>>,
+    /// If it is below a fork: its id there.
+    pub(super) inherited_as: Option<ObjectId>,
+}
+
+impl Found {
+    /// What clients see.
+    pub(super) fn info(&self) -> ObjectInfo {
+        match self.inherited_as {
+            None => self.manifest.info(self.versioning),
+            Some(id) => partition::as_inherited(Manifest::clone(&self.manifest), id).info(self.versioning),
+        }
+    }
+
+    pub(super) fn origin(&self, key: &str) -> Origin {
+        let own = || ChunkOwner::of_version(self.bucket, key, self.manifest.object);
+        let lender = self.kept_for.as_deref().map_or_else(own, ChunkOwner::clone);
+        Origin {
+            lender,
+            manifest: self.manifest.clone(),
+            sealed_for: self.manifest.sealed_owner(self.bucket, key),
+        }
+    }
+}
+
+/// What is needed to borrow the body of an object.
+pub(super) struct Origin {
+    pub(super) lender: ChunkOwner,
+    pub(super) manifest: Arc<Manifest>,
+    /// What its data key was encrypted for.
+    pub(super) sealed_for: ChunkOwner,
 }
 
 /// An open object.
@@ -188,6 +227,8 @@ pub struct ObjectReader {
     lock: Option<(SealedKey, Rc<ChunkOwner>)>,
     source: Source,
     customer_key: Option<CustomerKey>,
+    /// Only if it was opened to be copied.
+    pub(super) origin: Option<Box<Origin>>,
 }
 
 enum Source {
@@ -211,6 +252,98 @@ enum Source {
     },
 }
 
+impl Source {
+    /// `owner`: the version that the chunks were written for.
+    fn of(
+        core: &Rc<Core>,
+        (manifest, small): WithBody,
+        owner: impl FnOnce() -> Rc<ChunkOwner>,
+    ) -> Result<Source, ObjectError> {
+        match (&manifest.body, small) {
+            (Body::Inline, Some(SmallBody::Inline(body))) if body.len() as u64 == manifest.small_len() => {
+                Ok(Source::Inline { manifest, body })
+            }
+            (&Body::Packed(at), Some(SmallBody::Packed(pack))) if at.pack == pack.object => {
+                let mut name = [0; UUID_CHARS];
+                let name = at.pack.0.hyphenated().encode_lower(&mut name);
+                let _reading = retain_reads::begin(core, BucketId::PACKS, name, at.pack);
+                Ok(Source::Packed { manifest, at, pack, _reading })
+            }
+            (Body::Inline | Body::Packed(_), _) => {
+                Err(ObjectError::Internal("the body does not match the manifest".into()))
+            }
+            (Body::Deleted, _) => Err(ObjectError::Internal("a delete marker has no body".into())),
+            (Body::Chunked(_), _) => {
+                let owner = owner();
+                let _reading = retain_reads::begin(core, owner.bucket, &owner.key, owner.version);
+                Ok(Source::Chunked { manifest, owner, _reading })
+            }
+            (Body::Renamed(_), _) => {
+                Err(ObjectError::Internal("the chunks of a renamed object were not found".into()))
+            }
+        }
+    }
+
+    /// Asks where a lender has this range. Its loan lasts as long as the borrower is being read.
+    async fn of_lender(
+        core: &Rc<Core>,
+        lender: &ChunkOwner,
+        range: &Range<u64>,
+    ) -> Result<Source, ObjectError> {
+        for _ in 0..KEPT_ATTEMPTS {
+            let found = borrowing::find(core, PartitionOp::GetKept { owner: lender.clone() }).await?;
+            let Some((manifest, mut small)) = found.filter(|(manifest, _)| manifest.has_range(range)) else {
+                break;
+            };
+            if locate_chunks(core, &manifest, &mut small, true).await? {
+                return Source::of(core, (manifest, small), || Rc::new(lender.clone()));
+            }
+        }
+        Err(not_found_in_time())
+    }
+
+    /// Adds the segments of a range, and returns what keeps them. That of a small body is returned instead. `depth`: the number of lenders
+    /// between the object and this body.
+    fn segments(
+        self,
+        range: Range<u64>,
+        depth: u8,
+        queue: &mut VecDeque<Segment>,
+    ) -> (Option<Segment>, Option<Reading>) {
+        match self {
+            Source::Inline { manifest, body } => (Some(Segment::Inline { manifest, body, range }), None),
+            Source::Packed { manifest, at, pack, _reading } => {
+                let start = u64::from(at.offset);
+                let stored = start..start + manifest.small_len();
+                (Some(Segment::Packed { manifest, pack, stored, range }), Some(_reading))
+            }
+            Source::Chunked { manifest, owner, _reading } => {
+                for (range, part) in manifest.parts_in(range) {
+                    let Some(borrowed) = &part.borrowed else {
+                        queue.push_back(Segment::Part(part.clone(), range, owner.clone()));
+                        continue;
+                    };
+                    let range = borrowed.offset + range.start..borrowed.offset + range.end;
+                    match queue.back_mut() {
+                        // The lender is asked once for both.
+                        Some(Segment::Borrowed { lender, range: before, .. })
+                            if before.end == range.start && **lender == borrowed.lender =>
+                        {
+                            before.end = range.end;
+                        }
+                        _ => queue.push_back(Segment::Borrowed {
+                            lender: Box::new(borrowed.lender.clone()),
+                            range,
+                            depth,
+                        }),
+                    }
+                }
+                (None, Some(_reading))
+            }
+        }
+    }
+}
+
 impl ObjectReader {
     /// The object's metadata.
     pub fn info(&self) -> &ObjectInfo {
@@ -222,36 +355,17 @@ impl ObjectReader {
         ObjectReader { customer_key: Some(customer_key), ..self }
     }
 
+    /// A copy of it gets bytes, an ETag and a checksum of its own.
+    pub fn unshared(self) -> ObjectReader {
+        ObjectReader { origin: None, ..self }
+    }
+
     /// Reads a range of the body. Panics if `range` exceeds the body.
     pub fn read(self, range: Range<u64>) -> BodyStream {
         assert!(range.start <= range.end && range.end <= self.info.size);
-        let (mut next, mut queue) = (None, VecDeque::new());
-        let mut reading = None;
+        let mut queue = VecDeque::new();
         let lock = self.lock.map(|(sealed, owner)| (sealed, owner, self.customer_key));
-        match self.source {
-            Source::Inline { manifest, body } => {
-                next = Some(Segment::Inline { manifest, body, range });
-            }
-            Source::Packed { manifest, at, pack, _reading } => {
-                let start = u64::from(at.offset);
-                let stored = start..start + manifest.small_len();
-                next = Some(Segment::Packed { manifest, pack, stored, range });
-                reading = Some(_reading);
-            }
-            Source::Chunked { manifest, owner, _reading } => {
-                let mut start = 0;
-                for part in manifest.parts() {
-                    let end = start + part.body_len();
-                    let (from, to) = (range.start.max(start), range.end.min(end));
-                    if from < to {
-                        let range = from - start..to - start;
-                        queue.push_back(Segment::Part(part.clone(), range, owner.clone()));
-                    }
-                    start = end;
-                }
-                reading = Some(_reading);
-            }
-        }
+        let (next, reading) = self.source.segments(range, 0, &mut queue);
         BodyStream {
             core: self.core,
             next,
@@ -280,6 +394,16 @@ enum Segment {
         range: Range<u64>,
     },
     Part(Part, Range<u64>, Rc<ChunkOwner>),
+    Borrowed {
+        lender: Box<ChunkOwner>,
+        range: Range<u64>,
+        /// See [`Source::segments`].
+        depth: u8,
+    },
+    /// Follows the segments of a lender, and keeps its chunks until then.
+    EndOfLender {
+        _reading: Reading,
+    },
 }
 
 /// The stream of the current part.
@@ -377,6 +501,16 @@ impl BodyStream {
             }
             match self.next.take().or_else(|| self.queue.pop_front()) {
                 None => return Ok(None),
+                Some(Segment::EndOfLender { .. }) => {}
+                Some(Segment::Borrowed { depth: LENDERS_MAX.., .. }) => return Err(too_many_lenders()),
+                Some(Segment::Borrowed { lender, range, depth }) => {
+                    let source = Box::pin(Source::of_lender(&self.core, &lender, &range)).await?;
+                    let mut first = VecDeque::new();
+                    let (next, reading) = source.segments(range, depth + 1, &mut first);
+                    first.extend(reading.map(|_reading| Segment::EndOfLender { _reading }));
+                    first.into_iter().rev().for_each(|segment| self.queue.push_front(segment));
+                    self.next = next;
+                }
                 Some(Segment::Inline { range, .. } | Segment::Packed { range, .. }) if range.is_empty() => {}
                 Some(Segment::Inline { manifest, body, range }) => {
                     let part = manifest.former_part.encrypted_as.unwrap_or(manifest.object);
@@ -419,6 +553,7 @@ impl BodyStream {
                     let body = stream.read_exact(bytes).await?.into();
                     self.next = Some(Segment::Inline { manifest, body, range });
                 }
+                Some(Segment::Part(part, ..)) if part.is_gap() => return Err(not_found_in_time()),
                 Some(Segment::Part(part, range, owner)) => {
                     let has_begun = std::mem::replace(&mut self.has_begun, true);
                     let (core, key) = (&self.core, self.key.as_ref());

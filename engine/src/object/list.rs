@@ -4,16 +4,18 @@
 //! is returned once; a page ends only where every partition has been read up to that point; if a partition does not
 //! reply, the request fails instead of returning a shorter page.
 
+use super::overlay::{self, Side};
 use super::store::Store;
 use crate::api::{
-    ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage, UploadInfo, UploadsPage,
-    rolled_up,
+    Layer, ListEntry, ListPage, ListRequest, ListUploadsRequest, ListedVersion, ObjectError, PartsPage,
+    REPLICATION_TO, UploadInfo, UploadsPage, rolled_up,
 };
 use crate::map::{CoreId, DiskIndex, Share};
-use crate::net::message::{PartitionOp, ReadFrom, Refusal, Reply, Request};
+use crate::net::message::{LayerRows, PartitionOp, ReadFrom, Refusal, Reply, Request};
+use crate::partition::inherited_id;
 use buckets_ring::id::{BucketId, UploadId};
 use buckets_ring::topology::LEVEL_OF_SPLITS;
-use futures::future::{join_all, try_join_all};
+use futures::future::{LocalBoxFuture, join_all, try_join_all};
 use std::cmp::Ordering;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -28,10 +30,56 @@ const MERGED_HERE_MIN: usize = 4;
 impl Store {
     /// A page of a bucket's listing.
     pub async fn list(&self, bucket: &str, request: ListRequest) -> Result<ListPage, ObjectError> {
-        self.read_bucket(bucket, async |bucket, _| self.list_in(bucket, &request).await).await
+        let list = async |id, _| {
+            let lower = self.lower_of(bucket, id)?;
+            match lower.is_empty() && self.epoch.is_none() || request.max_keys == 0 {
+                true => self.list_in((id, None), &request).await,
+                false => self.list_over(id, self.epoch, &lower, request.clone()).await,
+            }
+        };
+        self.read_bucket(bucket, list).await
     }
 
-    async fn list_in(&self, bucket: BucketId, request: &ListRequest) -> Result<ListPage, ObjectError> {
+    /// The same without the objects that a fork shows of its source.
+    pub async fn list_own(&self, bucket: &str, request: ListRequest) -> Result<ListPage, ObjectError> {
+        self.list_in((self.known_bucket(bucket).await?, None), &request).await
+    }
+
+    /// Lists a bucket, or its snapshot with this epoch, over the layers below it.
+    fn list_over<'a>(
+        &'a self,
+        bucket: BucketId,
+        epoch: Option<u64>,
+        lower: &'a [Layer],
+        request: ListRequest,
+    ) -> LocalBoxFuture<'a, Result<ListPage, ObjectError>> {
+        let own = (bucket, epoch.map(LayerRows::Snapshot));
+        let Some((next, rest)) = lower.split_first() else {
+            return Box::pin(async move { self.list_in(own, &request).await });
+        };
+        let side = move |side, request: ListRequest| -> LocalBoxFuture<'a, _> {
+            Box::pin(async move {
+                match side {
+                    Side::Own => self.list_in(own, &request).await,
+                    Side::Covered => {
+                        let keys = ListRequest { versions: false, ..request };
+                        self.list_in((bucket, Some(LayerRows::Covered(epoch.unwrap_or(u64::MAX)))), &keys)
+                            .await
+                    }
+                    Side::Lower => {
+                        let mut page = self.list_over(next.bucket, Some(next.epoch), rest, request).await?;
+                        page.entries.iter_mut().for_each(|entry| show_inherited(bucket, entry));
+                        Ok(page)
+                    }
+                }
+            })
+        };
+        Box::pin(
+            async move { overlay::list(&side, &request, self.core.limits.listed_headers_bytes_max).await },
+        )
+    }
+
+    async fn list_in(&self, listed: Listed, request: &ListRequest) -> Result<ListPage, ObjectError> {
         if request.max_keys == 0 {
             return Ok(ListPage { entries: Vec::new(), next: None, next_version: None });
         }
@@ -42,13 +90,17 @@ impl Store {
             let limit = first_share(request.max_keys, source.partitions(), partitions);
             Run { source, entries: Vec::new().into_iter(), more: true, limit }
         };
-        let mut runs: Vec<Run> = self.sources(shares).into_iter().map(run).collect();
+        let sources = match listed.1 {
+            None => self.sources(shares),
+            Some(_) => shares.into_iter().map(Source::Partition).collect(),
+        };
+        let mut runs: Vec<Run> = sources.into_iter().map(run).collect();
         let mut entries: Vec<ListEntry> = Vec::new();
         let mut header_bytes = 0;
         loop {
             // Also refills runs that will be empty after their next entry, to save round trips.
             let dry = runs.iter_mut().filter(|run| run.entries.len() <= 1 && run.more);
-            let others = try_join_all(dry.map(|run| self.refill(bucket, run, &entries, request))).await?;
+            let others = try_join_all(dry.map(|run| self.refill(listed, run, &entries, request))).await?;
             runs.extend(others.into_iter().flatten().map(|share| run(Source::Partition(share))));
             let ready: usize = runs.iter().map(|run| run.entries.len()).sum();
             entries.reserve(ready.min(request.max_keys - entries.len()));
@@ -109,7 +161,7 @@ impl Store {
     /// partitions are returned that have to be asked one by one in its place.
     async fn refill(
         &self,
-        bucket: BucketId,
+        (bucket, rows): Listed,
         run: &mut Run,
         page: &[ListEntry],
         request: &ListRequest,
@@ -124,7 +176,11 @@ impl Store {
         let core = &self.core;
         let answer = match &run.source {
             Source::Partition(share) => {
-                core.ask_group(share.group, PartitionOp::List { bucket, request }).await
+                let op = match rows {
+                    None => PartitionOp::List { bucket, request },
+                    Some(rows) => PartitionOp::ListLayer { bucket, rows, request },
+                };
+                core.ask_group(share.group, op).await
             }
             Source::Core(disk, shares) => {
                 let from = |share: &Share| (share.group, ReadFrom::Leader(core.own_voter_terms(share.group)));
@@ -255,6 +311,24 @@ impl Store {
 fn first_share(max_keys: usize, some: usize, all: usize) -> usize {
     let even = max_keys.saturating_mul(some).div_ceil(all);
     (even + 3 * even.isqrt() + 4).min(max_keys + 1)
+}
+
+/// A bucket, and which of its rows are listed if not its present objects.
+type Listed = (BucketId, Option<LayerRows>);
+
+/// Makes an entry of a lower layer what it will be once the fork has inherited it.
+fn show_inherited(fork: BucketId, entry: &mut ListEntry) {
+    if let ListEntry::Object(object) = entry {
+        object.headers.retain(|(name, _)| !name.starts_with(REPLICATION_TO));
+        if let Some(version) = &mut object.version {
+            *version = ListedVersion {
+                object: inherited_id(fork, version.object),
+                order: 0,
+                is_null: true,
+                ..*version
+            };
+        }
+    }
 }
 
 /// Who is asked for entries.

@@ -1,5 +1,6 @@
 //! PutObject and UploadPart: from reading the body to the durable manifest.
 
+use super::spread::{self, PART_BYTES_MIN};
 use super::store::Store;
 use crate::api::{
     BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme, Filling,
@@ -12,12 +13,15 @@ use crate::chunk::{drop_part, write_part};
 use crate::core::Core;
 use crate::digest::{BodyDigest, Digested};
 use crate::net::message::{PartitionOp, Refusal, Reply};
-use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, Part, PartRecord, Placement};
+use crate::partition::borrowing::new_loan;
+use crate::records::manifest::{
+    Body, ChunkOwner, FormerPart, Manifest, Part, PartRecord, Sharing, UploadRecord,
+};
 use crate::records::packages;
 use crate::stats::counters::count;
 use buckets_env::AlignedBuf;
 use buckets_md5::Md5;
-use buckets_ring::id::ObjectId;
+use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::rc::Rc;
 
@@ -30,19 +34,21 @@ impl Store {
     /// Writes the body as the current version of its key. It is durable when this returns.
     pub async fn put(
         &self,
-        request: PutRequest,
+        mut request: PutRequest,
         body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
         let core = &self.core;
         let bucket = self.known_bucket(&request.bucket).await?;
         check_length(request.length)?;
-        core.check_reserve(bucket, &request.key)?;
+        let is_large = request.length.is_some_and(|length| length >= core.limits.spread_bytes_min);
+        let home = is_large.then(|| spread::home(core, core.env.random_u64())).flatten();
+        spread::check_reserve(core, home.as_ref(), bucket, &request.key)?;
         let algorithm = request.checksum.as_ref().map_or(ChecksumAlgorithm::Crc64Nvme, |c| c.algorithm);
         let digest = BodyDigest::new(request.etags, request.content_md5, algorithm);
         let object = ObjectId::from_random(core.env.random_id());
         let owner = ChunkOwner { bucket, key: request.key.clone(), version: object, upload: None };
 
-        let encryption = self.encryption_for(&request.bucket, request.encryption);
+        let encryption = self.encryption_for(&request.bucket, request.encryption.take());
         let (data_key, sealed_key) = match encryption {
             Some(encryption) => Some(core.new_data_key(&encryption, &owner).await?).unzip(),
             None => (None, None),
@@ -50,10 +56,19 @@ impl Store {
 
         let data_key = data_key.as_ref();
         let is_compressed = is_compressed(request.compression.as_deref(), &request.key, &request.headers);
-        let writer =
-            BodyWriter { core, object, owner: &owner, may_inline: true, is_compressed, key: data_key };
-        let (stored, digested) =
+        let writer = BodyWriter {
+            core,
+            object,
+            owner: home.as_ref().unwrap_or(&owner),
+            may_inline: true,
+            is_compressed,
+            key: data_key,
+        };
+        let (mut stored, digested) =
             writer.write_verified(request.length, body, digest, request.checksum.as_ref()).await?;
+        if let Some(home) = &home {
+            stored = Box::pin(leave_at(core, home, stored, &owner)).await?;
+        }
 
         let manifest = Manifest {
             object,
@@ -63,7 +78,7 @@ impl Store {
             size: digested.size,
             etag: data_key.map_or(digested.etag, |key| key.etag(digested.etag)),
             modified_unix_ms: core.wall_unix_ms(),
-            headers: request.headers,
+            headers: Vec::new(),
             lock: request.lock,
             encryption: sealed_key,
             checksum: Some(digested.checksum),
@@ -73,32 +88,45 @@ impl Store {
                 Stored::Chunked(part) => Body::Chunked(vec![part.clone()]),
             },
             former_part: FormerPart::default(),
+            sharing: Sharing::default(),
         };
+        let outcome = self.commit_version(request, &owner, manifest, &stored).await?;
+        count(&core.counters.bytes_written, outcome.size);
+        Ok(outcome)
+    }
+
+    /// Makes a stored body the current version of its key, with the headers of the request.
+    pub(super) async fn commit_version(
+        &self,
+        request: PutRequest,
+        owner: &ChunkOwner,
+        manifest: Manifest,
+        stored: &Stored,
+    ) -> Result<PutOutcome, ObjectError> {
         let mut outcome = PutOutcome::of(&manifest);
-        let inline = match &stored {
+        let inline = match stored {
             Stored::Inline(row) if outcome.size > 0 => Some(row.clone()),
             _ => None,
         };
         let op = PartitionOp::Put {
-            bucket,
-            key: request.key.clone(),
-            manifest: Box::new(manifest),
+            bucket: owner.bucket,
+            key: request.key,
+            manifest: Box::new(Manifest { headers: request.headers, ..manifest }),
             inline,
             condition: request.condition,
             created_by: request.created_by,
             requester: request.requester,
         };
-        outcome.version = match commit(core, op, &stored, &owner).await {
+        outcome.version = match commit(&self.core, op, stored, owner).await {
             Ok(Reply::Stored(version)) => version,
             Ok(Reply::Completed(copied)) => {
                 outcome.modified_unix_ms = copied.modified_unix_ms;
                 copied.version
             }
             Ok(_) => return Err(ObjectError::Internal("unexpected reply to Put".into())),
-            Err(Refusal::Unknown) => Box::pin(self.find_written(&request.bucket, &owner, &stored)).await?,
+            Err(Refusal::Unknown) => Box::pin(self.find_written(&request.bucket, owner, stored)).await?,
             Err(refusal) => return Err(refusal.into()),
         };
-        count(&core.counters.bytes_written, outcome.size);
         Ok(outcome)
     }
 
@@ -137,12 +165,11 @@ impl Store {
         let core = &self.core;
         let bucket = self.known_bucket(&request.bucket).await?;
         check_length(request.length)?;
-        core.check_reserve(bucket, &request.key)?;
-        let group = core.map.group_for(bucket, &request.key);
-        let get_upload = PartitionOp::GetUpload { bucket, key: request.key.clone(), upload: request.upload };
-        let Reply::Upload(upload) = core.ask_group(group, get_upload).await? else {
-            return Err(ObjectError::Internal("unexpected reply to GetUpload".into()));
-        };
+        let is_large = request.length.is_some_and(|length| length >= PART_BYTES_MIN);
+        let home =
+            is_large.then(|| spread::home(core, spread::number_of(request.upload, request.number))).flatten();
+        spread::check_reserve(core, home.as_ref(), bucket, &request.key)?;
+        let upload = self.upload_record(bucket, &request).await?;
         let expected = upload.checksum.map(|(algorithm, _)| algorithm);
         let sent = request.checksum.as_ref().map(|checksum| checksum.algorithm);
         if let (Some(expected), Some(sent)) = (expected, sent)
@@ -158,12 +185,7 @@ impl Store {
         let algorithm = sent.unwrap_or(stored_algorithm);
         let digest = BodyDigest::new(request.etags, request.content_md5, algorithm).storing(stored_algorithm);
         let object = ObjectId::from_random(core.env.random_id());
-        let owner = ChunkOwner {
-            bucket,
-            key: request.key.clone(),
-            version: ObjectId::of_upload(request.upload),
-            upload: Some((request.upload, request.number)),
-        };
+        let owner = owner_of_part(bucket, &request);
         let data_key = match &upload.encryption {
             Some(sealed) => Some(core.data_key(sealed, &owner, request.customer_key.as_ref()).await?),
             None if request.customer_key.is_some() => return Err(ObjectError::WrongKey),
@@ -171,12 +193,22 @@ impl Store {
         };
         let key = data_key.as_ref();
         let is_compressed = is_compressed(request.compression.as_deref(), &request.key, &upload.headers);
-        let writer = BodyWriter { core, object, owner: &owner, may_inline: false, is_compressed, key };
-        let (stored, Digested { etag, checksum, stored: stored_checksum, size }) =
+        let writer = BodyWriter {
+            core,
+            object,
+            owner: home.as_ref().unwrap_or(&owner),
+            may_inline: false,
+            is_compressed,
+            key,
+        };
+        let (mut stored, Digested { etag, checksum, stored: stored_checksum, size }) =
             writer.write_verified(request.length, body, digest, request.checksum.as_ref()).await?;
+        if let Some(home) = &home {
+            stored = Box::pin(leave_at(core, home, stored, &owner)).await?;
+        }
         let part = match &stored {
             Stored::Chunked(part) => Part { number: request.number, ..part.clone() },
-            Stored::Inline(_) => empty_part(object, request.number),
+            Stored::Inline(_) => Part::gap(object, request.number, 0),
         };
         let etag = key.map_or(etag, |key| key.etag(etag));
         let record = PartRecord {
@@ -192,20 +224,67 @@ impl Store {
             modified_unix_ms: record.modified_unix_ms,
             checksum: Some(checksum),
         };
-        let op = PartitionOp::PutPart {
-            bucket,
-            key: request.key,
-            upload: request.upload,
-            record: Box::new(record),
-        };
-        match commit(core, op, &stored, &owner).await {
-            Ok(_) => {}
-            Err(Refusal::Unknown) => Box::pin(find_part(core, object, &owner, &stored)).await?,
-            Err(refusal) => return Err(refusal.into()),
-        }
+        commit_part(core, &request, &owner, record, &stored).await?;
         count(&core.counters.bytes_written, size);
         Ok((info, upload.encryption.map(|key| key.scheme)))
     }
+
+    pub(super) async fn upload_record(
+        &self,
+        bucket: BucketId,
+        request: &UploadPartRequest,
+    ) -> Result<UploadRecord, ObjectError> {
+        let get = PartitionOp::GetUpload { bucket, key: request.key.clone(), upload: request.upload };
+        match self.core.ask_group(self.core.map.group_for(bucket, &request.key), get).await? {
+            Reply::Upload(upload) => Ok(*upload),
+            _ => Err(ObjectError::Internal("unexpected reply to GetUpload".into())),
+        }
+    }
+}
+
+pub(super) fn owner_of_part(bucket: BucketId, request: &UploadPartRequest) -> ChunkOwner {
+    let version = ObjectId::of_upload(request.upload);
+    ChunkOwner { bucket, key: request.key.clone(), version, upload: Some((request.upload, request.number)) }
+}
+
+/// Adds a stored part to its upload.
+pub(super) async fn commit_part(
+    core: &Rc<Core>,
+    request: &UploadPartRequest,
+    owner: &ChunkOwner,
+    record: PartRecord,
+    stored: &Stored,
+) -> Result<(), Refusal> {
+    let (object, record) = (record.part.object, Box::new(record));
+    let op = PartitionOp::PutPart {
+        bucket: owner.bucket,
+        key: request.key.clone(),
+        upload: request.upload,
+        record,
+    };
+    match commit(core, op, stored, owner).await {
+        Err(Refusal::Unknown) => Box::pin(find_part(core, object, owner, stored)).await,
+        answer => answer.map(drop),
+    }
+}
+
+/// Gives a part that was written for `home` to that partition, and borrows it from there.
+async fn leave_at(
+    core: &Rc<Core>,
+    home: &ChunkOwner,
+    stored: Stored,
+    borrower: &ChunkOwner,
+) -> Result<Stored, ObjectError> {
+    let Stored::Chunked(part) = &stored else { return Ok(stored) };
+    let (id, loan, borrowed) = new_loan(core, home, 0..part.body_len(), borrower);
+    let manifest = Box::new(Manifest::of_shared_part(home.version, part.clone(), None));
+    let op = PartitionOp::LendNew { lender: home.clone(), manifest, id, loan };
+    let answer = match commit(core, op, &stored, home).await {
+        // Its leader was lost meanwhile. The next one knows whether it has the part.
+        Err(Refusal::Unknown) => find_part(core, part.object, home, &stored).await,
+        answer => answer.map(drop),
+    };
+    Ok(answer.map(|()| Stored::Chunked(borrowed))?)
 }
 
 /// Succeeds if a part of an upload was committed although its leader was lost before it answered. The request is not repeated: another one may
@@ -216,11 +295,6 @@ async fn find_part(
     owner: &ChunkOwner,
     stored: &Stored,
 ) -> Result<(), Refusal> {
-    // A part that was copied while it was written has another id.
-    let object = match stored {
-        Stored::Chunked(part) => part.object,
-        Stored::Inline(_) => object,
-    };
     let query = PartitionOp::AbandonIfUnreferenced { owner: owner.clone(), object };
     let Ok(Reply::Bool(true)) = core.ask_group(core.map.group_for(owner.bucket, &owner.key), query).await
     else {
@@ -236,7 +310,7 @@ async fn find_part(
 pub(super) enum Stored {
     /// The value of the row with the inline body: the object's id, then the body.
     Inline(Bytes),
-    /// Written to the disks.
+    /// Written to the disks, or borrowed.
     Chunked(Part),
 }
 
@@ -457,28 +531,5 @@ pub(super) fn check_length(length: Option<u64>) -> Result<(), ObjectError> {
     match length {
         Some(length) if length > PUT_BYTES_MAX => Err(ObjectError::TooLarge),
         _ => Ok(()),
-    }
-}
-
-/// An empty part has no chunks.
-fn empty_part(object: ObjectId, number: u16) -> Part {
-    let placement = Placement {
-        partition: 0,
-        generation: 0,
-        k: 1,
-        m: 0,
-        narrowed_by: 0,
-        block_bytes: 4096,
-        disks: vec![0],
-        missing: 1,
-    };
-    Part {
-        object,
-        number,
-        size: 0,
-        encrypted_as: None,
-        uncompressed_len: None,
-        joined_sizes: Vec::new(),
-        placement,
     }
 }

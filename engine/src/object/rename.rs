@@ -8,10 +8,12 @@ use crate::body::encryption::DataKey;
 use crate::core::Core;
 use crate::digest::BodyDigest;
 use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::partition::borrowing::borrow_all;
 use crate::partition::is_always_copied;
-use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord};
+use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord, Sharing};
 use buckets_ring::id::{BucketId, ObjectId};
 use md5::{Digest, Md5};
+use std::sync::Arc;
 
 impl Store {
     /// Gives the current object of a key another key. `check` decides whether it is the right object. Succeeds if an earlier request with the
@@ -109,19 +111,44 @@ impl Store {
         let (from, to) = (owner(&rename.from, manifest.object), owner(&rename.to, rename.object));
         let customer_key = request.customer_key.as_ref();
         let (data_key, encryption) = match &manifest.encryption {
-            Some(sealed) => Some(core.renamed_data_key(sealed, [&from, &to], customer_key).await?).unzip(),
+            Some(sealed) => Some(
+                core.renamed_data_key(
+                    sealed,
+                    [&manifest.sealed_owner(bucket, &rename.from), &to],
+                    customer_key,
+                )
+                .await?,
+            )
+            .unzip(),
             None => (None, None),
         };
         let copied = match is_to_be_copied(&self.core, manifest) {
             true => Some(self.copy_body(request, manifest, &to, data_key.as_ref()).await?),
             false => None,
         };
-        rename.is_copied = copied.is_some();
-        let body = match (&copied, &manifest.body) {
-            (Some(Stored::Inline(_)), _) => Body::Inline,
-            (Some(Stored::Chunked(part)), _) => Body::Chunked(vec![part.clone()]),
-            (None, Body::Renamed(kept)) => Body::Renamed(kept.clone()),
-            (None, _) => Body::Renamed(Box::new(from)),
+        let has_snapshots =
+            self.look_at_bucket(&request.bucket, |bucket| bucket.settings.epoch() > 0) == Some(true);
+        let borrowed = match copied.is_none() && (has_snapshots || manifest.sharing.epoch > 0) {
+            true => {
+                let borrowed = borrow_all(core, (from.clone(), Arc::new(manifest.clone())), &to).await?;
+                // This node was so slow that the rename was given up.
+                Some(borrowed.ok_or(ObjectError::SlowDown)?)
+            }
+            false => None,
+        };
+        rename.is_copied = copied.is_some() || borrowed.is_some();
+        let part_checksums = match (&copied, &borrowed) {
+            (Some(_), _) => manifest.part_checksums.clone(),
+            (None, Some(borrowed)) => borrowed.part_checksums.clone(),
+            // They are kept with the chunks.
+            (None, None) => Vec::new(),
+        };
+        let body = match (&copied, borrowed, &manifest.body) {
+            (_, Some(borrowed), _) => borrowed.body,
+            (Some(Stored::Inline(_)), ..) => Body::Inline,
+            (Some(Stored::Chunked(part)), ..) => Body::Chunked(vec![part.clone()]),
+            (None, None, Body::Renamed(kept)) => Body::Renamed(kept.clone()),
+            (None, None, _) => Body::Renamed(Box::new(from)),
         };
         let inline = match &copied {
             Some(Stored::Inline(row)) if manifest.size > 0 => Some(row.clone()),
@@ -131,10 +158,10 @@ impl Store {
             object: rename.object,
             is_being_renamed: false,
             encryption,
-            // Otherwise they are kept with the chunks.
-            part_checksums: if rename.is_copied { manifest.part_checksums.clone() } else { Vec::new() },
+            part_checksums,
             body,
             former_part: FormerPart::default(),
+            sharing: Sharing { part_etags: manifest.sharing.part_etags.clone(), ..Sharing::default() },
             ..manifest.clone()
         };
         let op = PartitionOp::PutRenamed {

@@ -18,16 +18,24 @@ pub struct Store {
     pub(crate) core: Rc<Core>,
     /// See [`Store::only`].
     pub(super) only: Option<BucketId>,
+    /// See [`Store::at`].
+    pub(super) epoch: Option<u64>,
 }
 
 impl Store {
     pub(crate) fn new(core: Rc<Core>) -> Store {
-        Store { core, only: None }
+        Store { core, only: None, epoch: None }
     }
 
     /// The same store for requests that were allowed for this bucket. If another one has its name by now, they fail with `NoSuchBucket`.
     pub fn only(&self, bucket: BucketId) -> Store {
-        Store { core: self.core.clone(), only: Some(bucket) }
+        Store { core: self.core.clone(), only: Some(bucket), epoch: self.epoch }
+    }
+
+    /// The same store for the snapshot with this epoch; `None`: for the present. Reads and listings of objects then show what the snapshot
+    /// sees, or fail with `NoSuchSnapshot`. Other operations on objects are refused.
+    pub fn at(self, epoch: Option<u64>) -> Store {
+        Store { epoch, ..self }
     }
 
     /// The id of this node, which is no secret.

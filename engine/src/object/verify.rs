@@ -10,7 +10,8 @@ use crate::api::ObjectError;
 use crate::chunk::chunk_sizes;
 use crate::map::DiskIndex;
 use crate::net::message::{ChunkId, PartitionOp, Reply, Request};
-use crate::stats::verified::{PACKS_NAME, Verified, VerifyFrom};
+use crate::records::manifest::SHARED_PARTS;
+use crate::stats::verified::{PACKS_NAME, SHARED_PARTS_NAME, Verified, VerifyFrom};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -91,7 +92,7 @@ impl Store {
         }
         let root = self.core.root.state.load();
         let named = root.buckets.iter().map(|(name, record)| (record.info.id, name.as_str()));
-        let named = named.chain([(BucketId::PACKS, PACKS_NAME)]);
+        let named = named.chain([(BucketId::PACKS, PACKS_NAME), (SHARED_PARTS, SHARED_PARTS_NAME)]);
         named.filter(|(id, _)| buckets.contains(id)).map(|(id, name)| (id, name.to_owned())).collect()
     }
 }

@@ -10,7 +10,7 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
-use crate::records::manifest::{ChunkOwner, Part, decode_number, encode_number};
+use crate::records::manifest::{ChunkOwner, GarbageRecord, Part, decode_number, encode_number};
 use crate::records::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{GroupId, ObjectId};
@@ -31,6 +31,15 @@ pub(super) async fn abandon_if_unreferenced(
     let _latches = references::lock(core, group, owner).await;
     if references::find(core, &lead.view, group, owner, object).await?.is_some() {
         return Ok(Reply::Bool(true));
+    }
+    // A borrowed part that is garbage may still have readers. Its loan ends after them.
+    let is_borrowed = |part: &Part| part.object == object && part.borrowed.is_some();
+    for row in [owner.version, object].map(rows::garbage) {
+        let garbage =
+            read_row(core, &lead.view, group, &row).await?.and_then(|row| GarbageRecord::decode(&row).ok());
+        if garbage.is_some_and(|garbage| garbage.parts.iter().any(is_borrowed)) {
+            return Ok(Reply::Bool(true));
+        }
     }
     abandon(core, group, &lead, object).await?;
     Ok(Reply::Bool(false))

@@ -12,7 +12,7 @@ use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::{Answer, ReadFrom, Refusal, Reply, RootOp, USAGES_MAX};
 use crate::records::manifest::{BucketState, SealedKey};
-use crate::records::rows;
+use crate::records::rows::{self, BucketScan};
 use buckets_index::WriteBatch;
 use buckets_meta::parse_sums;
 use buckets_ring::id::{BucketId, GroupId};
@@ -37,6 +37,12 @@ impl OpenBucket {
         OpenBucket { least_unix_ms: 0, ..self }
     }
 
+    /// The same for the object that a fork takes over from its source: it is the version `null`, and nobody is told.
+    pub(super) fn for_inherited(self) -> OpenBucket {
+        let settings = BucketSettings { versioning: Versioning::Off, notification: None, ..self.settings };
+        OpenBucket { settings, least_unix_ms: 0, ..self }
+    }
+
     /// The same for a write of a lifecycle rule.
     pub(super) fn for_rule(self) -> OpenBucket {
         OpenBucket { is_by_rule: true, ..self }
@@ -59,18 +65,26 @@ pub(crate) async fn open_bucket(
         };
         Ok(OpenBucket { settings, least_unix_ms, is_by_rule: false, _guard: guard })
     };
-    let guard = core.partitions.latches.open_bucket(group, bucket).ok_or(ObjectError::OperationAborted)?;
+    let guard = begin_write(core, group, bucket).await?;
     let state = state_of(core, &lead.view, group, bucket).await?;
     let Some(attempt) = state.sealed_by else { return opened(state.settings, guard).await };
     drop(guard);
     core.ask_root(RootOp::CheckRemovalAborted { id: bucket, attempt }).await?;
     unseal(core, group, bucket, attempt).await?;
-    let guard = core.partitions.latches.open_bucket(group, bucket).ok_or(ObjectError::OperationAborted)?;
+    let guard = begin_write(core, group, bucket).await?;
     let state = state_of(core, &lead.view, group, bucket).await?;
     match state.sealed_by {
         None => opened(state.settings, guard).await,
         Some(_) => Err(ObjectError::OperationAborted.into()),
     }
+}
+
+/// Waits while a snapshot is taken. The guard is taken before another one can begin.
+async fn begin_write(core: &Core, group: GroupId, bucket: BucketId) -> Result<latches::OpenBucket, Refusal> {
+    while core.partitions.cuts.is_paused((group, bucket)) {
+        Box::pin(core.partitions.cuts.wait(&core.env, (group, bucket))).await;
+    }
+    Ok(core.partitions.latches.open_bucket(group, bucket).ok_or(ObjectError::OperationAborted)?)
 }
 
 /// The state of a bucket in the partition.
@@ -131,24 +145,43 @@ pub(super) async fn set_settings(
 ) -> Answer {
     let _one_at_a_time = core.partitions.latches.lock(group, rows::bucket_state(bucket)).await;
     let lead = core.lead(group)?;
+    record_settings(core, &lead, group, bucket, number, settings).await.map(|()| Reply::Done)
+}
+
+/// The same for a caller that holds the latch of the bucket's state.
+pub(super) async fn record_settings(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    bucket: BucketId,
+    number: u64,
+    settings: BucketSettings,
+) -> Result<(), Refusal> {
     let state = state_of(core, &lead.view, group, bucket).await?;
     if state.settings_number > number {
-        core.confirm_leader(group, lead.term).await?;
-        return Ok(Reply::Done);
+        return core.confirm_leader(group, lead.term).await;
     }
     let mut batch = WriteBatch::new();
+    let stays = |epoch| settings.sharing.as_ref().is_some_and(|sharing| sharing.snapshot(epoch).is_some());
+    if state.settings.sharing.iter().flat_map(|sharing| &sharing.snapshots).any(|former| !stays(former.epoch))
+    {
+        batch.put(BucketScan::Preserved.row(bucket), BucketScan::Preserved.start(bucket, number));
+    }
+    if state.settings.deduplication().is_none() && settings.deduplication().is_some() {
+        batch.put(BucketScan::Duplicates.row(bucket), BucketScan::Duplicates.start(bucket, number));
+    }
     if state.settings.lifecycle != settings.lifecycle {
-        note_rules(&mut batch, core, &lead, group, bucket, settings.lifecycle).await?;
+        note_rules(&mut batch, core, lead, group, bucket, settings.lifecycle).await?;
     }
     if state.settings.feed != settings.feed && settings.feed.is_some() {
         // It tells when entries are old.
-        lock_clock::put_clock(&mut batch, core, &lead, group).await?;
+        lock_clock::put_clock(&mut batch, core, lead, group).await?;
     }
     let state = BucketState { settings_number: number, settings, ..state };
     batch.put(rows::bucket_state(bucket), state.encode());
     core.propose(group, lead.term, batch).await?;
     core.partitions.latches.writes_ended(group, bucket).await;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// The bucket has new lifecycle rules: all of its keys have to be checked.
@@ -238,7 +271,7 @@ pub(super) async fn unseal(core: &Rc<Core>, group: GroupId, bucket: BucketId, at
 }
 
 /// Whether the bucket has a row of this kind.
-async fn has_rows(
+pub(super) async fn has_rows(
     core: &Rc<Core>,
     lead: &Lead,
     group: GroupId,

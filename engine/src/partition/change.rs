@@ -13,8 +13,9 @@ use crate::records::manifest::{
 use crate::records::rows;
 use crate::stats::counters::count;
 use buckets_index::WriteBatch;
-use buckets_meta::{SumChange, parse_sums};
+use buckets_meta::{SUMS, SumChange, parse_sums};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -33,6 +34,8 @@ pub(super) struct Change {
     requester: Option<Box<Requester>>,
     /// What it adds to the usage of a bucket.
     usage: Option<(BucketId, UsageChange)>,
+    /// What it adds to rows `R`.
+    sums: BTreeMap<Bytes, [i64; 2]>,
     /// What buckets with notifications tell. Without numbers: these are given out at the end.
     events: Vec<Event>,
     /// The most bytes that their keys and principals take. The rest of the event of a removal is short.
@@ -71,6 +74,19 @@ impl Change {
         let (of, usage) = self.usage.get_or_insert_with(|| (bucket, UsageChange::default()));
         assert!(*of == bucket);
         usage
+    }
+
+    /// Adds to the two numbers of a row `R`.
+    pub(super) fn add_sums(&mut self, row: Bytes, added: [i64; 2]) {
+        self.sums.entry(row).or_default().iter_mut().zip(added).for_each(|(sum, added)| *sum += added);
+    }
+
+    /// Counts the borrowed ones among parts that come (1) or go (-1).
+    fn count_borrowed(&mut self, parts: &[Part], sign: i64) {
+        let bytes: u64 = parts.iter().map(Part::borrowed_len).sum();
+        if bytes > 0 {
+            self.add_sums(rows::shared_sums(), [sign * bytes as i64, 0]);
+        }
     }
 
     /// About the size of its proposal, with the events.
@@ -114,13 +130,34 @@ impl Change {
     fn put_garbage(&mut self, object: ObjectId, record: &GarbageRecord) {
         self.batch.put(rows::garbage(object), record.encode());
         self.garbage.push(object);
+        self.count_borrowed(&record.parts, -1);
     }
 
     /// Adds the chunks of parts that were replaced in a version which stays. `row` is a new id: when the version is
     /// removed, its own row gets the other parts. The batch must not change anything else that clients see.
     pub(super) fn add_replaced_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<Part>) {
         self.batch.delete(rows::mark_of_move());
-        self.put_garbage(row, &GarbageRecord { parts, version: Some(version), kept: None });
+        self.add_unneeded_parts(row, version, parts);
+    }
+
+    /// The same in any batch.
+    pub(super) fn add_unneeded_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<Part>) {
+        /// The rows of more might not fit a batch.
+        const OWN_ROWS_MAX: usize = 256;
+        let record = |parts| GarbageRecord { parts, version: Some(version), kept: None };
+        let (mut others, mut own_rows) = (Vec::new(), 0);
+        for part in parts {
+            // There its lender finds it, and does not end the loan while it may be read.
+            if part.borrowed.is_some() && own_rows < OWN_ROWS_MAX {
+                own_rows += 1;
+                self.put_garbage(part.object, &record(vec![part]));
+            } else {
+                others.push(part);
+            }
+        }
+        if own_rows == 0 || !others.is_empty() {
+            self.put_garbage(row, &record(others));
+        }
     }
 
     /// Adds that a pack need not keep the body of this version, which takes so many bytes there. The row for it is added at the end: bodies
@@ -131,6 +168,7 @@ impl Change {
 
     /// Adds new parts that a record of the batch refers to.
     pub(super) fn add_parts(&mut self, parts: &[Part], owner: impl Fn() -> ChunkOwner) {
+        self.count_borrowed(parts, 1);
         let parts = parts.iter().filter(|part| part.size > 0);
         self.new_parts.extend(parts.map(|part| (part.clone(), owner())));
     }
@@ -141,6 +179,7 @@ impl Change {
         let Change {
             mut batch,
             usage,
+            sums: other_sums,
             events,
             adds_all_events,
             released,
@@ -160,10 +199,16 @@ impl Change {
         };
         // First, because nothing may wait between the check and the proposal.
         core.check_may_write(group, term).await?;
-        let sums = match usage.filter(|(_, added)| *added != UsageChange::default()) {
-            Some((bucket, added)) => Some(sum_change(core, group, term, bucket, added).await?),
-            None => None,
-        };
+        let usage = usage.filter(|(_, added)| *added != UsageChange::default()).map(|(bucket, added)| {
+            let UsageChange { objects, noncurrent_versions, bytes, upload_bytes } = added;
+            (rows::usage(bucket), [objects, noncurrent_versions, bytes, upload_bytes])
+        });
+        let mut sums = Vec::new();
+        for (row, added) in
+            usage.into_iter().chain(other_sums.into_iter().map(|(row, [a, b])| (row, [a, b, 0, 0])))
+        {
+            sums.push(sum_change(core, group, term, row, added).await?);
+        }
         let mut events_count = 0;
         if !events.is_empty() && core.leader_term(group) != Some(term) {
             // The numbers of another term are no longer given out.
@@ -225,18 +270,18 @@ async fn sum_change(
     core: &Rc<Core>,
     group: GroupId,
     term: u64,
-    bucket: BucketId,
-    UsageChange { objects, noncurrent_versions, bytes, upload_bytes }: UsageChange,
+    row: Bytes,
+    added: [i64; SUMS],
 ) -> Result<SumChange, Refusal> {
-    let change = core.host.begin_sums(group, term, rows::usage(bucket)).ok_or(Refusal::NotLeader)?;
+    let change = core.host.begin_sums(group, term, row.clone()).ok_or(Refusal::NotLeader)?;
     let known = match change.appended() {
         Some(known) => known,
         None => {
-            let value = read_row(core, &core.lead(group)?.view, group, &rows::usage(bucket)).await?;
+            let value = read_row(core, &core.lead(group)?.view, group, &row).await?;
             value.as_deref().and_then(parse_sums).unwrap_or_default()
         }
     };
-    Ok(change.add(known, [objects, noncurrent_versions, bytes, upload_bytes]))
+    Ok(change.add(known, added))
 }
 
 /// Fails if the disks with the chunks of a new part may have been emptied since.

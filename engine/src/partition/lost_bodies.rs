@@ -1,4 +1,4 @@
-//! Finds the objects whose bodies were in another partition, which was given up: renamed ones, and small ones that were packed before a split.
+//! Finds the objects whose bodies were in another partition, which was given up: renamed ones, copies, large ones, and small ones that were packed before a split.
 //!
 //! What must hold: as in a verification, a body counts as lost only if its partition says that it does not have it, and the version
 //! still refers to it afterwards.
@@ -9,14 +9,14 @@ use std::rc::Rc;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 
-use super::ops::get::find_pack;
-use super::ops::rename::find_kept;
+use super::borrowing::{chunks_behind, find_pack};
 use super::references::{Versions, Walked};
+use super::scan::is_damage;
 use super::version::Key;
 use crate::api::LostKeys;
 use crate::core::Core;
 use crate::net::message::{Answer, Refusal, Reply};
-use crate::records::manifest::{Body, Manifest};
+use crate::records::manifest::{Body, Manifest, Part};
 use crate::records::rows;
 use crate::times;
 
@@ -54,21 +54,36 @@ pub(crate) async fn list_lost_bodies(core: &Rc<Core>, group: GroupId, from: Opti
     Ok(Reply::Keys(page))
 }
 
+/// A partition that was given up is in a later era, and so are its halves.
+fn may_be_lost(core: &Core, bucket: BucketId, key: &str) -> bool {
+    core.map.topology().eras_of(core.map.partition_for(bucket, key)).written > 0
+}
+
+/// Whether a part of an upload was borrowed from a partition that was given up since.
+pub(super) async fn is_part_lost(core: &Rc<Core>, part: &Part) -> Result<bool, Refusal> {
+    match &part.borrowed {
+        Some(borrowed) if may_be_lost(core, borrowed.lender.bucket, &borrowed.lender.key) => {
+            Ok(Box::pin(chunks_behind(core, &Body::Chunked(vec![part.clone()]))).await?.is_none())
+        }
+        _ => Ok(false),
+    }
+}
+
 /// `packs`: whether each is lost, of those that were looked for.
 async fn is_lost(
     core: &Rc<Core>,
     body: &Body,
     packs: &mut BTreeMap<ObjectId, bool>,
 ) -> Result<bool, Refusal> {
-    // A partition that was given up is in a later era, and so are its halves.
-    let may_be_lost =
-        |bucket, key: &str| core.map.topology().eras_of(core.map.partition_for(bucket, key)).written > 0;
+    let is_missing = async || match chunks_behind(core, body).await {
+        Err(refusal) if is_damage(&refusal) => Ok(true),
+        found => found.map(|found| found.is_none()),
+    };
     match body {
-        Body::Renamed(kept) if may_be_lost(kept.bucket, &kept.key) => {
-            Ok(find_kept(core, kept).await?.is_none())
-        }
+        Body::Renamed(_) => is_missing().await,
+        Body::Chunked(parts) if parts.iter().any(|part| part.borrowed.is_some()) => is_missing().await,
         Body::Packed(at) if packs.contains_key(&at.pack) => Ok(packs[&at.pack]),
-        Body::Packed(at) if may_be_lost(BucketId::PACKS, &at.pack.to_string()) => {
+        Body::Packed(at) if may_be_lost(core, BucketId::PACKS, &at.pack.to_string()) => {
             let is_lost = find_pack(core, at.pack).await?.is_none();
             packs.insert(at.pack, is_lost);
             Ok(is_lost)

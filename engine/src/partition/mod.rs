@@ -9,6 +9,7 @@
 //!   that no other replica has led since the decision.
 
 mod abandoned_parts;
+pub(crate) mod borrowing;
 mod bucket;
 mod change;
 mod events;
@@ -42,6 +43,7 @@ use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use change::Change;
 pub(crate) use events::{count_events, deliver_events, maintain_events, waiting_events};
+pub(crate) use lifecycle::bucket_scans::tidy_shared_bodies;
 pub(crate) use lifecycle::garbage::{collect_garbage, notice_stops, rescan_garbage};
 pub(crate) use lifecycle::stale_uploads::expire_uploads;
 pub(crate) use lifecycle::{apply_rules, measure_expirations};
@@ -49,16 +51,18 @@ pub(crate) use lock_clock::maintain_lock_clocks;
 pub(crate) use lost_bodies::list_lost_bodies;
 pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
 pub(crate) use ops::damaged_renames::is_always_copied;
-pub(crate) use ops::get::{find_pack, get};
+pub(crate) use ops::get::get;
 use ops::header_change::set_header;
+pub(crate) use ops::inherit::{as_inherited, find_in_layers, inherited_id};
 pub(crate) use ops::list_together::list_together;
-pub(crate) use ops::rename::{end_renames, find_kept, forget_renames, rescan_renames};
+pub(crate) use ops::rename::{end_renames, forget_renames, rescan_renames};
 pub(crate) use refound::{list_replica, open_refounded};
 pub(crate) use repair::lost_chunks::find_lost_chunks;
 pub(crate) use repair::paged_scan::PagedScan;
 pub(crate) use repair::replicas::digest_rows;
 pub(crate) use repair::verify::damaged_records;
 pub(crate) use repair::{find_repairs, repair_chunks, rescan_repairs};
+pub(crate) use rewrite::deduplication::deduplicate;
 pub(crate) use rewrite::joining::join_parts;
 pub(crate) use rewrite::packing::{pack_bodies, pack_new_bodies};
 pub(crate) use rewrite::recode::recode_parts;
@@ -86,7 +90,11 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
             op.new_parts()
                 .iter_mut()
                 .for_each(|part| part.placement.partition = group.as_partition().unwrap_or_default());
-            let answer = Box::pin(serve_other(core, group, op, from)).await;
+            let answer = Box::pin(async {
+                ops::inherit::before_write(core, group, &op).await?;
+                serve_other(core, group, op, from).await
+            })
+            .await;
             // Clients take an error as final, but a leader that was deposed without knowing it has not seen later writes.
             if matches!(answer, Err(Refusal::Object(_))) {
                 Box::pin(core.confirm_leader(group, term)).await?;
@@ -140,8 +148,35 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         PartitionOp::FindRename { bucket, rename } => {
             ops::rename::find(core, group, bucket, &rename, from).await
         }
-        PartitionOp::GetKept { owner } => ops::rename::get_kept(core, group, &owner, from).await,
-        PartitionOp::ReleaseKept { owner } => ops::rename::release_kept(core, group, &owner).await,
+        PartitionOp::GetKept { owner } => {
+            Box::pin(ops::loans::get_lent(core, group, &owner, &[], from)).await
+        }
+        PartitionOp::GetLent { lender, ids } => {
+            Box::pin(ops::loans::get_lent(core, group, &lender, &ids, from)).await
+        }
+        PartitionOp::Lend { lender, id, loan } => {
+            Box::pin(ops::loans::lend(core, group, &lender, id, &loan)).await
+        }
+        PartitionOp::LendNew { lender, manifest, id, loan } => {
+            core.check_space(group)?;
+            Box::pin(ops::loans::lend_new(core, group, &lender, &manifest, id, &loan)).await
+        }
+        PartitionOp::EndLoans { lender, ids } => Box::pin(ops::loans::end(core, group, &lender, &ids)).await,
+        PartitionOp::FindEqual { key, digest } => {
+            Box::pin(ops::loans::find_equal(core, group, &key, &digest, from)).await
+        }
+        PartitionOp::GetAt { bucket, key, epoch, body } => {
+            Box::pin(ops::get::get_at(core, group, (bucket, &key), epoch, body, from)).await
+        }
+        PartitionOp::ListLayer { bucket, rows, request } => {
+            Box::pin(ops::list_layer::run(core, group, (bucket, rows), &request, from)).await
+        }
+        PartitionOp::BeginCut { bucket, number, settings } => {
+            Box::pin(ops::cut::begin(core, group, bucket, number, settings)).await
+        }
+        PartitionOp::EndCut { bucket, number } => ops::cut::end(core, group, bucket, number).await,
+        PartitionOp::GetSums { bucket } => Box::pin(ops::cut::sums(core, group, bucket, from)).await,
+        PartitionOp::ReleaseKept { owner } => Box::pin(ops::rename::release_kept(core, group, &owner)).await,
         PartitionOp::Delete { bucket, deletions, requester } => {
             ops::delete::delete(core, group, bucket, &deletions, Change::requested_by(requester)).await
         }

@@ -14,7 +14,9 @@ use crate::api::ObjectError;
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::Refusal;
-use crate::records::manifest::{BadRecord, ChunkOwner, Manifest, ManifestSummary, Part, PartRecord};
+use crate::records::manifest::{
+    BadRecord, ChunkOwner, Lending, Manifest, ManifestSummary, Part, PartRecord, SHARED_PARTS,
+};
 use crate::records::rows;
 use buckets_meta::{ViewError, ViewScan};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -26,7 +28,7 @@ use std::rc::Rc;
 pub(super) enum Found {
     OfUpload(PartRecord),
     OfVersion(Box<FoundVersion>, usize),
-    /// What is kept of a version that was renamed.
+    /// What is kept of a version that was renamed, or is lent.
     Kept(Box<Manifest>, usize),
 }
 
@@ -48,6 +50,10 @@ impl Found {
             }
             (Found::OfUpload(_), None) => unreachable!("found by its upload"),
             (Found::OfVersion(version, _), _) => format!("{key}, version {}", version.manifest.version()),
+            (Found::Kept(..), _) if owner.bucket == SHARED_PARTS => key.to_string(),
+            (Found::Kept(kept, _), _) if kept.sharing.lending == Lending::OnlyLent => {
+                format!("{key}, which was deleted, but is in a snapshot or has copies")
+            }
             (Found::Kept(..), _) => format!("{key}, which was renamed"),
         }
     }
@@ -60,7 +66,7 @@ impl Found {
         }
     }
 
-    /// Replaces the placement of a part by that of a copy. Returns what the part was, or `None` if the record does not have it.
+    /// Replaces the placement of a part by that of a copy, or the part by a borrowed one. Returns what the part was, or `None` if the record does not have it.
     pub(super) fn replace_part(&mut self, object: ObjectId, copy: &Part) -> Option<Part> {
         let parts = match self {
             Found::OfUpload(record) => std::slice::from_mut(&mut record.part),
@@ -68,7 +74,10 @@ impl Found {
             Found::Kept(kept, _) => kept.parts_mut(),
         };
         let part = parts.iter_mut().find(|part| part.object == object)?;
-        let replaced = Part { object: copy.object, placement: copy.placement.clone(), ..part.clone() };
+        let replaced = match copy.borrowed {
+            Some(_) => Part { number: part.number, ..copy.clone() },
+            None => Part { object: copy.object, placement: copy.placement.clone(), ..part.clone() },
+        };
         Some(std::mem::replace(part, replaced))
     }
 

@@ -7,6 +7,9 @@
 //! - A version keeps its order, and so the row of its body, when it becomes current or noncurrent.
 //! - The versions of a key are changed only under its latch.
 
+mod lending;
+mod preserved;
+
 use super::bucket::OpenBucket;
 use super::change::{Change, row_bytes};
 use super::lock::check_removable;
@@ -19,7 +22,7 @@ use crate::core::{Core, View};
 use crate::health::wrong_clocks::AGREE_MS;
 use crate::net::message::Refusal;
 use crate::records::manifest::{
-    Body, Manifest, PackEntry, PackedAt, RenameRecord, decode_number, encode_number,
+    Body, Lending, Manifest, PackEntry, PackedAt, RenameRecord, Sharing, decode_number, encode_number,
 };
 use crate::records::rows;
 use buckets_meta::ViewScan;
@@ -73,6 +76,10 @@ impl Key<'_> {
 
     fn body_row(&self, order: u64) -> Bytes {
         rows::inline_body(self.bucket, self.key.as_bytes(), order)
+    }
+
+    fn kept_row(&self, version: ObjectId) -> Bytes {
+        rows::kept(self.bucket, self.key.as_bytes(), version)
     }
 
     fn null_row(&self) -> Bytes {
@@ -141,9 +148,9 @@ impl Key<'_> {
         Ok(found)
     }
 
-    /// What is kept of a version that was renamed: its chunks.
+    /// What is kept of a version that was renamed, or was removed while it was lent: its body.
     pub(super) async fn kept(&self, version: ObjectId) -> Result<Option<Manifest>, Refusal> {
-        self.read_manifest(&rows::kept(self.bucket, self.key.as_bytes(), version)).await
+        self.read_manifest(&self.kept_row(version)).await
     }
 
     /// Whether a rename of the current object has begun and cannot end, because its record is damaged.
@@ -202,19 +209,26 @@ impl Key<'_> {
             change.batch.delete(rows::being_renamed(self.bucket, self.key.as_bytes()));
             change.removes_damage = true;
         }
+        let preserved = current.and_then(|current| self.preserve(change, open, current));
+        let current = preserved.as_deref().or(current);
         let versioning = open.settings.versioning;
         // The next version replaces the version `null`.
         let is_null = versioning != Versioning::Enabled;
         let (order, written_before) = match current {
             Some(replaced) if is_null && replaced.is_null => {
                 change.usage(self.bucket).bytes -= replaced.size as i64;
-                match replaced.is_being_renamed {
-                    true => self.keep_chunks(change, replaced),
-                    false => change.add_garbage_of(replaced),
-                }
-                let is_overwritten = next.as_ref().is_some_and(|next| next.manifest.is_to_be_packed());
-                if !is_overwritten || !replaced.is_to_be_packed() {
-                    self.free_small_body(change, replaced);
+                let is_kept = replaced.is_being_renamed && matches!(replaced.body, Body::Chunked(_));
+                if replaced.sharing.lending == Lending::Lent && !is_kept {
+                    Box::pin(self.keep_for_loans(change, replaced, preserved.is_some())).await?;
+                } else {
+                    match replaced.is_being_renamed {
+                        true => self.keep_chunks(change, replaced),
+                        false => change.add_garbage_of(replaced),
+                    }
+                    let is_overwritten = next.as_ref().is_some_and(|next| next.manifest.is_to_be_packed());
+                    if !is_overwritten || !replaced.is_to_be_packed() {
+                        self.free_small_body(change, replaced);
+                    }
                 }
                 (replaced.order, replaced.modified_unix_ms)
             }
@@ -232,7 +246,7 @@ impl Key<'_> {
                     && let Some(null) = self.version(VersionId::Null).await?
                 {
                     self.delete_noncurrent(change, &null.manifest);
-                    self.free(change, &null.manifest);
+                    self.free(change, &null.manifest, false).await?;
                 }
                 place.unwrap_or_default()
             }
@@ -240,7 +254,9 @@ impl Key<'_> {
         let placed = |manifest: Manifest| {
             let modified_unix_ms =
                 not_before(written_before, manifest.modified_unix_ms).max(open.least_unix_ms);
-            Manifest { order, is_null, modified_unix_ms, ..manifest }
+            let sharing =
+                Sharing { epoch: open.settings.epoch(), lending: Lending::None, ..manifest.sharing };
+            Manifest { order, is_null, modified_unix_ms, sharing, ..manifest }
         };
         change.usage(self.bucket).objects += i64::from(next.is_some()) - i64::from(current.is_some());
         let version = match next {
@@ -326,7 +342,8 @@ impl Key<'_> {
             if !is_current {
                 self.delete_noncurrent(change, &manifest);
             }
-            self.free(change, &manifest);
+            let preserved = is_current.then(|| self.preserve(change, open, &manifest)).flatten();
+            self.free(change, preserved.as_deref().unwrap_or(&manifest), preserved.is_some()).await?;
             change.add_event(&open.settings, self.bucket, || {
                 self.removed(kind, &manifest, manifest.shown_version(versioning))
             });
@@ -341,8 +358,9 @@ impl Key<'_> {
         };
         change.usage(self.bucket).objects += i64::from(next.is_some()) - i64::from(is_current_gone);
         match next {
-            Some(next) => {
+            Some(mut next) => {
                 self.delete_noncurrent(change, &next);
+                next.sharing.epoch = open.settings.epoch();
                 change.batch.put(self.current_row(), next.encode());
             }
             None if is_current_gone => change.batch.delete(self.current_row()),
@@ -352,30 +370,32 @@ impl Key<'_> {
     }
 
     /// Removes the current object, which has another key now. Its chunks are kept for the new version, unless that one has a copy.
-    pub(super) fn remove_renamed(
+    pub(super) async fn remove_renamed(
         &self,
         change: &mut Change,
         open: &OpenBucket,
         renamed: &Manifest,
         is_copied: bool,
-    ) {
+    ) -> Result<(), Refusal> {
+        let preserved = self.preserve(change, open, renamed);
+        let renamed = preserved.as_deref().unwrap_or(renamed);
         change.batch.delete(self.current_row());
         change.usage(self.bucket).objects -= 1;
         change.add_event(&open.settings, self.bucket, || self.removed(EventKind::Removed, renamed, None));
         if is_copied {
-            return self.free(change, renamed);
+            return self.free(change, renamed, preserved.is_some()).await;
         }
         change.usage(self.bucket).bytes -= renamed.size as i64;
         self.free_small_body(change, renamed);
         self.keep_chunks(change, renamed);
+        Ok(())
     }
 
     /// Keeps the chunks of a removed object for its new key.
     fn keep_chunks(&self, change: &mut Change, renamed: &Manifest) {
         if let Body::Chunked(_) = renamed.body {
             let kept = Manifest { is_being_renamed: false, headers: Vec::new(), ..renamed.clone() };
-            let row = rows::kept(self.bucket, self.key.as_bytes(), renamed.object);
-            change.batch.put(row, kept.encode());
+            change.batch.put(self.kept_row(renamed.object), kept.encode());
         }
     }
 
@@ -410,6 +430,9 @@ impl Key<'_> {
     pub(super) fn rewrite(&self, change: &mut Change, version: &FoundVersion) {
         let row = match version.is_current {
             true => self.current_row(),
+            false if version.manifest.sharing.lending == Lending::OnlyLent => {
+                self.kept_row(version.manifest.object)
+            }
             false => self.noncurrent_row(version.manifest.order),
         };
         change.batch.put(row, version.manifest.encode());
@@ -436,11 +459,15 @@ impl Key<'_> {
         }
     }
 
-    /// Adds the body of a removed version to the garbage.
-    fn free(&self, change: &mut Change, version: &Manifest) {
+    /// Adds the body of a removed version to the garbage, unless it is lent. `is_preserved`: this change lends it to snapshots.
+    async fn free(&self, change: &mut Change, version: &Manifest, is_preserved: bool) -> Result<(), Refusal> {
         change.usage(self.bucket).bytes -= version.size as i64;
+        if version.sharing.lending == Lending::Lent {
+            return Box::pin(self.keep_for_loans(change, version, is_preserved)).await;
+        }
         change.add_garbage_of(version);
         self.free_small_body(change, version);
+        Ok(())
     }
 
     /// Removes the row of an inline body, or of one that is to be packed. Of a body in a pack, records that the pack need not keep it
@@ -483,7 +510,7 @@ impl Key<'_> {
             change.batch.put(row, moved);
             return Ok(true);
         }
-        let version = match self.version_of_write(copied.version).await {
+        let version = match self.version_with_body(copied.version).await {
             // The others do not wait for it.
             Err(refusal) if is_damage(&refusal) => None,
             version => version?,

@@ -49,7 +49,7 @@ fn used(core: &Core, DiskSpace { free_bytes, total_bytes }: DiskSpace) -> DiskUs
     DiskUse { used_bytes: total_bytes.saturating_sub(free_bytes), total_bytes }
 }
 
-/// The length of all bodies in a partition, also of those that are parts of uploads in progress.
+/// The length of all bodies that a partition stores, also of those that are parts of uploads in progress.
 async fn bytes_in(core: &Rc<Core>, group: GroupId) -> Result<u64, Refusal> {
     let (mut sum, mut after) = (0, None);
     loop {
@@ -60,7 +60,7 @@ async fn bytes_in(core: &Rc<Core>, group: GroupId) -> Result<u64, Refusal> {
         sum += length_of_bodies(&page);
         after = page.last().map(|(bucket, _)| *bucket);
         if page.len() < USAGES_MAX {
-            return Ok(sum);
+            return Ok(core.shared_usage_in(group).await?.stored_bytes(sum));
         }
     }
 }

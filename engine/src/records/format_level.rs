@@ -23,6 +23,11 @@ pub(crate) const LOST_BODIES: Feature =
 
 pub(crate) const FAST_DEVICE: Feature = Feature::since(LEVEL_OF_FAST_DEVICES, "a disk with a fast device");
 
+/// The level from which parts are borrowed.
+pub(crate) const LEVEL_OF_SHARING: u16 = 5;
+
+pub(crate) const SHARING: Feature = Feature::since(LEVEL_OF_SHARING, "a snapshot, a fork or deduplication");
+
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {
         assert!(level <= LEVEL_NEWEST);

@@ -31,7 +31,14 @@
 //! 'j' term(8, BE) number(8, BE)            -> ids, JSON           an event whose targets are not known yet
 //! 'h' target 0 number(16, BE)              -> hash(8), JSON       a notification to send to a target; the hash is that of its key
 //! 'k' bucket(16) feed(8, BE) number(16, BE) -> JSON               an entry of the bucket's change feed
-//! 'z' bucket(16) escaped(key) object(16)   -> Manifest            chunks that are kept for a renamed object
+//! 'z' bucket(16) escaped(key) object(16)   -> Manifest            the body of a removed version, kept for a renamed object or for loans
+//! 'H' bucket(16) escaped(key) object(16) loan(16) -> Loan         somebody else refers to the body of this version
+//! 'P' Unix ms(8, BE) loan(16)              -> ChunkOwner          the lender of a new loan, whose borrower may never have been written
+//! 'O' bucket(16) escaped(key) epoch(8, BE) -> Manifest            what snapshots see of a version that was replaced in this epoch
+//! 'G' bucket(16) key                       -> epoch               since then, this fork does not show the object of its source
+//! 'D' object(16)                           -> ChunkOwner          this version may have parts to deduplicate
+//! 'M' bucket(16) kind(1)                   -> number(8) row       the bucket's rows have to be looked at: where that continues
+//! 'R' bucket(16) epoch(8, BE)              -> sums                its rows 'O' and their bytes; for shared parts: borrowed and kept bytes
 //! 'Y' id(16) bucket(16) key                -> RenameRecord        an object was renamed to this key
 //! 'X' Unix ms(8, BE) id(16) bucket(16) key -> nothing             when that was
 //! 'Z' bucket(16) key                       -> RenameRecord        the current object is being renamed
@@ -47,6 +54,10 @@
 //! 'V' Unix ms(8, BE)                       -> UsageSample         what buckets held then; root group
 //! 'W' name                                 -> Unix ms             when the identity record was last used; root group
 //! ```
+
+mod sharing;
+
+pub(crate) use sharing::*;
 
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -221,7 +232,7 @@ pub fn all_to_join() -> Range<Bytes> {
     Bytes::from_static(b"A")..Bytes::from_static(b"B")
 }
 
-/// The chunks of a version that was renamed. They are kept for the new one.
+/// The body of a removed version that others still need: the version that it was renamed to, or loans.
 pub fn kept(bucket: BucketId, key: &[u8], version: ObjectId) -> Bytes {
     escaped_row(b'z', bucket, key, version.as_bytes())
 }
@@ -549,11 +560,12 @@ pub fn parse_key(row: &[u8]) -> Option<(BucketId, Vec<u8>)> {
         Some((BucketId::from_bytes(*bucket), key.to_vec()))
     };
     match row.first()? {
-        b'o' | b'n' | b'Q' | b'Z' => plain_after(1),
+        b'o' | b'n' | b'Q' | b'Z' | b'G' => plain_after(1),
         b'a' => plain_after(9),
         b'f' | b'Y' => plain_after(17),
         b'X' => plain_after(25),
-        b'v' | b'i' => Some((parse_bucket(row)?, parse_version(row)?.0)),
+        b'v' | b'i' | b'O' => Some((parse_bucket(row)?, parse_version(row)?.0)),
+        b'H' => Some((parse_bucket(row)?, parse_kept(row.get(..row.len().checked_sub(16)?)?)?)),
         b'u' | b'z' => Some((parse_bucket(row)?, parse_kept(row)?)),
         _ => None,
     }

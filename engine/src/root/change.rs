@@ -1,5 +1,7 @@
 //! Decides what an operation on the root group changes, or why it is refused. Does no I/O.
 
+mod sharing;
+
 use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, IDENTITIES_MAX,
     IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SettingsChange, Versioning,
@@ -43,10 +45,19 @@ pub(super) fn change(
             batch.put(rows::root_usage(unix_ms), sample);
         }
         RootOp::CreateBucket { id, created_unix_ms, bucket } => {
-            create_bucket(&mut batch, state, id, created_unix_ms, bucket)?;
+            create_bucket(&mut batch, state, id, created_unix_ms, bucket, BucketSettings::default())?;
+        }
+        RootOp::CreateFork { id, created_unix_ms, bucket, settings } => {
+            sharing::check_source(state, &settings, bucket.owner)?;
+            create_bucket(&mut batch, state, id, created_unix_ms, bucket, settings)?;
+        }
+        RootOp::EndSnapshot { name, id, number } => {
+            let record = sharing::with_complete_snapshot(existing(state, &name, id)?, number)?;
+            batch.put(rows::root_bucket(&name), records::encode_bucket(&record));
         }
         RootOp::MarkDeleting { name, id } => {
             let record = existing(state, &name, id)?;
+            sharing::check_no_snapshots(record)?;
             let marked = BucketRecord { deleting: Some(next_attempt(state)), ..BucketRecord::clone(record) };
             reply = Reply::Attempt(next_attempt(state));
             batch.put(rows::root_bucket(&name), records::encode_bucket(&marked));
@@ -72,7 +83,17 @@ pub(super) fn change(
         }
         RootOp::BeginSettings { name, id, change } => {
             let number = next_attempt(state);
-            let settings = begin_settings(&mut batch, existing(state, &name, id)?, change, number)?;
+            let record = existing(state, &name, id)?;
+            let settings = match change {
+                SettingsChange::Sharing(change) => sharing::changed(state, record, change, number)?,
+                change => {
+                    put_rules(&mut batch, id, &change);
+                    changed_settings(record.newest_settings(), change, number)?
+                }
+            };
+            let begun =
+                BucketRecord { changing: Some((number, settings.clone())), ..BucketRecord::clone(record) };
+            batch.put(rows::root_bucket(&name), records::encode_bucket(&begun));
             reply = Reply::Begun(number, settings);
         }
         RootOp::EndSettings { name, id, number } => {
@@ -150,6 +171,7 @@ fn create_bucket(
     id: BucketId,
     created_unix_ms: u64,
     bucket: NewBucket,
+    settings: BucketSettings,
 ) -> Result<(), ObjectError> {
     let NewBucket { name, location, owner, needs_record, has_lock, documents } = bucket;
     if needs_record.is_some_and(|record| state.identities.get(&record).is_none()) {
@@ -167,18 +189,15 @@ fn create_bucket(
         created_unix_ms,
         location,
         owner,
-        settings: BucketSettings::default(),
+        settings: settings.clone(),
         documents: documents.iter().map(|(document, text)| (*document, DocumentId::of(text))).collect(),
     };
     for (document, text) in documents {
         put_document(batch, id, document, Some(text));
     }
     // Recorded together with the bucket, because its creator may crash before the lock is set.
-    let locked = || BucketSettings {
-        versioning: Versioning::Enabled,
-        lock: Some(BucketLock::default()),
-        ..BucketSettings::default()
-    };
+    let locked =
+        || BucketSettings { versioning: Versioning::Enabled, lock: Some(BucketLock::default()), ..settings };
     let changing = has_lock.then(|| (next_attempt(state), locked()));
     let record = BucketRecord { info: Arc::new(info), deleting: None, changing };
     batch.put(rows::root_bucket(&name), records::encode_bucket(&record));
@@ -195,26 +214,14 @@ fn has_too_many_buckets(state: &RootState, owner: AccountId) -> bool {
     all >= BUCKETS_MAX || is_tenant_full()
 }
 
-/// Records the new settings of a bucket, and returns them.
-fn begin_settings(
-    batch: &mut WriteBatch,
-    record: &BucketRecord,
-    change: SettingsChange,
-    number: u64,
-) -> Result<BucketSettings, ObjectError> {
-    let id = record.info.id;
-    if let SettingsChange::Lifecycle(rules) = &change {
+/// Stores the rules that come with new settings.
+fn put_rules(batch: &mut WriteBatch, id: BucketId, change: &SettingsChange) {
+    if let SettingsChange::Lifecycle(rules) = change {
         put_document(batch, id, BucketDocument::Lifecycle, rules.clone());
     }
-    if let SettingsChange::Notification { rules, .. } | SettingsChange::Replication { rules, .. } = &change {
+    if let SettingsChange::Notification { rules, .. } | SettingsChange::Replication { rules, .. } = change {
         put_document(batch, id, BucketDocument::Notification, rules.clone());
     }
-    // If a change is in progress, this one builds on it.
-    let present = record.changing.as_ref().map_or(&record.info.settings, |(_, settings)| settings);
-    let settings = changed_settings(present, change, number)?;
-    let begun = BucketRecord { changing: Some((number, settings.clone())), ..record.clone() };
-    batch.put(rows::root_bucket(&record.info.name), records::encode_bucket(&begun));
-    Ok(settings)
 }
 
 fn change_topology(
@@ -412,6 +419,10 @@ fn changed_settings(
         }
         SettingsChange::Encryption(encryption) => Ok(BucketSettings { encryption, ..present.clone() }),
         SettingsChange::Lock(lock) => Ok(BucketSettings { lock: Some(lock), ..present.clone() }),
+        SettingsChange::Lifecycle(Some(_)) if !present.lower().is_empty() => {
+            refused("A fork cannot have lifecycle rules: they would not apply to the objects of its source.")
+        }
+        SettingsChange::Sharing(_) => unreachable!("it depends on other buckets"),
         SettingsChange::Lifecycle(rules) => {
             Ok(BucketSettings { lifecycle: rules.as_deref().map(DocumentId::of), ..present.clone() })
         }

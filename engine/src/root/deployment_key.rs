@@ -70,6 +70,23 @@ impl Core {
         self.open(&sealed.scheme, open).await
     }
 
+    /// The stored form of the data key of a version, for a copy that shares its body. `None` if a new one would be encrypted with another key.
+    pub(crate) async fn shared_data_key(
+        self: &Rc<Self>,
+        sealed: &SealedKey,
+        owners: [&ChunkOwner; 2],
+        customer: Option<&CustomerKey>,
+    ) -> Result<Option<SealedKey>, ObjectError> {
+        let key = match self.service_key(&sealed.scheme, true).await? {
+            Some(key) => Some(key),
+            None => self.key_for(&sealed.scheme).await?,
+        };
+        let salts = std::array::from_fn(|_| self.env.random_id());
+        Ok(encryption::renamed_data_key(key.as_ref(), sealed, owners, customer, salts)
+            .ok()
+            .map(|(_, sealed)| sealed))
+    }
+
     /// Calls `open` with the keys that may have encrypted a data key of this scheme, until one fits.
     async fn open<T>(
         self: &Rc<Self>,

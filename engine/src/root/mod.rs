@@ -7,6 +7,7 @@ pub(crate) mod bucket_changes;
 mod change;
 mod deployment_key;
 mod key_replacement;
+pub(crate) mod snapshots;
 mod space;
 
 use crate::api::{BucketDocument, ObjectError};

@@ -76,6 +76,14 @@ counters! {
         bytes_repaired,
         /// Bytes of parts that were rewritten with another erasure code.
         bytes_recoded,
+        /// Bytes that copies have got by a reference, without reading or writing them.
+        bytes_copied_by_reference,
+        /// Bytes of parts that deduplication has replaced by a reference to an equal one.
+        bytes_deduplicated,
+        /// References to bodies that were removed because no object uses them: of failed copies, and of objects that were lost.
+        unused_references_removed,
+        /// Snapshots of buckets that were taken.
+        snapshots_taken,
         /// New parts that were copied to other disks because too many disks failed while they were written.
         parts_copied,
         /// Chunks of new parts that were abandoned because they took too long and enough others were written.

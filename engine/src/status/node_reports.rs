@@ -8,9 +8,10 @@ use crate::core::Core;
 use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
 use crate::net::message::{Refusal, Reply, Request};
 use crate::partition::{damaged_records, waiting_events};
+use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::RefusedConnections;
 use crate::stats::report::{DiskLatency, FileSystem, Machine, NodeReport};
-use crate::stats::verified::PACKS_NAME;
+use crate::stats::verified::{PACKS_NAME, SHARED_PARTS_NAME};
 use crate::times;
 use buckets_disk::Disk;
 use buckets_env::{DiskSpace, Instant};
@@ -77,6 +78,7 @@ impl Core {
             let name = match named {
                 Some((name, _)) => name.clone(),
                 None if bucket == BucketId::PACKS => PACKS_NAME.to_owned(),
+                None if bucket == SHARED_PARTS => SHARED_PARTS_NAME.to_owned(),
                 None => bucket.to_string(),
             };
             report.unreadable.push(format!("{name}/{what}"));

@@ -9,7 +9,7 @@
 mod partition_op;
 
 pub use buckets_disk::{Block, ChunkId};
-pub use partition_op::{PartitionOp, USAGES_MAX};
+pub use partition_op::{LayerRows, PartitionOp, USAGES_MAX};
 
 use crate::api::{
     BucketDocument, BucketSettings, Deleted, DocumentId, IdentityChange, ListEntry, NewBucket, ObjectError,
@@ -340,6 +340,10 @@ pub enum RootOp {
         /// The number of the change.
         number: u64,
     },
+    /// Records that the snapshot of this change is consistent, and ends the change unless a later one has begun.
+    EndSnapshot { name: String, id: BucketId, number: u64 },
+    /// Adds a bucket whose partitions have these settings already. Fails with `NoSuchSnapshot`.
+    CreateFork { id: BucketId, created_unix_ms: u64, bucket: NewBucket, settings: BucketSettings },
     /// Stores the deployment's key, encrypted: see `root::deployment_key`.
     SetKey {
         /// The value to replace.
@@ -547,6 +551,10 @@ pub enum Reply {
     },
     /// To `GetUsages`.
     Usages(Vec<(BucketId, Usage)>),
+    /// To `GetSums`: by epoch.
+    Sums(Vec<(u64, (u64, u64))>),
+    /// To `Get` and `GetAt`: this fork shows what its source has with that key.
+    Below,
     /// To `GetUsageHistory`: Unix milliseconds, and what the bucket held then; oldest first.
     UsageHistory(Vec<(u64, Usage)>),
     /// To `GetLastUses`: Unix milliseconds, in the order of the names; `None` where no use was recorded.

@@ -5,8 +5,8 @@ use crate::api::{
     ListUploadsRequest, LockChange, Requester, VersionId, WriteCondition,
 };
 use crate::map::DiskIndex;
-use crate::records::manifest::Part;
 use crate::records::manifest::{ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord};
+use crate::records::manifest::{Loan, Part, SHARED_PARTS};
 use crate::stats::verified::VerifyFrom;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::Bytes;
@@ -251,7 +251,7 @@ pub enum PartitionOp {
     DecideRename { bucket: BucketId, rename: RenameRecord },
     /// Asks the partition of the new key whether an earlier request has renamed the object.
     FindRename { bucket: BucketId, rename: RenameRecord },
-    /// Returns the chunks of a version that was renamed, in its manifest.
+    /// Returns the manifest of a version or of what is kept of it, and a small body as `Get` does.
     GetKept { owner: ChunkOwner },
     /// Removes the chunks of a version that was renamed, because the new one is gone.
     ReleaseKept { owner: ChunkOwner },
@@ -278,6 +278,35 @@ pub enum PartitionOp {
         /// `None`: its record is damaged, so nothing can be moved.
         manifest: Option<Box<Manifest>>,
     },
+    /// Adds a loan. Fails with `NoSuchKey` if the lender does not have these bytes any more.
+    Lend { lender: ChunkOwner, id: ObjectId, loan: Loan },
+    /// Adds a new part that belongs to no key, with its first loan. If an equal one is there, the reply is its record, and nothing changes.
+    LendNew { lender: ChunkOwner, manifest: Box<Manifest>, id: ObjectId, loan: Loan },
+    /// Removes loans, and frees what nobody needs any more.
+    EndLoans { lender: ChunkOwner, ids: Vec<ObjectId> },
+    /// As `GetKept`. Fails with `NoSuchKey` unless the lender has all these loans.
+    GetLent { lender: ChunkOwner, ids: Vec<ObjectId> },
+    /// Returns the record of a deduplicated part. Fails with `NoSuchKey`.
+    FindEqual { key: String, digest: String },
+    /// As `Get`, for what a snapshot sees.
+    GetAt { bucket: BucketId, key: String, epoch: u64, body: bool },
+    /// As `List`, for other rows.
+    ListLayer { bucket: BucketId, rows: LayerRows, request: ListRequest },
+    /// As `SetSettings`, for settings that begin a snapshot. Writes wait until `EndCut`. The reply says whether the snapshot can be consistent.
+    BeginCut { bucket: BucketId, number: u64, settings: BucketSettings },
+    /// Lets writes go on. The reply says whether they have waited since `BeginCut`.
+    EndCut { bucket: BucketId, number: u64 },
+    /// Returns the sums of what snapshots preserve of a bucket, or those of shared bytes.
+    GetSums { bucket: BucketId },
+}
+
+/// What a listing of a layer shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LayerRows {
+    /// The objects that the snapshot with this epoch sees.
+    Snapshot(u64),
+    /// The keys that a fork has covered before this epoch.
+    Covered(u64),
 }
 
 impl PartitionOp {
@@ -298,6 +327,11 @@ impl PartitionOp {
                 | PartitionOp::HasReplica { .. }
                 | PartitionOp::FindRename { .. }
                 | PartitionOp::GetKept { .. }
+                | PartitionOp::GetLent { .. }
+                | PartitionOp::FindEqual { .. }
+                | PartitionOp::GetAt { .. }
+                | PartitionOp::ListLayer { .. }
+                | PartitionOp::GetSums { .. }
         )
     }
 
@@ -305,6 +339,7 @@ impl PartitionOp {
     pub(crate) fn key(&self) -> Option<(BucketId, &str)> {
         match self {
             PartitionOp::Get { bucket, key, .. }
+            | PartitionOp::GetAt { bucket, key, .. }
             | PartitionOp::Put { bucket, key, .. }
             | PartitionOp::SetHeader { bucket, key, .. }
             | PartitionOp::SetLock { bucket, key, .. }
@@ -324,7 +359,12 @@ impl PartitionOp {
             PartitionOp::AbandonIfUnreferenced { owner, .. }
             | PartitionOp::ReportBadChunk { owner, .. }
             | PartitionOp::GetKept { owner }
-            | PartitionOp::ReleaseKept { owner } => Some((owner.bucket, &owner.key)),
+            | PartitionOp::ReleaseKept { owner }
+            | PartitionOp::Lend { lender: owner, .. }
+            | PartitionOp::LendNew { lender: owner, .. }
+            | PartitionOp::EndLoans { lender: owner, .. }
+            | PartitionOp::GetLent { lender: owner, .. } => Some((owner.bucket, &owner.key)),
+            PartitionOp::FindEqual { key, .. } => Some((SHARED_PARTS, key)),
             _ => None,
         }
     }
@@ -332,9 +372,9 @@ impl PartitionOp {
     /// The parts that its sender has written.
     pub(crate) fn new_parts(&mut self) -> &mut [Part] {
         match self {
-            PartitionOp::Put { manifest, .. } | PartitionOp::PutRenamed { manifest, .. } => {
-                manifest.parts_mut()
-            }
+            PartitionOp::Put { manifest, .. }
+            | PartitionOp::PutRenamed { manifest, .. }
+            | PartitionOp::LendNew { manifest, .. } => manifest.parts_mut(),
             PartitionOp::PutPart { record, .. } | PartitionOp::Append { record, .. } => {
                 std::slice::from_mut(&mut record.part)
             }

@@ -6,7 +6,7 @@ use crate::api::{
     ChangeableHeader, CompletePart, Created, Deletion, ListRequest, ListUploadsRequest, LockChange,
     ObjectLock, Retention, SeenVersion, WriteCondition,
 };
-use crate::net::message::PartitionOp;
+use crate::net::message::{LayerRows, PartitionOp};
 use crate::records::manifest::{decode_lock, encode_lock};
 use buckets_fields::{BadField, PutFields};
 
@@ -54,6 +54,21 @@ wire! { enum PartitionOp "partition operation" {
     37 => TakeRows { number, rows },
     38 => ReleaseFromPacks { rows },
     39 => LeavePack { pack, manifest },
+    40 => Lend { lender, id, loan },
+    41 => LendNew { lender, manifest, id, loan },
+    42 => EndLoans { lender, ids },
+    43 => GetLent { lender, ids },
+    44 => FindEqual { key, digest },
+    45 => GetAt { bucket, key, epoch, body },
+    46 => ListLayer { bucket, rows, request },
+    47 => BeginCut { bucket, number, settings },
+    48 => EndCut { bucket, number },
+    49 => GetSums { bucket },
+} }
+
+wire! { enum LayerRows "rows of a layer" {
+    1 => Snapshot(epoch),
+    2 => Covered(epoch),
 } }
 
 wire! {

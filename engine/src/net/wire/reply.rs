@@ -65,6 +65,8 @@ wire! { enum Reply "reply" {
     38 (keys, next) => Keys(LostKeys { keys, next }),
     39 => RootRemains(remains),
     40 => SharedBlocks { blocks, were_shared },
+    41 => Sums(sums),
+    42 => Below,
 } }
 
 wire! { enum Option<SmallBody> "body" {
@@ -161,6 +163,7 @@ wire! { enum ObjectError "error" {
     32 => TooManyParts,
     33 => OtherRename,
     34 => KeyRefused(text),
+    35 => NoSuchSnapshot,
 } }
 
 /// An error within another one. At the deepest level, a text takes the place of one that contains others.

@@ -2,7 +2,8 @@
 
 use super::codec::{In, Out, Wire, get, put, values, wire};
 use crate::api::{
-    BucketLock, BucketSettings, DefaultEncryption, IdentityChange, NewBucket, SettingsChange, Versioning,
+    BucketLock, BucketSettings, DefaultEncryption, IdentityChange, NewBucket, SettingsChange, SharingChange,
+    SnapshotKind, SnapshotSchedule, Versioning,
 };
 use crate::net::message::{EndedPhase, Removal, RootOp};
 use crate::records::manifest::{decode_settings, encode_settings};
@@ -35,6 +36,11 @@ wire! { enum RootOp "root operation" {
     18 => RecordLastUses(uses),
     19 => GetLastUses { names, without_majority },
     20 => ReplaceDocument { id, name, document, replaces, text },
+    21 => EndSnapshot { id, name, number },
+    22 (id, name, created_unix_ms, location, owner, needs_record, has_lock, documents, settings) => CreateFork {
+        id, created_unix_ms, settings,
+        bucket: NewBucket { name, location, owner, needs_record, has_lock, documents }
+    },
 } }
 
 wire! { enum Change "topology change" {
@@ -78,6 +84,7 @@ wire! {
     struct Rebalancing { generation, is_automatic, moves }
     struct Removal { id, name, attempt }
     struct RootQuery { known, is_partial, from }
+    struct SnapshotSchedule { every_seconds, keep }
     struct Throttle { paused, bytes_per_second, rebalance }
 }
 
@@ -89,6 +96,20 @@ wire! { enum SettingsChange "settings change" {
     5 => Notification { rules, has_feed, replaces },
     6 => Replication { rules, has_feed, replaces },
     7 => SuspendVersioning { checked_rules },
+    8 => Sharing(change),
+} }
+
+wire! { enum SharingChange "sharing change" {
+    1 => BeginSnapshot { unix_ms, name, kind },
+    2 => RemoveSnapshots(epochs),
+    3 => Schedule(schedule),
+    4 => Deduplication(is_on),
+} }
+
+wire! { enum SnapshotKind "kind of a snapshot" {
+    0 => Manual,
+    1 => Scheduled,
+    2 => OfFork,
 } }
 
 // As settings that have only this one.

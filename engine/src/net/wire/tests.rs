@@ -1,5 +1,7 @@
 //! Every variant survives encoding; other bytes are refused.
 
+mod sharing;
+
 use super::payload::BAD_PAYLOAD;
 use super::{
     Notice, decode_answer, decode_notice, decode_request, encode_answer, encode_notice, encode_request,
@@ -58,6 +60,7 @@ const SETTINGS: BucketSettings = BucketSettings {
     lifecycle: Some(DocumentId(11)),
     notification: Some(DocumentId(12)),
     feed: Some(14),
+    sharing: None,
 };
 const RETENTION: Retention = Retention { mode: RetentionMode::Compliance, until_unix_ms: 7 };
 const CHUNK: ChunkId = ChunkId { object: OBJECT, number: 9 };
@@ -94,6 +97,7 @@ fn part() -> Part {
         encrypted_as: Some(OBJECT),
         uncompressed_len: Some(99_999),
         joined_sizes: Vec::new(),
+        borrowed: None,
         placement,
     }
 }
@@ -119,6 +123,7 @@ fn manifest() -> Manifest {
         part_checksums: vec![1, 2, 3, 4],
         body: Body::Chunked(vec![part()]),
         former_part: FormerPart::default(),
+        sharing: Default::default(),
     }
 }
 
@@ -1056,6 +1061,7 @@ fn every_request_survives() {
             .into_iter()
             .chain(requests_of_splits())
             .chain(requests_of_lost_sets())
+            .chain(sharing::requests())
             .chain([Request::ChunkReadShared {
                 disk: 513,
                 chunk: ChunkId { object: OBJECT, number: 3 },
@@ -1068,9 +1074,9 @@ fn every_request_survives() {
     // All variants are tested: their numbers have no gaps, and a new variant does not compile without a number.
     assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(38, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
-    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(39));
+    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(49));
     let root = |request: &&Request| matches!(request, Request::Root(_));
-    assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to(19));
+    assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to_without(22, &[20]));
 }
 
 #[test]
@@ -1119,6 +1125,7 @@ fn every_reply_survives() {
         answers()
             .into_iter()
             .chain(answers_of_splits())
+            .chain(sharing::answers())
             .chain([root_remains(), Ok(Reply::SharedBlocks { blocks: Vec::new(), were_shared: true })])
             .collect::<Vec<_>>()
     };
@@ -1126,11 +1133,11 @@ fn every_reply_survives() {
     let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
     assert_eq!(
         numbers(with(false).map(|answer| encode_answer(&answer)), 3),
-        first_to_without(40, &[12, 13, 34])
+        first_to_without(42, &[12, 13, 34])
     );
     assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(13));
     let errors = with(true).filter(|answer| matches!(answer, Err(Refusal::Object(_))));
-    assert_eq!(numbers(errors.map(|answer| encode_answer(&answer)), 4), first_to(34));
+    assert_eq!(numbers(errors.map(|answer| encode_answer(&answer)), 4), first_to(35));
 }
 
 #[test]

@@ -8,8 +8,8 @@ use crate::api::{
 use crate::map::DiskState;
 use crate::net::message::{ChunkId, Leadership};
 use crate::records::manifest::{
-    ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord, decode_settings, encode_settings, get_etag,
-    get_requester, get_scheme, put_etag, put_requester, put_scheme,
+    ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, UploadRecord, decode_settings, encode_settings,
+    get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme,
 };
 use crate::stats::report::NodeReport;
 use crate::stats::verified::VerifyFrom;
@@ -44,7 +44,7 @@ values! {
     GroupId: |group, head| head.put_u32_le(group.0), |fields| fields.u32().map(GroupId);
     DocumentId: |document, head| head.put_u64_le(document.0), |fields| fields.u64().map(DocumentId);
 
-    ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord:
+    ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, UploadRecord:
         |record, head| head.put_bytes_of(&record.encode()), |fields| Ok(Self::decode(fields.bytes()?)?);
     BucketSettings:
         |settings, head| head.put_bytes_of(&encode_settings(settings)),

@@ -4,6 +4,7 @@
 
 use super::{ObjectReader, Source};
 use crate::map::{MappedNode, NodeIndex, NodeMap, NodeState};
+use crate::partition::borrowing::LENDERS_MAX;
 use crate::records::manifest::Part;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,7 +13,29 @@ impl ObjectReader {
     /// The node whose disks have at least half of the range's bytes more than those of this node, if it is known to serve clients. The range
     /// should have several stripes: each data chunk counts for the same share of it.
     pub fn nearer_node(&self, range: &Range<u64>) -> Option<&MappedNode> {
-        let Source::Chunked { manifest, owner, .. } = &self.source else { return None };
+        self.nearer_node_of(&self.source, range)
+    }
+
+    /// The same, also for a range within one borrowed part, whose lender has to be asked.
+    pub async fn find_nearer_node(&self, range: &Range<u64>) -> Option<&MappedNode> {
+        let (mut lent, mut range) = (None, range.clone());
+        for _ in 0..LENDERS_MAX {
+            let source = lent.as_ref().unwrap_or(&self.source);
+            let Source::Chunked { manifest, .. } = source else { return None };
+            let (within, first) = manifest.parts_in(range.clone()).next()?;
+            let Some(borrowed) =
+                first.borrowed.clone().filter(|_| within.end - within.start == range.end - range.start)
+            else {
+                return self.nearer_node_of(source, &range);
+            };
+            range = borrowed.offset + within.start..borrowed.offset + within.end;
+            lent = Some(Source::of_lender(&self.core, &borrowed.lender, &range).await.ok()?);
+        }
+        None
+    }
+
+    fn nearer_node_of(&self, source: &Source, range: &Range<u64>) -> Option<&MappedNode> {
+        let Source::Chunked { manifest, owner, .. } = source else { return None };
         let map = &*self.core.map;
         let partition = map.partition_for(owner.bucket, &owner.key);
         let mut stored_bytes = BTreeMap::<NodeIndex, u64>::new();

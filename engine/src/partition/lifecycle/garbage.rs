@@ -12,6 +12,7 @@ use crate::core::garbage_queue::{Due, QUEUED_ROWS_MAX};
 use crate::core::groups::Lead;
 use crate::net::message::{PartitionOp, Refusal};
 use crate::partition::abandoned_parts::delete_old_abandoned;
+use crate::partition::borrowing;
 use crate::partition::ops::multipart::forget_completed;
 use crate::partition::references::OnDamage;
 use crate::partition::scan::{Walk, decoded, next_row, parts_in, read_row};
@@ -190,7 +191,7 @@ async fn free_row(
 
 /// Returns true if all chunks are removed. A disk that is out of service keeps its chunks, so the row stays.
 async fn free_chunks(core: &Rc<Core>, garbage: &GarbageRecord) -> bool {
-    let mut all_freed = true;
+    let mut all_freed = borrowing::give_back(core, &garbage.parts).await;
     for part in &garbage.parts {
         if u64::from(part.placement.generation) > core.map.generation() {
             // This node's topology is older than the placement.

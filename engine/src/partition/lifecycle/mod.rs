@@ -9,7 +9,9 @@
 //! - The time is the earlier of the partition's lock clock and the wall clock, or a wall clock that was steady for days: one that jumps
 //!   expires nothing.
 
+pub(super) mod bucket_scans;
 pub(super) mod garbage;
+pub(super) mod old_loans;
 pub(super) mod stale_uploads;
 
 use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};

@@ -10,15 +10,15 @@
 //!   adds the time since its last check. So a clock that jumps expires nothing, and uploads do not age while a
 //!   partition has no leader.
 
-use crate::api::ObjectError;
+use crate::api::{BucketSettings, ObjectError};
 use crate::core::Core;
 use crate::net::message::{Answer, Refusal};
 use crate::partition::abandoned_parts::FORGET_AFTER_MS;
-use crate::partition::bucket::{open_bucket, state_of, unseal};
+use crate::partition::bucket::{has_rows, open_bucket, set_settings, state_of, unseal};
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::ops::multipart;
 use crate::partition::ops::rename::release_all_kept;
-use crate::partition::scan::{decoded, is_damage, next_row, read_rows};
+use crate::partition::scan::{decoded, forget, is_damage, next_row, read_rows};
 use crate::partition::upload_clock::upload_clock_ms;
 use crate::records::manifest::{decode_number, encode_number};
 use crate::records::rows;
@@ -82,7 +82,7 @@ async fn expire_in(
     remove_uploads(core, group, start, end, async |_, row| expire_upload(core, group, row).await).await
 }
 
-/// Removes the uploads, the kept chunks and the usage of buckets that were sealed and have been removed since, and later their states. A
+/// Removes the uploads, the kept chunks, the covered keys and the usage of buckets that were sealed and have been removed since, and later their states. A
 /// sealed bucket accepts no writes, so there are no new uploads.
 pub(in crate::partition) async fn clean_up_removed_buckets(
     core: &Rc<Core>,
@@ -127,7 +127,14 @@ pub(in crate::partition) async fn clean_up_removed_buckets(
     for (bucket, (row, attempt)) in sealed {
         match existing.get(&bucket) {
             None => {
+                // The removal of its last snapshots may not have arrived here.
+                if state_of(core, &lead.view, group, bucket).await?.settings.sharing.is_some() {
+                    set_settings(core, group, bucket, u64::MAX, BucketSettings::default()).await?;
+                }
                 release_all_kept(core, group, bucket).await?;
+                while has_rows(core, &lead, group, b'G', bucket).await? {
+                    forget(core, group, rows::starting_with(rows::covered(bucket, b"")), |_| true).await?;
+                }
                 let uploads = rows::bucket_start(b'u', bucket);
                 let end = rows::after_prefix(&uploads).unwrap_or_default();
                 let abort = async |row: Bytes, _| {

@@ -15,7 +15,7 @@ use crate::partition::rewrite::joining;
 use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::lifecycle_rules::Written;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, Sharing};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::rc::Rc;
@@ -65,7 +65,9 @@ pub(in crate::partition) async fn append(
     change.add_parts(parts, || owner.clone());
     let was_to_be_packed = current.is_to_be_packed();
     let added = record.part.body_len();
-    let mut manifest = longer(current, record)?;
+    let mut before = FoundVersion { manifest: current, is_current: true };
+    key.before_change(&mut change, &open, &mut before);
+    let mut manifest = longer(before.manifest, record)?;
     manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
     key.update_small_body(&mut change, was_to_be_packed, &manifest);
     joining::schedule(core, &mut change, &owner, manifest.parts());
@@ -120,6 +122,7 @@ fn longer(
         checksum,
         part_checksums: Vec::new(),
         body: Body::Chunked(parts),
+        sharing: Sharing { part_etags: Vec::new(), ..before.sharing },
         ..before
     })
 }
@@ -151,6 +154,7 @@ mod tests {
                 encrypted_as: None,
                 uncompressed_len: None,
                 joined_sizes: Vec::new(),
+                borrowed: None,
                 placement,
             }
         };

@@ -1,9 +1,8 @@
 //! Reads an object: its manifest, and its body if that is inline or in a pack.
 
-use crate::api::{ObjectError, VersionId, Versioning};
+use crate::api::{BucketSettings, ObjectError, VersionId, Versioning};
 use crate::core::{Core, View};
-use crate::net::message::PartitionOp;
-use crate::net::message::{Answer, Refusal, Reply, SmallBody};
+use crate::net::message::{Answer, ReadFrom, Refusal, Reply, SmallBody};
 use crate::partition::bucket::bucket_exists;
 use crate::partition::scan::{decoded, read_row};
 use crate::partition::version::{Key, deleted};
@@ -34,7 +33,10 @@ pub(crate) async fn get(
         let before = view.applied();
         let mut was_cached = false;
         let manifest = match version {
-            Some(version) => Arc::new(Box::pin(named_version(key, version)).await?),
+            Some(version) => match Box::pin(named_version(key, version)).await? {
+                Some(manifest) => Arc::new(manifest),
+                None => return Ok(Reply::Below),
+            },
             None => match core.caches.manifests.get(view, bucket, key.key, core.env.now()) {
                 Some(manifest) => {
                     count(&core.counters.manifest_cache_hits, 1);
@@ -45,37 +47,118 @@ pub(crate) async fn get(
                     count(&core.counters.manifest_cache_misses, 1);
                     // Boxed, as below, so that reads from the caches do not need the memory of those from the index.
                     match Box::pin(load_manifest(key)).await {
-                        Err(Refusal::Object(ObjectError::NoSuchKey)) => {
-                            return Err(Box::pin(why_absent(key)).await?.into());
-                        }
+                        Err(Refusal::Object(ObjectError::NoSuchKey)) => match Box::pin(absent(key)).await? {
+                            Some(reply) => return Ok(reply),
+                            None => continue,
+                        },
                         loaded => loaded?,
                     }
                 }
             },
         };
-        let body = match manifest.body {
-            Body::Inline if with_body => {
-                inline_body(key, &manifest, was_cached).await?.map(SmallBody::Inline)
-            }
-            Body::Packed(PackedAt { pack, .. }) if with_body => {
-                match load_pack(key, pack).await? {
-                    // The caller asks the partition that has it.
-                    None if core.map.group_for(BucketId::PACKS, &pack.to_string()) != group => {
-                        return Ok(Reply::Object(manifest, None));
-                    }
-                    pack => pack.map(SmallBody::Packed),
-                }
-            }
-            _ => return Ok(Reply::Object(manifest, None)),
-        };
-        match body {
-            Some(body) => return Ok(Reply::Object(manifest, Some(body))),
+        if !with_body || !matches!(manifest.body, Body::Inline | Body::Packed(_)) {
+            return Ok(Reply::Object(manifest, None));
+        }
+        match small_body(key, &manifest, was_cached).await? {
+            Some(body) => return Ok(Reply::Object(manifest, body)),
             // The version was replaced, or its body has moved.
             None if view.applied() != before => {}
             None => break,
         }
     }
     Err(Refusal::NotLeader)
+}
+
+/// What a reply has of the body of a version; `None` if that is not where the manifest says.
+async fn small_body(
+    key: Key<'_>,
+    manifest: &Manifest,
+    was_cached: bool,
+) -> Result<Option<Option<SmallBody>>, Refusal> {
+    Ok(match manifest.body {
+        Body::Inline => {
+            inline_body(key, manifest, was_cached).await?.map(|body| Some(SmallBody::Inline(body)))
+        }
+        Body::Packed(PackedAt { pack, .. }) => match load_pack(key, pack).await? {
+            // The caller asks the partition that has it.
+            None if key.core.map.group_for(BucketId::PACKS, &pack.to_string()) != key.group => Some(None),
+            pack => pack.map(|pack| Some(SmallBody::Packed(pack))),
+        },
+        Body::Chunked(_) | Body::Renamed(_) | Body::Deleted => Some(None),
+    })
+}
+
+/// As [`get`], for the version with the id of this write or for what is kept of it. `None` if it is gone.
+pub(super) async fn get_home(
+    key: Key<'_>,
+    version: ObjectId,
+    with_body: bool,
+) -> Result<Option<(Manifest, Option<SmallBody>)>, Refusal> {
+    for _ in 0..BODY_ATTEMPTS {
+        let before = key.view.applied();
+        let Some(home) = key.home(version).await? else { return Ok(None) };
+        match if with_body { small_body(key, home.manifest(), false).await? } else { Some(None) } {
+            Some(body) => return Ok(Some((home.into_manifest(), body))),
+            None if key.view.applied() != before => {}
+            None => break,
+        }
+    }
+    Err(Refusal::NotLeader)
+}
+
+/// Serves [`crate::net::message::PartitionOp::GetAt`].
+pub(in crate::partition) async fn get_at(
+    core: &Rc<Core>,
+    group: GroupId,
+    (bucket, key): (BucketId, &str),
+    epoch: u64,
+    with_body: bool,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    let key = Key { core, group, view: &view, bucket, key };
+    let seen = key.seen_at(epoch).await?;
+    let home = match &seen {
+        Some((seen, is_preserved))
+            if seen.size > 0 && (*is_preserved || seen.body == Body::Inline || with_body) =>
+        {
+            get_home(key, seen.object, with_body).await?
+        }
+        Some((seen, _)) => {
+            let is_empty = seen.body == Body::Inline && with_body;
+            Some((seen.clone(), is_empty.then(|| SmallBody::Inline(Bytes::new()))))
+        }
+        None => None,
+    };
+    let settings = check_snapshot(core, group, &view, bucket, epoch).await?;
+    match (seen, home) {
+        (Some((seen, _)), Some((home, small))) => {
+            let part_checksums = if home.size == seen.size { home.part_checksums } else { Vec::new() };
+            let manifest =
+                Manifest { body: home.body, former_part: home.former_part, part_checksums, ..seen };
+            Ok(Reply::Object(Arc::new(manifest), small))
+        }
+        (Some(_), None) => {
+            Err(ObjectError::Internal("the body of an object in a snapshot is missing".into()).into())
+        }
+        (None, _) if !settings.lower().is_empty() && !key.is_covered(epoch).await? => Ok(Reply::Below),
+        (None, _) => Err(ObjectError::NoSuchKey.into()),
+    }
+}
+
+/// Fails unless the bucket has this snapshot. Call it after reading: from its removal on, the rows that it sees are removed.
+pub(super) async fn check_snapshot(
+    core: &Rc<Core>,
+    group: GroupId,
+    view: &View,
+    bucket: BucketId,
+    epoch: u64,
+) -> Result<BucketSettings, Refusal> {
+    let settings = bucket_exists(core, group, view, bucket).await?;
+    match settings.sharing.as_ref().and_then(|sharing| sharing.snapshot(epoch)) {
+        Some(_) => Ok(settings),
+        None => Err(ObjectError::NoSuchSnapshot.into()),
+    }
 }
 
 /// The inline body of a version; `None` if it is not there any more. `was_cached`: its manifest was read before.
@@ -103,18 +186,6 @@ async fn inline_body(
     Ok(body)
 }
 
-/// Asks the partition that owns a pack for its manifest; `None` if it was removed.
-pub(crate) async fn find_pack(core: &Rc<Core>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
-    let (bucket, key) = (BucketId::PACKS, pack.to_string());
-    let group = core.map.group_for(bucket, &key);
-    match core.ask_group(group, PartitionOp::Get { bucket, key, version: None, body: false }).await {
-        Ok(Reply::Object(manifest, _)) => Ok(Some(manifest)),
-        Ok(_) => Err(ObjectError::Internal("unexpected reply to Get".into()).into()),
-        Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
-        Err(refusal) => Err(refusal),
-    }
-}
-
 /// The manifest of a pack; `None` if it was removed, or another partition owns it.
 async fn load_pack(key: Key<'_>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
     let name = pack.to_string();
@@ -132,34 +203,44 @@ async fn load_pack(key: Key<'_>, pack: ObjectId) -> Result<Option<Arc<Manifest>>
     }
 }
 
-/// Fails with `NoSuchVersion` or `DeleteMarker`.
-async fn named_version(key: Key<'_>, version: VersionId) -> Result<Manifest, Refusal> {
+/// Fails with `NoSuchVersion` or `DeleteMarker`. `None`: the layers below this fork may have it.
+async fn named_version(key: Key<'_>, version: VersionId) -> Result<Option<Manifest>, Refusal> {
     let found = loop {
         let before = key.view.applied();
         match key.version(version).await? {
             Some(found) => break found,
             // It may have become current, or noncurrent, between the two reads.
             None if key.view.applied() != before => {}
-            None => {
-                bucket_exists(key.core, key.group, key.view, key.bucket).await?;
+            None if bucket_exists(key.core, key.group, key.view, key.bucket).await?.lower().is_empty() => {
                 return Err(ObjectError::NoSuchVersion.into());
             }
+            None if !key.is_covered(u64::MAX).await? => return Ok(None),
+            // It may have been inherited since the first read.
+            None => break key.version(version).await?.ok_or(ObjectError::NoSuchVersion)?,
         }
     };
     match found.manifest.is_delete_marker() {
         true => Err(deleted(&found.manifest).into()),
-        false => Ok(found.manifest),
+        false => Ok(Some(found.manifest)),
     }
 }
 
-/// Why a key has no current object: it was deleted or never existed.
-async fn why_absent(key: Key<'_>) -> Result<ObjectError, Refusal> {
+/// The answer for a key without a current object: it was deleted, never existed, or is below this fork. `None`: it has one now.
+async fn absent(key: Key<'_>) -> Result<Option<Reply>, Refusal> {
     let settings = bucket_exists(key.core, key.group, key.view, key.bucket).await?;
-    if settings.versioning == Versioning::Off {
-        return Ok(ObjectError::NoSuchKey);
+    let is_fork = !settings.lower().is_empty();
+    let is_covered = is_fork && key.is_covered(u64::MAX).await?;
+    // It may have been inherited since the first read.
+    if is_covered && key.current().await?.is_some() {
+        return Ok(None);
     }
-    let newest = key.newest_noncurrent(&BTreeSet::new()).await?;
-    Ok(newest.filter(Manifest::is_delete_marker).as_ref().map_or(ObjectError::NoSuchKey, deleted))
+    if settings.versioning != Versioning::Off
+        && let Some(marker) =
+            key.newest_noncurrent(&BTreeSet::new()).await?.filter(Manifest::is_delete_marker)
+    {
+        return Err(deleted(&marker).into());
+    }
+    if is_fork && !is_covered { Ok(Some(Reply::Below)) } else { Err(ObjectError::NoSuchKey.into()) }
 }
 
 /// Reads an object's manifest and caches it. Fails with `NoSuchKey`.

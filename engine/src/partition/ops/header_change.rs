@@ -37,6 +37,9 @@ pub(in crate::partition) async fn set_header(
         (ChangeableHeader::Tagging, None) => Some(EventKind::Untagged),
         (ChangeableHeader::ReplicationTo(_), _) => None,
     };
+    if event.is_some() {
+        key.before_change(&mut change, &open, &mut found);
+    }
     let name = header.name();
     found.manifest.headers.retain(|(known, _)| *known != name);
     found.manifest.headers.extend(value.map(|value| (name.into_owned(), value)));

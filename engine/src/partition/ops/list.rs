@@ -192,7 +192,10 @@ fn add(request: &ListRequest, row: &[u8], record: &[u8], page: &mut Page) -> Res
 
 /// What the listing shows of a record.
 #[inline(always)]
-fn summary(request: &ListRequest, record: &[u8]) -> Result<(ManifestSummary, ObjectHeaders), Refusal> {
+pub(super) fn summary(
+    request: &ListRequest,
+    record: &[u8],
+) -> Result<(ManifestSummary, ObjectHeaders), Refusal> {
     let is_shown = |name: &[u8]| {
         request.with_metadata
             || name == STORAGE_CLASS.as_bytes()
@@ -202,7 +205,7 @@ fn summary(request: &ListRequest, record: &[u8]) -> Result<(ManifestSummary, Obj
 }
 
 #[inline]
-fn entry(
+pub(super) fn entry(
     key: ByteString,
     summary: ManifestSummary,
     version: Option<ListedVersion>,
@@ -301,7 +304,7 @@ fn rolled_up<'a>(key: &'a str, request: &ListRequest) -> Option<&'a str> {
 }
 
 /// Where the scan starts; `None` if nothing can follow.
-fn start_of(bucket: BucketId, request: &ListRequest, after: Option<&str>) -> Option<Bound<Bytes>> {
+pub(super) fn start_of(bucket: BucketId, request: &ListRequest, after: Option<&str>) -> Option<Bound<Bytes>> {
     let Some(after) = after.filter(|after| **after >= *request.prefix) else {
         return Some(Bound::Included(rows::object(bucket, request.prefix.as_bytes())));
     };

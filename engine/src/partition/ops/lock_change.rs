@@ -35,6 +35,7 @@ pub(in crate::partition) async fn set_lock(
     }
     let mut change = Change::default();
     let now = put_clock(&mut change.batch, core, &lead, group).await?.min(core.wall_unix_ms());
+    key.before_change(&mut change, &open, &mut found);
     let lock = &mut found.manifest.lock;
     match wanted {
         LockChange::LegalHold(is_held) => lock.legal_hold = Some(is_held),

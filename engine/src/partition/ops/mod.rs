@@ -1,12 +1,16 @@
 //! The requests of clients, as the partition's leader decides them.
 
 pub(super) mod append;
+pub(super) mod cut;
 pub(super) mod damaged_renames;
 pub(super) mod delete;
 pub(super) mod get;
 pub(super) mod header_change;
+pub(super) mod inherit;
 pub(super) mod list;
+pub(super) mod list_layer;
 pub(super) mod list_together;
+pub(super) mod loans;
 pub(super) mod lock_change;
 pub(super) mod multipart;
 pub(super) mod put;

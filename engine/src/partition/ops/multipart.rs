@@ -17,13 +17,17 @@ use crate::partition::bucket::{bucket_exists, check_encrypted, open_bucket, stat
 use crate::partition::change::Change;
 use crate::partition::lock::lock_new;
 use crate::partition::lock_clock::are_ages_known;
+use crate::partition::lost_bodies::is_part_lost;
+use crate::partition::rewrite::deduplication;
 use crate::partition::scan::{decoded, forget, next_row, read_record, read_row};
 use crate::partition::upload_clock::upload_clock_ms;
 use crate::partition::version::{Key, NewVersion, check_condition};
 use crate::partition::{abandoned_parts, latch, moves, next_check};
+use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{
-    Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, UploadRecord,
+    Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, SHARED_PARTS, Sharing,
+    UploadRecord,
 };
 use crate::records::rows;
 use buckets_index::WriteBatch;
@@ -35,6 +39,10 @@ use std::rc::Rc;
 const PART_BYTES_MIN: u64 = 5 << 20;
 /// Maximum size of an object, in bytes: that of 10,000 parts, as at AWS.
 const OBJECT_BYTES_MAX: u64 = 10_000 * (5 << 30);
+/// The most bytes of a manifest that name the lenders of its parts.
+const LENDERS_BYTES_MAX: usize = 272 << 10;
+/// A longer manifest does without the ETags of its parts. Their checksums and its headers need room, too.
+const WITH_ETAGS_BYTES_MAX: usize = 760 << 10;
 /// How long a completion can be repeated, in milliseconds.
 const REMEMBERED_MS: u64 = 24 * 3600 * 1000;
 
@@ -141,6 +149,11 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     };
     let stored = stored_parts(core, group, &lead.view, bucket, upload).await?;
     let chosen = choose(&parts, &stored, record.checksum)?;
+    for PartRecord { part, .. } in &chosen {
+        if is_part_lost(core, part).await? {
+            return Err(ObjectError::InvalidPart { number: part.number }.into());
+        }
+    }
 
     let total = chosen.iter().map(|p| p.part.body_len()).sum();
     if total > OBJECT_BYTES_MAX {
@@ -161,10 +174,12 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
         encryption: record.encryption,
         checksum: whole_checksum(record.checksum, &chosen, checksum)?,
         part_checksums: Vec::new(),
-        body: Body::Chunked(numbered.filter(|part| part.size > 0).collect()),
+        body: Body::Chunked(numbered.filter(|part| !part.is_gap()).collect()),
         former_part: FormerPart::default(),
+        sharing: Sharing::default(),
     };
-
+    check_lenders(manifest.parts())?;
+    keep_part_etags(core, &mut manifest, &chosen);
     manifest.part_checksums = part_checksums(manifest.checksum.as_ref(), &chosen);
 
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
@@ -173,10 +188,11 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     check_condition(&condition, current.as_ref())?;
     let mut change = Change::requested_by(requester);
     lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
+    let owner = || ChunkOwner::of_version(bucket, &key, object);
     if manifest.parts().iter().any(|part| core.map.is_too_narrow(part)) {
-        let owner = ChunkOwner { bucket, key: key.clone(), version: object, upload: None };
-        change.batch.put(rows::to_join(object), owner.encode());
+        change.batch.put(rows::to_join(object), owner().encode());
     }
+    deduplication::schedule(core, &mut change, &open.settings, &manifest, owner);
     let mut outcome = PutOutcome::of(&manifest);
     let mut answered = answered(&manifest);
     let next = Some(NewVersion { manifest, inline: None, event: EventKind::Complete });
@@ -198,6 +214,29 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     }
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Completed(Box::new(outcome)))
+}
+
+/// Fails if the names of the objects that parts were copied from would not fit the manifest.
+fn check_lenders(parts: &[Part]) -> Result<(), ObjectError> {
+    let lenders = parts.iter().filter_map(|part| Some(&part.borrowed.as_ref()?.lender));
+    let mut lenders: Vec<&ChunkOwner> = lenders.filter(|lender| lender.bucket != SHARED_PARTS).collect();
+    lenders.dedup();
+    match lenders.iter().map(|lender| lender.encode().len()).sum::<usize>() <= LENDERS_BYTES_MAX {
+        true => Ok(()),
+        false => Err(ObjectError::Conflict(
+            "The parts were copied from too many objects with long keys. Copy fewer objects into one.".into(),
+        )),
+    }
+}
+
+/// Keeps the ETags of the parts for copies of them, unless the object is encrypted or its record would be too long.
+fn keep_part_etags(core: &Core, manifest: &mut Manifest, chosen: &[PartRecord]) {
+    if core.map.topology().level >= LEVEL_OF_SHARING && manifest.encryption.is_none() {
+        manifest.sharing.part_etags = chosen.iter().map(|part| part.etag).collect();
+        if manifest.encode().len() > WITH_ETAGS_BYTES_MAX {
+            manifest.sharing.part_etags.clear();
+        }
+    }
 }
 
 /// Answers the repeated completion of an upload that is already completed: its client may not have received the first
@@ -255,6 +294,7 @@ fn answered(manifest: &Manifest) -> Manifest {
         part_checksums: Vec::new(),
         body: Body::Chunked(Vec::new()),
         former_part: FormerPart::default(),
+        sharing: Sharing::default(),
     }
 }
 
@@ -491,7 +531,7 @@ fn part_checksums(whole: Option<&Checksum>, chosen: &[PartRecord]) -> Vec<u8> {
             part.checksum.as_ref().filter(|c| whole.is_some_and(|whole| whole.algorithm == c.algorithm));
         checksum.map(|checksum| checksum.value.clone())
     };
-    let values: Option<Vec<_>> = chosen.iter().filter(|part| part.part.size > 0).map(value).collect();
+    let values: Option<Vec<_>> = chosen.iter().filter(|part| !part.part.is_gap()).map(value).collect();
     values.unwrap_or_default().concat()
 }
 

@@ -5,6 +5,7 @@ use crate::core::Core;
 use crate::net::message::{Answer, Reply};
 use crate::partition::bucket::{check_encrypted, open_bucket};
 use crate::partition::change::Change;
+use crate::partition::rewrite::deduplication;
 use crate::partition::version::{Key, NewVersion, check_condition};
 use crate::partition::{abandoned_parts, latch, lock, moves, next_check};
 use crate::records::lifecycle_rules::Written;
@@ -48,6 +49,7 @@ pub(in crate::partition) async fn put(
     lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
     let owner = || ChunkOwner { bucket, key: key.to_owned(), version: manifest.object, upload: None };
     change.add_parts(manifest.parts(), owner);
+    deduplication::schedule(core, &mut change, &open.settings, &manifest, owner);
     let said_unix_ms = manifest.modified_unix_ms;
     let next = Some(NewVersion { manifest, inline, event });
     let version = versions.replace(&mut change, &open, current.as_ref(), next).await?;

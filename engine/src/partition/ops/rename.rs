@@ -8,6 +8,7 @@
 //! - A decision is remembered for a day, for requests that are repeated, and until the partition of the former key knows it.
 //! - The chunks of an object stay where they are. The partition of the key for which they were written keeps them, and exactly one version
 //!   refers to them: renaming that one again passes the reference on. Whatever removes it names them in its garbage.
+//! - In a bucket that has had snapshots, the new version borrows the body instead, and counts as a copy: snapshots may need that of the former one.
 //! - Small bodies are copied. A reference would cost each read more than it saves. The decision says whether the body was copied.
 //! - Removing the former key adds an event even if too many wait, because nobody could refuse it any more. So there must be room for it when the
 //!   rename begins.
@@ -25,7 +26,7 @@ use crate::partition::scan::{is_damage, next_row, read_record, read_rows};
 use crate::partition::version::{FoundVersion, Key, NewVersion, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves, next_check, references};
 use crate::records::lifecycle_rules::Written;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, RenameRecord};
+use crate::records::manifest::{Body, ChunkOwner, Lending, Manifest, RenameRecord};
 use crate::records::rows;
 use crate::times;
 use buckets_index::WriteBatch;
@@ -100,6 +101,10 @@ pub(in crate::partition) async fn put(
     moves::check_new_parts(core, &lead, group, new.manifest.parts()).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
     check_not_versioned(&open.settings)?;
+    if open.settings.epoch() > 0 && matches!(new.manifest.body, Body::Renamed(_)) {
+        let why = "a snapshot of the bucket was taken in the meantime; retry the rename";
+        return Err(ObjectError::Unavailable(why.into()).into());
+    }
     let key = Key { core, group, view: &lead.view, bucket, key: &rename.to };
     let current = key.current().await?;
     if current.as_ref().is_some_and(|current| current.is_being_renamed) {
@@ -176,7 +181,7 @@ pub(in crate::partition) async fn end(
     change.adds_all_events = true;
     change.batch.delete(row.clone());
     match &done {
-        Some(done) => key.remove_renamed(&mut change, &open, &locked, done.is_copied),
+        Some(done) => key.remove_renamed(&mut change, &open, &locked, done.is_copied).await?,
         None => {
             let manifest = Manifest { is_being_renamed: false, ..locked };
             key.rewrite(&mut change, &FoundVersion { manifest, is_current: true });
@@ -267,37 +272,6 @@ fn check_not_versioned(settings: &BucketSettings) -> Result<(), ObjectError> {
     }
 }
 
-/// The manifest with the chunks that are kept for a renamed object.
-pub(in crate::partition) async fn get_kept(
-    core: &Rc<Core>,
-    group: GroupId,
-    owner: &ChunkOwner,
-    from: &ReadFrom,
-) -> Answer {
-    let view = core.read_view(group, from).await?;
-    let key = Key { core, group, view: &view, bucket: owner.bucket, key: &owner.key };
-    let mut kept = key.kept(owner.version).await?;
-    if kept.is_none() {
-        // The rename has not ended here, or it ends between the two reads.
-        kept = match key.version_of_write(owner.version).await? {
-            Some(version) => Some(version.manifest),
-            None => key.kept(owner.version).await?,
-        };
-    }
-    Ok(Reply::Object(Arc::new(kept.ok_or(ObjectError::NoSuchKey)?), None))
-}
-
-/// Asks the partition that keeps the chunks of a renamed object for them. `None` if it does not keep them any more.
-pub(crate) async fn find_kept(core: &Rc<Core>, owner: &ChunkOwner) -> Result<Option<Arc<Manifest>>, Refusal> {
-    let group = core.map.group_for(owner.bucket, &owner.key);
-    match core.ask_group(group, PartitionOp::GetKept { owner: owner.clone() }).await {
-        Ok(Reply::Object(kept, _)) => Ok(Some(kept)),
-        Ok(_) => Err(ObjectError::Internal("unexpected reply to GetKept".into()).into()),
-        Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
-        Err(refusal) => Err(refusal),
-    }
-}
-
 /// Removes the chunks that were kept for a renamed object, which is gone.
 pub(in crate::partition) async fn release_kept(
     core: &Rc<Core>,
@@ -312,6 +286,13 @@ pub(in crate::partition) async fn release_kept(
         // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
         Err(refusal) if is_damage(&refusal) => change.removes_damage = true,
         Err(refusal) => return Err(refusal),
+        Ok(Some(kept)) if kept.sharing.lending != Lending::None => {
+            match kept.sharing.lending {
+                Lending::Lent => key.keep_for_loans(&mut change, &kept, false).await?,
+                _ => return core.confirm_leader(group, lead.term).await.map(|()| Reply::Done),
+            }
+            return change.commit(core, group, lead.term).await.map(|()| Reply::Done);
+        }
         Ok(Some(kept)) => change.add_garbage(kept.object, kept.parts()),
         Ok(None) => {
             if key.version_of_write(owner.version).await?.is_some() {

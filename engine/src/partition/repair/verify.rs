@@ -16,35 +16,33 @@
 //! - Uploads are read before versions, then what is kept of renamed versions, and garbage last, as chunks move between them. So every chunk
 //!   that a record has referred to before the verification is referred to when it is read, or removed by then.
 
+mod references_both_ways;
+
 use super::replicas;
 use crate::api::{ObjectError, Usage};
 use crate::chunk::{FoundChunks, Shortage, find_chunks};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::borrowing::find_pack;
 use crate::partition::lifecycle::garbage;
-use crate::partition::ops::get::find_pack;
-use crate::partition::ops::rename::find_kept;
 use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked};
 use crate::partition::scan::{is_damage, next_row, read_repair};
 use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
 use crate::partition::version::Key;
+use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
 use crate::records::rows;
 use crate::stats::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
 use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use bytes::Bytes;
-use futures::{StreamExt, stream};
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
 
 const PAGE_PARTS_MAX: usize = 512;
-/// Number of requests to other partitions in parallel.
-const ASKED_AT_ONCE: usize = 32;
 
 const GARBAGE: &[u8] = b"g";
 
@@ -67,6 +65,8 @@ pub(in crate::partition) async fn verify(
         Some(b'u') => verify.uploads(row).await?,
         Some(b'v') => verify.versions(row, counted).await?,
         Some(b'z') => verify.kept(row).await?,
+        Some(b'H') => verify.loans(row).await?,
+        Some(b'O') => verify.preserved(row).await?,
         Some(b'g') => verify.garbage(row).await?,
         Some(&replicas::PAGES) => {
             replicas::compare(core, &verify.lead, group, &row, &mut verify.page).await?
@@ -153,11 +153,11 @@ impl Verify<'_> {
         let mut usages = view.scan(Bound::Included(usages_start), Bound::Excluded(rows::after_usages()));
 
         let mut counted: BTreeMap<BucketId, Usage> = first.map(|first| (first, before)).into_iter().collect();
-        let (mut parts, mut inline, mut next) = (Vec::new(), Vec::new(), None);
-        let (mut packed, mut renamed, mut damaged) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut parts, mut inline, mut lenders, mut next) = (Vec::new(), Vec::new(), 0, None);
+        let (mut packed, mut borrowed, mut damaged) = (Vec::new(), Vec::new(), BTreeSet::new());
         while let Some(Walked { row, record, is_current }) = walk.next().await.map_err(failed)? {
             if self.page.versions == core.limits.long_page_rows_max as u64
-                || parts.len() + inline.len() >= PAGE_PARTS_MAX
+                || parts.len() + inline.len() + lenders >= PAGE_PARTS_MAX
             {
                 next = Some(row);
                 break;
@@ -175,7 +175,13 @@ impl Verify<'_> {
             let owner = ChunkOwner { bucket, key, version: manifest.object, upload: None };
             match &manifest.body {
                 Body::Packed(PackedAt { pack, .. }) => packed.push((*pack, owner.clone())),
-                Body::Renamed(kept) => renamed.push(((**kept).clone(), owner.clone())),
+                Body::Renamed(_) => borrowed.push((manifest.body.clone(), owner.clone())),
+                Body::Chunked(all) if all.iter().any(|part| part.borrowed.is_some()) => {
+                    let others: Vec<Part> =
+                        all.iter().filter(|part| part.borrowed.is_some()).cloned().collect();
+                    lenders += others.len();
+                    borrowed.push((Body::Chunked(others), owner.clone()));
+                }
                 Body::Inline if manifest.size > 0 => inline.push((manifest.order, owner.clone())),
                 Body::Inline | Body::Chunked(_) | Body::Deleted => {}
             }
@@ -214,13 +220,15 @@ impl Verify<'_> {
         self.chunks_of(&parts).await?;
         self.bodies_of(inline).await?;
         self.packs_of(packed).await?;
-        self.are_kept(renamed).await
+        self.are_lent(borrowed).await
     }
 
-    /// The chunks that this partition keeps for renamed objects.
+    /// The chunks that this partition keeps for renamed objects and for loans.
     async fn kept(&mut self, from: Bytes) -> Result<(), Refusal> {
         let (_, next) = self.parts(from).await?;
-        self.page.next = Some(VerifyFrom::row(next.unwrap_or(Bytes::from_static(GARBAGE))));
+        let has_loans = self.core.map.topology().level >= LEVEL_OF_SHARING;
+        self.page.next =
+            Some(VerifyFrom::row(next.unwrap_or(Bytes::from_static(if has_loans { b"H" } else { GARBAGE }))));
         Ok(())
     }
 
@@ -255,45 +263,6 @@ impl Verify<'_> {
                     present: 0,
                     silent: 0,
                 });
-            }
-        }
-        Ok(())
-    }
-
-    /// Verifies that other partitions keep the chunks of these renamed versions, and that these can be read.
-    async fn are_kept(&mut self, renamed: Vec<(ChunkOwner, ChunkOwner)>) -> Result<(), Refusal> {
-        let (core, group) = (self.core, self.group);
-        // Partitions that do not answer. They are not asked again.
-        let silent = &RefCell::new(BTreeSet::new());
-        let found = stream::iter(renamed).map(|(kept, owner)| async move {
-            let keeper = core.map.group_for(kept.bucket, &kept.key);
-            let not_kept = |silent| Some(Shortage { needed: 1, present: 0, silent });
-            if silent.borrow().contains(&keeper) {
-                return (not_kept(1), owner);
-            }
-            match core.env.timeout(times::QUESTION_TIMEOUT, find_kept(core, &kept)).await {
-                Some(Ok(Some(kept))) => {
-                    let parts = || kept.parts().iter().filter(|part| part.size > 0);
-                    let found = find_chunks(core, parts()).await;
-                    (parts().zip(found).find_map(|(part, chunks)| chunks.shortage(part)), owner)
-                }
-                Some(Ok(None)) => (not_kept(0), owner),
-                // Its record cannot be decoded.
-                Some(Err(refusal)) if is_damage(&refusal) => (not_kept(0), owner),
-                _ => {
-                    silent.borrow_mut().insert(keeper);
-                    (not_kept(1), owner)
-                }
-            }
-        });
-        let mut found = found.buffer_unordered(ASKED_AT_ONCE);
-        while let Some((shortage, owner)) = found.next().await {
-            let Some(Shortage { needed, present, silent }) = shortage else { continue };
-            let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
-            // It may have been removed meanwhile. If it is still there, it has needed its chunks all the time.
-            if let Some(version) = key.version_of_write(owner.version).await? {
-                let what = Found::OfVersion(Box::new(version), 0).describe(&owner);
-                self.page.bad_parts.push(BadPart { bucket: owner.bucket, what, needed, present, silent });
             }
         }
         Ok(())

@@ -212,7 +212,16 @@ mod tests {
             missing: 0,
         };
         let (object, joined_sizes) = (ObjectId::from_bytes([1; 16]), Vec::new());
-        Part { object, number: 1, size, encrypted_as: None, uncompressed_len: None, joined_sizes, placement }
+        Part {
+            object,
+            number: 1,
+            size,
+            encrypted_as: None,
+            uncompressed_len: None,
+            joined_sizes,
+            placement,
+            borrowed: None,
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! - No record refers to a copy that was abandoned, or that was placed with too old a topology.
 //! - A copy is removed if no record refers to it, but never while its batch may still be committed.
 
+pub(super) mod deduplication;
 pub(super) mod joining;
 pub(super) mod packing;
 pub(super) mod recode;
@@ -132,7 +133,8 @@ pub(super) async fn commit_copies(
     let commit = async {
         // The code may have changed since the write began.
         let planned = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
-        if copies.iter().any(|copy| copy.placement.missing != 0 || copy.placement.m < planned.m()) {
+        let is_weaker = |copy: &Part| copy.placement.missing != 0 || copy.placement.m < planned.m();
+        if copies.iter().any(|copy| copy.borrowed.is_none() && is_weaker(copy)) {
             return Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into());
         }
         let _latches = lock.await;

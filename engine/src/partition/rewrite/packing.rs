@@ -244,7 +244,7 @@ impl<'a> Packer<'a> {
                 };
                 let PackEntry { bucket, ref key, version, .. } = entry;
                 let versions = Key { core, group, view: &view, bucket, key };
-                let found = match versions.version_of_write(version).await {
+                let found = match versions.version_with_body(version).await {
                     // The others do not wait for it.
                     Err(refusal) if is_damage(&refusal) => continue,
                     found => found?,
@@ -371,7 +371,7 @@ impl<'a> Packer<'a> {
                 core.partitions.latches.lock(group, rows::object(entry.bucket, entry.key.as_bytes())).await;
             let lead = core.lead(group)?;
             let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
-            let version = key.version_of_write(entry.version).await?;
+            let version = key.version_with_body(entry.version).await?;
             if let Some(version) = version.filter(|version| version.manifest.body == *from) {
                 let mut change = Change::default();
                 key.make_inline(&mut change, version, body);

@@ -232,7 +232,7 @@ pub(super) async fn write_parts(
     let mut unwritten: u64 = parts.iter().map(bytes_of).sum();
     core.map.write_limit.take(unwritten);
     let write = async |run: &[Part]| {
-        let copy = copy_part(core, &run[0], owner, &[], Wanted::All, pacer).await;
+        let copy = copy_part(core, &run[0], [owner; 2], &[], Wanted::All, pacer).await;
         copy.inspect(|copy| unwritten -= bytes_of(copy))
     };
     let used = rewrite_parts(core, group, owner, parts.chunks(1), write).await;

@@ -56,15 +56,15 @@ impl Sorter<'_> {
         let of_owner = |owner: ChunkOwner| (owner.bucket, owner.key.into_bytes());
         let of_pack = |pack: ObjectId| (BucketId::PACKS, pack.to_string().into_bytes());
         let key = match (row.first().copied().unwrap_or_default(), value) {
-            (b'w' | b'q' | b'S' | b'N', _) => return Half::Neither,
-            (b's' | b'd' | b'l' | b'x' | b'm' | b'c' | b't' | b'L', _) => return Half::Both,
-            (b'A' | b'r' | b'e' | b'j' | b'k' | b'h', None) => return Half::Both,
+            (b'w' | b'q' | b'R' | b'S' | b'N', _) => return Half::Neither,
+            (b's' | b'd' | b'l' | b'x' | b'm' | b'c' | b't' | b'L' | b'M', _) => return Half::Both,
+            (b'A' | b'D' | b'P' | b'r' | b'e' | b'j' | b'k' | b'h', None) => return Half::Both,
             (b'p', _)
                 if rows::parse_upload_of_part(row).is_some_and(|of| self.upper_uploads.contains(&of)) =>
             {
                 return Half::Upper;
             }
-            (b'A', Some(value)) => ChunkOwner::decode(value).ok().map(of_owner),
+            (b'A' | b'D' | b'P', Some(value)) => ChunkOwner::decode(value).ok().map(of_owner),
             (b'r', Some(value)) => RepairRecord::decode(value).ok().map(|record| of_owner(record.owner)),
             (b'e', Some(upload)) => rows::parse_key(upload),
             (b'j', Some(value)) => key_of_event(row, value),

@@ -2,13 +2,13 @@
 //!
 //! What must hold:
 //! - The requests are applied once each, in the order of their numbers.
-//! - The usage of buckets and the rows `w` follow from the other rows, and change in the same batch as these.
+//! - The usage of buckets and the rows `R` and `w` follow from the other rows, and change in the same batch as these.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use buckets_index::WriteBatch;
-use buckets_meta::{SUMS, Sums, parse_sums};
+use buckets_meta::{Sums, parse_sums};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::core::groups::advance_members;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::scan::{read_record, read_row};
-use crate::records::manifest::{ManifestSummary, PartRecord, decode_number, encode_number};
+use crate::records::manifest::{Manifest, ManifestSummary, Part, PartRecord, decode_number, encode_number};
 use crate::records::rows;
 
 /// Serves [`crate::net::message::PartitionOp::TakeRows`].
@@ -41,17 +41,19 @@ pub(in crate::partition) async fn take_rows(
         return Err(ObjectError::Internal(format!("rows {number} of a split follow rows {last}")).into());
     }
     core.check_space(group)?;
-    let (mut batch, mut usages) = (WriteBatch::new(), BTreeMap::<BucketId, Sums>::new());
+    let (mut batch, mut all_sums) = (WriteBatch::new(), BTreeMap::<Bytes, Sums>::new());
     // A request may have a row twice.
     for (row, value) in BTreeMap::from_iter(taken) {
-        if let (Some(kind @ (b'o' | b'v' | b'p')), Some(bucket)) =
+        if let (Some(kind @ (b'o' | b'v' | b'p' | b'z' | b'O')), Some(bucket)) =
             (row.first().copied(), rows::parse_bucket(&row))
         {
             let before = read_row(core, &lead.view, group, &row).await?;
-            let [old, new] = [&before, &value]
-                .map(|value| value.as_ref().map_or([0; SUMS], |value| usage_of(kind, value)));
-            for ((sum, old), new) in usages.entry(bucket).or_default().iter_mut().zip(old).zip(new) {
-                *sum = sum.wrapping_add(new).wrapping_sub(old);
+            for (record, sign) in [(&before, -1), (&value, 1)] {
+                for (sums_row, counted) in record.iter().flat_map(|record| sums_of(&row, bucket, record)) {
+                    for (sum, counted) in all_sums.entry(sums_row).or_default().iter_mut().zip(counted) {
+                        *sum = sum.wrapping_add_signed(sign * counted as i64);
+                    }
+                }
             }
             let version = |value: &Option<Bytes>| {
                 ManifestSummary::decode(value.as_ref().filter(|_| kind == b'v')?).ok()
@@ -69,24 +71,35 @@ pub(in crate::partition) async fn take_rows(
         }
         core.env.yield_if_needed().await;
     }
-    for (bucket, added) in usages {
-        let before = read_row(core, &lead.view, group, &rows::usage(bucket)).await?;
+    for (row, added) in all_sums {
+        let before = read_row(core, &lead.view, group, &row).await?;
         let before = before.as_deref().and_then(parse_sums).unwrap_or_default();
         let sums =
             before.into_iter().zip(added).flat_map(|(sum, added)| sum.wrapping_add(added).to_le_bytes());
-        batch.put(rows::usage(bucket), Bytes::from_iter(sums));
+        batch.put(row, Bytes::from_iter(sums));
     }
     batch.put(rows::taken_rows(), encode_number(number));
     core.replicate(group, lead.term, batch, None).await?;
     Ok(Reply::Done)
 }
 
-/// What a record counts. One that is damaged counts no bytes: its bucket is counted again when it is deleted.
-fn usage_of(kind: u8, record: &[u8]) -> Sums {
-    let size = || ManifestSummary::decode(record).map_or(0, |summary| summary.size);
-    match kind {
-        b'o' => [1, 0, size(), 0],
-        b'v' => [0, 1, size(), 0],
-        _ => [0, 0, 0, PartRecord::decode(record).map_or(0, |record| record.part.body_len())],
+/// What a record counts in rows with sums. One that is damaged counts no bytes: its bucket is counted again when it is deleted.
+fn sums_of(row: &[u8], bucket: BucketId, record: &[u8]) -> impl Iterator<Item = (Bytes, Sums)> + use<> {
+    let (size, borrowed, kept) = match row[0] {
+        b'p' => PartRecord::decode(record)
+            .map(|PartRecord { part, .. }| (part.body_len(), part.borrowed_len(), 0)),
+        _ => Manifest::decode(record).map(|manifest| {
+            (manifest.size, manifest.parts().iter().map(Part::borrowed_len).sum(), manifest.kept_bytes())
+        }),
     }
+    .unwrap_or_default();
+    let own = match row[0] {
+        b'o' => Some((rows::usage(bucket), [1, 0, size, 0])),
+        b'v' => Some((rows::usage(bucket), [0, 1, size, 0])),
+        b'p' => Some((rows::usage(bucket), [0, 0, 0, size])),
+        b'O' => rows::parse_preserved(row)
+            .map(|(_, until)| (rows::preserved_sums(bucket, until), [1, size, 0, 0])),
+        _ => None,
+    };
+    own.into_iter().chain((borrowed > 0 || kept > 0).then(|| (rows::shared_sums(), [borrowed, kept, 0, 0])))
 }

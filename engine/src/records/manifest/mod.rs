@@ -3,8 +3,11 @@
 //! What must hold: a record starts with its format version, so that old records stay readable; a record is decoded only
 //! if every length in it is valid; encoding is deterministic, so that replicas that apply the same batch have the same bytes.
 
+mod sharing;
 mod v1;
 
+pub(crate) use sharing::SHARED_PARTS;
+pub use sharing::{Borrowed, Lending, Loan, Sharing};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
 
 use crate::api::{
@@ -72,6 +75,8 @@ pub struct Manifest {
     pub body: Body,
     /// Empty unless the body has moved from its chunks to a pack, and perhaps from there to the index.
     pub former_part: FormerPart,
+    /// What snapshots and copies need.
+    pub sharing: Sharing,
 }
 
 /// What is needed to read a body that was copied from its part as it was stored.
@@ -140,6 +145,8 @@ pub struct Part {
     pub joined_sizes: Vec<u32>,
     /// The coding, and where the chunks are.
     pub placement: Placement,
+    /// If another record has the bytes. Then it has no chunks: its size is 0, and its length is in `uncompressed_len`.
+    pub borrowed: Option<Box<Borrowed>>,
 }
 
 /// The coding of a part, and where its chunks are.
@@ -179,13 +186,18 @@ impl Part {
 
     /// The sizes of the parts that clients see in its place, in bytes.
     pub(crate) fn shown_sizes(&self) -> impl Iterator<Item = u64> {
-        let own = self.joined_sizes.is_empty().then(|| self.body_len());
-        self.joined_sizes.iter().map(|size| u64::from(*size)).chain(own)
+        let borrowed = self.borrowed_sizes();
+        let own = (self.joined_sizes.is_empty() && borrowed.is_empty()).then(|| self.body_len());
+        self.joined_sizes.iter().map(|size| u64::from(*size)).chain(borrowed.iter().copied()).chain(own)
+    }
+
+    fn borrowed_sizes(&self) -> &[u64] {
+        self.borrowed.as_ref().map_or(&[], |borrowed| &borrowed.shown_sizes)
     }
 
     /// The number of these parts.
     pub(crate) fn shown_count(&self) -> u16 {
-        self.joined_sizes.len().max(1) as u16
+        (self.joined_sizes.len() + self.borrowed_sizes().len()).max(1) as u16
     }
 
     /// Size of what was encrypted in bytes: of the body, or of the compressed body.
@@ -212,6 +224,7 @@ impl Manifest {
             part_checksums: Vec::new(),
             body: Body::Deleted,
             former_part: FormerPart::default(),
+            sharing: Sharing::default(),
         }
     }
 
@@ -265,7 +278,7 @@ impl Manifest {
     }
 
     /// The parts in which a client has uploaded the body; none if it was uploaded as a whole.
-    fn uploaded_parts(&self) -> Vec<StoredPart> {
+    pub(crate) fn uploaded_parts(&self) -> Vec<StoredPart> {
         let is_packed = match &self.body {
             _ if self.etag.parts() == 0 => return Vec::new(),
             Body::Renamed(_) | Body::Deleted => return Vec::new(),
@@ -286,6 +299,12 @@ impl Manifest {
                 parts.push(StoredPart { number: part.number + at as u16, size, checksum });
             }
         }
+        // A snapshot does not see what was appended later.
+        let mut end = 0;
+        parts.retain(|part| {
+            end += part.size;
+            end <= self.size
+        });
         // Only the last part may be empty, and then it has no chunks.
         if parts.len() < usize::from(self.etag.parts()) {
             let has_checksums = parts.iter().all(|part| part.checksum.is_some());
@@ -305,7 +324,7 @@ impl Manifest {
     /// If the body is compressed and not in several parts: its length after that and before encryption, in bytes.
     pub(crate) fn compressed_len(&self) -> Option<u64> {
         match self.parts() {
-            [part] => part.uncompressed_len.map(|_| part.decrypted_len()),
+            [part] => part.uncompressed_len.filter(|_| part.size > 0).map(|_| part.decrypted_len()),
             _ => self.former_part.compressed_len.map(u64::from),
         }
     }
@@ -325,7 +344,8 @@ impl Manifest {
                 matches!(
                     &parts[..],
                     [Part { size, joined_sizes, placement, .. }]
-                        if *size == self.small_len()
+                        if *size > 0
+                            && *size == self.small_len()
                             && joined_sizes.is_empty()
                             && has_much_padding(size.div_ceil(placement.full_k()))
                             && self.size <= PACKED_BYTES_MAX
@@ -419,6 +439,8 @@ pub struct ManifestSummary {
     pub modified_unix_ms: u64,
     /// Algorithm and kind of the checksum of the whole object.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
+    /// See [`Sharing::epoch`].
+    pub epoch: u64,
 }
 
 impl ManifestSummary {

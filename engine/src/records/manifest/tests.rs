@@ -36,6 +36,7 @@ fn example() -> Manifest {
                     encrypted_as: (number == 2).then_some(ObjectId::from_random([9; 16])),
                     uncompressed_len: (number == 2).then_some(90_000_000),
                     joined_sizes: Vec::new(),
+                    borrowed: None,
                     placement: Placement {
                         partition: 3,
                         generation: 70_000,
@@ -50,6 +51,7 @@ fn example() -> Manifest {
                 .collect(),
         ),
         former_part: FormerPart::default(),
+        sharing: Default::default(),
     }
 }
 
@@ -324,6 +326,7 @@ fn the_other_records_survive_encoding() {
                 lifecycle,
                 notification: lifecycle,
                 feed: period.map(|_| 8),
+                sharing: None,
             };
             let state = BucketState { sealed_by: Some(3), settings_number: 4, settings };
             assert_eq!(BucketState::decode(&state.encode()), Ok(state));

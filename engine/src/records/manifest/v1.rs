@@ -1,9 +1,13 @@
 //! The first format. Integers are little-endian, strings are length-prefixed; see `docs/formats/records.md`.
 
+mod sharing;
+
+pub(super) use sharing::{encode_loan, loan};
+
 use super::{
     Body, BucketState, ChunkOwner, ETag, ETagKind, FormerPart, GarbageRecord, Manifest, ManifestSummary,
     PackEntry, PackedAt, Part, PartRecord, Placement, RenameRecord, RepairRecord, RepairWork, SealedKey,
-    UploadRecord,
+    Sharing, UploadRecord,
 };
 use crate::api::{
     BucketLock, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, DefaultEncryption,
@@ -28,6 +32,11 @@ const HAS_COMPRESSED_LEN: u8 = 1 << 2;
 const HAS_ENCRYPTED_AS: u8 = 1 << 3;
 /// Flag of a manifest: its body is inline or in a pack, and it has the checksum of the part in which that was uploaded.
 const HAS_PART_CHECKSUM: u8 = 1 << 4;
+/// Flags of a manifest: it has the epoch of its [`Sharing`], and the other fields.
+const HAS_EPOCH: u8 = 1 << 5;
+const HAS_SHARING: u8 = 1 << 6;
+/// The flags of a borrowed part.
+const BORROWED: u8 = 1 << 4;
 
 /// In place of the number of parts, of which there are at most 10,000.
 const ETAG_OF_CRC64: u16 = u16::MAX;
@@ -42,7 +51,9 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
         manifest.only_part_checksum().filter(|_| matches!(manifest.body, Body::Inline | Body::Packed(_)));
     let former = compressed_len.map_or(0, |_| HAS_COMPRESSED_LEN)
         | encrypted_as.map_or(0, |_| HAS_ENCRYPTED_AS)
-        | part_checksum.map_or(0, |_| HAS_PART_CHECKSUM);
+        | part_checksum.map_or(0, |_| HAS_PART_CHECKSUM)
+        | if manifest.sharing.epoch > 0 { HAS_EPOCH } else { 0 }
+        | if sharing::has_more_than_epoch(&manifest.sharing) { HAS_SHARING } else { 0 };
     out.put_u8(u8::from(manifest.is_null) | u8::from(manifest.is_being_renamed) << 1 | former);
     out.put_u8(match &manifest.body {
         Body::Inline => BODY_INLINE,
@@ -55,9 +66,15 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     put_etag(&mut out, &manifest.etag);
     out.put_u64_le(manifest.modified_unix_ms);
     put_checksum(&mut out, manifest.checksum.as_ref());
+    if former & HAS_EPOCH != 0 {
+        out.put_u64_le(manifest.sharing.epoch);
+    }
     put_headers(&mut out, &manifest.headers);
     put_lock(&mut out, &manifest.lock);
     put_sealed_key(&mut out, manifest.encryption.as_ref());
+    if former & HAS_SHARING != 0 {
+        sharing::put_sharing(&mut out, &manifest.sharing);
+    }
     compressed_len.iter().for_each(|len| out.put_u32_le(*len));
     encrypted_as.iter().for_each(|id| out.put_slice(id.as_bytes()));
     out.put_slice(part_checksum.unwrap_or_default());
@@ -150,7 +167,7 @@ fn head<'a>(fields: &mut Fields<'a>) -> Result<Head<'a>, BadField> {
     let object = ObjectId::from_bytes(*head.take_array()?);
     let order = head.u64()?;
     let flags = head.u8()?;
-    if flags > 31 {
+    if flags > 127 {
         return Err(BadField::Invalid("the flags of a manifest"));
     }
     let (is_null, is_being_renamed) = (flags & 1 != 0, flags & 2 != 0);
@@ -160,17 +177,29 @@ fn head<'a>(fields: &mut Fields<'a>) -> Result<Head<'a>, BadField> {
     let etag = get_etag(&mut head)?;
     let modified_unix_ms = head.u64()?;
     let checksum = algorithm(fields)?;
-    let summary =
-        ManifestSummary { object, order, is_null, is_delete_marker, size, etag, modified_unix_ms, checksum };
-    let checksum = fields.take(checksum.map_or(0, |(algorithm, _)| algorithm.value_bytes()))?;
-    Ok(Head { summary, checksum, is_being_renamed, flags, body })
+    let value = fields.take(checksum.map_or(0, |(algorithm, _)| algorithm.value_bytes()))?;
+    let epoch = if flags & HAS_EPOCH != 0 { fields.u64()? } else { 0 };
+    let summary = ManifestSummary {
+        object,
+        order,
+        is_null,
+        is_delete_marker,
+        size,
+        etag,
+        modified_unix_ms,
+        checksum,
+        epoch,
+    };
+    Ok(Head { summary, checksum: value, is_being_renamed, flags, body })
 }
 
 pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
     let Head { summary, checksum: value, is_being_renamed, flags, body } = head(fields)?;
-    let ManifestSummary { object, order, is_null, size, etag, modified_unix_ms, checksum, .. } = summary;
+    let ManifestSummary { object, order, is_null, size, etag, modified_unix_ms, checksum, epoch, .. } =
+        summary;
     let checksum = checksum.map(|(algorithm, kind)| Checksum { algorithm, kind, value: value.to_vec() });
     let (headers, lock, encryption) = (headers(fields)?, lock(fields)?, sealed_key(fields)?);
+    let sharing = if flags & HAS_SHARING != 0 { sharing::sharing(fields)? } else { Sharing::default() };
     let compressed_len = if flags & HAS_COMPRESSED_LEN != 0 { Some(fields.u32()?) } else { None };
     let encrypted_as =
         if flags & HAS_ENCRYPTED_AS != 0 { Some(ObjectId::from_bytes(fields.array()?)) } else { None };
@@ -186,7 +215,8 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
             if fields.bool()? {
                 let algorithm =
                     checksum.as_ref().ok_or(BadField::Invalid("the checksums of parts"))?.algorithm;
-                part_checksums = fields.take(algorithm.value_bytes() * parts.len())?.to_vec();
+                let count: usize = parts.iter().map(|part| part.borrowed_sizes().len().max(1)).sum();
+                part_checksums = fields.take(algorithm.value_bytes() * count)?.to_vec();
             }
             Body::Chunked(parts)
         }
@@ -212,6 +242,7 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
         part_checksums,
         body,
         former_part: FormerPart { compressed_len, encrypted_as },
+        sharing: Sharing { epoch, ..sharing },
     })
 }
 
@@ -242,7 +273,7 @@ pub(super) fn encode_part_record(record: &PartRecord) -> Bytes {
     put_etag(&mut out, &record.etag);
     out.put_u64_le(record.modified_unix_ms);
     put_checksum(&mut out, record.checksum.as_ref());
-    put_part(&mut out, &record.part);
+    put_part(&mut out, &record.part, &mut None);
     out.freeze()
 }
 
@@ -251,7 +282,7 @@ pub(super) fn part_record(fields: &mut Fields<'_>) -> Result<PartRecord, BadFiel
         etag: get_etag(fields)?,
         modified_unix_ms: fields.u64()?,
         checksum: checksum(fields)?,
-        part: part(fields)?,
+        part: part(fields, &mut None)?,
     })
 }
 
@@ -333,7 +364,13 @@ pub(super) fn bucket_state(fields: &mut Fields<'_>) -> Result<BucketState, BadFi
     })
 }
 
+/// They come last in their records.
 pub(super) fn put_settings(out: &mut BytesMut, settings: &BucketSettings) {
+    put_first_settings(out, settings);
+    settings.sharing.iter().for_each(|of_bucket| sharing::put_bucket_sharing(out, of_bucket));
+}
+
+fn put_first_settings(out: &mut BytesMut, settings: &BucketSettings) {
     out.put_u8(match settings.versioning {
         Versioning::Off => 0,
         Versioning::Enabled => 1,
@@ -394,7 +431,8 @@ pub(super) fn settings(fields: &mut Fields<'_>) -> Result<BucketSettings, BadFie
         }
         number => return Err(BadField::Unknown { what: "default retention", number }),
     };
-    Ok(BucketSettings { versioning, lock, encryption, lifecycle, notification, feed })
+    let sharing = if fields.is_empty() { None } else { Some(sharing::bucket_sharing(fields)?.into()) };
+    Ok(BucketSettings { versioning, lock, encryption, lifecycle, notification, feed, sharing })
 }
 
 /// Takes one byte if there is no key.
@@ -566,17 +604,25 @@ pub(super) fn owner(fields: &mut Fields<'_>) -> Result<ChunkOwner, BadField> {
 
 fn put_parts(out: &mut BytesMut, parts: &[Part]) {
     out.put_u16_le(u16::try_from(parts.len()).unwrap_or(u16::MAX));
-    parts.iter().for_each(|part| put_part(out, part));
+    let mut last_lender = None;
+    parts.iter().for_each(|part| put_part(out, part, &mut last_lender));
 }
 
 fn parts(fields: &mut Fields<'_>) -> Result<Vec<Part>, BadField> {
     let count = fields.u16()?;
-    fields.items(count.into(), part)
+    let mut last_lender = None;
+    fields.items(count.into(), |fields| part(fields, &mut last_lender))
 }
 
-fn put_part(out: &mut BytesMut, part: &Part) {
+/// `last_lender`: the last one that an earlier part of the record names in full.
+fn put_part<'a>(out: &mut BytesMut, part: &'a Part, last_lender: &mut Option<&'a ChunkOwner>) {
     out.put_slice(part.object.as_bytes());
     out.put_u16_le(part.number);
+    if let Some(borrowed) = &part.borrowed {
+        out.put_u64_le(part.body_len());
+        out.put_u8(BORROWED);
+        return sharing::put_borrowed(out, borrowed, last_lender);
+    }
     out.put_u64_le(part.size);
     let placement = &part.placement;
     let is_narrow = placement.narrowed_by > 0;
@@ -602,11 +648,19 @@ fn put_part(out: &mut BytesMut, part: &Part) {
     out.put_slice(&placement.disks);
 }
 
-fn part(fields: &mut Fields<'_>) -> Result<Part, BadField> {
+fn part(fields: &mut Fields<'_>, last_lender: &mut Option<ChunkOwner>) -> Result<Part, BadField> {
     let object = ObjectId::from_bytes(fields.array()?);
     let number = fields.u16()?;
     let size = fields.u64()?;
     let flags = fields.u8()?;
+    if flags == BORROWED {
+        return Ok(Part::borrowing(
+            object,
+            number,
+            size,
+            sharing::borrowed(fields, (number, size), last_lender)?,
+        ));
+    }
     if flags > 15 {
         return Err(BadField::Invalid("the flags of a part"));
     }
@@ -645,6 +699,7 @@ fn part(fields: &mut Fields<'_>) -> Result<Part, BadField> {
         uncompressed_len,
         joined_sizes,
         placement: Placement { partition, generation, k, m, narrowed_by, block_bytes, disks, missing },
+        borrowed: None,
     })
 }
 

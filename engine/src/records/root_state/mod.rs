@@ -8,11 +8,12 @@ pub(crate) mod records;
 
 use crate::api::{IDENTITIES_MAX, IdentityRecords, JobRecords};
 use crate::records::rows;
+use buckets_ring::id::BucketId;
 use buckets_ring::topology::TopologyJson;
 use bytes::Bytes;
 use records::{BucketRecord, decode_bucket, encode_bucket};
 use rpds::RedBlackTreeMapSync;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -88,6 +89,19 @@ pub struct RootUpdate {
 }
 
 impl RootState {
+    /// The names of the forks of a bucket, by the epochs of their snapshots.
+    pub(crate) fn forks_of(&self, bucket: BucketId) -> BTreeMap<u64, Vec<String>> {
+        let mut forks = BTreeMap::<u64, Vec<String>>::new();
+        for (name, record) in &self.buckets {
+            if let Some(source) =
+                record.info.settings.lower().first().filter(|source| source.bucket == bucket)
+            {
+                forks.entry(source.epoch).or_default().push(name.clone());
+            }
+        }
+        forks
+    }
+
     /// The state that the rows of an index contain.
     pub(crate) fn of_rows(version: u64, is_partial: bool, changes: &[Change]) -> RootState {
         let mut state = RootState { version, is_partial, recent_since: version, ..RootState::default() };

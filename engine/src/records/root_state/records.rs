@@ -18,6 +18,13 @@ pub(crate) struct BucketRecord {
     pub(crate) changing: Option<(u64, BucketSettings)>,
 }
 
+impl BucketRecord {
+    /// Those that the next change builds on: also those of a change in progress.
+    pub(crate) fn newest_settings(&self) -> &BucketSettings {
+        self.changing.as_ref().map_or(&self.info.settings, |(_, settings)| settings)
+    }
+}
+
 const VERSION: u8 = 2;
 
 /// The name is in the row's key.
@@ -154,6 +161,7 @@ mod tests {
                 lifecycle: Some(DocumentId(7)),
                 notification: None,
                 feed: None,
+                sharing: None,
             },
         };
         for deleting in [None, Some(9)] {

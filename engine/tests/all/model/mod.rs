@@ -617,7 +617,17 @@ pub(crate) async fn read_version(
     key: &str,
     version: Option<VersionId>,
 ) -> Result<Option<Found>, ObjectError> {
-    let reader = match store.open(BUCKET, key, version).await {
+    read_in(store, BUCKET, key, version).await
+}
+
+/// The same in any bucket.
+pub(crate) async fn read_in(
+    store: &Store,
+    bucket: &str,
+    key: &str,
+    version: Option<VersionId>,
+) -> Result<Option<Found>, ObjectError> {
+    let reader = match store.open(bucket, key, version).await {
         Ok(reader) => reader,
         Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
             return Ok(None);

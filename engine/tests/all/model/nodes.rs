@@ -264,6 +264,13 @@ impl Nodes {
         self.limits.set(limits);
     }
 
+    /// Sets [`Limits::spread_bytes_min`] of those that are started from now on.
+    pub(crate) fn spread_from(&self, bytes: u64) {
+        let mut limits = self.limits.get();
+        limits.spread_bytes_min = bytes;
+        self.limits.set(limits);
+    }
+
     /// Damages every block of a disk. A second call undoes that.
     pub(crate) fn damage_chunks(&self, node: usize, path: &str) {
         let disk = self.nodes[node].disk(path);

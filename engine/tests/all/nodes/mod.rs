@@ -23,6 +23,7 @@ mod removals;
 mod renames;
 mod repairs;
 mod shared_reads;
+mod sharing;
 mod slow;
 mod splits;
 mod status;

@@ -16,6 +16,7 @@ impl From<ObjectError> for S3Error {
             ObjectError::OperationAborted => Code::OperationAborted.into(),
             ObjectError::NoSuchKey => Code::NoSuchKey.into(),
             ObjectError::NoSuchVersion => Code::NoSuchVersion.into(),
+            ObjectError::NoSuchSnapshot => Code::NoSuchSnapshot.into(),
             ObjectError::WrongOffset => Code::InvalidWriteOffset.into(),
             ObjectError::TooManyParts => Code::TooManyParts.into(),
             ObjectError::OtherRename => Code::IdempotencyParameterMismatch.into(),

@@ -178,7 +178,7 @@ impl Packer<'_> {
                 let PackEntry { bucket, key, version, offset, .. } = &entry;
                 let versions = Key { core, group, view: &view, bucket: *bucket, key };
                 let latch = core.partitions.latches.lock(group, rows::object(*bucket, key.as_bytes())).await;
-                let version = versions.version_of_write(*version).await?;
+                let version = versions.version_with_body(*version).await?;
                 drop(latch);
                 let is_here = Body::Packed(PackedAt { pack, offset: *offset });
                 if version.is_some_and(|version| version.manifest.body == is_here) {
@@ -248,7 +248,12 @@ impl Packer<'_> {
         let (core, group) = (self.core, self.group);
         let failed = |error| core.index_refusal(group, &error);
         let mut versions = Versions::of_partition(&self.lead.view, Bytes::from_static(b"v"));
-        while let Some(Walked { row, record, .. }) = versions.next().await.map_err(failed)? {
+        let Range { start, end } = rows::all_kept();
+        let mut kept = self.lead.view.scan(Bound::Included(start), Bound::Excluded(end));
+        while let Some((row, record)) = match versions.next().await.map_err(failed)? {
+            Some(Walked { row, record, .. }) => Some((row, record)),
+            None => kept.next().await.map_err(failed)?,
+        } {
             let may_refer = match Manifest::decode(&record) {
                 Ok(manifest) => matches!(manifest.body, Body::Packed(at) if at.pack == pack),
                 Err(_) => rows::parse_bucket(&row) != Some(BucketId::PACKS),

@@ -184,6 +184,7 @@ mod tests {
             encrypted_as: None,
             uncompressed_len,
             joined_sizes: Vec::new(),
+            borrowed: None,
             placement,
         };
         for (_, from) in &mut content.bodies {

@@ -1,0 +1,97 @@
+//! Holds up the writes to a bucket while its partitions begin the epoch of a snapshot.
+//!
+//! What must hold: a snapshot is consistent if no partition writes in its epoch before all have begun it. A pause exists only in the
+//! memory of a leader and ends by itself, so nothing has to be undone after a crash. Whoever takes the snapshot learns whether it has lasted.
+
+use crate::times;
+use buckets_env::{Env, Instant, NotifyAll};
+use buckets_ring::id::{BucketId, GroupId};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The pauses in the partitions that a core leads.
+#[derive(Default)]
+pub(crate) struct Cuts {
+    pauses: RefCell<BTreeMap<(GroupId, BucketId), Pause>>,
+    ended: NotifyAll,
+}
+
+struct Pause {
+    term: u64,
+    /// The bucket's epoch when it began. Writes may have happened in this one, but in no later one.
+    epoch_before: u64,
+    /// The epochs of the snapshots that need it.
+    snapshots: BTreeSet<u64>,
+    until: Instant,
+}
+
+impl Cuts {
+    /// Pauses writes for the snapshot with the epoch `next`. False if there may have been some in that epoch already.
+    pub(crate) fn begin(
+        &self,
+        of: (GroupId, BucketId),
+        term: u64,
+        [present, next]: [u64; 2],
+        now: Instant,
+    ) -> bool {
+        let mut pauses = self.pauses.borrow_mut();
+        pauses.retain(|_, pause| now < pause.until);
+        if pauses.get(&of).is_some_and(|pause| pause.term != term) {
+            pauses.remove(&of);
+        }
+        if pauses.get(&of).map_or(present, |pause| pause.epoch_before) >= next {
+            return false;
+        }
+        let until = now.after(times::CUT_TIMEOUT);
+        let new = || Pause { term, epoch_before: present, snapshots: BTreeSet::new(), until };
+        pauses.entry(of).or_insert_with(new).snapshots.insert(next);
+        true
+    }
+
+    /// Returns whether writes have waited since [`Cuts::begin`], which was in this term.
+    pub(crate) fn end(&self, of: (GroupId, BucketId), term: u64, epoch: u64) -> bool {
+        let mut pauses = self.pauses.borrow_mut();
+        let Some(pause) = pauses.get_mut(&of) else { return false };
+        let has_lasted = pause.snapshots.remove(&epoch) && pause.term == term;
+        if pause.snapshots.is_empty() {
+            pauses.remove(&of);
+            self.ended.notify();
+        }
+        has_lasted
+    }
+
+    /// Whether writes have to [`Cuts::wait`].
+    pub(crate) fn is_paused(&self, of: (GroupId, BucketId)) -> bool {
+        self.pauses.borrow().contains_key(&of)
+    }
+
+    /// Waits until the present pause has ended. A snapshot that begins meanwhile does not make it longer.
+    pub(crate) async fn wait(&self, env: &Env, of: (GroupId, BucketId)) {
+        let end = || self.pauses.borrow().get(&of).map(|pause| pause.until);
+        let Some(until) = end() else { return };
+        let has_ended = self.ended.until(|| (end() != Some(until)).then_some(()));
+        if env.timeout(until.since(env.now()), has_ended).await.is_none() && end() == Some(until) {
+            self.pauses.borrow_mut().remove(&of);
+            self.ended.notify();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_needs_a_pause_from_before_its_epoch_in_one_term() {
+        let (cuts, of, now) = (Cuts::default(), (GroupId(1), BucketId::PACKS), Instant(0));
+        assert!(!cuts.begin(of, 1, [5, 5], now) && !cuts.is_paused(of));
+        // A later snapshot overtakes an earlier one.
+        assert!(cuts.begin(of, 1, [5, 9], now) && cuts.begin(of, 1, [9, 7], now));
+        assert!(cuts.end(of, 1, 9) && cuts.is_paused(of) && cuts.end(of, 1, 7) && !cuts.is_paused(of));
+        assert!(cuts.begin(of, 1, [9, 11], now) && !cuts.end(of, 3, 11));
+        assert!(
+            cuts.begin(of, 3, [11, 12], now) && cuts.begin(of, 3, [12, 13], now.after(times::CUT_TIMEOUT))
+        );
+        assert!(!cuts.end(of, 3, 12) && cuts.end(of, 3, 13));
+    }
+}

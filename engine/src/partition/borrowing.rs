@@ -1,0 +1,239 @@
+//! Refers to bytes that another partition has, and asks where they are.
+//!
+//! What must hold:
+//! - The lender records a loan before a record with the borrowed part is written. The loan ends when that part is freed as garbage.
+//!   If the record is never written, the lender finds that out ([`super::lifecycle::old_loans`]). So a crash can delay freeing, and lose nothing.
+//! - Bytes that are borrowed themselves are borrowed from their lender. So a chain of copies is no longer than one copy.
+
+use crate::api::ObjectError;
+use crate::core::Core;
+use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
+use crate::records::manifest::{
+    Body, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, SHARED_PARTS, Sharing,
+};
+use crate::times;
+use buckets_ring::id::{BucketId, ObjectId};
+use futures::{StreamExt, stream};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The most records between an object and its chunks. No more than five are ever written.
+pub(crate) const LENDERS_MAX: u8 = 8;
+/// Loans that one request names: the row of each has the lender's key.
+const LOANS_AT_ONCE: usize = 256;
+/// Lenders that are asked at the same time.
+const LENDERS_AT_ONCE: usize = 32;
+
+/// A manifest, and its body if that is small and was asked for.
+pub(crate) type WithBody = (Arc<Manifest>, Option<SmallBody>);
+
+/// Asks the partition of the key of `op`.
+pub(crate) async fn ask(core: &Rc<Core>, op: PartitionOp) -> Answer {
+    let Some((bucket, key)) = op.key() else { unreachable!("only for operations on one key") };
+    core.ask_group(core.map.group_for(bucket, key), op).await
+}
+
+/// Asks for a manifest. `None` if there is none.
+pub(crate) async fn find(core: &Rc<Core>, op: PartitionOp) -> Result<Option<WithBody>, Refusal> {
+    match ask(core, op).await {
+        Ok(Reply::Object(manifest, small)) => Ok(Some((manifest, small))),
+        Ok(_) => Err(ObjectError::Internal("unexpected reply to a request for a manifest".into()).into()),
+        Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// Asks for the manifest of a version, or of what is kept of it. `None` if it is gone.
+pub(crate) async fn find_kept(core: &Rc<Core>, owner: &ChunkOwner) -> Result<Option<Arc<Manifest>>, Refusal> {
+    Ok(find(core, PartitionOp::GetKept { owner: owner.clone() }).await?.map(|(kept, _)| kept))
+}
+
+/// Asks the partition that owns a pack for its manifest; `None` if it was removed.
+pub(crate) async fn find_pack(core: &Rc<Core>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
+    let get = PartitionOp::Get { bucket: BucketId::PACKS, key: pack.to_string(), version: None, body: false };
+    Ok(find(core, get).await?.map(|(manifest, _)| manifest))
+}
+
+pub(crate) fn too_many_lenders() -> ObjectError {
+    ObjectError::Internal("the references to a body form a cycle".into())
+}
+
+/// Borrows a range of the body of `lender`, whose manifest this is. `None` if these bytes are gone meanwhile.
+pub(crate) async fn borrow(
+    core: &Rc<Core>,
+    (mut lender, mut manifest): (ChunkOwner, Arc<Manifest>),
+    mut range: Range<u64>,
+    borrower: &ChunkOwner,
+) -> Result<Option<Part>, Refusal> {
+    for _ in 0..LENDERS_MAX {
+        let first = manifest.parts_in(range.clone()).next();
+        let only = first.filter(|(within, _)| within.end - within.start == range.end - range.start);
+        match (&manifest.body, only) {
+            (Body::Renamed(kept), _) => lender = (**kept).clone(),
+            (_, Some((within, Part { borrowed: Some(borrowed), .. }))) => {
+                lender = borrowed.lender.clone();
+                range = borrowed.offset + within.start..borrowed.offset + within.end;
+            }
+            _ => return borrow_from(core, lender, range, borrower).await,
+        }
+        if lender.bucket == SHARED_PARTS {
+            return borrow_from(core, lender, range, borrower).await;
+        }
+        let Some(next) = find_kept(core, &lender).await? else { return Ok(None) };
+        manifest = next;
+    }
+    Err(too_many_lenders().into())
+}
+
+async fn borrow_from(
+    core: &Rc<Core>,
+    lender: ChunkOwner,
+    range: Range<u64>,
+    borrower: &ChunkOwner,
+) -> Result<Option<Part>, Refusal> {
+    let (id, loan, part) = new_loan(core, &lender, range, borrower);
+    match ask(core, PartitionOp::Lend { lender, id, loan }).await {
+        Ok(_) => Ok(Some(part)),
+        Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// A loan, and the part that refers to it.
+pub(crate) fn new_loan(
+    core: &Core,
+    lender: &ChunkOwner,
+    range: Range<u64>,
+    borrower: &ChunkOwner,
+) -> (ObjectId, Loan, Part) {
+    let id = ObjectId::from_random(core.env.random_id());
+    let borrowed = Borrowed { lender: lender.clone(), offset: range.start, shown_sizes: Vec::new() };
+    let part = Part::borrowing(id, 0, range.end - range.start, borrowed);
+    (id, Loan { range, borrower: Some(borrower.clone()) }, part)
+}
+
+/// The manifest of a copy of a version for `borrower`, with the same metadata and the same parts. `None` if its body is gone meanwhile.
+pub(crate) async fn borrow_all(
+    core: &Rc<Core>,
+    (mut lender, mut source): (ChunkOwner, Arc<Manifest>),
+    borrower: &ChunkOwner,
+) -> Result<Option<Manifest>, Refusal> {
+    if let Body::Renamed(owner) = &source.body {
+        lender = (**owner).clone();
+        let Some(kept) = find_kept(core, &lender).await? else { return Ok(None) };
+        source = Arc::new(source.with_chunks_of(&kept));
+    }
+    let mut copy = Manifest {
+        object: borrower.version,
+        order: 0,
+        is_being_renamed: false,
+        part_checksums: Vec::new(),
+        body: Body::Inline,
+        former_part: FormerPart::default(),
+        sharing: Sharing { part_etags: source.sharing.part_etags.clone(), ..Sharing::default() },
+        ..Manifest::clone(&source)
+    };
+    if source.size == 0 {
+        return Ok(Some(copy));
+    }
+    let mut shown = source.uploaded_parts();
+    shown.retain(|part| part.size > 0);
+    let Some(mut part) = borrow(core, (lender, source), 0..copy.size, borrower).await? else {
+        return Ok(None);
+    };
+    part.number = u16::from(!shown.is_empty());
+    if let Some(borrowed) = part.borrowed.as_mut().filter(|_| shown.len() > 1) {
+        borrowed.shown_sizes = shown.iter().map(|part| part.size).collect();
+    }
+    let checksums: Option<Vec<_>> = shown.into_iter().map(|part| part.checksum).collect();
+    (copy.part_checksums, copy.body) = (checksums.unwrap_or_default().concat(), Body::Chunked(vec![part]));
+    Ok(Some(copy))
+}
+
+/// The borrowed ones of these parts, in groups that one request to their lender names.
+fn by_lender<'a>(parts: impl Iterator<Item = &'a Part>) -> Vec<(&'a ChunkOwner, Vec<&'a Part>)> {
+    let mut of_lenders: BTreeMap<ObjectId, Vec<(&ChunkOwner, Vec<&Part>)>> = BTreeMap::new();
+    for (lender, part) in parts.filter_map(|part| Some((&part.borrowed.as_ref()?.lender, part))) {
+        let groups = of_lenders.entry(lender.version).or_default();
+        match groups.last_mut().filter(|(last, parts)| *last == lender && parts.len() < LOANS_AT_ONCE) {
+            Some((_, parts)) => parts.push(part),
+            None => groups.push((lender, vec![part])),
+        }
+    }
+    of_lenders.into_values().flatten().collect()
+}
+
+/// Ends the loans of the borrowed ones of these parts. Returns whether all have ended.
+pub(super) async fn give_back(core: &Rc<Core>, parts: &[Part]) -> bool {
+    // Other garbage waits only once for a partition that is away.
+    let silent = RefCell::new(BTreeSet::new());
+    let ended = stream::iter(by_lender(parts.iter())).map(async |(lender, parts)| {
+        let group = core.map.group_for(lender.bucket, &lender.key);
+        if silent.borrow().contains(&group) {
+            return false;
+        }
+        let end = PartitionOp::EndLoans {
+            lender: lender.clone(),
+            ids: parts.iter().map(|part| part.object).collect(),
+        };
+        let answer = core.env.timeout(times::QUESTION_TIMEOUT, ask(core, end)).await;
+        silent.borrow_mut().extend(answer.is_none().then_some(group));
+        matches!(answer, Some(Ok(_)))
+    });
+    ended.buffer_unordered(LENDERS_AT_ONCE).fold(true, async |all, has_ended| all && has_ended).await
+}
+
+/// The parts with chunks that a body needs, which is not its own. `None` if a loan, a record or a range is missing on the way.
+pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option<Vec<Part>>, Refusal> {
+    let (mut stored, mut bodies) = (Vec::new(), vec![body.clone()]);
+    for _ in 0..LENDERS_MAX {
+        let mut borrowed = Vec::new();
+        for body in std::mem::take(&mut bodies) {
+            let next = match body {
+                Body::Renamed(kept) => find_kept(core, &kept).await?,
+                Body::Packed(at) => find_pack(core, at.pack).await?,
+                Body::Chunked(parts) => {
+                    let (own, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| part.size > 0);
+                    stored.extend(own);
+                    borrowed.extend(others);
+                    continue;
+                }
+                Body::Inline | Body::Deleted => continue,
+            };
+            let Some(next) = next else { return Ok(None) };
+            bodies.push(next.body.clone());
+        }
+        let found =
+            stream::iter(by_lender(borrowed.iter())).map(|(lender, parts)| lent_body(core, lender, parts));
+        for body in found.buffer_unordered(LENDERS_AT_ONCE).collect::<Vec<_>>().await {
+            let Some(body) = body? else { return Ok(None) };
+            bodies.push(body);
+        }
+        if bodies.is_empty() {
+            return Ok(Some(stored));
+        }
+    }
+    Err(too_many_lenders().into())
+}
+
+/// What these parts need of the body of their lender.
+async fn lent_body(core: &Rc<Core>, lender: &ChunkOwner, parts: Vec<&Part>) -> Result<Option<Body>, Refusal> {
+    let get =
+        PartitionOp::GetLent { lender: lender.clone(), ids: parts.iter().map(|part| part.object).collect() };
+    let Some((manifest, _)) = find(core, get).await? else { return Ok(None) };
+    let range = |part: &&Part| {
+        part.borrowed.as_ref().map(|borrowed| borrowed.offset..borrowed.offset + part.body_len())
+    };
+    let ranges: Vec<Range<u64>> = parts.iter().filter_map(range).collect();
+    let is_needed =
+        |place: &Range<u64>| ranges.iter().any(|range| range.start < place.end && place.start < range.end);
+    let needed: Vec<Part> =
+        manifest.placed_parts().filter(|(place, _)| is_needed(place)).map(|(_, part)| part.clone()).collect();
+    if ranges.iter().any(|range| range.end > manifest.size) || needed.iter().any(Part::is_gap) {
+        return Ok(None);
+    }
+    Ok(Some(if needed.is_empty() { manifest.body.clone() } else { Body::Chunked(needed) }))
+}

@@ -1,0 +1,86 @@
+//! Ends the loans that no borrower has: its record was never written, or is lost.
+//!
+//! What must hold: a loan ends here only after its borrower has abandoned it, so that no record can get the borrowed part later.
+
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::partition::borrowing;
+use crate::partition::scan::{read_page, read_record, read_row};
+use crate::records::manifest::{ChunkOwner, Loan};
+use crate::records::rows;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_index::WriteBatch;
+use buckets_ring::id::{GroupId, ObjectId};
+use futures::{StreamExt, stream};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// Borrowers that are asked at the same time.
+pub(in crate::partition) const ASKED_AT_ONCE: usize = 32;
+pub(super) const WORK: &str = "check new references";
+
+/// Asks for the new loans of a partition that are old enough.
+pub(super) async fn ask_borrowers(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let (lead, Range { start, end }) = (core.lead(group)?, rows::of_kind(b'P'));
+    // A wrong clock only makes a slow copy fail.
+    let is_old =
+        |unix_ms: u64| core.wall_unix_ms().abs_diff(unix_ms) >= times::LOAN_ASKED_AFTER.as_millis() as u64;
+    let mut next = Some(start);
+    while let Some(from) = next {
+        let page;
+        (page, next) = read_page(core, &lead, group, from..end.clone(), core.limits.page_rows_max).await?;
+        let asked = stream::iter(page).map(async |(row, lender)| {
+            match (rows::parse_new_loan(&row), ChunkOwner::decode(&lender)) {
+                (Some((unix_ms, _)), _) if !is_old(unix_ms) => Ok(None),
+                (Some((_, id)), Ok(lender)) => {
+                    end_if_unused(core, &lead, group, &lender, id).await.map(|()| Some(row))
+                }
+                _ => Ok(Some(row)),
+            }
+        });
+        let mut batch = WriteBatch::new();
+        for answer in asked.buffer_unordered(ASKED_AT_ONCE).collect::<Vec<_>>().await {
+            match answer {
+                Ok(row) => row.into_iter().for_each(|row| batch.delete(row)),
+                Err(refusal) => core.note_failed_part(WORK, &group, &refusal),
+            }
+        }
+        if !batch.is_empty() {
+            core.propose(group, lead.term, batch).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends a loan unless its borrower has it.
+pub(in crate::partition) async fn end_if_unused(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    lender: &ChunkOwner,
+    id: ObjectId,
+) -> Result<(), Refusal> {
+    let (bucket, key) = (lender.bucket, lender.key.as_bytes());
+    let row = rows::loan(bucket, key, lender.version, id);
+    let Some(loan) = read_record(core, &lead.view, group, &row, Loan::decode).await? else { return Ok(()) };
+    let is_used = match loan.borrower {
+        Some(owner) => {
+            let question = PartitionOp::AbandonIfUnreferenced { owner, object: id };
+            let answer = core.env.timeout(times::QUESTION_TIMEOUT, borrowing::ask(core, question)).await;
+            !matches!(answer.ok_or(Refusal::Unknown)??, Reply::Bool(false))
+        }
+        // Both rows were written in one batch.
+        None => read_row(core, &lead.view, group, &rows::preserved(bucket, key, id.0.as_u64_pair().1))
+            .await?
+            .is_some(),
+    };
+    // Otherwise it has ended in the usual way meanwhile.
+    if !is_used && read_row(core, &lead.view, group, &row).await?.is_some() {
+        // As a request, which runs to its end even if a verification is dropped.
+        borrowing::ask(core, PartitionOp::EndLoans { lender: lender.clone(), ids: vec![id] }).await?;
+        count(&core.counters.unused_references_removed, 1);
+    }
+    Ok(())
+}

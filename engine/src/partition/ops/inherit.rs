@@ -1,0 +1,157 @@
+//! A fork shows the objects of the layers below it, until it writes to their keys.
+//!
+//! What must hold:
+//! - Before any write to a key that the layers below have, the fork *inherits* the object: one batch adds a copy by reference, and the row `G`,
+//!   which covers the key for good. So no operation but a read needs to know of forks.
+//! - The layers below never change, and the copy looks like what readers have seen there, also to conditions. So inheriting shows to nobody.
+
+use crate::api::{EventKind, Layer, ObjectError, ObjectLock, REPLICATION_TO};
+use crate::core::Core;
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::partition::borrowing::{self, WithBody};
+use crate::partition::bucket::{open_bucket, state_of};
+use crate::partition::change::Change;
+use crate::partition::scan::is_damage;
+use crate::partition::version::{Key, NewVersion};
+use crate::partition::{abandoned_parts, latch};
+use crate::records::manifest::{ChunkOwner, Manifest, encode_number};
+use crate::records::rows;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use futures::{StreamExt, stream};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Keys of one deletion that are inherited at the same time.
+const AT_ONCE: usize = 64;
+
+/// The object that the first of these layers shows, and the bucket that has it.
+pub(crate) async fn find_in_layers(
+    core: &Rc<Core>,
+    layers: &[Layer],
+    key: &str,
+    body: bool,
+) -> Result<Option<(BucketId, WithBody)>, Refusal> {
+    for &Layer { bucket, epoch } in layers {
+        match borrowing::ask(core, PartitionOp::GetAt { bucket, key: key.to_owned(), epoch, body }).await {
+            Ok(Reply::Object(manifest, small)) => return Ok(Some((bucket, (manifest, small)))),
+            Ok(Reply::Below) => {}
+            Ok(_) => return Err(ObjectError::Internal("unexpected reply to GetAt".into()).into()),
+            Err(Refusal::Object(ObjectError::NoSuchKey)) => break,
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    Ok(None)
+}
+
+/// The id that a version of a lower layer has in a fork.
+pub(crate) fn inherited_id(fork: BucketId, version: ObjectId) -> ObjectId {
+    ObjectId(uuid::Uuid::new_v5(&fork.0, version.as_bytes()))
+}
+
+/// The metadata of a version of a lower layer, as a fork shows it. Locks and replication are those of the other bucket.
+pub(crate) fn as_inherited(mut manifest: Manifest, object: ObjectId) -> Manifest {
+    manifest.headers.retain(|(name, _)| !name.starts_with(REPLICATION_TO));
+    Manifest { object, order: 0, is_null: true, lock: ObjectLock::default(), ..manifest }
+}
+
+/// Inherits the objects that an operation may change, if its bucket is a fork.
+pub(in crate::partition) async fn before_write(
+    core: &Rc<Core>,
+    group: GroupId,
+    op: &PartitionOp,
+) -> Result<(), Refusal> {
+    let (bucket, key, deletions) = match op {
+        PartitionOp::Delete { bucket, deletions, .. } => (*bucket, None, &deletions[..]),
+        PartitionOp::Put { bucket, key, .. }
+        | PartitionOp::SetHeader { bucket, key, .. }
+        | PartitionOp::SetLock { bucket, key, .. }
+        | PartitionOp::Append { bucket, key, .. }
+        | PartitionOp::CompleteUpload { bucket, key, .. } => (*bucket, Some(key), &[][..]),
+        PartitionOp::BeginRename { bucket, rename } => (*bucket, Some(&rename.from), &[][..]),
+        PartitionOp::PutRenamed { bucket, rename, .. } => (*bucket, Some(&rename.to), &[][..]),
+        _ => return Ok(()),
+    };
+    let settings = state_of(core, &core.lead(group)?.view, group, bucket).await?.settings;
+    if settings.lower().is_empty() {
+        return Ok(());
+    }
+    let keys: BTreeSet<&String> =
+        key.into_iter().chain(deletions.iter().map(|deletion| &deletion.key)).collect();
+    let replaces = matches!(
+        op,
+        PartitionOp::Delete { .. } | PartitionOp::Put { .. } | PartitionOp::CompleteUpload { .. }
+    );
+    let inherited =
+        stream::iter(keys).map(|key| inherit(core, group, (bucket, key), settings.lower(), replaces));
+    // All run to their end: they hold latches.
+    let results: Vec<_> = Box::pin(inherited.buffer_unordered(AT_ONCE).collect()).await;
+    results.into_iter().collect::<Result<(), Refusal>>().map_err(|refusal| match refusal {
+        // The operation itself has not begun.
+        Refusal::Unknown => Refusal::NotLeader,
+        refusal => refusal,
+    })
+}
+
+/// `replaces`: the write does not need the object, so it also goes ahead if that is lost.
+async fn inherit(
+    core: &Rc<Core>,
+    group: GroupId,
+    (bucket, key): (BucketId, &str),
+    lower: &[Layer],
+    replaces: bool,
+) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let own = Key { core, group, view: &lead.view, bucket, key };
+    if own.is_covered(u64::MAX).await? {
+        return Ok(());
+    }
+    let copy = match find_in_layers(core, lower, key, false).await {
+        Ok(None) => return Ok(()),
+        Ok(Some((source_bucket, (source, _)))) => copy_of(core, (source_bucket, source), (bucket, key)).await,
+        Err(refusal) => Err(refusal),
+    };
+    let copy = match copy {
+        Ok(None) if !replaces => {
+            return Err(ObjectError::Unavailable(
+                "the body of this object in the source of the fork is lost".into(),
+            )
+            .into());
+        }
+        Err(refusal) if replaces && is_damage(&refusal) => None,
+        copy => copy?,
+    };
+
+    let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
+    let open = open_bucket(core, &lead, group, bucket).await?.for_inherited();
+    if own.is_covered(u64::MAX).await? {
+        return Ok(());
+    }
+    let mut change = Change::default();
+    change.batch.put(rows::covered(bucket, key.as_bytes()), encode_number(open.settings.epoch()));
+    // A layer that was given up with its partition no longer covers the key, which the fork may have written meanwhile.
+    let has_own = own.current().await?.is_some() || own.newest_noncurrent(&BTreeSet::new()).await?.is_some();
+    if let Some(manifest) = copy.filter(|_| !has_own) {
+        abandoned_parts::check_not_abandoned(core, group, &lead, manifest.parts()).await?;
+        change.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
+        let inherited = NewVersion { manifest, inline: None, event: EventKind::Copy };
+        own.replace(&mut change, &open, None, Some(inherited)).await?;
+    }
+    change.commit(core, group, lead.term).await
+}
+
+/// The copy by reference that a fork gets of a version. `None` if its body is lost.
+async fn copy_of(
+    core: &Rc<Core>,
+    (source_bucket, source): (BucketId, Arc<Manifest>),
+    (fork, key): (BucketId, &str),
+) -> Result<Option<Manifest>, Refusal> {
+    let sealed = source.sealed_owner(source_bucket, key);
+    let lender = ChunkOwner::of_version(source_bucket, key, source.object);
+    let borrower = ChunkOwner::of_version(fork, key, inherited_id(fork, source.object));
+    Ok(borrowing::borrow_all(core, (lender, source), &borrower).await?.map(|copy| {
+        let mut manifest = as_inherited(copy, borrower.version);
+        manifest.sharing.sealed_for = manifest.encryption.as_ref().map(|_| (sealed.bucket, sealed.version));
+        manifest
+    }))
+}

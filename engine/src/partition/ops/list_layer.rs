@@ -1,0 +1,145 @@
+//! The part of a listing that comes from one partition, of what a snapshot sees or of the keys that a fork has covered.
+//!
+//! What must hold: as for [`super::list`]. Rows of other epochs are skipped one by one.
+
+use super::get::check_snapshot;
+use super::list::{entry, start_of, summary};
+use crate::api::{ListEntry, ListRequest, ListedVersion, rolled_up};
+use crate::core::Core;
+use crate::net::message::{Answer, LayerRows, ReadFrom, Refusal, Reply};
+use crate::partition::scan::{decoded, next_row};
+use crate::records::manifest::{Manifest, ManifestSummary, decode_number};
+use crate::records::rows;
+use buckets_meta::ViewScan;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use std::ops::Bound;
+use std::rc::Rc;
+
+/// Serves [`crate::net::message::PartitionOp::ListLayer`].
+pub(in crate::partition) async fn run(
+    core: &Rc<Core>,
+    group: GroupId,
+    (bucket, shown): (BucketId, LayerRows),
+    request: &ListRequest,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    let key_of = |row: &[u8]| rows::parse_object(row).unwrap_or_default().to_vec();
+    let first = match start_of(bucket, request, request.after.as_deref()) {
+        Some(Bound::Included(row)) => key_of(&row),
+        Some(Bound::Excluded(row)) => [key_of(&row), vec![0]].concat(),
+        Some(Bound::Unbounded) | None => return Ok(Reply::Listed { entries: Vec::new(), more: false }),
+    };
+    let (kinds, epoch): (&[u8], _) = match shown {
+        LayerRows::Snapshot(epoch) => (b"oO", epoch),
+        LayerRows::Covered(epoch) => (b"G", epoch),
+    };
+    // They see the same snapshot, because nothing is awaited in between.
+    let open = |kind: &u8| {
+        let end = rows::starting_with(row_from(*kind, bucket, request.prefix.as_bytes())).end;
+        let scan = view.scan(Bound::Included(row_from(*kind, bucket, &first)), Bound::Excluded(end));
+        Rows { kind: *kind, scan, next: None }
+    };
+    let mut sources: Vec<Rows> = kinds.iter().map(open).collect();
+    let (mut entries, mut header_bytes) = (Vec::new(), 0);
+    let header_bytes_max = request.header_bytes_max(core.limits.listed_headers_bytes_max);
+    let more = loop {
+        for source in &mut sources {
+            source.fill(core, group).await?;
+        }
+        core.env.yield_if_needed().await;
+        let least =
+            sources.iter_mut().filter(|source| source.next.is_some()).min_by(|a, b| a.key().cmp(&b.key()));
+        let Some((kind, Row { key, until, record })) =
+            least.and_then(|least| Some((least.kind, least.next.take()?)))
+        else {
+            break false;
+        };
+        let since = match kind {
+            b'G' => decoded(decode_number("covered key", &record))?,
+            _ => decoded(ManifestSummary::decode(&record))?.epoch,
+        };
+        let Some(key) = String::from_utf8(key).ok().filter(|_| since < epoch && epoch <= until) else {
+            continue;
+        };
+        if entries.len() == request.max_keys || header_bytes > header_bytes_max {
+            break true;
+        }
+        if let Some(prefix) = rolled_up(&key, &request.prefix, request.delimiter.as_deref()) {
+            let after = rows::after_prefix(prefix.as_bytes()).unwrap_or_default();
+            sources.iter_mut().for_each(|source| source.seek(bucket, &after));
+            entries.push(ListEntry::Prefix(prefix.to_owned()));
+            continue;
+        }
+        // Of a covered key, only the key counts.
+        let record = if kind == b'G' {
+            Manifest::delete_marker(ObjectId::from_bytes([0; 16]), 0).encode()
+        } else {
+            record
+        };
+        let (summary, headers) = summary(request, &record)?;
+        let ManifestSummary { object, order, is_null, is_delete_marker, .. } = summary;
+        let version = request.versions.then_some(ListedVersion {
+            object,
+            order,
+            is_null,
+            is_latest: true,
+            is_delete_marker,
+        });
+        let listed = entry(key.into(), summary, version, headers);
+        header_bytes += listed.header_bytes();
+        entries.push(listed);
+    };
+    if let LayerRows::Snapshot(epoch) = shown {
+        check_snapshot(core, group, &view, bucket, epoch).await?;
+    }
+    Ok(Reply::Listed { entries, more })
+}
+
+/// The first row of a kind for this key and later ones. The rows of all keys that begin like it begin like this row.
+fn row_from(kind: u8, bucket: BucketId, key: &[u8]) -> Bytes {
+    match kind {
+        b'o' => rows::object(bucket, key),
+        b'O' => rows::preserved_from(bucket, key),
+        _ => rows::covered(bucket, key),
+    }
+}
+
+/// The rows of one kind.
+struct Rows {
+    kind: u8,
+    scan: ViewScan,
+    next: Option<Row>,
+}
+
+struct Row {
+    key: Vec<u8>,
+    /// The last epoch in which it was valid.
+    until: u64,
+    record: Bytes,
+}
+
+impl Rows {
+    fn key(&self) -> Option<&[u8]> {
+        self.next.as_ref().map(|next| &next.key[..])
+    }
+
+    async fn fill(&mut self, core: &Core, group: GroupId) -> Result<(), Refusal> {
+        while self.next.is_none()
+            && let Some((row, record)) = next_row(core, group, &mut self.scan).await?
+        {
+            let parsed = match self.kind {
+                b'O' => rows::parse_preserved(&row),
+                _ => rows::parse_object(&row).map(|key| (key.to_vec(), u64::MAX)),
+            };
+            self.next = parsed.map(|(key, until)| Row { key, until, record });
+        }
+        Ok(())
+    }
+
+    fn seek(&mut self, bucket: BucketId, key: &[u8]) {
+        self.next.take_if(|next| next.key[..] < *key);
+        self.scan.seek(&row_from(self.kind, bucket, key));
+    }
+}

@@ -1,0 +1,136 @@
+//! The requests of borrowers to a lender. [`crate::partition::borrowing`] says what must hold.
+
+use super::get::get_home;
+use crate::api::ObjectError;
+use crate::core::{Core, View};
+use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
+use crate::partition::change::Change;
+use crate::partition::scan::{next_row, read_row};
+use crate::partition::version::Key;
+use crate::partition::{abandoned_parts, latch, moves};
+use crate::records::manifest::{Body, ChunkOwner, Loan, Manifest, SHARED_PARTS};
+use crate::records::rows;
+use buckets_ring::id::{GroupId, ObjectId};
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Serves [`crate::net::message::PartitionOp::Lend`].
+pub(in crate::partition) async fn lend(
+    core: &Rc<Core>,
+    group: GroupId,
+    lender: &ChunkOwner,
+    id: ObjectId,
+    loan: &Loan,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
+    let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
+    // Another rename would pass such a body on.
+    let may_lend = |body: &Manifest| !matches!(body.body, Body::Renamed(_)) && body.has_range(&loan.range);
+    let home = key.home(lender.version).await?.filter(|home| may_lend(home.manifest()));
+    let mut change = with_new_loan(core, lender, id);
+    key.lend(&mut change, home.ok_or(ObjectError::NoSuchKey)?, id, loan);
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Done)
+}
+
+/// Serves [`crate::net::message::PartitionOp::LendNew`].
+pub(in crate::partition) async fn lend_new(
+    core: &Rc<Core>,
+    group: GroupId,
+    lender: &ChunkOwner,
+    body: &Manifest,
+    id: ObjectId,
+    loan: &Loan,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
+    if let Some(digest) = body.digest()
+        && let Some(equal) = equal_part(core, group, &lead.view, &lender.key, digest).await?
+    {
+        core.confirm_leader(group, lead.term).await?;
+        return Ok(Reply::Object(Arc::new(equal), None));
+    }
+    abandoned_parts::check_not_abandoned(core, group, &lead, body.parts()).await?;
+    moves::check_new_parts(core, &lead, group, body.parts()).await?;
+    let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
+    let mut change = with_new_loan(core, lender, id);
+    change.add_parts(body.parts(), || lender.clone());
+    key.lend_new(&mut change, body, id, loan);
+    change.commit(core, group, lead.term).await?;
+    Ok(Reply::Done)
+}
+
+fn with_new_loan(core: &Core, lender: &ChunkOwner, id: ObjectId) -> Change {
+    let mut change = Change::default();
+    change.batch.put(rows::new_loan(core.wall_unix_ms(), id), lender.encode());
+    change
+}
+
+/// Serves [`crate::net::message::PartitionOp::EndLoans`].
+pub(in crate::partition) async fn end(
+    core: &Rc<Core>,
+    group: GroupId,
+    lender: &ChunkOwner,
+    ids: &[ObjectId],
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
+    let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
+    let mut change = Change::default();
+    key.end_loans(&mut change, lender.version, ids).await?;
+    match change.batch.is_empty() {
+        true => core.confirm_leader(group, lead.term).await?,
+        false => change.commit(core, group, lead.term).await?,
+    }
+    Ok(Reply::Done)
+}
+
+/// Serves [`crate::net::message::PartitionOp::GetLent`], and `GetKept`, which names no loans.
+pub(in crate::partition) async fn get_lent(
+    core: &Rc<Core>,
+    group: GroupId,
+    lender: &ChunkOwner,
+    ids: &[ObjectId],
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    for id in ids {
+        let row = rows::loan(lender.bucket, lender.key.as_bytes(), lender.version, *id);
+        read_row(core, &view, group, &row).await?.ok_or(ObjectError::NoSuchKey)?;
+    }
+    let key = Key { core, group, view: &view, bucket: lender.bucket, key: &lender.key };
+    let (manifest, small) = get_home(key, lender.version, true).await?.ok_or(ObjectError::NoSuchKey)?;
+    Ok(Reply::Object(Arc::new(manifest), small))
+}
+
+/// Serves [`crate::net::message::PartitionOp::FindEqual`].
+pub(in crate::partition) async fn find_equal(
+    core: &Rc<Core>,
+    group: GroupId,
+    key: &str,
+    digest: &str,
+    from: &ReadFrom,
+) -> Answer {
+    let view = core.read_view(group, from).await?;
+    let equal = equal_part(core, group, &view, key, digest).await?.ok_or(ObjectError::NoSuchKey)?;
+    Ok(Reply::Object(Arc::new(equal), None))
+}
+
+async fn equal_part(
+    core: &Core,
+    group: GroupId,
+    view: &View,
+    key: &str,
+    digest: &str,
+) -> Result<Option<Manifest>, Refusal> {
+    let Range { start, end } = rows::kept_of(SHARED_PARTS, key.as_bytes());
+    let mut scan = view.scan(Bound::Included(start), Bound::Excluded(end));
+    while let Some((_, record)) = next_row(core, group, &mut scan).await? {
+        if let Some(equal) = Manifest::decode(&record).ok().filter(|part| part.digest() == Some(digest)) {
+            return Ok(Some(equal));
+        }
+    }
+    Ok(None)
+}

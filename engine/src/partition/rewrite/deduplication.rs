@@ -1,0 +1,227 @@
+//! Stores equal parts of an account once. Each moves to the partition of its digest, and its object borrows it from there.
+//!
+//! What must hold:
+//! - A version stays what it is; only where the bytes of its parts are changes ([`rewrite_parts`]).
+//! - The digest covers the account and the bytes as they are stored. Encrypted parts are left alone: each has its own key.
+//! - A part is given up for an equal one only after that was read, and has the same digest, with none of its chunks left out.
+//! - The records of the parts are the index, so nothing is kept in memory, and nothing is left when the last loan ends.
+//! - A write only adds a row `D`, so its time says nothing about what others have stored.
+
+use super::{check_disks, check_may_rewrite, rewrite_parts};
+use crate::api::{AccountId, BucketSettings, ObjectError};
+use crate::body::block_reader::BlockStream;
+use crate::chunk::{PartStream, Wanted, copy_part, drop_part};
+use crate::core::Core;
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::partition::bucket::state_of;
+use crate::partition::change::Change;
+use crate::partition::scan::{decoded, read_page};
+use crate::partition::version::Key;
+use crate::partition::{borrowing, retain_reads};
+use crate::records::manifest::{ChunkOwner, Manifest, Part, SHARED_PARTS};
+use crate::records::rows;
+use crate::stats::counters::count;
+use crate::times;
+use blake2::Digest;
+use buckets_ring::id::{GroupId, ObjectId};
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Rows `D` that are read at once.
+const ROWS_AT_ONCE: usize = 32;
+/// One batch replaces several parts, because the record of an object with many is large. But no more than these bytes after the first part:
+/// a loan that waits too long for its record is given up.
+const BATCH_BYTES: u64 = 64 << 20;
+const WORK: &str = "deduplicate objects";
+
+/// Deduplicates in the partitions that this core leads.
+pub(crate) fn deduplicate(core: &Rc<Core>, interval: Duration) {
+    let interval = interval.clamp(times::POLL, times::HOUSEKEEPING_INTERVAL);
+    core.work_in_led_groups("deduplication", interval, WORK, deduplicate_in);
+}
+
+/// Adds the row by which a version is found, if it may have parts to deduplicate.
+pub(in crate::partition) fn schedule(
+    core: &Core,
+    change: &mut Change,
+    settings: &BucketSettings,
+    version: &Manifest,
+    owner: impl FnOnce() -> ChunkOwner,
+) {
+    if settings.deduplication().is_some() && candidates(core, version).next().is_some() {
+        change.batch.put(rows::to_deduplicate(version.object), owner().encode());
+    }
+}
+
+/// The parts with chunks of their own, and those that were spread. Those that are borrowed from another object are stored once already.
+fn candidates<'a>(core: &Core, version: &'a Manifest) -> impl Iterator<Item = &'a Part> + use<'a> {
+    let bytes_min = core.limits.rename_copied_bytes_max;
+    version.parts().iter().filter(move |part| {
+        let is_own =
+            part.borrowed.as_ref().map_or(part.size > 0, |borrowed| borrowed.lender.bucket == SHARED_PARTS);
+        is_own && version.encryption.is_none() && part.body_len() > bytes_min && part.shown_count() == 1
+    })
+}
+
+async fn deduplicate_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    let Range { start, end } = rows::of_kind(b'D');
+    let mut next = Some(start);
+    // Waiting for a disk is no failure.
+    while let Some(from) = next.filter(|_| check_disks(core, group).is_ok()) {
+        let page;
+        (page, next) = read_page(core, &core.lead(group)?, group, from..end.clone(), ROWS_AT_ONCE).await?;
+        for (_, record) in page {
+            check_may_rewrite(core, group)?;
+            // The others do not wait for it.
+            if let Err(refusal) = deduplicate_version(core, group, &record).await {
+                core.note_failed_part(WORK, &group, &refusal);
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn deduplicate_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<(), Refusal> {
+    let (owner, lead) = (decoded(ChunkOwner::decode(record))?, core.lead(group)?);
+    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let home = key.home(owner.version).await?;
+    let mut left: Vec<Part> =
+        home.iter().flat_map(|home| candidates(core, home.manifest())).cloned().collect();
+    let mut is_done = true;
+    while !left.is_empty()
+        && let Some(account) = state_of(core, &lead.view, group, owner.bucket).await?.settings.deduplication()
+    {
+        while core.map.topology().throttle.paused || !core.map.may_write(core.env.now()) {
+            core.env.sleep(times::POLL).await;
+            core.lead(group)?;
+        }
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while let Some(part) = left.pop_if(|part| batch.is_empty() || bytes + part.body_len() <= BATCH_BYTES)
+        {
+            if let Some(stored) = stored_part(core, &owner, &part).await? {
+                bytes += part.body_len();
+                batch.push((part, stored));
+            }
+        }
+        let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
+        let share = async |run: &[Part]| {
+            let Some((_, stored)) = batch.iter().find(|(part, _)| part.object == run[0].object) else {
+                unreachable!("the runs are those of the batch")
+            };
+            Ok(shared_copy(core, account, stored, &owner, &pacer).await?)
+        };
+        let runs = batch.iter().map(|(part, _)| std::slice::from_ref(part));
+        let used = rewrite_parts(core, group, &owner, runs, share).await;
+        pacer.pause().await;
+        // Otherwise the version is gone, or its parts were written again meanwhile.
+        is_done &= used?.len() == batch.len();
+    }
+    if is_done {
+        let mut change = Change::default();
+        change.batch.delete(rows::to_deduplicate(owner.version));
+        change.commit(core, group, lead.term).await?;
+    }
+    Ok(())
+}
+
+/// A part with chunks, and the record that has it.
+type Stored = (Rc<ChunkOwner>, Part);
+
+/// Where the bytes of a part are. `None` if it is deduplicated already, or gone.
+async fn stored_part(core: &Rc<Core>, owner: &ChunkOwner, part: &Part) -> Result<Option<Stored>, Refusal> {
+    let Some(borrowed) = &part.borrowed else {
+        return Ok(part.joined_sizes.is_empty().then(|| (Rc::new(owner.clone()), part.clone())));
+    };
+    let lent = borrowing::find_kept(core, &borrowed.lender).await?;
+    let spread = lent.filter(|lent| lent.digest().is_none() && lent.size == part.body_len());
+    Ok(spread.and_then(|spread| Some((Rc::new(borrowed.lender.clone()), spread.parts().first()?.clone()))))
+}
+
+async fn digest_of(
+    core: &Rc<Core>,
+    account: AccountId,
+    (owner, part): &Stored,
+) -> Result<[u8; 32], ObjectError> {
+    let _reading = retain_reads::begin(core, owner.bucket, &owner.key, owner.version);
+    let mut hash = blake2::Blake2b::<blake2::digest::consts::U32>::new();
+    hash.update(account.as_str());
+    hash.update(part.uncompressed_len.unwrap_or(0).to_le_bytes());
+    let mut stream = PartStream::uncached(core, part, owner)?;
+    while let Some(block) = BlockStream::next(&mut stream).await? {
+        for slice in block.chunks(32 << 10) {
+            hash.update(slice);
+            core.env.yield_if_needed().await;
+        }
+    }
+    Ok(hash.finalize().into())
+}
+
+/// Borrows the part with the digest of this one. If there is none, it becomes that.
+async fn shared_copy(
+    core: &Rc<Core>,
+    account: AccountId,
+    stored: &Stored,
+    borrower: &ChunkOwner,
+    pacer: &Pacer<'_>,
+) -> Result<Part, Refusal> {
+    let digest = digest_of(core, account, stored).await?;
+    let number = digest[..8].iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
+    let (text, version) =
+        (digest.map(|byte| format!("{byte:02x}")).concat(), ObjectId::from_random(core.env.random_id()));
+    let lender = ChunkOwner::of_shared_part(number, version);
+    let find = PartitionOp::FindEqual { key: lender.key.clone(), digest: text.clone() };
+    let equal = match borrowing::find(core, find).await? {
+        Some((equal, _)) => equal,
+        None => match add_new(core, stored, (&lender, &text), borrower, pacer).await? {
+            Ok(part) => return Ok(part),
+            Err(equal) => equal,
+        },
+    };
+    let lender = ChunkOwner { version: equal.object, ..lender };
+    let later = |why: &str| Refusal::from(ObjectError::Unavailable(format!("an equal part {why}")));
+    let whole = equal.parts().first().filter(|part| part.placement.missing == 0);
+    let whole = (Rc::new(lender.clone()), whole.ok_or_else(|| later("is being repaired"))?.clone());
+    if digest_of(core, account, &whole).await? != digest {
+        return Err(later("has other bytes"));
+    }
+    let bytes = equal.size;
+    let part = borrowing::borrow(core, (lender, equal), 0..bytes, borrower).await?;
+    let part = part.ok_or_else(|| later("was removed meanwhile"))?;
+    count(&core.counters.bytes_deduplicated, bytes);
+    Ok(part)
+}
+
+/// Copies a part to `lender`, and borrows it. The inner error is an equal part that somebody else has added meanwhile.
+async fn add_new(
+    core: &Rc<Core>,
+    (former, part): &Stored,
+    (lender, digest): (&ChunkOwner, &str),
+    borrower: &ChunkOwner,
+    pacer: &Pacer<'_>,
+) -> Result<Result<Part, Arc<Manifest>>, Refusal> {
+    let group = core.map.group_for(lender.bucket, &lender.key);
+    check_disks(core, group)?;
+    core.check_reserve(lender.bucket, &lender.key)?;
+    let _reading = retain_reads::begin(core, former.bucket, &former.key, former.version);
+    let coding = core.map.disks_for_key(lender.bucket, &lender.key).coding;
+    core.map.write_limit.take(part.size.div_ceil(coding.k().into()) * u64::from(coding.n()));
+    let copy = Part { number: 0, ..copy_part(core, part, [former, lender], &[], Wanted::All, pacer).await? };
+    let (id, loan, borrowed) = borrowing::new_loan(core, lender, 0..copy.body_len(), borrower);
+    let manifest = Box::new(Manifest::of_shared_part(lender.version, copy.clone(), Some(digest)));
+    let answer = match copy.placement.missing == 0 && copy.placement.m >= coding.m() {
+        true => {
+            borrowing::ask(core, PartitionOp::LendNew { lender: lender.clone(), manifest, id, loan }).await
+        }
+        false => Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into()),
+    };
+    match &answer {
+        Ok(Reply::Done) => core.confirm_chunks(&copy, lender),
+        // It may have been added, so the chunks stay; `pending_chunks` decides about them later.
+        Err(refusal) if !refusal.is_definite() => {}
+        _ => drop(drop_part(core, &copy).await),
+    }
+    Ok(if let Reply::Object(equal, _) = answer? { Err(equal) } else { Ok(borrowed) })
+}

@@ -1,0 +1,251 @@
+//! Bodies that other records refer to.
+//!
+//! What must hold:
+//! - A manifest is [`Lending::None`] exactly if it has no loans. Both change in one batch, under the key's latch. So removing a version that
+//!   was never lent costs nothing more.
+//! - A lent version that is removed leaves its body in a row `z`, where repairs, moves and packing find it. Parts that no loan covers become
+//!   gaps, and the row goes with the last loan.
+//! - Such a row has an order that no version has, so the row of its small body is its own.
+
+use super::{FoundVersion, Key};
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::scan::{is_damage, next_row};
+use crate::records::manifest::{Body, Lending, Loan, Manifest, Part};
+use crate::records::rows;
+use buckets_ring::id::ObjectId;
+use std::ops::{Bound, Range};
+
+/// The record that has the body of a version.
+pub(in crate::partition) enum Home {
+    Version(FoundVersion),
+    Kept(Manifest),
+}
+
+impl Home {
+    pub(in crate::partition) fn manifest(&self) -> &Manifest {
+        let (Home::Version(FoundVersion { manifest, .. }) | Home::Kept(manifest)) = self;
+        manifest
+    }
+
+    pub(in crate::partition) fn into_manifest(self) -> Manifest {
+        let (Home::Version(FoundVersion { manifest, .. }) | Home::Kept(manifest)) = self;
+        manifest
+    }
+}
+
+/// How often a read without the key's latch looks for a version while batches are applied.
+const HOME_ATTEMPTS: u32 = 3;
+
+impl Key<'_> {
+    /// The version with the id of this write, or what is kept of it.
+    pub(in crate::partition) async fn home(&self, version: ObjectId) -> Result<Option<Home>, Refusal> {
+        for _ in 0..HOME_ATTEMPTS {
+            let before = self.view.applied();
+            let no_version = match self.version_of_write(version).await {
+                Ok(Some(found)) => return Ok(Some(Home::Version(found))),
+                // If the record of another version is damaged, what is kept is still found.
+                none => none.map(drop),
+            };
+            if let Some(kept) = self.kept(version).await? {
+                return Ok(Some(Home::Kept(kept)));
+            }
+            no_version?;
+            // Otherwise it may have become current between two reads.
+            if self.view.applied() == before {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// A version whose small body may move, or such a body that is kept for loans. [`Key::rewrite`] writes both.
+    pub(in crate::partition) async fn version_with_body(
+        &self,
+        version: ObjectId,
+    ) -> Result<Option<FoundVersion>, Refusal> {
+        Ok(match self.home(version).await? {
+            Some(Home::Version(found)) => Some(found),
+            Some(Home::Kept(manifest)) if manifest.sharing.lending == Lending::OnlyLent => {
+                Some(FoundVersion { manifest, is_current: false })
+            }
+            Some(Home::Kept(_)) | None => None,
+        })
+    }
+
+    fn set_lending(&self, change: &mut Change, home: Home, lending: Lending) {
+        match home {
+            Home::Version(mut version) => {
+                version.manifest.sharing.lending = lending;
+                self.rewrite(change, &version);
+            }
+            Home::Kept(mut kept) => {
+                kept.sharing.lending = lending;
+                change.batch.put(self.kept_row(kept.object), kept.encode());
+            }
+        }
+    }
+
+    /// Adds a loan of a body.
+    pub(in crate::partition) fn lend(&self, change: &mut Change, home: Home, id: ObjectId, loan: &Loan) {
+        change
+            .batch
+            .put(rows::loan(self.bucket, self.key.as_bytes(), home.manifest().object, id), loan.encode());
+        if home.manifest().sharing.lending == Lending::None {
+            self.set_lending(change, home, Lending::Lent);
+        }
+    }
+
+    /// Adds a body that never was that of a version, with its first loan.
+    pub(in crate::partition) fn lend_new(
+        &self,
+        change: &mut Change,
+        body: &Manifest,
+        id: ObjectId,
+        loan: &Loan,
+    ) {
+        let kept = only_lent(body.clone());
+        change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
+        change.batch.put(self.kept_row(kept.object), kept.encode());
+        self.lend(change, Home::Kept(kept), id, loan);
+    }
+
+    /// Removes loans of a version, and frees what only they have needed.
+    pub(in crate::partition) async fn end_loans(
+        &self,
+        change: &mut Change,
+        version: ObjectId,
+        ids: &[ObjectId],
+    ) -> Result<(), Refusal> {
+        let mut ended = Vec::new();
+        for id in ids {
+            let row = rows::loan(self.bucket, self.key.as_bytes(), version, *id);
+            if self.read(&row).await?.is_some() {
+                change.batch.delete(row);
+                ended.push(*id);
+            }
+        }
+        if ended.is_empty() {
+            return Ok(());
+        }
+        if self.kept(version).await.is_err_and(|refusal| is_damage(&refusal)) {
+            // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
+            if self.needed_parts(version, &[], &ended).await?.is_none() {
+                change.batch.delete(self.kept_row(version));
+                change.removes_damage = true;
+            }
+            return Ok(());
+        }
+        match self.home(version).await? {
+            Some(Home::Kept(kept)) if kept.sharing.lending == Lending::OnlyLent => {
+                change.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
+                self.keep_needed(change, kept, &ended).await?;
+            }
+            Some(home) if self.needed_parts(version, &[], &ended).await?.is_none() => {
+                self.set_lending(change, home, Lending::None);
+            }
+            Some(_) | None => {}
+        }
+        Ok(())
+    }
+
+    /// Keeps the body of a lent version that is removed, or that was kept for a renamed object which is gone. `is_preserved`: this change lends
+    /// all of it to snapshots.
+    pub(in crate::partition) async fn keep_for_loans(
+        &self,
+        change: &mut Change,
+        removed: &Manifest,
+        is_preserved: bool,
+    ) -> Result<(), Refusal> {
+        let kept = only_lent(Manifest { is_being_renamed: false, headers: Vec::new(), ..removed.clone() });
+        // What was kept for a renamed object has no such row, and a later version may have its order.
+        if removed.is_to_be_packed()
+            && let Some(body) = self.read(&self.body_row(removed.order)).await?
+            && body.starts_with(removed.object.as_bytes())
+        {
+            change.batch.delete(self.body_row(removed.order));
+            change.batch.put(self.body_row(kept.order), body);
+        }
+        if !is_preserved {
+            return self.keep_needed(change, kept, &[]).await;
+        }
+        change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
+        change.batch.put(self.kept_row(kept.object), kept.encode());
+        Ok(())
+    }
+
+    /// Writes what loans other than `ended` need of a kept body, and adds the rest to the garbage.
+    async fn keep_needed(
+        &self,
+        change: &mut Change,
+        mut kept: Manifest,
+        ended: &[ObjectId],
+    ) -> Result<(), Refusal> {
+        let places: Vec<Range<u64>> =
+            kept.placed_parts().filter(|(_, part)| !part.is_gap()).map(|(place, _)| place).collect();
+        let Some(needed) = self.needed_parts(kept.object, &places, ended).await? else {
+            change.batch.delete(self.kept_row(kept.object));
+            // Also if the erasure code has changed since it was written.
+            change.batch.delete(self.body_row(kept.order));
+            self.free_small_body(change, &kept);
+            if let Body::Chunked(parts) = &mut kept.body {
+                parts.retain(|part| !part.is_gap());
+            }
+            change.add_garbage_of(&kept);
+            return Ok(());
+        };
+        let parts = kept.parts_mut().iter_mut().filter(|part| !part.is_gap()).zip(needed);
+        let to_gap = |part: &mut Part| {
+            let gap = Part::gap(ObjectId::from_bytes([0; 16]), part.number, part.body_len());
+            std::mem::replace(part, gap)
+        };
+        let unneeded: Vec<Part> =
+            parts.filter(|(_, is_needed)| !is_needed).map(|(part, _)| to_gap(part)).collect();
+        if !unneeded.is_empty() {
+            // There was one for each part that clients saw, and a gap counts as one.
+            kept.part_checksums.clear();
+            change.add_unneeded_parts(
+                ObjectId::from_random(self.core.env.random_id()),
+                kept.object,
+                unneeded,
+            );
+        }
+        change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
+        change.batch.put(self.kept_row(kept.object), kept.encode());
+        Ok(())
+    }
+
+    /// For each of these ascending ranges of a body, whether a loan other than `ended` has bytes of it. `None` if there is no such loan at all.
+    async fn needed_parts(
+        &self,
+        version: ObjectId,
+        places: &[Range<u64>],
+        ended: &[ObjectId],
+    ) -> Result<Option<Vec<bool>>, Refusal> {
+        let Range { start, end } = rows::loans_of(self.bucket, self.key.as_bytes(), version);
+        let mut loans = self.view.scan(Bound::Included(start), Bound::Excluded(end));
+        let (mut needed, mut left, mut has_any) = (vec![false; places.len()], places.len(), false);
+        while (left > 0 || !has_any)
+            && let Some((row, record)) = next_row(self.core, self.group, &mut loans).await?
+        {
+            if !ended.iter().any(|id| row.ends_with(id.as_bytes())) {
+                has_any = true;
+                // A damaged one may have any of them.
+                let range = Loan::decode(&record).map_or(0..u64::MAX, |loan| loan.range);
+                let first = places.partition_point(|place| place.end <= range.start);
+                let last = places.partition_point(|place| place.start < range.end);
+                for is_needed in &mut needed[first..last.max(first)] {
+                    left -= usize::from(!std::mem::replace(is_needed, true));
+                }
+            }
+            self.core.env.yield_if_needed().await;
+        }
+        Ok(has_any.then_some(needed))
+    }
+}
+
+fn only_lent(mut manifest: Manifest) -> Manifest {
+    manifest.order = manifest.object.0.as_u64_pair().1 | 1 << 63;
+    manifest.sharing.lending = Lending::OnlyLent;
+    manifest
+}

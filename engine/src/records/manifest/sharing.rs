@@ -1,0 +1,178 @@
+//! What records say about bytes that several of them share.
+
+use super::{BadRecord, ChunkOwner, Manifest, Part, Placement, decode_versioned, v1};
+use crate::api::ETag;
+use buckets_ring::id::{BucketId, ObjectId};
+use bytes::Bytes;
+use std::ops::Range;
+
+/// The bucket of parts that belong to no key of a client: those that were spread or deduplicated. Ids of other buckets are random.
+pub(crate) const SHARED_PARTS: BucketId = BucketId(uuid::Uuid::from_u128(1));
+
+/// The fields of a manifest that most do not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sharing {
+    /// The epoch of its bucket when it became current, or was last changed after a snapshot.
+    pub epoch: u64,
+    /// Whether others refer to its body.
+    pub lending: Lending,
+    /// The ETags of the parts that clients see, or none. With them, such a part can be copied without reading it.
+    pub part_etags: Vec<ETag>,
+    /// The bucket and the version for which the data key was encrypted, if this is a copy of that version with the same key.
+    pub sealed_for: Option<(BucketId, ObjectId)>,
+}
+
+/// Whether a body has rows [`Loan`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lending {
+    /// It has none.
+    #[default]
+    None,
+    /// It has some.
+    Lent,
+    /// It has some, and is kept for them alone: its version is gone.
+    OnlyLent,
+}
+
+/// Where the bytes of a part without chunks of its own are. The id of such a part is that of its [`Loan`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Borrowed {
+    /// The version that has them, or what is kept of it.
+    pub lender: ChunkOwner,
+    /// Where they begin in its body.
+    pub offset: u64,
+    /// If clients see several parts in its place: their sizes in bytes.
+    pub shown_sizes: Vec<u64>,
+}
+
+/// The reference of somebody else to a range of a body. It is stored with that body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loan {
+    /// In bytes of the plain body.
+    pub range: Range<u64>,
+    /// The record with the borrowed part. `None`: the snapshots of the same key.
+    pub borrower: Option<ChunkOwner>,
+}
+
+impl Loan {
+    /// Encodes the record.
+    pub fn encode(&self) -> Bytes {
+        v1::encode_loan(self)
+    }
+
+    /// Decodes a record of any known format.
+    pub fn decode(record: &[u8]) -> Result<Loan, BadRecord> {
+        decode_versioned("loan", record, v1::loan)
+    }
+
+    /// The id of the loan to snapshots, of a version that was replaced in this epoch.
+    pub(crate) fn id_of_snapshots(until: u64) -> ObjectId {
+        ObjectId::from_bytes(u128::from(until).to_be_bytes())
+    }
+}
+
+impl ChunkOwner {
+    /// A version, and no part of an upload.
+    pub(crate) fn of_version(bucket: BucketId, key: &str, version: ObjectId) -> ChunkOwner {
+        ChunkOwner { bucket, key: key.to_owned(), version, upload: None }
+    }
+
+    /// A part in [`SHARED_PARTS`]. The number decides its partition.
+    pub(crate) fn of_shared_part(number: u64, version: ObjectId) -> ChunkOwner {
+        ChunkOwner { bucket: SHARED_PARTS, key: format!("{number:016x}"), version, upload: None }
+    }
+}
+
+impl Part {
+    /// A part without chunks: an empty one, or a gap in a kept body, where nobody needs the bytes any more.
+    pub(crate) fn gap(object: ObjectId, number: u16, len: u64) -> Part {
+        let placement = Placement {
+            partition: 0,
+            generation: 0,
+            k: 1,
+            m: 0,
+            narrowed_by: 0,
+            block_bytes: 4096,
+            disks: vec![0],
+            missing: 1,
+        };
+        Part {
+            object,
+            number,
+            size: 0,
+            encrypted_as: None,
+            uncompressed_len: Some(len).filter(|len| *len > 0),
+            joined_sizes: Vec::new(),
+            placement,
+            borrowed: None,
+        }
+    }
+
+    /// A part whose bytes another record has.
+    pub(crate) fn borrowing(loan: ObjectId, number: u16, len: u64, borrowed: Borrowed) -> Part {
+        Part { borrowed: Some(Box::new(borrowed)), ..Part::gap(loan, number, len) }
+    }
+
+    /// Whether it has no bytes, neither its own nor borrowed ones.
+    pub(crate) fn is_gap(&self) -> bool {
+        self.size == 0 && self.borrowed.is_none()
+    }
+
+    /// Its length if it is borrowed, otherwise 0.
+    pub(crate) fn borrowed_len(&self) -> u64 {
+        self.borrowed.as_ref().map_or(0, |_| self.body_len())
+    }
+}
+
+impl Manifest {
+    /// The record of a part in [`SHARED_PARTS`]. `digest`: of its bytes, if others are to find it by that.
+    pub(crate) fn of_shared_part(version: ObjectId, part: Part, digest: Option<&str>) -> Manifest {
+        let headers = digest.iter().map(|digest| (DIGEST.to_owned(), (*digest).to_owned())).collect();
+        Manifest { headers, ..Manifest::of_pack(version, part.body_len(), &part, 0) }
+    }
+
+    /// See [`Manifest::of_shared_part`].
+    pub(crate) fn digest(&self) -> Option<&str> {
+        self.headers.iter().find(|(name, _)| name == DIGEST).map(|(_, digest)| digest.as_str())
+    }
+
+    /// Its parts, each with its place in the plain body.
+    pub(crate) fn placed_parts(&self) -> impl Iterator<Item = (Range<u64>, &Part)> {
+        self.parts().iter().scan(0, |end, part| {
+            let start = *end;
+            *end += part.body_len();
+            Some((start..*end, part))
+        })
+    }
+
+    /// The parts that have bytes of a range, each with the range within it.
+    pub(crate) fn parts_in(&self, range: Range<u64>) -> impl Iterator<Item = (Range<u64>, &Part)> {
+        self.placed_parts().filter_map(move |(place, part)| {
+            let (from, to) = (range.start.max(place.start), range.end.min(place.end));
+            (from < to).then(|| (from - place.start..to - place.start, part))
+        })
+    }
+
+    /// Whether it still has all bytes of a range.
+    pub(crate) fn has_range(&self, range: &Range<u64>) -> bool {
+        range.end <= self.size && !self.parts_in(range.clone()).any(|(_, part)| part.is_gap())
+    }
+
+    /// What it adds to [`crate::api::SharedUsage::kept_bytes`].
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        match (self.sharing.lending, &self.body) {
+            (Lending::None | Lending::Lent, _) => 0,
+            (Lending::OnlyLent, _) => self
+                .size
+                .saturating_sub(self.parts().iter().filter(|part| part.is_gap()).map(Part::body_len).sum()),
+        }
+    }
+
+    /// What its data key was encrypted for, if it is a version of this key.
+    pub(crate) fn sealed_owner(&self, bucket: BucketId, key: &str) -> ChunkOwner {
+        let (bucket, version) = self.sharing.sealed_for.unwrap_or((bucket, self.object));
+        ChunkOwner::of_version(bucket, key, version)
+    }
+}
+
+const DIGEST: &str = "blake2b-256";

@@ -1,0 +1,134 @@
+//! The fields and records of shared bytes, from format level 5 on.
+
+use super::{VERSION, get_etag, owner, put_etag, put_owner};
+use crate::api::{AccountId, BucketSharing, Layer, Snapshot, SnapshotKind, SnapshotSchedule};
+use crate::records::manifest::{Borrowed, ChunkOwner, Lending, Loan, SHARED_PARTS, Sharing};
+use buckets_fields::{BadField, Fields, PutFields};
+use buckets_ring::id::{BucketId, ObjectId};
+use bytes::{BufMut, Bytes, BytesMut};
+
+/// How a borrowed part names its lender. A manifest may have 10,000.
+const LENDER_IN_FULL: u8 = 0;
+const LENDER_AS_BEFORE: u8 = 1;
+const LENDER_SHARED_PART: u8 = 2;
+
+pub(super) fn has_more_than_epoch(sharing: &Sharing) -> bool {
+    sharing.lending != Lending::None || !sharing.part_etags.is_empty() || sharing.sealed_for.is_some()
+}
+
+/// Without the epoch, which is in the head.
+pub(super) fn put_sharing(out: &mut BytesMut, sharing: &Sharing) {
+    out.put_u8(sharing.lending as u8);
+    out.put_list(&sharing.part_etags, put_etag);
+    out.put_optional(sharing.sealed_for, |out, (bucket, version)| {
+        out.put_slice(bucket.as_bytes());
+        out.put_slice(version.as_bytes());
+    });
+}
+
+pub(super) fn sharing(fields: &mut Fields<'_>) -> Result<Sharing, BadField> {
+    let lending = |code| [Lending::None, Lending::Lent, Lending::OnlyLent].get(usize::from(code)).copied();
+    let (lending, part_etags) = (fields.variant("lending", lending)?, fields.list(get_etag)?);
+    let sealed_for = fields.optional(|fields| {
+        Ok((BucketId::from_bytes(fields.array()?), ObjectId::from_bytes(fields.array()?)))
+    })?;
+    Ok(Sharing { epoch: 0, lending, part_etags, sealed_for })
+}
+
+pub(super) fn put_borrowed<'a>(
+    out: &mut BytesMut,
+    borrowed: &'a Borrowed,
+    last: &mut Option<&'a ChunkOwner>,
+) {
+    let Borrowed { lender, offset, shown_sizes } = borrowed;
+    let number = u64::from_str_radix(&lender.key, 16).ok().filter(|_| lender.bucket == SHARED_PARTS);
+    match number.filter(|number| *lender == ChunkOwner::of_shared_part(*number, lender.version)) {
+        Some(number) => {
+            out.put_u8(LENDER_SHARED_PART);
+            out.put_u64_le(number);
+            out.put_slice(lender.version.as_bytes());
+        }
+        None if last.replace(lender) == Some(lender) => out.put_u8(LENDER_AS_BEFORE),
+        None => {
+            out.put_u8(LENDER_IN_FULL);
+            put_owner(out, lender);
+        }
+    }
+    out.put_u64_le(*offset);
+    out.put_u16_le(shown_sizes.len() as u16);
+    shown_sizes.iter().for_each(|size| out.put_u64_le(*size));
+}
+
+/// `number` and `len`: those of the part.
+pub(super) fn borrowed(
+    fields: &mut Fields<'_>,
+    (number, len): (u16, u64),
+    last: &mut Option<ChunkOwner>,
+) -> Result<Borrowed, BadField> {
+    let invalid = || BadField::Invalid("a borrowed part");
+    let lender = match fields.u8()? {
+        LENDER_IN_FULL => last.insert(owner(fields)?).clone(),
+        LENDER_AS_BEFORE => last.clone().ok_or_else(invalid)?,
+        LENDER_SHARED_PART => {
+            ChunkOwner::of_shared_part(fields.u64()?, ObjectId::from_bytes(fields.array()?))
+        }
+        number => return Err(BadField::Unknown { what: "lender", number }),
+    };
+    let (offset, count) = (fields.u64()?, fields.u16()?);
+    let shown_sizes = fields.items(count.into(), Fields::u64)?;
+    let sum = shown_sizes.iter().try_fold(0u64, |sum, size| sum.checked_add(*size));
+    let fits = len > 0 && offset.checked_add(len).is_some() && number.checked_add(count).is_some();
+    if !fits || count > 0 && sum != Some(len) {
+        return Err(invalid());
+    }
+    Ok(Borrowed { lender, offset, shown_sizes })
+}
+
+pub(in crate::records::manifest) fn encode_loan(loan: &Loan) -> Bytes {
+    let mut out = BytesMut::with_capacity(96);
+    out.put_u8(VERSION);
+    out.put_u64_le(loan.range.start);
+    out.put_u64_le(loan.range.end);
+    out.put_optional(loan.borrower.as_ref(), put_owner);
+    out.freeze()
+}
+
+pub(in crate::records::manifest) fn loan(fields: &mut Fields<'_>) -> Result<Loan, BadField> {
+    Ok(Loan { range: fields.u64()?..fields.u64()?, borrower: fields.optional(owner)? })
+}
+
+pub(super) fn put_bucket_sharing(out: &mut BytesMut, sharing: &BucketSharing) {
+    out.put_u64_le(sharing.epoch);
+    out.put_list(&sharing.snapshots, |out, Snapshot { epoch, version, name, kind, is_complete }| {
+        out.put_u64_le(*epoch);
+        out.put_u64_le(*version);
+        out.put_text(name);
+        out.put_u8(kind.code());
+        out.put_bool(*is_complete);
+    });
+    out.put_optional(sharing.schedule, |out, SnapshotSchedule { every_seconds, keep }| {
+        out.put_u64_le(every_seconds);
+        out.put_u16_le(keep);
+    });
+    out.put_list(&sharing.lower, |out, Layer { bucket, epoch }| {
+        out.put_slice(bucket.as_bytes());
+        out.put_u64_le(*epoch);
+    });
+    out.put_optional(sharing.deduplication, |out, account| out.put_text(account.as_str()));
+}
+
+pub(super) fn bucket_sharing(fields: &mut Fields<'_>) -> Result<BucketSharing, BadField> {
+    let epoch = fields.u64()?;
+    let snapshots = fields.list(|fields| {
+        let (epoch, version, name) = (fields.u64()?, fields.u64()?, fields.text()?);
+        let kind = fields.variant("kind of a snapshot", SnapshotKind::of_code)?;
+        Ok(Snapshot { epoch, version, name, kind, is_complete: fields.bool()? })
+    })?;
+    let schedule = fields
+        .optional(|fields| Ok(SnapshotSchedule { every_seconds: fields.u64()?, keep: fields.u16()? }))?;
+    let lower = fields
+        .list(|fields| Ok(Layer { bucket: BucketId::from_bytes(fields.array()?), epoch: fields.u64()? }))?;
+    let deduplication =
+        fields.optional(|fields| AccountId::parse(&fields.text()?).ok_or(BadField::Invalid("an account")))?;
+    Ok(BucketSharing { epoch, snapshots, schedule, lower, deduplication })
+}

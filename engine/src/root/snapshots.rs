@@ -1,0 +1,139 @@
+//! Takes snapshots, also on a schedule, and removes those that nobody needs.
+//!
+//! What must hold: a snapshot becomes complete only if every partition has paused its writes from before it began the epoch until all others
+//! had begun it ([`crate::core::cuts`]). Any other is removed: by whoever began it, or after a minute by the root group's leader.
+
+use crate::api::{
+    BucketInfo, BucketSharing, ObjectError, SettingsChange, SharingChange, Snapshot, SnapshotKind,
+};
+use crate::core::Core;
+use crate::net::message::{PartitionOp, Refusal, Reply, RootOp};
+use crate::records::format_level;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_env::Instant;
+use buckets_ring::id::GroupId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// An attempt fails if a leader changes or a partition splits meanwhile.
+const ATTEMPTS: u32 = 3;
+
+impl Core {
+    /// Takes a snapshot of a bucket. It has every write that was acknowledged before this was called.
+    pub(crate) async fn take_snapshot(
+        self: &Rc<Self>,
+        bucket: &BucketInfo,
+        name: &str,
+        kind: SnapshotKind,
+    ) -> Result<Snapshot, ObjectError> {
+        format_level::SHARING.check(&self.map.topology())?;
+        for _ in 0..ATTEMPTS {
+            let begin =
+                SharingChange::BeginSnapshot { unix_ms: self.wall_unix_ms(), name: name.to_owned(), kind };
+            let (name, id) = (bucket.name.clone(), bucket.id);
+            let begin =
+                RootOp::BeginSettings { name: name.clone(), id, change: SettingsChange::Sharing(begin) };
+            let Reply::Begun(number, settings) = self.ask_root(begin).await? else {
+                return Err(ObjectError::Internal("unexpected reply to BeginSettings".into()));
+            };
+            let begun = settings.sharing.as_ref().and_then(|sharing| sharing.snapshot(number)).cloned();
+            let paused = self.all_agree(PartitionOp::BeginCut { bucket: id, number, settings }).await;
+            let has_lasted = self.all_agree(PartitionOp::EndCut { bucket: id, number }).await;
+            if let (Ok(true), Ok(true), Some(begun)) = (&paused, has_lasted, begun) {
+                self.ask_root(RootOp::EndSnapshot { name, id, number }).await?;
+                count(&self.counters.snapshots_taken, 1);
+                return Ok(Snapshot { is_complete: true, ..begun });
+            }
+            self.remove_snapshots(bucket, vec![number]).await?;
+        }
+        Err(ObjectError::Unavailable(
+            "the partitions were too slow or have changed during the snapshot; try again".into(),
+        ))
+    }
+
+    async fn all_agree(self: &Rc<Self>, op: PartitionOp) -> Result<bool, Refusal> {
+        Ok(self.ask_all_partitions(op).await?.iter().all(|reply| matches!(reply, Reply::Bool(true))))
+    }
+
+    /// Removes snapshots. What only they have held is freed in the background.
+    pub(crate) async fn remove_snapshots(
+        self: &Rc<Self>,
+        bucket: &BucketInfo,
+        epochs: Vec<u64>,
+    ) -> Result<(), ObjectError> {
+        let change = SettingsChange::Sharing(SharingChange::RemoveSnapshots(epochs));
+        match self.change_settings(&bucket.name, bucket.id, change).await {
+            // A later change has begun, which includes this one.
+            Err(ObjectError::OperationAborted) => Ok(()),
+            changed => changed,
+        }
+    }
+}
+
+/// Takes and removes snapshots while this core leads the root group.
+pub(crate) fn follow_schedules(core: &Rc<Core>) {
+    // Since when snapshots are incomplete, or lack the fork that they were taken for.
+    let mut unused_since: BTreeMap<u64, Instant> = BTreeMap::new();
+    core.work_every("snapshots", times::SHARING_INTERVAL, async move |core| {
+        let known = std::mem::take(&mut unused_since);
+        if core.host.leader_term(GroupId::ROOT).is_none() {
+            return;
+        }
+        let root = core.root.state.load_full();
+        let mut forked = BTreeSet::new();
+        for record in root.buckets.values() {
+            forked.extend(record.info.settings.lower().first().map(|source| (source.bucket, source.epoch)));
+            core.env.yield_if_needed().await;
+        }
+        for record in root.buckets.values() {
+            core.env.yield_if_needed().await;
+            let (bucket, now) = (&record.info, core.env.now());
+            let Some(sharing) = record.newest_settings().sharing.as_deref() else { continue };
+            let mut outdated = beyond_schedule(sharing);
+            let may_be_unused =
+                |snapshot: &&Snapshot| !snapshot.is_complete || snapshot.kind == SnapshotKind::OfFork;
+            for snapshot in sharing.snapshots.iter().filter(may_be_unused) {
+                let since = *unused_since
+                    .entry(snapshot.epoch)
+                    .or_insert(*known.get(&snapshot.epoch).unwrap_or(&now));
+                outdated
+                    .extend((now.since(since) >= times::BUCKET_REMOVAL_TIMEOUT).then_some(snapshot.epoch));
+            }
+            outdated.retain(|epoch| !forked.contains(&(bucket.id, *epoch)));
+            if !outdated.is_empty() {
+                core.attempted(
+                    "remove old snapshots",
+                    &bucket.name,
+                    core.remove_snapshots(bucket, outdated).await,
+                );
+            }
+            if is_due(sharing, core.wall_unix_ms()) {
+                let taken = core.take_snapshot(bucket, "", SnapshotKind::Scheduled).await;
+                core.attempted("take a scheduled snapshot", &bucket.name, taken);
+            }
+        }
+    });
+}
+
+fn scheduled(sharing: &BucketSharing) -> impl DoubleEndedIterator<Item = &Snapshot> {
+    sharing
+        .snapshots
+        .iter()
+        .filter(|snapshot| snapshot.is_complete && snapshot.kind == SnapshotKind::Scheduled)
+}
+
+/// The epochs of the scheduled snapshots that are older than those to keep.
+fn beyond_schedule(sharing: &BucketSharing) -> Vec<u64> {
+    let keep = sharing.schedule.map_or(usize::MAX, |schedule| schedule.keep.into());
+    scheduled(sharing).rev().skip(keep).map(|snapshot| snapshot.epoch).collect()
+}
+
+/// Whether the present period of the schedule has no snapshot. After a clock was set back, that is so only when it has caught up: otherwise the
+/// new snapshots would soon push out all older ones.
+fn is_due(sharing: &BucketSharing, unix_ms: u64) -> bool {
+    sharing.schedule.is_some_and(|schedule| {
+        let period = |unix_ms: u64| unix_ms / 1000 / schedule.every_seconds.max(1);
+        scheduled(sharing).next_back().is_none_or(|last| period(last.unix_ms()) < period(unix_ms))
+    })
+}

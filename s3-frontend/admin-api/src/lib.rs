@@ -16,6 +16,10 @@
 //! POST   buckets?bucket=NAME    Quota          -> 204: replaces the quota of a bucket
 //! POST   buckets/compression?bucket=NAME Compression -> 204: says which new objects of a bucket are compressed, and whether answers are
 //! POST   buckets/etags?bucket=NAME ETags       -> 204: says what the ETags of new objects of a bucket are made of
+//! POST   buckets/deduplication?bucket=NAME bool -> 204: says whether equal parts of its objects are stored once
+//! GET    buckets/snapshots?bucket=NAME         -> Snapshots
+//! POST   buckets/snapshots?bucket=NAME SnapshotRequest -> see there
+//! GET    buckets/sharing                       -> SharingInfo: what copies and deduplication save, and what snapshots hold
 //! GET    buckets/default-encryption            -> bool: whether new objects of buckets without a default encryption are encrypted
 //! POST   buckets/default-encryption            -> 204: new objects of buckets without a default encryption are encrypted, too; DELETE ends that
 //! GET    permissions                           -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
@@ -55,6 +59,7 @@ mod measurements;
 mod partitions;
 mod placements;
 mod requests;
+mod snapshots;
 mod verify;
 mod workers;
 
@@ -83,6 +88,10 @@ pub use placements::{FormerCode, PlaceInfo, Placements};
 pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,
+};
+pub use snapshots::{
+    ChangedKey, DEDUPLICATION_PATH, ForkSource, KeyChange, SHARING_PATH, SNAPSHOTS_PATH, SharingInfo,
+    SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule, Snapshots,
 };
 pub use verify::{
     BadObject, ChunkId, ListedChunks, ListedDisk, PlacedPart, VERIFIED_GROUPS_MAX, VERIFY_PATH,
@@ -405,6 +414,17 @@ pub struct BucketUsage {
     pub compression: Compression,
     /// What the ETags of new objects are made of.
     pub etags: ETags,
+    /// Whether equal parts of its objects are stored once.
+    #[serde(default)]
+    pub deduplication: bool,
+    /// The number of its snapshots.
+    #[serde(default)]
+    pub snapshots: usize,
+    #[serde(default)]
+    pub snapshot_schedule: Option<SnapshotSchedule>,
+    /// A fork counts only what was written to it.
+    #[serde(default)]
+    pub fork_of: Option<ForkSource>,
 }
 
 /// What a bucket, or all of them, held at one time: every hour of the last week, and the start of each day of the last 400.

@@ -129,6 +129,9 @@ actions! {
         SetBucketQuota SetBucketTarget SetInfo SetTier SiteReplicationAdd SiteReplicationDisable
         SiteReplicationInfo SiteReplicationOperation SiteReplicationRemove SiteReplicationResync
         StartBatchJob StorageInfo TopLocksInfo UpdatePolicyAssociation UpdateServiceAccount;
+    // Our own. Not of `s3:`, because `s3:*` must not give away a copy of objects that a policy denies.
+    admin Account:
+        ForkBucket ManageSnapshots;
     // https://docs.aws.amazon.com/service-authorization/latest/reference/list_awssecuritytokenservice.html
     sts Account:
         AssumeRole AssumeRoleWithSAML AssumeRoleWithWebIdentity AssumeRoot

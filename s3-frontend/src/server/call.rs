@@ -15,7 +15,9 @@ use crate::protocol::s3::names::{CopySourceSyntax, Resource, bucket_of_host, spl
 use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::tags::Tags;
 use crate::protocol::s3::xml::writer::XmlWriter;
-use buckets_engine::api::{BucketDocument, BucketInfo, ObjectHeaders, Retention, SettingsChange, VersionId};
+use buckets_engine::api::{
+    BucketDocument, BucketInfo, ObjectHeaders, Retention, SettingsChange, UploadSettings, VersionId,
+};
 use buckets_engine::object::store::Store;
 use buckets_identity::Caller;
 use buckets_policy::{ConditionKey, Decision, Effort};
@@ -56,6 +58,8 @@ pub(crate) struct Decisions {
     /// Whether one of them depended on the tags or the access control list of an object. Another request can change them, or replace the
     /// object, before this one reads or changes it.
     pub(crate) depend_on_object: Cell<bool>,
+    /// The epoch of the snapshot that the request reads.
+    pub(crate) snapshot: Cell<Option<u64>>,
     /// How they, and the operation, read the source of a copy.
     pub(crate) copy_source_syntax: Cell<CopySourceSyntax>,
 }
@@ -132,6 +136,8 @@ pub(crate) struct NewValues {
     pub(crate) appends_to_empty: bool,
     /// The decision is about the source of a rename, which has conditions of its own.
     pub(crate) is_rename_source: bool,
+    /// The object that a snapshot has, for a request that writes it again.
+    pub(crate) restored: Option<UploadSettings>,
     /// Condition keys of a simulated request, in place of those of the request that asks. One with several values comes once for each.
     pub(crate) simulated: Vec<(ConditionKey, String)>,
 }
@@ -344,7 +350,12 @@ impl<'a> Call<'a> {
 
     /// The store for the bucket for which the request was allowed. Reads and changes fail if another one has its name by now.
     pub(crate) fn allowed_store(&self) -> S3Result<Store> {
-        Ok(self.store.only(self.allowed_bucket()?.info.id))
+        Ok(self.store_of(&self.allowed_bucket()?.info))
+    }
+
+    /// The store for a bucket, at the snapshot that the request reads.
+    pub(crate) fn store_of(&self, bucket: &BucketInfo) -> Store {
+        self.store.only(bucket.id).at(self.decisions.snapshot.get())
     }
 
     /// Adds what the request names, as S3 does for some codes, unless the error names it already.

@@ -10,7 +10,7 @@ use super::compressed_pages::{compress_answer, may_compress_answer};
 use super::console::{self, sign_in};
 use super::logs::outcome::Outcome;
 use super::logs::{audit, refused_signatures};
-use super::op::{self, bucket_cors};
+use super::op::{self, bucket_cors, snapshots};
 use super::options::{Options, Serves};
 use super::request_body::RequestBody;
 use super::response::{RequestContext, Response};
@@ -274,8 +274,8 @@ async fn serve_client<'a>(
         error.headers.push(("x-minio-error-code", error.code.name().to_owned()));
     }
     // Nobody makes this node look for unknown buckets without a signature.
-    if head.header_bytes("origin").is_some() && shared.store.cached_bucket(resource.bucket()).is_some() {
-        Box::pin(bucket_cors::add_cors_headers(shared, head, resource.bucket(), &mut result)).await;
+    if head.header_bytes("origin").is_some() && shared.store.cached_bucket(call.bucket()).is_some() {
+        Box::pin(bucket_cors::add_cors_headers(shared, head, call.bucket(), &mut result)).await;
     }
     Outcome { operation, result, permit, sender }
 }
@@ -319,6 +319,11 @@ async fn authorize_and_perform(
     }
     if operation == Operation::S3Control {
         return Box::pin(control::perform(call, body)).await;
+    }
+    if snapshots::may_be_named(call)
+        && let Some(response) = Box::pin(snapshots::select(call)).await?
+    {
+        return Ok(response);
     }
     call.resource.check()?;
     if call.has_keys_of_minio() {

@@ -26,6 +26,8 @@ pub(crate) mod replication;
 mod request_body;
 mod response;
 mod response_writer;
+mod sharing;
+mod snapshot_names;
 mod socket;
 mod streams;
 mod telemetry;

@@ -4,10 +4,11 @@ use super::access::Access;
 use super::access::bucket::BucketAccess;
 use super::access::usage::QuotaHolder;
 use super::call::Call;
+use super::sharing;
 use super::telemetry::metrics::metric_header;
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::route::Operation;
-use buckets_admin_api::{BucketUsage, Compression, ETags, Quota, UserUsage};
+use buckets_admin_api::{BucketUsage, Compression, ETags, ForkSource, Quota, UserUsage};
 use buckets_engine::api::{
     AccountId, BucketDocument, BucketInfo, DocumentId, ETagDigest, ObjectError, Usage,
 };
@@ -140,6 +141,7 @@ pub(super) async fn bucket_usage(
             };
         }
     }
+    let sharing = bucket.settings.sharing.clone().unwrap_or_default();
     Ok(BucketUsage {
         name: bucket.name.clone(),
         account: bucket.owner.as_str().to_owned(),
@@ -150,10 +152,17 @@ pub(super) async fn bucket_usage(
         quota,
         compression,
         etags,
+        deduplication: sharing.deduplication.is_some(),
+        snapshots: sharing.complete_snapshots().count(),
+        snapshot_schedule: sharing::schedule_of(bucket),
+        fork_of: (call.store.source_of(bucket)).map(|(source, snapshot)| ForkSource {
+            bucket: source.name.clone(),
+            snapshot: snapshot.version.to_string(),
+        }),
     })
 }
 
-async fn buckets_with_usage(store: &Store) -> Result<Vec<(Arc<BucketInfo>, Usage)>, ObjectError> {
+pub(super) async fn buckets_with_usage(store: &Store) -> Result<Vec<(Arc<BucketInfo>, Usage)>, ObjectError> {
     let usages = store.usage_of_all().await?;
     let buckets = store.buckets().await?.into_iter();
     Ok(buckets.map(|bucket| (bucket.clone(), usages.get(&bucket.id).copied().unwrap_or_default())).collect())
@@ -224,6 +233,11 @@ pub(super) async fn metrics(store: &Store, access: &Access) -> String {
     let mut out = String::new();
     let asked = Box::pin(buckets_with_usage(store));
     let Some(Ok(mut buckets)) = store.env().timeout(METRICS_TIMEOUT, asked).await else { return out };
+    if let Some(Ok(info)) =
+        store.env().timeout(METRICS_TIMEOUT, Box::pin(sharing::info(store, &buckets))).await
+    {
+        sharing::write_metrics(&mut out, &info);
+    }
     let mut accounts: BTreeMap<AccountId, Usage> = BTreeMap::new();
     buckets.iter().for_each(|(bucket, usage)| *accounts.entry(bucket.owner).or_default() += *usage);
     let mut users = creators(store.env(), &access.callers.records(), &buckets).await;

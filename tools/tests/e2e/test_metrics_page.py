@@ -27,6 +27,8 @@ WITHOUT_SAMPLES = {
     "buckets_user_objects": ["account", "user"],
     "buckets_user_noncurrent_versions": ["account", "user"],
     "buckets_user_bytes": ["account", "user"],
+    "buckets_bucket_snapshots": ["bucket"],
+    "buckets_bucket_snapshot_bytes": ["bucket"],
     "buckets_bucket_quota_objects": ["bucket"],
     "buckets_bucket_quota_bytes": ["bucket"],
     "buckets_account_quota_objects": ["account"],

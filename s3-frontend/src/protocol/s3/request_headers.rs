@@ -10,6 +10,16 @@ use crate::protocol::s3::route::Operation;
 
 /// With it, MinIO also deletes everything below a key or in a bucket.
 pub(crate) const FORCE_DELETE: &str = "x-minio-force-delete";
+/// Tigris' headers for snapshots and forks. With CreateBucket this one takes a snapshot, and with ListBuckets it names the bucket whose
+/// snapshots are listed.
+pub(crate) const SNAPSHOT: &str = "x-tigris-snapshot";
+/// The snapshot that a request is about.
+pub(crate) const SNAPSHOT_VERSION: &str = "x-tigris-snapshot-version";
+/// The bucket, and the snapshot of it, that a new bucket is a fork of.
+pub(crate) const FORK_SOURCE: &str = "x-tigris-fork-source-bucket";
+pub(crate) const FORK_SNAPSHOT: &str = "x-tigris-fork-source-bucket-snapshot";
+/// Every bucket can have snapshots.
+pub(crate) const ENABLE_SNAPSHOT: &str = "x-tigris-enable-snapshot";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Treatment {
@@ -38,6 +48,10 @@ fn treatment(name: &str) -> Option<Treatment> {
             "if-modified-since" | "if-none-match" | "if-range" | "if-unmodified-since" => Treatment::Text,
             "if-match" => Treatment::Guard,
             FORCE_DELETE => Treatment::OnlyFor(&[Operation::DeleteBucket, Operation::DeleteObject]),
+            SNAPSHOT => Treatment::OnlyFor(&[Operation::CreateBucket, Operation::ListBuckets]),
+            SNAPSHOT_VERSION | FORK_SOURCE => Treatment::NeverBlank,
+            FORK_SNAPSHOT => Treatment::OnlyFor(&[Operation::CreateBucket]),
+            ENABLE_SNAPSHOT => Treatment::Harmless,
             // This server never passes a read on to another one.
             "x-minio-source-proxy-request" => Treatment::Harmless,
             _ if name.starts_with("x-minio-") => Treatment::Refused,

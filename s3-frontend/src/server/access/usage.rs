@@ -64,7 +64,8 @@ impl UsageCache {
 
     /// What a bucket holds; `None` if that is not known yet, or some partitions do not answer.
     pub(crate) async fn get(&self, bucket: &BucketInfo) -> Option<Usage> {
-        self.buckets.get(self.store.env(), bucket.id, || self.store.usage(&bucket.name)).await
+        let ask = async || with_snapshots(&self.store, bucket, self.store.usage(&bucket.name).await?).await;
+        self.buckets.get(self.store.env(), bucket.id, ask).await
     }
 
     /// What all buckets of a user or account hold together; `None` if that is not known yet.
@@ -92,12 +93,21 @@ impl UsageCache {
     }
 }
 
+/// Adds the bytes that the snapshots of a bucket hold. Otherwise its owner could store any amount.
+async fn with_snapshots(store: &Store, bucket: &BucketInfo, mut usage: Usage) -> Result<Usage, ObjectError> {
+    if bucket.settings.sharing.as_ref().is_some_and(|sharing| !sharing.snapshots.is_empty()) {
+        usage.bytes += store.snapshot_usages(bucket.id).await?.values().map(|held| held.bytes).sum::<u64>();
+    }
+    Ok(usage)
+}
+
 async fn usage_of_holders(store: Store) -> Result<HashMap<QuotaHolder, Usage>, ObjectError> {
     let (usages, mut holders) = (store.usage_of_all().await?, HashMap::<_, Usage>::new());
     for bucket in store.buckets().await? {
-        let Some(usage) = usages.get(&bucket.id) else { continue };
+        let usage =
+            with_snapshots(&store, &bucket, usages.get(&bucket.id).copied().unwrap_or_default()).await?;
         for holder in QuotaHolder::of(&bucket) {
-            *holders.entry(holder).or_default() += *usage;
+            *holders.entry(holder).or_default() += usage;
         }
         store.env().yield_if_needed().await;
     }

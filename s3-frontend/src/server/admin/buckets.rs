@@ -50,7 +50,7 @@ pub(super) async fn history(call: &Call<'_>) -> AdminResult<Vec<UsageSample>> {
 }
 
 /// The bucket that the request names, if it names one. Only people of the default account may ask about those of other accounts.
-async fn named_bucket(call: &Call<'_>) -> AdminResult<Option<Rc<BucketAccess>>> {
+pub(super) async fn named_bucket(call: &Call<'_>) -> AdminResult<Option<Rc<BucketAccess>>> {
     let Some(name) = call.query("bucket").filter(|name| !name.is_empty()) else { return Ok(None) };
     let bucket = call.bucket_access(name).await?;
     call.check_admin_in(bucket.info.owner.as_str(), Action::DataUsageInfo)?;
@@ -146,7 +146,10 @@ async fn set_document<'a>(
 }
 
 /// The bucket that the request names, if the caller may change it with this action.
-async fn changed_bucket<'a>(call: &Call<'a>, action: Action) -> S3Result<(&'a str, Rc<BucketAccess>)> {
+pub(super) async fn changed_bucket<'a>(
+    call: &Call<'a>,
+    action: Action,
+) -> S3Result<(&'a str, Rc<BucketAccess>)> {
     // People of an account must not lift what the operator has set.
     call.check_deployment_admin()?;
     let name = call.query("bucket").filter(|name| !name.is_empty());

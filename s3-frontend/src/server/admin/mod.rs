@@ -17,6 +17,7 @@ mod presign;
 mod requests;
 mod secrets;
 pub(super) mod session_key;
+mod snapshots;
 mod users;
 pub(super) mod verify;
 
@@ -30,12 +31,12 @@ use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::names::RESERVED_BUCKET;
 use buckets_admin_api::{
     ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
-    BYTES_PARAMETER, COMPRESSION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH,
-    DRY_RUN_PARAMETER, ETAGS_PATH, EVENT_TARGETS_PATH, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH, INFO_PATH,
-    LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
+    BYTES_PARAMETER, COMPRESSION_PATH, DEDUPLICATION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH,
+    DRAIN_PATH, DRY_RUN_PARAMETER, ETAGS_PATH, EVENT_TARGETS_PATH, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH,
+    INFO_PATH, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
     PRESIGN_PATH, PROFILE_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH, SCRUB_PATH,
-    SECONDS_PARAMETER, SLOW_REQUESTS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH,
-    VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
+    SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
+    USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
@@ -149,6 +150,17 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             buckets::set_etags(&call.with_newest_caller()?, etags).await?;
             return Ok(None);
         }
+        (Method::Post, DEDUPLICATION_PATH) => {
+            let is_on = read_json(body, SMALL_XML_BYTES_MAX).await?;
+            snapshots::set_deduplication(&call.with_newest_caller()?, is_on).await?;
+            return Ok(None);
+        }
+        (Method::Get, SNAPSHOTS_PATH) => to_json(&snapshots::list(call).await?),
+        (Method::Post, SNAPSHOTS_PATH) => {
+            let request = read_json(body, SMALL_XML_BYTES_MAX).await?;
+            return snapshots::answer(&call.with_newest_caller()?, request).await;
+        }
+        (Method::Get, SHARING_PATH) => to_json(&snapshots::sharing(call).await?),
         (Method::Get, INFO_PATH) => {
             check(Action::ServerInfo)?;
             to_json(&call.node_admin.info(age_max(call)).await?)
@@ -256,6 +268,9 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | USAGE_HISTORY_PATH
             | COMPRESSION_PATH
             | ETAGS_PATH
+            | DEDUPLICATION_PATH
+            | SNAPSHOTS_PATH
+            | SHARING_PATH
             | DEFAULT_ENCRYPTION_PATH
             | IDENTITIES_PATH
             | PERMISSIONS_PATH
@@ -282,7 +297,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
 /// Refuses parameters that a POST or DELETE would ignore: their sender may expect a dry run, or a smaller change.
 fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
     let known: &[&str] = match path {
-        BUCKETS_PATH | ETAGS_PATH => &["bucket"],
+        BUCKETS_PATH | ETAGS_PATH | DEDUPLICATION_PATH | SNAPSHOTS_PATH => &["bucket"],
         COMPRESSION_PATH => &["bucket", buckets_admin_api::KEEP_PARAMETER],
         DISK_SPEED_PATH => &[BYTES_PARAMETER],
         DRAIN_PATH => &[NODE_PARAMETER],

@@ -6,7 +6,7 @@ use crate::server::call::Call;
 use buckets_policy::Action;
 
 /// What people of other accounts than the default one may do, too: it is about their own account.
-const OF_ACCOUNTS: [Action; 18] = [
+const OF_ACCOUNTS: [Action; 20] = [
     Action::AddUserToGroup,
     Action::AttachUserOrGroupPolicy,
     Action::CreatePolicy,
@@ -17,11 +17,13 @@ const OF_ACCOUNTS: [Action; 18] = [
     Action::DeleteUser,
     Action::DisableUser,
     Action::EnableUser,
+    Action::ForkBucket,
     Action::GetPolicy,
     Action::ListGroups,
     Action::ListServiceAccounts,
     Action::ListUserPolicies,
     Action::ListUsers,
+    Action::ManageSnapshots,
     Action::RemoveServiceAccount,
     Action::RemoveUserFromGroup,
     Action::UpdateServiceAccount,

@@ -9,6 +9,7 @@ use crate::protocol::s3::object_headers::{AES256, REDIRECT_LOCATION, header_of, 
 use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::tags::Tags;
 use crate::server::call::{Call, SignaturePlace};
+use crate::server::snapshot_names;
 use buckets_engine::api::{EncryptionScheme, ObjectHeaders, UploadSettings, VersionId};
 use buckets_policy::{Action, ConditionKey, Context, KeyName, Value};
 use std::cell::OnceCell;
@@ -180,8 +181,14 @@ impl<'a> RequestKeys<'a> {
 
     /// `bucket/key`, however the client has written it.
     fn copy_source(&self) -> Option<&str> {
-        let read =
-            || Some(self.call.copy_source().filter(|_| has_effect(KeyName::S3CopySource, self.call))?.0);
+        let read = || {
+            let path = self.call.copy_source().filter(|_| has_effect(KeyName::S3CopySource, self.call))?.0;
+            let of_snapshot = path.split_once('/').and_then(|(name, key)| {
+                snapshot_names::split_name(&self.call.store, name)
+                    .map(|(bucket, _)| format!("{bucket}/{key}"))
+            });
+            Some(of_snapshot.unwrap_or(path))
+        };
         self.copy_source.get_or_init(read).as_deref()
     }
 

@@ -257,7 +257,8 @@ impl<'a> Call<'a> {
 
     /// The error for an object that does not exist, if the caller may know that.
     async fn missing(&self, subject: Subject<'_>) -> Option<S3Error> {
-        let found = self.store.head(subject.bucket, subject.key, subject.version).await;
+        let store = self.store.clone().at(self.decisions.snapshot.get());
+        let found = store.head(subject.bucket, subject.key, subject.version).await;
         let is_missing = matches!(
             found,
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. })
@@ -390,7 +391,7 @@ impl<'a> Call<'a> {
         bucket: &BucketAccess,
         subject: Subject<'_>,
     ) -> S3Result<Option<ObjectInfo>> {
-        match self.store.only(bucket.info.id).head(subject.bucket, subject.key, subject.version).await {
+        match self.store_of(&bucket.info).head(subject.bucket, subject.key, subject.version).await {
             Ok(info) => Ok(Some(info)),
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
                 Ok(None)
@@ -400,6 +401,9 @@ impl<'a> Call<'a> {
     }
 
     async fn continued_upload(&self) -> S3Result<ContinuedUpload> {
+        if let Some(restored) = &self.new_values.restored {
+            return Ok(ContinuedUpload::Present(restored.clone()));
+        }
         let continues_upload = matches!(
             self.operation,
             Operation::UploadPart

@@ -17,6 +17,7 @@ use crate::protocol::s3::logging::LogObject;
 use crate::protocol::s3::route::{Operation, is_subresource};
 use crate::server::call::{SignatureInfo, SignaturePlace};
 use crate::server::options::Serves;
+use crate::server::snapshot_names;
 use crate::server::{Shared, quota};
 use buckets_engine::api::{BucketDocument, BucketInfo, PutRequest};
 use buckets_engine::core::Next;
@@ -132,7 +133,8 @@ pub(in crate::server) fn logged_bucket(shared: &Shared, name: &str) -> Option<Ar
     // Hardly any is.
     match shared.store.look_at_bucket(name, is_logged) {
         Some(true) => shared.store.cached_bucket(name),
-        _ => None,
+        Some(false) => None,
+        None => logged_bucket(shared, snapshot_names::split_name(&shared.store, name)?.0),
     }
 }
 

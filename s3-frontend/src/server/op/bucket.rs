@@ -3,7 +3,7 @@
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
-use crate::server::op::force_delete;
+use crate::server::op::{force_delete, snapshots};
 use crate::server::response::Response;
 use buckets_engine::api::{ObjectError, Versioning};
 
@@ -13,12 +13,21 @@ pub(crate) async fn head_bucket(call: &Call<'_>) -> S3Result<Response> {
     response.head.header("x-amz-bucket-region", call.options.region_of(&bucket.info));
     response.head.header("x-amz-bucket-arn", &format!("arn:aws:s3:::{}", call.bucket()));
     response.head.header("x-amz-access-point-alias", "false");
+    snapshots::add_headers(call, &bucket.info, &mut response.head);
     Ok(response)
 }
 
 pub(crate) async fn delete_bucket(call: &Call<'_>) -> S3Result<Response> {
     if force_delete::is_requested(call) {
+        let sharing = call.allowed_bucket()?.info.settings.sharing.clone();
+        if sharing.is_some_and(|sharing| !sharing.snapshots.is_empty()) {
+            return Err(ObjectError::has_snapshots().into());
+        }
         force_delete::delete_all(call).await?;
+        if force_delete::discards_fork(call) {
+            call.allowed_store()?.delete_without_own_objects(call.bucket()).await?;
+            return Ok(call.empty(204));
+        }
     }
     let has_versions = call.allowed_bucket()?.info.settings.versioning != Versioning::Off;
     match call.allowed_store()?.delete_bucket(call.bucket()).await {

@@ -19,11 +19,10 @@ use crate::server::op::{acl, encryption, object_lock, write_condition};
 use crate::server::quota::check_quota;
 use crate::server::response::Response;
 use buckets_engine::api::{
-    ACL, Checksum, ChecksumRequest, Created, Encryption, EncryptionScheme, ObjectError, ObjectHeaders,
-    ObjectInfo, PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId, Versioning,
-    WriteCondition,
+    ACL, Checksum, ChecksumKind, ChecksumRequest, Created, Encryption, EncryptionScheme, ObjectError,
+    ObjectHeaders, ObjectInfo, PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId,
+    Versioning, WriteCondition,
 };
-use buckets_engine::object::get;
 use buckets_policy::Action;
 
 pub(crate) async fn copy_object(call: &Call<'_>) -> S3Result<Response> {
@@ -104,9 +103,14 @@ pub(crate) async fn copy_object_if(
         etags: bucket.etags,
     };
     let source_version = info.version;
-    let range = 0..info.size;
-    let mut body = get::CopySource::new(object.read(range)).await;
-    let stored = call.allowed_store()?.put(request, &mut body).await;
+    // Whoever names an algorithm wants the checksum of the whole object.
+    let is_composite = info.checksum.as_ref().is_some_and(|known| known.kind == ChecksumKind::Composite);
+    let object = if is_composite && call.header("x-amz-checksum-algorithm").is_some() {
+        object.unshared()
+    } else {
+        object
+    };
+    let stored = call.allowed_store()?.copy(request, object).await;
     let stored = write_condition::after_write(call, stored).await.map_err(|error| match error {
         // The client has sent no condition, and can repeat the request.
         ObjectError::PreconditionFailed if needs_same_source => ObjectError::SlowDown,
@@ -148,9 +152,14 @@ pub(crate) fn copy_result(xml: &mut XmlWriter, etag: &str, modified_unix_ms: u64
     xml.date("LastModified", modified_unix_ms);
     xml.etag(etag);
     if let Some(stored) = stored {
-        xml.text(checksum::names(stored.algorithm).element, &checksum::to_text(stored, 0));
+        xml.text(checksum::names(stored.algorithm).element, &checksum::to_text(stored, parts_in(etag)));
         xml.text("ChecksumType", checksum::kind_name(stored.kind));
     }
+}
+
+/// The number of parts that an ETag shows. A copy by reference keeps those of its source.
+fn parts_in(etag: &str) -> usize {
+    etag.rsplit_once('-').and_then(|(_, parts)| parts.parse().ok()).unwrap_or(0)
 }
 
 /// Whether the copy of an object may have this header of it.

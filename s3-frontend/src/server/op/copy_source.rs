@@ -7,8 +7,10 @@ use crate::protocol::s3::object_error::error_of_object;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, parse_version};
 use crate::server::op::{encryption, write_condition};
+use crate::server::snapshot_names;
 use buckets_engine::api::{ObjectError, VersionId};
 use buckets_engine::object::get::ObjectReader;
+use buckets_engine::object::store::Store;
 use buckets_policy::Action;
 
 /// The object that `x-amz-copy-source` names.
@@ -17,14 +19,19 @@ pub(crate) struct CopySource {
     pub(crate) bucket: String,
     pub(crate) key: String,
     pub(crate) version: Option<VersionId>,
+    /// The name or the version of a snapshot of the bucket.
+    snapshot: Option<String>,
 }
 
 impl CopySource {
     pub(crate) fn of_request(call: &Call<'_>) -> S3Result<CopySource> {
-        CopySource::parse(
-            call.header("x-amz-copy-source").unwrap_or_default(),
-            call.decisions.copy_source_syntax.get(),
-        )
+        let header = call.header("x-amz-copy-source").unwrap_or_default();
+        let source = CopySource::parse(header, call.decisions.copy_source_syntax.get())?;
+        let of_snapshot = snapshot_names::split_name(&call.store, &source.bucket);
+        Ok(match of_snapshot.map(|(bucket, snapshot)| (bucket.to_owned(), Some(snapshot.to_owned()))) {
+            Some((bucket, snapshot)) => CopySource { bucket, snapshot, ..source },
+            None => source,
+        })
     }
 
     /// Parses `bucket/key`, percent-encoded, with or without a leading slash and a version.
@@ -38,12 +45,12 @@ impl CopySource {
         if key.is_empty() {
             return Err(invalid());
         }
-        if !is_bucket_name(bucket) {
+        if !is_bucket_name(bucket) && !snapshot_names::may_be_name(bucket) {
             return Err(Code::InvalidBucketName.with_detail("BucketName", bucket));
         }
         check_key(key)?;
         let version = version.map(parse_version).transpose()?;
-        Ok(CopySource { bucket: bucket.to_owned(), key: key.to_owned(), version })
+        Ok(CopySource { bucket: bucket.to_owned(), key: key.to_owned(), version, snapshot: None })
     }
 
     /// Opens the source, if the conditions on it are met.
@@ -51,9 +58,23 @@ impl CopySource {
         let action = if self.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
         // Before the decision, so that no later bucket with this name is read.
         let bucket = call.bucket_access(&self.bucket).await?;
-        call.check(action, self.subject()).await?;
+        let store = call.store.only(bucket.info.id);
+        let of_snapshot = match &self.snapshot {
+            Some(text) => Some(Box::pin(self.open_in_snapshot(store.clone(), text)).await),
+            None => None,
+        };
+        match &of_snapshot {
+            // The present object has nothing to say about it.
+            Some(Ok(object)) => {
+                Box::pin(call.about(&object.info().headers).check(action, self.subject())).await?
+            }
+            _ => call.check(action, self.subject()).await?,
+        }
         call.check_expected_owner("x-amz-source-expected-bucket-owner", &bucket)?;
-        let opened = call.store.only(bucket.info.id).open(&self.bucket, &self.key, self.version).await;
+        let opened = match of_snapshot {
+            Some(opened) => opened,
+            None => store.open_to_copy(&self.bucket, &self.key, self.version).await,
+        };
         let is_deleted = matches!(opened, Err(ObjectError::DeleteMarker { .. })) && self.version.is_none();
         if is_deleted || matches!(opened, Err(ObjectError::NoSuchKey)) {
             // Who may not list the keys must not find out either which ones there are.
@@ -89,6 +110,11 @@ impl CopySource {
         }
     }
 
+    async fn open_in_snapshot(&self, store: Store, text: &str) -> Result<ObjectReader, ObjectError> {
+        let epoch = store.snapshot_named(&self.bucket, text).await?.epoch;
+        store.at(Some(epoch)).open_to_copy(&self.bucket, &self.key, self.version).await
+    }
+
     /// What permissions for the source are about.
     pub(crate) fn subject(&self) -> Subject<'_> {
         Subject { bucket: &self.bucket, key: &self.key, version: self.version, is_new: false }
@@ -96,7 +122,10 @@ impl CopySource {
 
     /// Whether source and target are the same object. An older version is another one.
     pub(crate) fn is(&self, resource: &Resource<'_>) -> bool {
-        self.bucket == resource.bucket() && self.key == resource.key() && self.version.is_none()
+        self.bucket == resource.bucket()
+            && self.key == resource.key()
+            && self.version.is_none()
+            && self.snapshot.is_none()
     }
 }
 
@@ -127,6 +156,7 @@ mod tests {
                 bucket: bucket.to_owned(),
                 key: key.to_owned(),
                 version: header.ends_with("?versionId=null").then_some(VersionId::Null),
+                snapshot: None,
             });
             assert_eq!(source, expected, "{header}");
         }

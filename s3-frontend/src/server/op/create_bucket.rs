@@ -1,5 +1,6 @@
 //! CreateBucket.
 
+use crate::protocol::json::to_json;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_headers::enables_object_lock;
@@ -8,7 +9,7 @@ use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::access::bucket::Ownership;
 use crate::server::authorize::permissions::{self, Feature};
 use crate::server::call::{Call, NewValues};
-use crate::server::op::acl;
+use crate::server::op::{acl, snapshots};
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{AccountId, BucketDocument, NewBucket, ObjectError};
@@ -46,13 +47,26 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     for action in permissions::needed(call.operation, &has) {
         call.with_values(&values).check_in_account(action)?;
     }
-    let mut documents = Vec::new();
+    snapshots::check_new_name(call)?;
+    let (source, mut documents) = (snapshots::fork_source(call).await?, Vec::new());
+    // Otherwise a fork would make objects public whose lists have no effect in its source.
+    if let Some((source, _)) = &source {
+        let block = source.public_access_block.iter();
+        documents.extend(block.map(|block| (BucketDocument::PublicAccessBlock, to_json(block).into())));
+        if !source.has_acls() && requested.is_some() && ownership != source.ownership {
+            return Err(Code::InvalidRequest
+                .with_message("A fork cannot begin with access control lists if its source has none."));
+        }
+    }
+    let ownership =
+        source.as_ref().filter(|_| requested.is_none()).map_or(ownership, |(source, _)| source.ownership);
     if ownership != Ownership::default() {
         documents.push((BucketDocument::Ownership, Bytes::from_static(ownership.name().as_bytes())));
     }
     let acl = acl::of_new_bucket(call, ownership)?;
     let (name, has_lock) = (call.bucket().to_owned(), enables_object_lock(call.head));
-    let has_settings = requested.is_some() || acl.is_some() || tagging.is_some() || has_lock;
+    let has_settings =
+        source.is_some() || requested.is_some() || acl.is_some() || tagging.is_some() || has_lock;
     if let Some(acl) = acl {
         documents.push((BucketDocument::Acl, acl.to_stored().into()));
     }
@@ -66,7 +80,11 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     // Otherwise a bucket could outlive an account that is removed now.
     let needs_record = (owner != AccountId::DEFAULT).then(|| account_record(owner.as_str()));
     let bucket = NewBucket { name, location: location.clone(), owner, needs_record, has_lock, documents };
-    if let Err(error) = call.store.add_bucket(bucket).await {
+    let added = match source {
+        Some((source, epoch)) => Box::pin(call.store.add_fork(bucket, &source.info, epoch)).await,
+        None => call.store.add_bucket(bucket).await,
+    };
+    if let Err(error) = added {
         if error != ObjectError::BucketExists {
             return Err(error.into());
         }

@@ -20,6 +20,11 @@ pub(super) fn is_requested(call: &Call<'_>) -> bool {
     is_true(call.header(FORCE_DELETE))
 }
 
+/// Whether the request removes a fork. Then the objects of its source need not be deleted from it.
+pub(super) fn discards_fork(call: &Call<'_>) -> bool {
+    call.key().is_empty() && call.look_at_bucket(|bucket| !bucket.settings.lower().is_empty()) == Some(true)
+}
+
 pub(super) async fn delete_all(call: &Call<'_>) -> S3Result<()> {
     // Otherwise whoever has a URL to delete one object could delete many.
     if auth::signs_header(call.head, call.target, FORCE_DELETE) != Some(true) {
@@ -35,6 +40,10 @@ pub(super) async fn delete_all(call: &Call<'_>) -> S3Result<()> {
     let subject = Subject { bucket: call.bucket(), key: &folder, version: None, is_new: false };
     if key.is_empty() {
         call.check(Action::ForceDeleteBucket, subject).await?;
+    }
+    // It stands for the deletion of what the fork shows of its source.
+    if discards_fork(call) {
+        call.check_admin(Action::ForkBucket)?;
     }
     // Errors would tell which keys there are.
     call.may_list_key(subject).await?;
@@ -84,7 +93,10 @@ async fn find(
     let mut request =
         ListRequest { prefix: prefix.to_owned(), versions: true, max_keys, ..ListRequest::default() };
     loop {
-        let page = call.allowed_store()?.list(call.bucket(), request.clone()).await?;
+        let page = match discards_fork(call) {
+            true => call.allowed_store()?.list_own(call.bucket(), request.clone()).await?,
+            false => call.allowed_store()?.list(call.bucket(), request.clone()).await?,
+        };
         for entry in page.entries {
             let ListEntry::Object(object) = entry else { continue };
             if !is_wanted(&object.key) {

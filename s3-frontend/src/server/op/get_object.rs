@@ -44,7 +44,7 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
         let Some(range) = range.filter(|range| !range.is_empty()) else { return Ok(response) };
         // A client must not be led to send its key to another host.
         if key.is_none()
-            && let Some(redirect) = redirect::to_nearer_node(call, &object, &range)
+            && let Some(redirect) = redirect::to_nearer_node(call, &object, &range).await
         {
             return Ok(redirect);
         }
@@ -67,7 +67,7 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
             }
             // The object may have been replaced and its blocks freed before this node had announced that it reads
             // them.
-            Err(error) => match Box::pin(call.store.head(call.bucket(), call.key(), requested)).await {
+            Err(error) => match Box::pin(store.head(call.bucket(), call.key(), requested)).await {
                 Ok(info) if info.seen != seen => {}
                 _ => return Err(error.into()),
             },

@@ -41,6 +41,7 @@ pub(crate) mod put_object;
 mod redirect;
 pub(crate) mod rename_object;
 pub(crate) mod settings;
+pub(crate) mod snapshots;
 pub(crate) mod upload_part;
 pub(crate) mod write_condition;
 
@@ -68,6 +69,8 @@ pub(super) async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Re
 /// The operations that are not in `perform`.
 async fn perform_other(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
     match call.operation {
+        Operation::ListBuckets if snapshots::is_asked_for(call) => snapshots::list(call).await,
+        Operation::CreateBucket if snapshots::is_asked_for(call) => snapshots::take(call, body).await,
         Operation::ListBuckets => list_buckets::list_buckets(call).await,
         Operation::CreateBucket => create_bucket::create_bucket(call, body).await,
         Operation::HeadBucket => bucket::head_bucket(call).await,

@@ -24,12 +24,19 @@ const MARK: (&str, &str) = ("x-buckets-redirected", "1");
 const VALID_SECONDS_MIN: i64 = 10;
 
 /// The redirect for a read of `range`; `None` if this node is to send it.
-pub(super) fn to_nearer_node(call: &Call<'_>, object: &ObjectReader, range: &Range<u64>) -> Option<Response> {
+pub(super) async fn to_nearer_node(
+    call: &Call<'_>,
+    object: &ObjectReader,
+    range: &Range<u64>,
+) -> Option<Response> {
     let redirects = call.options.redirects.as_ref()?;
-    if range.end - range.start < redirects.bytes_min || !may_redirect(call, redirects) {
+    if range.end - range.start < redirects.bytes_min
+        || call.decisions.snapshot.get().is_some()
+        || !may_redirect(call, redirects)
+    {
         return None;
     }
-    let (is_https, host) = redirects.address_of(&object.nearer_node(range)?.name)?;
+    let (is_https, host) = redirects.address_of(&Box::pin(object.find_nearer_node(range)).await?.name)?;
     // A host below one of the domains would name another bucket.
     if (!is_https && may_be_encrypted(call)) || bucket_of_host(&host, &call.options.domains).is_some() {
         return None;

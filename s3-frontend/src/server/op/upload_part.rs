@@ -15,7 +15,6 @@ use crate::server::quota::check_quota;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::UploadPartRequest;
-use buckets_engine::object::get;
 use std::ops::Range;
 
 pub(crate) async fn upload_part(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
@@ -75,8 +74,7 @@ pub(crate) async fn upload_part_copy(call: &Call<'_>) -> S3Result<Response> {
         etags: target.etags,
     };
     let source_version = object.info().version;
-    let mut body = get::CopySource::new(object.read(range)).await;
-    let (stored, scheme) = call.allowed_store()?.upload_part(request, &mut body).await?;
+    let (stored, scheme) = call.allowed_store()?.copy_part(request, object, range).await?;
 
     let mut xml = XmlWriter::with_root("CopyPartResult");
     copy_result(&mut xml, &stored.etag, stored.modified_unix_ms, stored.checksum.as_ref());

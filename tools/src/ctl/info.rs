@@ -6,15 +6,19 @@ use super::{CtlError, Output, ServerArgs, describe};
 use crate::text::age::duration;
 use crate::text::size::ByteSize;
 use crate::verdict::Exit;
-use buckets_admin_api::{AfterLoss, Concern, MachineInfo, ServerInfo, SetInfo, Severity, Verdict};
+use buckets_admin_api::{
+    AfterLoss, Concern, MachineInfo, ServerInfo, SetInfo, Severity, SharingInfo, Verdict,
+};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::MemberState;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 /// How often --wait looks at the state.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const SNAPSHOTS_SHOWN_MAX: usize = 20;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct InfoArgs {
@@ -33,7 +37,45 @@ pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError
     if let Some(seconds) = args.wait {
         wait_until_safe(&client, Duration::from_secs(seconds));
     }
-    args.view.show(out, &client, |info| Ok(info.clone()), write_text)
+    let with_sharing = |server: &ServerInfo| {
+        let sharing = (server.verdict != Verdict::AtRisk).then(|| client.sharing().ok()).flatten();
+        Ok(Info { server: server.clone(), sharing })
+    };
+    args.view.show(out, &client, with_sharing, |out, Info { server, sharing }, rate| {
+        write_text(out, server, rate)?;
+        sharing.iter().try_for_each(|sharing| write_sharing(out, sharing))
+    })
+}
+
+#[derive(Serialize)]
+struct Info {
+    #[serde(flatten)]
+    server: ServerInfo,
+    /// Missing if a partition does not answer, the caller may not see it, or the server is too old.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sharing: Option<SharingInfo>,
+}
+
+fn write_sharing(out: &mut dyn Write, sharing: &SharingInfo) -> io::Result<()> {
+    let (used, stored) =
+        (ByteSize(sharing.used_bytes).to_string(), ByteSize(sharing.stored_bytes).to_string());
+    if used != stored {
+        writeln!(out)?;
+        writeln!(
+            out,
+            "clients see {used}; counting copies and duplicates once, and with snapshots, {stored} are stored"
+        )?;
+    }
+    let (older, newest) =
+        sharing.snapshots.split_at(sharing.snapshots.len().saturating_sub(SNAPSHOTS_SHOWN_MAX));
+    if !newest.is_empty() {
+        writeln!(out)?;
+        super::snapshot::table(newest).write(out)?;
+    }
+    match older.len() {
+        0 => Ok(()),
+        more => writeln!(out, "and {more} more; `bucketsctl snapshot list BUCKET` shows all"),
+    }
 }
 
 /// Returns early if waiting does not help, which then is the error of the command.

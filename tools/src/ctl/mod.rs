@@ -33,6 +33,7 @@ mod recover;
 mod scrub;
 mod secret;
 mod set;
+mod snapshot;
 mod speedtest;
 mod table;
 mod target;
@@ -164,6 +165,9 @@ enum Command {
     /// Manage buckets: usage, quotas, limits, compression, encryption
     #[command(subcommand)]
     Bucket(identity::bucket::BucketCommand),
+    /// Take, compare and restore snapshots of buckets
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
     /// Manage the master keys and the deployment's key for encryption
     #[command(subcommand)]
     MasterKey(master_key::MasterKeyCommand),
@@ -334,6 +338,7 @@ impl Cli {
             Command::Migrate(args) => migrate::run(args, out),
             Command::MasterKey(command) => master_key::run(command, out),
             Command::Secret(command) => secret::run(command, out),
+            Command::Snapshot(command) => snapshot::run(command, out),
             Command::Version(command) => version::run(command, out),
             Command::Batch(command) => batch::run(command, out),
             Command::Completions(args) => completions::run(args, out),

@@ -133,6 +133,14 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             Ok(objects) => writeln!(out, "next: delete or restore the last {objects} objects in the report: they are still listed, but their data was on these disks")?,
             Err(why) => writeln!(out, "next: run `bucketsctl verify`, which names objects of other partitions that had their data on these disks; the search for them failed: {why}")?,
         }
+        for bucket in client.buckets().unwrap_or_default() {
+            if bucket.fork_of.is_some() {
+                writeln!(out, "next: check the fork {}: it lacks what its source has lost, and shows the source's objects where it has lost its own", bucket.name)?;
+            }
+            if bucket.snapshots > 0 {
+                writeln!(out, "next: the snapshots of {} lack the lost objects, so restore them only with --keep-added", bucket.name)?;
+            }
+        }
         writeln!(out, "next: if `bucketsctl disk list` still shows the disks, {NEXT}")
     })
 }

@@ -7,16 +7,17 @@ use crate::error::AdminClientError;
 use crate::retry::retry;
 use buckets_admin_api::{
     ACTIVITY_PATH, AFTER_PARAMETER, Activity, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER, BatchJob,
-    BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEFAULT_ENCRYPTION_PATH,
-    DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags, EVENT_TARGETS_PATH,
-    EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, GROUP_PARAMETER, GiveUpPartitions,
-    IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH,
+    BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEDUPLICATION_PATH,
+    DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags,
+    EVENT_TARGETS_PATH, EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, GROUP_PARAMETER,
+    GiveUpPartitions, IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH,
     LOST_PARTITIONS_PATH, LiveRequests, LogWarning, LostObjects, NETWORK_SPEED_PATH, NODE_PARAMETER,
     NetworkSpeed, PROFILE_PATH, PartitionsGivenUp, Quota, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
     REQUEST_PARAMETER, REQUESTS_PATH, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER,
-    SLOW_REQUESTS_PATH, ScrubChange, ScrubChanged, ServerInfo, SessionCredentials, SlowRequest, StopCheck,
-    TOPOLOGY_FILE_PATH, TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH,
-    UsageSample, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
+    SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, ScrubChange, ScrubChanged, ServerInfo,
+    SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, StopCheck, TOPOLOGY_FILE_PATH,
+    TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH,
+    VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
@@ -150,6 +151,35 @@ impl AdminClient {
     /// Says what the ETags of new objects of a bucket are made of.
     pub fn set_etags(&self, bucket: &str, etags: ETags) -> Result<(), AdminClientError> {
         self.send("POST", ETAGS_PATH, &[("bucket", bucket)], &to_json(&etags)).map(drop)
+    }
+
+    /// Says whether equal parts of a bucket's objects are stored once.
+    pub fn set_deduplication(&self, bucket: &str, is_on: bool) -> Result<(), AdminClientError> {
+        self.send("POST", DEDUPLICATION_PATH, &[("bucket", bucket)], &to_json(&is_on)).map(drop)
+    }
+
+    /// The snapshots of a bucket.
+    pub fn snapshots(&self, bucket: &str) -> Result<Snapshots, AdminClientError> {
+        self.ask("GET", SNAPSHOTS_PATH, &[("bucket", bucket)], b"")
+    }
+
+    /// A request about snapshots that has an answer.
+    pub fn ask_snapshots<T: DeserializeOwned>(
+        &self,
+        bucket: &str,
+        request: &SnapshotRequest,
+    ) -> Result<T, AdminClientError> {
+        self.ask("POST", SNAPSHOTS_PATH, &[("bucket", bucket)], &to_json(request))
+    }
+
+    /// One that has none.
+    pub fn change_snapshots(&self, bucket: &str, request: &SnapshotRequest) -> Result<(), AdminClientError> {
+        self.send("POST", SNAPSHOTS_PATH, &[("bucket", bucket)], &to_json(request)).map(drop)
+    }
+
+    /// What copies and deduplication save, and what snapshots hold.
+    pub fn sharing(&self) -> Result<SharingInfo, AdminClientError> {
+        self.ask("GET", SHARING_PATH, &[], b"")
     }
 
     /// Whether new objects are also encrypted in buckets without a default encryption.

@@ -6,7 +6,7 @@ use crate::ctl::{CtlError, Output, ServerArgs, bucket_name, read_text, write_jso
 use crate::verdict::Exit;
 use buckets_admin_api::{
     Compression, CreatedKey, Definition, ETags, IdentityRequest, LimitHolder, PublicAccessBlock, Quota,
-    RateLimits,
+    RateLimits, SnapshotRequest, SnapshotSchedule,
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
@@ -67,6 +67,14 @@ pub(super) enum Action {
     SetETags {
         bucket: String,
         etags: ETags,
+    },
+    SetDeduplication {
+        bucket: String,
+        is_on: bool,
+    },
+    ScheduleSnapshots {
+        bucket: String,
+        schedule: SnapshotSchedule,
     },
     /// For the whole deployment.
     EncryptByDefault(bool),
@@ -289,6 +297,8 @@ fn needs_administrator(wanted: &Configuration) -> bool {
             bucket.quota.is_some()
                 || bucket.compression.is_some()
                 || bucket.etags.is_some()
+                || bucket.deduplication.is_some()
+                || bucket.snapshot_schedule.is_some()
                 || bucket.limits.is_some()
         })
 }
@@ -450,6 +460,16 @@ pub(super) fn bucket_differences(
     if let Some(etags) = wanted.etags.filter(|wanted| *wanted != etags) {
         let action = Action::SetETags { bucket: name.to_owned(), etags };
         changes.push(Change { what: format!("bucket {name}: etags"), action });
+    }
+    let is_deduplicated = present.and_then(|present| present.deduplication).unwrap_or_default();
+    if let Some(is_on) = wanted.deduplication.filter(|wanted| *wanted != is_deduplicated) {
+        let action = Action::SetDeduplication { bucket: name.to_owned(), is_on };
+        changes.push(Change { what: format!("bucket {name}: deduplication"), action });
+    }
+    let schedule = present.and_then(|present| present.snapshot_schedule);
+    if let Some(schedule) = wanted.snapshot_schedule.filter(|wanted| Some(*wanted) != schedule) {
+        let action = Action::ScheduleSnapshots { bucket: name.to_owned(), schedule };
+        changes.push(Change { what: format!("bucket {name}: snapshot schedule"), action });
     }
     let holder = LimitHolder::Bucket(name.to_owned());
     limit_difference(&format!("bucket {name}"), holder, wanted.limits, limits, changes);
@@ -673,6 +693,10 @@ pub(super) fn perform(
         Action::SetQuota { bucket, quota } => client.set_quota(&bucket, &quota)?,
         Action::SetCompression { bucket, compression } => client.set_compression(&bucket, &compression)?,
         Action::SetETags { bucket, etags } => client.set_etags(&bucket, etags)?,
+        Action::SetDeduplication { bucket, is_on } => client.set_deduplication(&bucket, is_on)?,
+        Action::ScheduleSnapshots { bucket, schedule } => {
+            client.change_snapshots(&bucket, &SnapshotRequest::Schedule(Some(schedule)))?;
+        }
         Action::EncryptByDefault(is_on) => client.encrypt_by_default(is_on)?,
         Action::Identity(request) | Action::BlockMeanwhile(request) => client.change_identities(&request)?,
         Action::Define(request) => return client.identities(&request),

@@ -175,6 +175,8 @@ pub(super) fn with_identities(
             bucket.quota = Some(usage.quota);
             bucket.compression = Some(usage.compression);
             bucket.etags = Some(usage.etags);
+            bucket.deduplication = usage.deduplication.then_some(true);
+            bucket.snapshot_schedule = usage.snapshot_schedule;
             let of = LimitHolder::Bucket(usage.name);
             let limits = client.identities(&IdentityRequest::Limit { account: None, of, limits: None });
             bucket.limits = allowed(limits)?;

@@ -24,7 +24,7 @@ pub(super) use migration::{Outcome, SourceBucket, copy_users, source_buckets};
 
 use buckets_admin_api::{
     Compression, ETags, GroupDefinition, OpenIdProviderDefinition, PolicyDefinition, PublicAccessBlock,
-    Quota, RateLimits, RoleDefinition, UserDefinition,
+    Quota, RateLimits, RoleDefinition, SnapshotSchedule, UserDefinition,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -94,6 +94,10 @@ struct Bucket {
     compression: Option<Compression>,
     #[serde(skip_serializing_if = "Option::is_none")]
     etags: Option<ETags>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deduplication: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    snapshot_schedule: Option<SnapshotSchedule>,
     #[serde(skip_serializing_if = "Option::is_none")]
     limits: Option<RateLimits>,
 }

@@ -9,7 +9,9 @@ use crate::ctl::table::Table;
 use crate::ctl::{Confirmation, CtlError, Output, Switch, bucket_name};
 use crate::text::size::ByteSize;
 use crate::verdict::Exit;
-use buckets_admin_api::{BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder};
+use buckets_admin_api::{
+    BucketUsage, COMPRESSION_PATH, Compression, ETags, KEEP_PARAMETER, LimitHolder, SNAPSHOTS_PATH,
+};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, element};
 use serde::Serialize;
@@ -21,7 +23,11 @@ pub(in crate::ctl) enum BucketCommand {
     List(ServerArgs),
     /// Create a bucket
     Create(CreateArgs),
-    /// Remove an empty bucket
+    /// Create a bucket that begins with the objects of another one, without copying them
+    ///
+    /// Neither sees what is written to the other afterwards.
+    Fork(ForkArgs),
+    /// Remove an empty bucket, or a fork
     Remove(RemoveArgs),
     /// Show the growth of a bucket, or of all of them; with --json also for every hour of the last week
     History(history::HistoryArgs),
@@ -33,6 +39,9 @@ pub(in crate::ctl) enum BucketCommand {
     Versioning(VersioningArgs),
     /// Show or set which new objects of a bucket are compressed, and whether answers are
     Compression(CompressionArgs),
+    /// Show or set whether equal parts of a bucket's objects are stored once
+    #[command(visible_alias = "dedup")]
+    Deduplication(DeduplicationArgs),
     /// Show or set how the ETags of a bucket's new objects are computed
     #[command(name = "etags")]
     ETags(ETagsArgs),
@@ -60,10 +69,40 @@ pub(in crate::ctl) struct CreateArgs {
 }
 
 #[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct ForkArgs {
+    /// The bucket whose objects it gets
+    #[arg(value_name = "SOURCE", value_parser = bucket_name)]
+    source: String,
+    /// The new bucket
+    #[arg(value_name = "FORK", value_parser = bucket_name)]
+    name: String,
+    /// The name or the version of a snapshot of the source [default: the source as it is now]
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    snapshot: Option<String>,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct DeduplicationArgs {
+    /// The bucket
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
+    name: String,
+    /// `on` also applies to existing objects; after `off`, what is stored once stays so
+    #[arg(value_enum)]
+    state: Option<Switch>,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct RemoveArgs {
     /// The bucket
     #[arg(value_name = "BUCKET", value_parser = bucket_name)]
     name: String,
+    /// Remove a fork with all that was written to it; refused for other buckets
+    #[arg(long)]
+    discard_fork: bool,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -188,6 +227,10 @@ fn change_compression(
     }
 }
 
+fn is_unknown_request(error: &AdminClientError) -> bool {
+    matches!(error, AdminClientError::Refused { status: 404, .. })
+}
+
 /// The bucket with its settings.
 fn find(client: &AdminClient, name: &str) -> Result<BucketUsage, CtlError> {
     let found = client.buckets()?.into_iter().find(|bucket| bucket.name == name);
@@ -199,7 +242,19 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
         BucketCommand::Limit(args) => limit::run(args, LimitHolder::Bucket, out),
         BucketCommand::List(server) => {
             let buckets = server.connect()?.buckets()?;
-            out.show(&buckets, |out| table(&buckets).write(out))
+            out.show(&buckets, |out| {
+                table(&buckets).write(out)?;
+                for (name, source) in
+                    buckets.iter().filter_map(|bucket| Some((&bucket.name, bucket.fork_of.as_ref()?)))
+                {
+                    writeln!(
+                        out,
+                        "{name} is a fork of {}; only what was written to it counts",
+                        source.bucket
+                    )?;
+                }
+                Ok(())
+            })
         }
         BucketCommand::Create(CreateArgs { name, versioning, object_lock, server }) => {
             let (client, path) = (server.connect()?, format!("/{}", escape_path(&name)));
@@ -221,8 +276,54 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
             }
             out.show(&Confirmation::Created(&name), |out| writeln!(out, "{name}: created"))
         }
-        BucketCommand::Remove(RemoveArgs { name, server }) => {
-            match server.connect()?.send("DELETE", &format!("/{}", escape_path(&name)), &[], b"") {
+        BucketCommand::Fork(ForkArgs { source, name, snapshot, server }) => {
+            let (client, path) = (server.connect()?, format!("/{}", escape_path(&name)));
+            // An earlier version would ignore the headers, and create an empty bucket.
+            if client.send("GET", SNAPSHOTS_PATH, &[], b"").is_err_and(|error| is_unknown_request(&error)) {
+                return Err(CtlError::Other("this version of the server has no forks".to_owned()));
+            }
+            let mut headers = vec![("x-tigris-fork-source-bucket", source.as_str())];
+            headers.extend(
+                snapshot.as_deref().map(|snapshot| ("x-tigris-fork-source-bucket-snapshot", snapshot)),
+            );
+            client.send_with("PUT", &path, &[], &headers, b"")?;
+            out.show(&Confirmation::Created(&name), |out| {
+                writeln!(out, "{name}: created as a fork of {source}")
+            })
+        }
+        BucketCommand::Deduplication(DeduplicationArgs { name, state, server }) => {
+            let client = server.connect()?;
+            let explain = |out: &mut dyn Write, is_on| match is_on {
+                true => writeln!(
+                    out,
+                    "{name}: equal parts of more than 1 MiB are stored once, unless they are encrypted"
+                ),
+                false => writeln!(out, "{name}: objects are not deduplicated"),
+            };
+            let Some(state) = state else {
+                let is_on = find(&client, &name)?.deduplication;
+                return out.show(&is_on, |out| explain(out, is_on));
+            };
+            client.set_deduplication(&name, state == Switch::On)?;
+            out.show(&Confirmation::Changed(&name), |out| explain(out, state == Switch::On))
+        }
+        BucketCommand::Remove(RemoveArgs { name, discard_fork: true, server }) => {
+            let (client, path) = (server.connect()?, format!("/{}", escape_path(&name)));
+            if find(&client, &name)?.fork_of.is_none() {
+                return Err(CtlError::Other(format!("{name} is no fork, so nothing was removed")));
+            }
+            client.send_with("DELETE", &path, &[], &[("x-minio-force-delete", "true")], b"")?;
+            out.show(&Confirmation::Removed(&name), |out| writeln!(out, "{name}: removed"))
+        }
+        BucketCommand::Remove(RemoveArgs { name, discard_fork: false, server }) => {
+            let client = server.connect()?;
+            let is_fork = || find(&client, &name).is_ok_and(|bucket| bucket.fork_of.is_some());
+            match client.send("DELETE", &format!("/{}", escape_path(&name)), &[], b"") {
+                Err(AdminClientError::Refused { code, .. }) if code == "BucketNotEmpty" && is_fork() => {
+                    return Err(CtlError::Other(format!(
+                        "{name} is a fork that is not empty; to remove it anyway: bucketsctl bucket remove {name} --discard-fork"
+                    )));
+                }
                 Err(AdminClientError::Refused { code, .. }) if code == "BucketNotEmpty" => {
                     return Err(CtlError::Other(format!(
                         "{name} is not empty; to delete all objects in it, with their old versions: \

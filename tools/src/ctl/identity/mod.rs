@@ -105,7 +105,7 @@ fn joined(names: &[String]) -> String {
     if names.is_empty() { "-".to_owned() } else { names.join(", ") }
 }
 
-fn date(unix_ms: u64) -> String {
+pub(super) fn date(unix_ms: u64) -> String {
     let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
     let date = OffsetDateTime::from_unix_timestamp((unix_ms / 1000) as i64).ok();
     or_unknown(date.and_then(|date| date.format(format).ok()))

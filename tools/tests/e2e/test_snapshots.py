@@ -1,0 +1,231 @@
+"""Copies by reference, deduplication, snapshots and forks, through boto3 and bucketsctl."""
+
+import json
+
+import pytest
+from botocore.exceptions import ClientError
+
+from bodies import MIB, assert_same, body, md5
+from bucketsd import wait_until
+from conftest import empty_bucket
+from errors import refused
+
+LARGE = body(3 * MIB, "snapshots")
+KEY = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": b"k" * 32}
+SOURCE_KEY = {f"CopySource{name}": value for name, value in KEY.items()}
+
+
+@pytest.fixture
+def ctl(server):
+    return lambda *arguments: server.control(*arguments, check=True).stdout
+
+
+@pytest.fixture
+def source(ctl, s3, bucket):
+    """A bucket with three objects. Its forks and snapshots are removed afterwards."""
+    for key in ("changed", "deleted", "folder/same"):
+        s3.put_object(Bucket=bucket, Key=key, Body=LARGE, Tagging="state=old")
+    yield bucket
+    for snapshot in json.loads(ctl("snapshot", "list", bucket, "--json")):
+        for fork in snapshot["forks"]:
+            ctl("bucket", "remove", fork, "--discard-fork")
+        if snapshot["kind"] != "of-fork":
+            ctl("snapshot", "remove", bucket, snapshot["version"])
+
+
+def sending(server, **headers):
+    """A client that adds X-Tigris headers, as the examples of Tigris do."""
+    client = server.client()
+    named = {"X-Tigris-" + name.title().replace("_", "-"): value for name, value in headers.items()}
+
+    def add(request, **_):
+        for name, value in named.items():
+            request.headers[name] = value
+
+    client.meta.events.register("before-sign.s3", add)
+    return client
+
+
+def read(s3, bucket, key, **more):
+    return s3.get_object(Bucket=bucket, Key=key, **more)["Body"].read()
+
+
+def keys(s3, bucket):
+    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket, PaginationConfig={"PageSize": 2})
+    return [entry["Key"] for page in pages for entry in page.get("Contents", [])]
+
+
+def change(s3, bucket):
+    s3.put_object(Bucket=bucket, Key="added", Body=b"new")
+    s3.put_object(Bucket=bucket, Key="changed", Body=b"new")
+    s3.delete_object(Bucket=bucket, Key="deleted")
+
+
+def upload(s3, bucket, key, send, count):
+    upload_id = s3.create_multipart_upload(Bucket=bucket, Key=key)["UploadId"]
+    where = {"Bucket": bucket, "Key": key, "UploadId": upload_id}
+    parts = [{"PartNumber": number, "ETag": send(number, PartNumber=number, **where)} for number in range(1, count + 1)]
+    return s3.complete_multipart_upload(MultipartUpload={"Parts": parts}, **where)["ETag"]
+
+
+def test_copies_of_objects_and_of_their_parts_write_no_bytes(server, s3, bucket):
+    data = body(12 * MIB, "parts")
+    ranges = {1: (0, 5 * MIB), 2: (5 * MIB, 10 * MIB), 3: (10 * MIB, 12 * MIB)}
+    etag = upload(s3, bucket, "source", lambda n, **to: s3.upload_part(Body=data[slice(*ranges[n])], **to)["ETag"], 3)
+    before = server.metric("buckets_bytes_copied_by_reference_total")
+
+    def copy_part(number, **to):
+        start, end = ranges[number]
+        copied = s3.upload_part_copy(CopySource=f"{bucket}/copy", CopySourceRange=f"bytes={start}-{end - 1}", **to)
+        assert md5(data[start:end]) in copied["CopyPartResult"]["ETag"]
+        return copied["CopyPartResult"]["ETag"]
+
+    assert s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/source")["CopyObjectResult"]["ETag"] == etag
+    s3.delete_object(Bucket=bucket, Key="source")
+    assert upload(s3, bucket, "in parts", copy_part, 3) == etag
+    assert server.metric("buckets_bytes_copied_by_reference_total") - before == 2 * len(data)
+    for key in ("copy", "in parts"):
+        assert_same(read(s3, bucket, key, ChecksumMode="ENABLED"), data)
+        assert_same(read(s3, bucket, key, PartNumber=2), data[5 * MIB : 10 * MIB])
+        assert read(s3, bucket, key, Range=f"bytes={5 * MIB - 3}-{5 * MIB + 2}") == data[5 * MIB - 3 : 5 * MIB + 3]
+    s3.put_object(Bucket=bucket, Key="copy", Body=b"more", WriteOffsetBytes=len(data))
+    assert_same(read(s3, bucket, "copy"), data + b"more")
+
+
+def test_a_copy_needs_the_key_of_its_source_and_gets_the_encryption_that_it_asks_for(s3, bucket):
+    s3.put_object(Bucket=bucket, Key="source", Body=LARGE, **KEY)
+    copy = {"Bucket": bucket, "Key": "copy", "CopySource": f"{bucket}/source"}
+    other = {**KEY, "SSECustomerKey": b"o" * 32}
+    with refused(400):
+        s3.copy_object(**copy, **KEY)
+    for written, asked in [(KEY, KEY), (other, other), ({"ServerSideEncryption": "AES256"}, {})]:
+        s3.copy_object(**copy, **SOURCE_KEY, **written)
+        assert_same(read(s3, bucket, "copy", **asked), LARGE)
+
+
+def test_a_snapshot_is_read_compared_and_restored(ctl, s3, source):
+    past = f"{source}--snapshot-before"
+    assert past in ctl("snapshot", "create", source, "before")
+    change(s3, source)
+    s3.put_object_tagging(Bucket=source, Key="folder/same", Tagging={"TagSet": [{"Key": "state", "Value": "new"}]})
+    assert keys(s3, past) == ["changed", "deleted", "folder/same"]
+    assert_same(read(s3, past, "deleted"), LARGE)
+    assert s3.get_object_tagging(Bucket=past, Key="folder/same")["TagSet"] == [{"Key": "state", "Value": "old"}]
+    for write in (s3.put_object, s3.delete_object):
+        with refused(400, "InvalidRequest"):
+            write(Bucket=past, Key="changed")
+    with refused(404, "NoSuchSnapshot"):
+        keys(s3, f"{source}--snapshot-other")
+    assert ctl("snapshot", "diff", source, "before").splitlines() == ["+ added", "~ changed", "- deleted", "~ folder/same"]
+    (listed,) = [one for one in json.loads(ctl("info", "--json"))["sharing"]["snapshots"] if one["bucket"] == source]
+    assert (listed["heldObjects"], listed["heldBytes"]) == (3, 3 * len(LARGE))
+    assert listed["version"] in ctl("info")
+
+    assert "1 objects restored, 0 deleted" in ctl("snapshot", "restore", source, "before", "--prefix", "del", "--yes")
+    assert "2 objects restored, 1 deleted" in ctl("snapshot", "restore", source, "before", "--yes")
+    assert ctl("snapshot", "diff", source, "before") == ""
+    ctl("snapshot", "remove", source, "before")
+    for key in keys(s3, source):
+        assert_same(read(s3, source, key), LARGE)
+
+
+def test_the_headers_of_tigris(server, s3, source):
+    taken = sending(server, snapshot="true; name=first one").create_bucket(Bucket=source)
+    version = taken["ResponseMetadata"]["HTTPHeaders"]["x-tigris-snapshot-version"]
+    change(s3, source)
+    assert [one["Name"] for one in sending(server, snapshot=source).list_buckets()["Buckets"]] == [f"{version}; name=first one"]
+    past = sending(server, snapshot_version=version)
+    assert keys(past, source) == ["changed", "deleted", "folder/same"]
+    assert_same(read(past, source, "changed"), LARGE)
+
+    fork = f"{source}-fork"
+    sending(server, fork_source_bucket=source, fork_source_bucket_snapshot=version).create_bucket(Bucket=fork)
+    assert s3.head_bucket(Bucket=fork)["ResponseMetadata"]["HTTPHeaders"]["x-tigris-fork-source-bucket"] == source
+    assert keys(s3, fork) == ["changed", "deleted", "folder/same"]
+    with refused(409):
+        past.delete_bucket(Bucket=source)
+    empty_bucket(s3, fork)
+    s3.delete_bucket(Bucket=fork)
+    past.delete_bucket(Bucket=source)
+    assert sending(server, snapshot=source).list_buckets()["Buckets"] == []
+    assert keys(s3, source) == ["added", "changed", "folder/same"]
+
+
+def test_a_fork_is_written_and_discarded(server, ctl, s3, source):
+    fork = f"{source}-fork"
+    s3.put_object(Bucket=source, Key="secret", Body=LARGE, ServerSideEncryption="AES256")
+    ctl("bucket", "fork", source, fork)
+    change(s3, fork)
+    s3.delete_object(Bucket=source, Key="secret")
+    assert (keys(s3, source), read(s3, fork, "changed")) == (["changed", "deleted", "folder/same"], b"new")
+    s3.put_object_tagging(Bucket=fork, Key="secret", Tagging={"TagSet": []})
+    assert_same(read(s3, fork, "secret"), LARGE)
+    assert "--discard-fork" in server.control("bucket", "remove", fork).stderr
+    assert "is no fork" in server.control("bucket", "remove", source, "--discard-fork").stderr
+    ctl("bucket", "remove", fork, "--discard-fork")
+    assert json.loads(ctl("snapshot", "list", source, "--json")) == []
+    assert_same(read(s3, source, "changed"), LARGE)
+
+
+def test_the_policy_of_a_bucket_applies_to_its_snapshots(server, ctl, s3, source):
+    ctl("snapshot", "create", source, "all")
+    created = json.loads(ctl("user", "add", source, "--policy", "readwrite", "--json"))
+    user = server.client(created["accessKey"], created["secretKey"])
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{source}/deleted"}
+    s3.put_bucket_policy(Bucket=source, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    past = f"{source}--snapshot-all"
+    assert_same(read(user, past, "changed"), LARGE)
+    with refused(403, "AccessDenied"):
+        read(user, past, "deleted")
+    with refused(403, "AccessDenied"):
+        user.copy_object(Bucket=source, Key="copy", CopySource=f"{past}/deleted")
+    by_source = {"StringLike": {"s3:x-amz-copy-source": f"{source}/changed"}}
+    no_copy = {**deny, "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{source}/*", "Condition": by_source}
+    s3.put_bucket_policy(Bucket=source, Policy=json.dumps({"Version": "2012-10-17", "Statement": [no_copy]}))
+    with refused(403, "AccessDenied"):
+        user.copy_object(Bucket=source, Key="copy", CopySource=f"{past}/changed")
+    for name, value in [("X-Tigris-Fork-Source-Bucket", source), ("X-Tigris-Snapshot", "true")]:
+        client = server.client(created["accessKey"], created["secretKey"])
+        client.meta.events.register("before-sign.s3", lambda request, n=name, v=value, **_: request.headers.add_header(n, v))
+        with refused(403, "AccessDenied"):
+            client.create_bucket(Bucket=f"{source}-fork" if "Fork" in name else source)
+    ctl("user", "remove", source)
+
+
+def test_equal_uploads_end_as_one_and_the_settings_are_exported(server, ctl, s3, bucket, tmp_path):
+    file = tmp_path / "buckets.json"
+    settings = {"deduplication": True, "snapshotSchedule": {"everySeconds": 10**10, "keep": 3}}
+    file.write_text(json.dumps({"buckets": {bucket: {"deduplication": True}}}))
+    ctl("apply", file)
+    before = server.metric("buckets_bytes_deduplicated_total")
+    for number in range(10):
+        s3.put_object(Bucket=bucket, Key=str(number), Body=LARGE)
+    wait_until(lambda: server.metric("buckets_bytes_deduplicated_total") - before == 9 * len(LARGE), seconds=100)
+    assert_same(read(s3, bucket, "7"), LARGE)
+    assert "counting copies and duplicates once" in ctl("info")
+
+    file.write_text(json.dumps({"buckets": {bucket: settings}}))
+    ctl("apply", file)
+    assert json.loads(ctl("export"))["buckets"][bucket].items() >= settings.items()
+    ctl("snapshot", "schedule", bucket, "--off")
+    for snapshot in json.loads(ctl("snapshot", "list", bucket, "--json")):
+        ctl("snapshot", "remove", bucket, snapshot["version"])
+
+
+def test_what_snapshots_hold_counts_for_the_quota(ctl, s3, source):
+    ctl("snapshot", "create", source)
+    empty_bucket(s3, source)
+    ctl("bucket", "quota", source, "--size", "10MiB")
+    with pytest.raises(ClientError, match="QuotaExceeded"):
+        s3.put_object(Bucket=source, Key="more", Body=LARGE)
+
+
+def test_neither_a_restore_nor_a_fork_gets_around_a_block_of_public_access(server, ctl, s3, source):
+    s3.put_bucket_ownership_controls(Bucket=source, OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
+    s3.put_object_acl(Bucket=source, Key="changed", ACL="public-read")
+    ctl("snapshot", "create", source, "public")
+    s3.put_object_acl(Bucket=source, Key="changed", ACL="private")
+    s3.put_public_access_block(Bucket=source, PublicAccessBlockConfiguration={"BlockPublicAcls": True, "IgnorePublicAcls": True})
+    assert "BlockPublicAcls" in server.control("snapshot", "restore", source, "public", "--yes").stdout
+    ctl("bucket", "fork", source, f"{source}-fork", "--snapshot", "public")
+    assert [server.ask(f"/{name}/changed")[0] for name in (source, f"{source}-fork", f"{source}--snapshot-public")] == [403] * 3

@@ -602,6 +602,33 @@ def barriers(page, theme, rules):
     return [f"{one['id']} ({theme}): {node['html'][:200]}" for one in violations for node in one["nodes"]]
 
 
+def test_a_snapshot_is_taken_restored_forked_and_removed(page, server, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="kept", Body=b"old")
+    sign_in(page, server.access_key, server.secret_key)
+    go(page, "Buckets")
+    page.get_by_role("link", name=bucket).click()
+    page.get_by_role("link", name="Settings").click()
+    page.get_by_role("tab", name="Snapshots").click()
+    dialog = page.get_by_role("dialog")
+
+    def act(button, fields, confirm):
+        page.get_by_role("button", name=button, exact=True).click()
+        for label, text in fields.items():
+            dialog.get_by_label(label).fill(text)
+        dialog.get_by_role("button", name=confirm, exact=True).click()
+        expect(dialog).to_be_hidden()
+
+    act("Take snapshot", {"Name": "before"}, "Take")
+    s3.delete_object(Bucket=bucket, Key="kept")
+    act("Restore", {"to confirm": bucket}, "Restore objects")
+    assert s3.get_object(Bucket=bucket, Key="kept")["Body"].read() == b"old"
+    act("Fork", {"Name of the new bucket": f"{bucket}-fork"}, "Create fork")
+    expect(page.get_by_role("cell", name=f"{bucket}-fork")).to_be_visible()
+    server.control("bucket", "remove", f"{bucket}-fork", "--discard-fork", check=True)
+    act("Remove", {}, "Remove snapshot")
+    expect(page.get_by_text("There are no snapshots.")).to_be_visible()
+
+
 def test_settings_keep_what_others_changed(page, server, s3, bucket):
     feed = {"EventBridgeConfiguration": {}}
     s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration=feed)

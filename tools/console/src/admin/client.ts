@@ -14,7 +14,11 @@ import type {
   LogWarning,
   Quota,
   ServerInfo,
+  SharingInfo,
   SlowRequest,
+  SnapshotChanges,
+  SnapshotSchedule,
+  Snapshots,
   StopCheck,
   TopologyChange,
   TopologyMoves,
@@ -109,6 +113,32 @@ export function setQuota(bucket: string, quota: Quota): Promise<void> {
 
 export function setCompression(bucket: string, compression: Compression): Promise<void> {
   return call("buckets/compression", { method: "POST", query: { bucket }, body: JSON.stringify(compression) });
+}
+
+export function setDeduplication(bucket: string, isOn: boolean): Promise<void> {
+  return call("buckets/deduplication", { method: "POST", query: { bucket }, body: JSON.stringify(isOn) });
+}
+
+export const getSharing = () => call<SharingInfo>("buckets/sharing");
+export const getSnapshots = (bucket: string) => call<Snapshots>("buckets/snapshots", { query: { bucket } });
+
+function askSnapshots<T>(bucket: string, request: object): Promise<T> {
+  return call("buckets/snapshots", { method: "POST", query: { bucket }, body: JSON.stringify(request) });
+}
+
+export const takeSnapshot = (bucket: string, name: string) => askSnapshots(bucket, { take: { name } });
+export const removeSnapshot = (bucket: string, snapshot: string) => askSnapshots(bucket, { remove: { snapshot } });
+
+export function scheduleSnapshots(bucket: string, schedule: SnapshotSchedule | null): Promise<void> {
+  return askSnapshots(bucket, { schedule });
+}
+
+/** Restores the next keys. */
+export function restoreSnapshot(
+  bucket: string,
+  range: { snapshot: string; prefix: string; after: string | null },
+): Promise<SnapshotChanges> {
+  return askSnapshots(bucket, { restore: range });
 }
 
 /** For example `askIdentities("addUser", { name: "alice" })`. */

@@ -2,7 +2,16 @@
 
 import { queryOptions, useQuery } from "@tanstack/react-query";
 import { unlessRefused } from "../ui/queries";
-import { askIdentities, getAllUsage, getBatchJobs, getInfo, getPermissions, getUsage, getUsageHistory } from "./client";
+import {
+  askIdentities,
+  getAllUsage,
+  getBatchJobs,
+  getInfo,
+  getPermissions,
+  getSharing,
+  getUsage,
+  getUsageHistory,
+} from "./client";
 
 const INFO = queryOptions({
   queryKey: ["info"],
@@ -35,6 +44,12 @@ export function useAllUsage() {
     queryFn: getAllUsage,
     refetchInterval: query => unlessRefused((query.state.data?.length ?? 0) < 1000 ? 10_000 : 120_000)(query),
   });
+}
+
+/** It takes the usage of all buckets, so it is rarely asked. */
+export function useSharing() {
+  const enabled = useMay()?.("DataUsageInfo") ?? false;
+  return useQuery({ queryKey: ["sharing"], queryFn: getSharing, refetchInterval: unlessRefused(120_000), enabled });
 }
 
 export function useUsage(bucket: string) {

@@ -342,6 +342,49 @@ export interface BucketUsage {
   bytes: number;
   quota: Quota;
   compression: Compression;
+  deduplication: boolean;
+  forkOf: ForkSource | null;
+}
+
+export interface ForkSource {
+  bucket: string;
+  snapshot: string;
+}
+
+export interface Snapshots {
+  /** The oldest first. */
+  snapshots: SnapshotInfo[];
+  schedule: SnapshotSchedule | null;
+}
+
+export interface SnapshotInfo {
+  version: string;
+  name: string;
+  createdUnixMs: number;
+  /** Of what was replaced or deleted after it and before the next one. */
+  heldBytes: number;
+  forks: string[];
+}
+
+export interface SnapshotSchedule {
+  everySeconds: number;
+  keep: number;
+}
+
+/** What has changed since a snapshot, among about a thousand keys. */
+export interface SnapshotChanges {
+  changes: ChangedKey[];
+  next: string | null;
+}
+
+export interface ChangedKey {
+  key: string;
+  error: string | null;
+}
+
+export interface SharingInfo {
+  usedBytes: number;
+  storedBytes: number;
 }
 
 /** What a bucket, or all of them, held at one time. */

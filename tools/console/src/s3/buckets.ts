@@ -22,6 +22,11 @@ export async function createBucket(name: string, hasObjectLock: boolean): Promis
   await request({ method: "PUT", path: pathOfBucket(name), headers });
 }
 
+export async function forkBucket(name: string, source: string, snapshot: string): Promise<void> {
+  const headers = { "x-tigris-fork-source-bucket": source, "x-tigris-fork-source-bucket-snapshot": snapshot };
+  await request({ method: "PUT", path: pathOfBucket(name), headers });
+}
+
 export async function deleteBucket(name: string): Promise<void> {
   await request({ method: "DELETE", path: pathOfBucket(name) });
 }

@@ -10,12 +10,14 @@ import { GeneralSettings } from "./general_settings";
 import { LifecycleSettings } from "./lifecycle_settings";
 import { NotificationSettings } from "./notification_settings";
 import { ReplicationSettings } from "./replication_settings";
+import { SnapshotSettings } from "./snapshot_settings";
 import { WebsiteSettings } from "./website_settings";
 
 const SECTIONS: Record<string, { label: string; content: ComponentType<{ bucket: string }> }> = {
   general: { label: "General", content: GeneralSettings },
   access: { label: "Access", content: AccessSettings },
   lifecycle: { label: "Lifecycle", content: LifecycleSettings },
+  snapshots: { label: "Snapshots", content: SnapshotSettings },
   notifications: { label: "Notifications", content: NotificationSettings },
   replication: { label: "Replication", content: ReplicationSettings },
   cors: { label: "CORS", content: CorsSettings },

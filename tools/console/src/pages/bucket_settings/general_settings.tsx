@@ -20,6 +20,7 @@ import { QuotaFields } from "../../ui/quota_fields";
 import { Section } from "../../ui/section";
 import { TagsEditor } from "../../ui/tags_editor";
 import { CompressionSetting } from "./compression_setting";
+import { DeduplicationSetting } from "./deduplication_setting";
 import { Setting } from "./setting";
 
 const TAGS_MAX = 50;
@@ -91,6 +92,7 @@ export function GeneralSettings({ bucket }: { bucket: string }) {
       </Setting>
       <Allowed to="ConfigUpdate">
         <CompressionSetting bucket={bucket} />
+        <DeduplicationSetting bucket={bucket} />
         <Setting<RateLimits>
           bucket={bucket}
           title="Request limits"

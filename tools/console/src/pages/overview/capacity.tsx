@@ -2,7 +2,7 @@ import { Group, Progress, Skeleton, Stack, Text } from "@mantine/core";
 import { lazy, Suspense } from "react";
 import { capacityOf } from "../../admin/capacity";
 import { growthPerDay } from "../../admin/growth";
-import { useUsageHistory } from "../../admin/queries";
+import { useSharing, useUsageHistory } from "../../admin/queries";
 import type { ServerInfo } from "../../admin/types";
 import { formatBytes, plural } from "../../ui/format";
 import { Section } from "../../ui/section";
@@ -14,6 +14,7 @@ export function Capacity({ info }: { info: ServerInfo }) {
   const share = (100 * storedBytes) / (storedBytes + freeBytes || 1);
   const color = share >= 95 ? "red" : share >= 85 ? "yellow" : "blue";
   const history = useUsageHistory().data;
+  const sharing = useSharing().data;
   const growth = history && growthPerDay(history);
   // Compressed objects take less than their length.
   const taken = storedBytes / (history?.at(-1)?.bytes || storedBytes || 1);
@@ -34,6 +35,12 @@ export function Capacity({ info }: { info: ServerInfo }) {
             ? `Without ${plural(unknownDisks, "disk")} that did not report.`
             : history && growthText(growth && growth * taken, freeBytes)}
         </Text>
+        {sharing && formatBytes(sharing.usedBytes) !== formatBytes(sharing.storedBytes) && (
+          <Text size="sm" c="dimmed">
+            Clients see {formatBytes(sharing.usedBytes)}. Counting copies and duplicates once, and with snapshots, that
+            is {formatBytes(sharing.storedBytes)}.
+          </Text>
+        )}
         <Suspense fallback={<Skeleton h={170} />}>
           <UsageChart />
         </Suspense>

@@ -1,0 +1,117 @@
+import { Text, TextInput } from "@mantine/core";
+import { useState } from "react";
+import { removeSnapshot, restoreSnapshot, takeSnapshot } from "../../admin/client";
+import { forkBucket } from "../../s3/buckets";
+import { ActionModal } from "../../ui/action_modal";
+import { plural } from "../../ui/format";
+import { useClosed } from "../../ui/use_closed";
+
+interface DialogProps {
+  bucket: string;
+  /** Its version. */
+  snapshot: string;
+  onClose: () => void;
+}
+
+export function TakeSnapshot({ bucket, onClose }: Omit<DialogProps, "snapshot">) {
+  const [name, setName] = useState("");
+  return (
+    <ActionModal
+      title={`Take a snapshot of ${bucket}`}
+      action="Take"
+      onConfirm={() => takeSnapshot(bucket, name.trim())}
+      onClose={onClose}
+    >
+      <TextInput
+        label="Name"
+        description="Optional."
+        value={name}
+        onChange={event => setName(event.currentTarget.value)}
+        data-autofocus
+      />
+    </ActionModal>
+  );
+}
+
+export function ForkSnapshot({ bucket, snapshot, onClose }: DialogProps) {
+  const [name, setName] = useState("");
+  return (
+    <ActionModal
+      title={`Fork ${bucket}`}
+      action="Create fork"
+      isDisabled={!name.trim()}
+      onConfirm={() => forkBucket(name.trim(), bucket, snapshot)}
+      onClose={onClose}
+    >
+      <Text size="sm">
+        A new bucket begins with the objects of this snapshot. Neither sees later writes to the other.
+      </Text>
+      <TextInput
+        label="Name of the new bucket"
+        value={name}
+        onChange={event => setName(event.currentTarget.value)}
+        data-autofocus
+      />
+    </ActionModal>
+  );
+}
+
+export function RemoveSnapshot({ bucket, snapshot, onClose }: DialogProps) {
+  return (
+    <ActionModal
+      title="Remove this snapshot?"
+      action="Remove snapshot"
+      isDangerous
+      onConfirm={() => removeSnapshot(bucket, snapshot)}
+      onClose={onClose}
+    >
+      <Text size="sm">Objects that only this snapshot holds are gone for good.</Text>
+    </ActionModal>
+  );
+}
+
+export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
+  const [prefix, setPrefix] = useState("");
+  const [restored, setRestored] = useState<number>();
+  const isClosed = useClosed();
+  const restore = async () => {
+    let after: string | null = null;
+    let [done, failed, firstFailure] = [0, 0, ""];
+    do {
+      const page = await restoreSnapshot(bucket, { snapshot, prefix, after });
+      const failures = page.changes.filter(({ error }) => error);
+      firstFailure ||= failures[0] ? `${failures[0].key}: ${failures[0].error}` : "";
+      failed += failures.length;
+      done += page.changes.length - failures.length;
+      setRestored(done);
+      after = page.next;
+    } while (after !== null && !isClosed.current);
+    if (failed > 0) throw new Error(`${plural(failed, "key")} could not be restored, such as ${firstFailure}`);
+  };
+  return (
+    <ActionModal
+      title={`Restore ${bucket} to this snapshot?`}
+      action="Restore objects"
+      isDangerous
+      isStoppable
+      confirmation={bucket}
+      onConfirm={restore}
+      onClose={onClose}
+    >
+      <Text size="sm">
+        Objects that have changed since are replaced, and those that were added are deleted. To be able to undo it, take
+        another snapshot first.
+      </Text>
+      <TextInput
+        label="Only keys that begin with"
+        value={prefix}
+        onChange={event => setPrefix(event.currentTarget.value)}
+      />
+      {restored !== undefined && (
+        <Text size="sm" role="status">
+          {plural(restored, "key")} restored. Closing this dialog stops it.
+        </Text>
+      )}
+    </ActionModal>
+  );
+}

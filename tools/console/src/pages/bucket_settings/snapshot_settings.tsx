@@ -1,0 +1,133 @@
+import { Button, Group, Select, Stack, Switch, Table, Text } from "@mantine/core";
+import { useQuery } from "@tanstack/react-query";
+import { useState } from "react";
+import { getSnapshots, scheduleSnapshots } from "../../admin/client";
+import { useUsage } from "../../admin/queries";
+import type { SnapshotInfo, SnapshotSchedule } from "../../admin/types";
+import { Allowed } from "../../ui/allowed";
+import { CountInput } from "../../ui/count_input";
+import { ErrorNotice } from "../../ui/error_notice";
+import { formatBytes, formatDate, formatDuration } from "../../ui/format";
+import { Section } from "../../ui/section";
+import { Setting } from "./setting";
+import { ForkSnapshot, RemoveSnapshot, RestoreSnapshot, TakeSnapshot } from "./snapshot_dialogs";
+
+const INTERVALS = [900, 3600, 6 * 3600, 86_400, 7 * 86_400];
+const DAILY: SnapshotSchedule = { everySeconds: 86_400, keep: 7 };
+const DIALOGS = { Restore: RestoreSnapshot, Fork: ForkSnapshot, Remove: RemoveSnapshot };
+
+export function SnapshotSettings({ bucket }: { bucket: string }) {
+  const { data, error, refetch } = useQuery({ queryKey: ["snapshots", bucket], queryFn: () => getSnapshots(bucket) });
+  const source = useUsage(bucket).data?.forkOf;
+  const [isTaking, setTaking] = useState(false);
+  const take = (
+    <Allowed to="ManageSnapshots">
+      <Button onClick={() => setTaking(true)}>Take snapshot</Button>
+    </Allowed>
+  );
+  return (
+    <Stack>
+      <Section
+        title="Snapshots"
+        about={`The objects at one moment, without copying them. S3 clients read one as the bucket ${bucket}--snapshot-NAME, or with its version.`}
+        actions={take}
+      >
+        {error && <ErrorNotice error={error} what="see the snapshots" retry={refetch} />}
+        {source && <Text size="sm">This bucket is a fork of {source.bucket}.</Text>}
+        {data?.snapshots.length === 0 && <Text size="sm">There are no snapshots.</Text>}
+        {data && data.snapshots.length > 0 && (
+          <Table.ScrollContainer minWidth={720} type="native" tabIndex={0}>
+            <Table aria-label="Snapshots">
+              <Table.Thead>
+                <Table.Tr>
+                  {["Taken", "Name", "Version", "Holds", "Forks", "Actions"].map(title => (
+                    <Table.Th key={title}>{title}</Table.Th>
+                  ))}
+                </Table.Tr>
+              </Table.Thead>
+              <Table.Tbody>
+                {[...data.snapshots].reverse().map(snapshot => (
+                  <SnapshotRow key={snapshot.version} bucket={bucket} snapshot={snapshot} />
+                ))}
+              </Table.Tbody>
+            </Table>
+          </Table.ScrollContainer>
+        )}
+        {isTaking && <TakeSnapshot bucket={bucket} onClose={() => setTaking(false)} />}
+      </Section>
+      <Allowed to="ManageSnapshots">
+        <ScheduleSetting bucket={bucket} />
+      </Allowed>
+    </Stack>
+  );
+}
+
+function SnapshotRow({ bucket, snapshot }: { bucket: string; snapshot: SnapshotInfo }) {
+  const [open, setOpen] = useState<keyof typeof DIALOGS>();
+  const Dialog = open && DIALOGS[open];
+  return (
+    <Table.Tr>
+      <Table.Td>{formatDate(new Date(snapshot.createdUnixMs))}</Table.Td>
+      <Table.Td>{snapshot.name}</Table.Td>
+      <Table.Td>{snapshot.version}</Table.Td>
+      <Table.Td>{formatBytes(snapshot.heldBytes)}</Table.Td>
+      <Table.Td>{snapshot.forks.join(", ")}</Table.Td>
+      <Table.Td>
+        <Group gap="xs" wrap="nowrap">
+          {(["Restore", "Fork", "Remove"] as const).map(action => (
+            <Allowed key={action} to={action === "Fork" ? "ForkBucket" : "ManageSnapshots"}>
+              <Button size="compact-sm" variant="default" onClick={() => setOpen(action)}>
+                {action}
+              </Button>
+            </Allowed>
+          ))}
+        </Group>
+        {Dialog && <Dialog bucket={bucket} snapshot={snapshot.version} onClose={() => setOpen(undefined)} />}
+      </Table.Td>
+    </Table.Tr>
+  );
+}
+
+function ScheduleSetting({ bucket }: { bucket: string }) {
+  return (
+    <Setting<SnapshotSchedule | null>
+      bucket={bucket}
+      title="Schedule"
+      about="Older scheduled snapshots are removed, unless they have forks."
+      what="the schedule"
+      load={async name => (await getSnapshots(name)).schedule}
+      save={scheduleSnapshots}
+      isValid={schedule => schedule?.keep !== 0}
+    >
+      {(schedule, set) => (
+        <>
+          <Switch
+            label="Take snapshots regularly"
+            checked={schedule !== null}
+            onChange={event => set(event.currentTarget.checked ? DAILY : null)}
+          />
+          {schedule && (
+            <Group>
+              <Select
+                label="Every"
+                data={[...new Set([...INTERVALS, schedule.everySeconds])].map(seconds => ({
+                  value: String(seconds),
+                  label: formatDuration(seconds),
+                }))}
+                allowDeselect={false}
+                value={String(schedule.everySeconds)}
+                onChange={seconds => set({ ...schedule, everySeconds: Number(seconds) })}
+              />
+              <CountInput
+                label="Snapshots to keep"
+                max={400}
+                value={schedule.keep || undefined}
+                onChange={keep => set({ ...schedule, keep: keep ?? 0 })}
+              />
+            </Group>
+          )}
+        </>
+      )}
+    </Setting>
+  );
+}

@@ -150,10 +150,17 @@ impl Pacer<'_> {
         self.leave_out(began);
     }
 
-    /// Pauses for the work since the last pause, if its class has to.
+    /// Pauses for the work since the last pause, as long as its class has to. So a single request does not stop it for seconds.
     pub(crate) async fn pause(&self) {
+        let env = &self.core.env;
         if let Some(pace) = self.core.pace_of(self.class) {
-            self.core.env.sleep(pace.pause_after(self.took())).await;
+            let until = env.now().after(pace.pause_after(self.took()));
+            loop {
+                env.sleep(until.since(env.now()).min(times::POLL_FAST)).await;
+                if env.now() >= until || self.core.pace_of(self.class).is_none() {
+                    break;
+                }
+            }
         }
         self.began.set(self.core.env.now());
     }

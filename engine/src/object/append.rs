@@ -75,7 +75,7 @@ impl Store {
     ) -> Result<PutOutcome, ObjectError> {
         let object = found.inherited_as.unwrap_or(found.manifest.object);
         // Others may add a part to it meanwhile.
-        let may_grow = takes_parts(&found);
+        let may_grow = takes_parts(&found) || found.inherited_as.is_some();
         let reader = self.reader(&request.key, found)?;
         let ObjectInfo { size, headers, encryption, checksum, seen, .. } = reader.info().clone();
         let reader = match customer_key.clone() {
@@ -180,11 +180,12 @@ impl Store {
     }
 }
 
-/// Whether an append adds a part. Not to a copy: a chain of copies and appends would make reads ever slower.
+/// Whether an append adds a part. Not to the copy of a whole object, which is one borrowed part: a chain of copies and appends would make reads
+/// ever slower.
 fn takes_parts(found: &Found) -> bool {
-    let is_own =
-        |part: &Part| part.borrowed.as_ref().is_none_or(|borrowed| borrowed.lender.bucket == SHARED_PARTS);
-    matches!(&found.manifest.body, Body::Chunked(parts) if parts.iter().all(is_own))
+    let is_copy =
+        |part: &Part| part.borrowed.as_ref().is_some_and(|borrowed| borrowed.lender.bucket != SHARED_PARTS);
+    matches!(&found.manifest.body, Body::Chunked(parts) if !matches!(&parts[..], [only] if is_copy(only)))
         && found.kept_for.is_none()
         && found.inherited_as.is_none()
 }

@@ -103,7 +103,11 @@ impl Store {
         let created = self.create_with(op, name.clone(), id, has_lock).await;
         let is_refused = matches!(
             created,
-            Err(ObjectError::BucketExists | ObjectError::TooManyBuckets | ObjectError::NoSuchSnapshot)
+            Err(ObjectError::BucketExists
+                | ObjectError::TooManyBuckets
+                | ObjectError::OperationAborted
+                | ObjectError::InvalidBucketState(_)
+                | ObjectError::NoSuchSnapshot)
         );
         if is_refused && self.cached_bucket(&name).is_none_or(|known| known.id != id) {
             // The partitions then clean up as after a removed bucket.

@@ -12,7 +12,7 @@ use crate::records::manifest::{
     Body, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, SHARED_PARTS, Sharing,
 };
 use crate::times;
-use buckets_ring::id::{BucketId, ObjectId};
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use futures::{StreamExt, stream};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,10 +166,11 @@ fn by_lender<'a>(parts: impl Iterator<Item = &'a Part>) -> Vec<(&'a ChunkOwner, 
     of_lenders.into_values().flatten().collect()
 }
 
+/// Partitions that have not answered. They are not asked again, so other work waits only once for them.
+pub(super) type Silent = RefCell<BTreeSet<GroupId>>;
+
 /// Ends the loans of the borrowed ones of these parts. Returns whether all have ended.
-pub(super) async fn give_back(core: &Rc<Core>, parts: &[Part]) -> bool {
-    // Other garbage waits only once for a partition that is away.
-    let silent = RefCell::new(BTreeSet::new());
+pub(super) async fn give_back(core: &Rc<Core>, parts: &[Part], silent: &Silent) -> bool {
     let ended = stream::iter(by_lender(parts.iter())).map(async |(lender, parts)| {
         let group = core.map.group_for(lender.bucket, &lender.key);
         if silent.borrow().contains(&group) {

@@ -12,7 +12,7 @@ use crate::core::garbage_queue::{Due, QUEUED_ROWS_MAX};
 use crate::core::groups::Lead;
 use crate::net::message::{PartitionOp, Refusal};
 use crate::partition::abandoned_parts::delete_old_abandoned;
-use crate::partition::borrowing;
+use crate::partition::borrowing::{self, Silent};
 use crate::partition::ops::multipart::forget_completed;
 use crate::partition::references::OnDamage;
 use crate::partition::scan::{Walk, decoded, next_row, parts_in, read_row};
@@ -139,9 +139,9 @@ async fn free(
     }
     // After a pause, readers have long asked another leader. This one knows all requests until `now` if it still leads later.
     core.confirm_leader(group, lead.term).await?;
-    let mut left = due.len();
+    let (mut left, silent) = (due.len(), Silent::default());
     // In parallel, because each waits for the logs of its disks.
-    let freed = stream::iter(due).map(|due| free_row(core, &lead, group, due, now));
+    let freed = stream::iter(due).map(|due| free_row(core, &lead, group, due, now, &silent));
     let mut freed = freed.buffer_unordered(ROWS_AT_ONCE);
     let mut batch = WriteBatch::new();
     while let Some(row) = freed.next().await {
@@ -166,6 +166,7 @@ async fn free_row(
     group: GroupId,
     due: Due,
     now: Instant,
+    silent: &Silent,
 ) -> Result<Option<Bytes>, Refusal> {
     let row = rows::garbage(due.object);
     let Some(record) = read_row(core, &lead.view, group, &row).await? else { return Ok(None) };
@@ -186,12 +187,12 @@ async fn free_row(
         core.partitions.garbage.add_again(group, lead.term, due, core.env.now());
         return Ok(None);
     }
-    Ok(free_chunks(core, &garbage).await.then_some(row))
+    Ok(free_chunks(core, &garbage, silent).await.then_some(row))
 }
 
 /// Returns true if all chunks are removed. A disk that is out of service keeps its chunks, so the row stays.
-async fn free_chunks(core: &Rc<Core>, garbage: &GarbageRecord) -> bool {
-    let mut all_freed = borrowing::give_back(core, &garbage.parts).await;
+async fn free_chunks(core: &Rc<Core>, garbage: &GarbageRecord, silent: &Silent) -> bool {
+    let mut all_freed = borrowing::give_back(core, &garbage.parts, silent).await;
     for part in &garbage.parts {
         if u64::from(part.placement.generation) > core.map.generation() {
             // This node's topology is older than the placement.

@@ -106,11 +106,20 @@ async fn inherit(
     if own.is_covered(u64::MAX).await? {
         return Ok(());
     }
-    let copy = match find_in_layers(core, lower, key, false).await {
-        Ok(None) => return Ok(()),
-        Ok(Some((source_bucket, (source, _)))) => copy_of(core, (source_bucket, source), (bucket, key)).await,
-        Err(refusal) => Err(refusal),
-    };
+    let mut copy = Ok(None);
+    // Twice, because its parts may have been replaced in between.
+    for _ in 0..2 {
+        copy = match find_in_layers(core, lower, key, false).await {
+            Ok(None) => return Ok(()),
+            Ok(Some((source_bucket, (source, _)))) => {
+                copy_of(core, (source_bucket, source), (bucket, key)).await
+            }
+            Err(refusal) => Err(refusal),
+        };
+        if !matches!(copy, Ok(None)) {
+            break;
+        }
+    }
     let copy = match copy {
         Ok(None) if !replaces => {
             return Err(ObjectError::Unavailable(

@@ -139,7 +139,7 @@ async fn known_keys(store: &Store, groups: &[GroupId]) -> Option<BTreeSet<String
 }
 
 /// Founds the lost partitions again. A request that names others, too, must be refused as a whole.
-async fn give_up(env: &Env, store: &Store, groups: &[GroupId]) {
+pub(super) async fn give_up(env: &Env, store: &Store, groups: &[GroupId]) {
     let topology = store.topology();
     let all = (0..topology.key_ranges().count).map(|partition| topology.group_of(partition)).collect();
     let refused = store.change_topology(Change::RefoundPartitions { groups: all }).await.err();

@@ -1,13 +1,14 @@
 //! Copies by reference, spread bodies, deduplication, snapshots and forks. Each by itself here; all at once and under faults in [`random`].
 
+mod lost_set;
 mod random;
 mod snapshots;
 
-use super::{counters, run_nodes, wait_until, with_bucket};
+use super::{counters, run_fixed, run_nodes, three_nodes, wait_until, with_bucket};
 use crate::joins::stored_part_ids;
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{
-    BUCKET, Content, PACK_AFTER, complete_in, compression, customer_key, etags, put_into, put_request,
+    BUCKET, Body, Content, PACK_AFTER, complete_in, compression, customer_key, etags, put_into, put_request,
     read_in,
 };
 use crate::verify::{check_clean, verify};
@@ -21,6 +22,7 @@ use buckets_env::Env;
 use buckets_env::sim::{Simulation, sweep};
 use buckets_ring::coding::Coding;
 use buckets_ring::id::UploadId;
+use buckets_ring::plan::Change;
 use std::time::Duration;
 
 /// Plain, and long enough to be borrowed.
@@ -86,12 +88,11 @@ fn part_request((bucket, key): (&str, &str), upload: UploadId, content: Content)
     }
 }
 
-/// Makes the source the only part of an upload, and completes that.
-async fn copy_as_part(
+async fn create_upload(
     store: &Store,
-    (source, content): (ObjectReader, Content),
     (bucket, key): (&str, &str),
-) -> Result<(), ObjectError> {
+    content: Content,
+) -> Result<UploadId, ObjectError> {
     let put = put_request(bucket, key, content);
     let request = CreateUploadRequest {
         bucket: bucket.into(),
@@ -102,7 +103,16 @@ async fn copy_as_part(
         checksum: None,
         initiator: String::new(),
     };
-    let (upload, _) = store.create_upload(request).await?;
+    Ok(store.create_upload(request).await?.0)
+}
+
+/// Makes the source the only part of an upload, and completes that.
+async fn copy_as_part(
+    store: &Store,
+    (source, content): (ObjectReader, Content),
+    (bucket, key): (&str, &str),
+) -> Result<(), ObjectError> {
+    let upload = create_upload(store, (bucket, key), content).await?;
     let (part, _) =
         store.copy_part(part_request((bucket, key), upload, content), source, 0..content.len).await?;
     let parts = vec![CompletePart { number: 3, etag: part.etag, checksum: None }];
@@ -156,6 +166,14 @@ async fn check_nothing_stays(store: &Store) {
         store.env().sleep(Duration::from_secs(2)).await;
     }
     check_clean(&verify(store).await);
+}
+
+async fn used_disks(store: &Store) -> usize {
+    let mut count = 0;
+    for disk in store.readable_disks() {
+        count += usize::from(!store.list_chunks(disk, None).await.unwrap().0.is_empty());
+    }
+    count
 }
 
 async fn stored_bytes(store: &Store, used_bytes: u64) -> u64 {
@@ -234,9 +252,7 @@ fn large_bodies_of_one_key_reach_all_disks() {
             put(&store, BUCKET, "temporary", Content { seed: 10 * number, len: SPREAD_BYTES_MIN }).await;
             copy(&store, (BUCKET, "temporary"), (BUCKET, &number.to_string())).await.unwrap();
         }
-        for disk in store.readable_disks() {
-            assert!(!store.list_chunks(disk, None).await.unwrap().0.is_empty(), "{disk:?} is empty");
-        }
+        assert_eq!(used_disks(&store).await, 6);
         delete(&store, BUCKET, "temporary").await;
         for number in 0..12 {
             check(
@@ -248,6 +264,30 @@ fn large_bodies_of_one_key_reach_all_disks() {
             .await;
             delete(&store, BUCKET, &number.to_string()).await;
         }
+        check_nothing_stays(&store).await;
+    });
+}
+
+#[test]
+fn the_parts_of_one_upload_go_to_other_disks_than_those_of_its_key() {
+    run(0, async |_, nodes, env| {
+        let (store, content) = (with_bucket(nodes, &env).await, Content { len: 5 << 20, ..LARGE });
+        let upload = create_upload(&store, (BUCKET, "key"), content).await.unwrap();
+        let (mut parts, mut disks) = (Vec::new(), 0);
+        // Sixteen adjacent parts stay together.
+        for number in (1..200).step_by(16) {
+            let request = UploadPartRequest { number, ..part_request((BUCKET, "key"), upload, content) };
+            let (part, _) = store.upload_part(request, &mut Body::new(content, 1 << 20)).await.unwrap();
+            parts.push(CompletePart { number, etag: part.etag, checksum: None });
+            disks = used_disks(&store).await;
+            if disks > 3 {
+                break;
+            }
+        }
+        let expected = content.bytes().repeat(parts.len());
+        complete_in(&store, BUCKET, "key", upload, parts, WriteCondition::Always).await.unwrap();
+        assert!(disks > 3 && read_in(&store, BUCKET, "key", None).await.unwrap().unwrap().bytes == expected);
+        delete(&store, BUCKET, "key").await;
         check_nothing_stays(&store).await;
     });
 }
@@ -320,5 +360,25 @@ fn a_slow_reader_keeps_the_parts_that_deduplication_replaces() {
             bytes.extend_from_slice(&block);
         }
         assert!(bytes == content.bytes());
+    });
+}
+
+#[test]
+fn nothing_is_shared_before_the_format_level_is_raised() {
+    run_fixed(0, three_nodes(), async |_, nodes, env| {
+        let store = with_bucket(nodes, &env).await;
+        put(&store, BUCKET, "source", LARGE).await;
+        for level in [4, 5] {
+            store.change_topology(Change::RaiseLevel { level }).await.unwrap();
+            let parts = stored_part_ids(&store).await.len();
+            copy(&store, (BUCKET, "source"), (BUCKET, &level.to_string())).await.unwrap();
+            assert_eq!(stored_part_ids(&store).await.len(), parts + usize::from(level == 4));
+            let changes = [
+                snapshot(&store, BUCKET).await.map(drop),
+                fork(&store, (BUCKET, None), "fork").await,
+                change(&store, BUCKET, SharingChange::Deduplication(true)).await,
+            ];
+            assert!(changes.iter().all(|changed| changed.is_ok() == (level == 5)), "{changes:?}");
+        }
     });
 }

@@ -114,5 +114,5 @@ pub(super) fn answers() -> Vec<Answer> {
 fn their_bytes_never_change() {
     let (requests, answers) =
         (requests().iter().map(encode_request).collect(), answers().iter().map(encode_answer).collect());
-    assert_eq!(digest(&[requests, answers]), "0");
+    assert_eq!(digest(&[requests, answers]), "04bfbd6ff96f9c99");
 }

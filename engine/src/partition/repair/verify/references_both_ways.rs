@@ -4,7 +4,7 @@ use super::{GARBAGE, Verify, damaged_record};
 use crate::chunk::{Shortage, find_chunks};
 use crate::core::Core;
 use crate::net::message::Refusal;
-use crate::partition::borrowing::chunks_behind;
+use crate::partition::borrowing::{Silent, chunks_behind};
 use crate::partition::lifecycle::old_loans::{ASKED_AT_ONCE, end_if_unused};
 use crate::partition::references::Found;
 use crate::partition::scan::{is_damage, read_page, read_row};
@@ -13,18 +13,14 @@ use crate::records::manifest::{Body, ChunkOwner, Loan, Manifest, Part};
 use crate::records::rows;
 use crate::stats::verified::{BadPart, DamagedRecord, VerifyFrom};
 use crate::times;
-use buckets_ring::id::{GroupId, ObjectId};
+use buckets_ring::id::ObjectId;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// Rows that one page has: a request to another partition may be needed for each.
 const PAGE_ROWS: usize = 128;
-
-/// Partitions that do not answer. They are not asked again.
-type Silent = RefCell<BTreeSet<GroupId>>;
 
 /// What keeps a body from being read that other records have.
 async fn shortage_of(core: &Rc<Core>, body: &Body, silent: &Silent) -> Option<Shortage> {

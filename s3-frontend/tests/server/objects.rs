@@ -170,8 +170,10 @@ fn a_copy_has_the_tags_and_metadata_unless_the_request_replaces_them() {
 fn a_copy_onto_itself_undoes_no_write_that_overlaps_with_it() {
     with_bucket(|fixture, mut client| async move {
         client.put("/bucket/key", vec![1_u8; 100_000]).await.expect(200);
+        // For another checksum, it has to read the bytes.
         let copy = Request::new("PUT", "/bucket/key")
             .header("x-amz-copy-source", "/bucket/key")
+            .header("x-amz-checksum-algorithm", "CRC32")
             .header("x-amz-metadata-directive", "REPLACE");
         let mut copier = fixture.client().await;
         let head = copier.sign(&copy).head;
@@ -265,8 +267,11 @@ fn spaces_are_sent_while_a_copy_takes_long() {
         for (number, bytes) in (0..).zip([100_000, 16 << 20, 16 << 20, 16 << 20]) {
             client.put(&format!("/bucket/{number}"), vec![number; bytes]).await.expect(200);
         }
+        // For another checksum, it has to read the bytes.
         let copy = |number: u8| {
-            Request::new("PUT", "/bucket/copy").header("x-amz-copy-source", &format!("/bucket/{number}"))
+            Request::new("PUT", "/bucket/copy")
+                .header("x-amz-copy-source", &format!("/bucket/{number}"))
+                .header("x-amz-checksum-algorithm", "CRC32")
         };
         // A request to a disk fails after ten seconds, and one for a large object may take two reads.
         let slow_copy = async |client: &mut Client, head: &[u8], delay_ms| {

@@ -33,6 +33,16 @@ fn requests() -> Vec<(&'static str, &'static str, Request)> {
         request("CreateBucket", "CreateBucket", "PUT", "/another"),
         ("CreateBucket", "CreateBucket", Request::new("PUT", "/another").header("x-amz-acl", "private")),
         ("CreateBucket", "CreateBucket TagResource", Request::new("PUT", "/another").body(tags)),
+        (
+            "CreateBucket",
+            "admin:ManageSnapshots ListBucket",
+            Request::new("PUT", "/shared").header("x-tigris-snapshot", "true"),
+        ),
+        (
+            "CreateBucket",
+            "CreateBucket admin:ForkBucket ListBucket",
+            Request::new("PUT", "/fork").header("x-tigris-fork-source-bucket", "shared"),
+        ),
         request("HeadBucket", "ListBucket", "HEAD", "/bucket"),
         request("DeleteBucket", "DeleteBucket", "DELETE", "/bucket"),
         (
@@ -299,10 +309,10 @@ fn every_operation_needs_exactly_its_permissions() {
         let upload = other.post("/bucket/key?uploads", "").await.expect(200).element("UploadId").unwrap();
         for (operation, actions, mut request) in with_headers() {
             request.target = request.target.replace("uploadId=u", &format!("uploadId={upload}"));
-            let needed: Vec<Vec<String>> = actions
-                .split(' ')
-                .map(|either| either.split('|').map(|name| format!("s3:{name}")).collect())
-                .collect();
+            let whole_name =
+                |name: &str| if name.contains(':') { name.to_owned() } else { format!("s3:{name}") };
+            let needed: Vec<Vec<String>> =
+                actions.split(' ').map(|either| either.split('|').map(whole_name).collect()).collect();
             let first: Vec<&String> = needed.iter().map(|either| &either[0]).collect();
             let missing = needed.iter().map(|either| ("NotAction", json!(either), true));
             for (field, actions, is_refused) in missing.chain([("Action", json!(first), false)]) {
@@ -332,7 +342,9 @@ fn every_permission_of_an_operation_is_tested() {
     let requests = with_headers();
     let mut tested = BTreeSet::new();
     for (operation, actions, _) in &requests {
-        tested.extend(actions.split([' ', '|']).map(|action| (*operation, action)));
+        tested.extend(
+            actions.split([' ', '|']).map(|action| (*operation, action.trim_start_matches("admin:"))),
+        );
     }
     for (operation, action) in operation_actions() {
         assert!(tested.contains(&(operation, action)), "{operation}: add a request that needs {action}");

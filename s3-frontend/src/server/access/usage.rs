@@ -10,6 +10,7 @@ use buckets_engine::api::{AccountId, BucketDocument, BucketInfo, DocumentId, Obj
 use buckets_engine::object::store::Store;
 use buckets_env::{Env, Instant, NotifyAll};
 use buckets_ring::id::BucketId;
+use futures::{StreamExt, stream};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -24,6 +25,8 @@ const KNOWN_MAX: usize = 1000;
 const HOLDERS_PAUSE_MIN: Duration = Duration::from_secs(10);
 const HOLDERS_PAUSE_MAX: Duration = Duration::from_secs(60);
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(60);
+/// Buckets whose snapshots are counted at the same time.
+const BUCKETS_AT_ONCE: usize = 16;
 /// Only writes ask. If none has come for so long after the pause, the last answer may be of any age, and writes wait for a new one.
 const OVERDUE_MAX: Duration = Duration::from_secs(2);
 
@@ -103,9 +106,13 @@ async fn with_snapshots(store: &Store, bucket: &BucketInfo, mut usage: Usage) ->
 
 async fn usage_of_holders(store: Store) -> Result<HashMap<QuotaHolder, Usage>, ObjectError> {
     let (usages, mut holders) = (store.usage_of_all().await?, HashMap::<_, Usage>::new());
-    for bucket in store.buckets().await? {
-        let usage =
-            with_snapshots(&store, &bucket, usages.get(&bucket.id).copied().unwrap_or_default()).await?;
+    let counted = stream::iter(store.buckets().await?).map(async |bucket| {
+        let usage = usages.get(&bucket.id).copied().unwrap_or_default();
+        // One bucket must not keep all quotas from being known.
+        (with_snapshots(&store, &bucket, usage).await.unwrap_or(usage), bucket)
+    });
+    let mut counted = counted.buffer_unordered(BUCKETS_AT_ONCE);
+    while let Some((usage, bucket)) = counted.next().await {
         for holder in QuotaHolder::of(&bucket) {
             *holders.entry(holder).or_default() += usage;
         }

@@ -10,7 +10,7 @@ use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::tags::Tags;
 use crate::server::call::{Call, SignaturePlace};
 use crate::server::snapshot_names;
-use buckets_engine::api::{EncryptionScheme, ObjectHeaders, UploadSettings, VersionId};
+use buckets_engine::api::{EncryptionScheme, ObjectHeaders, STORAGE_CLASS, UploadSettings, VersionId};
 use buckets_policy::{Action, ConditionKey, Context, KeyName, Value};
 use std::cell::OnceCell;
 
@@ -254,6 +254,7 @@ impl<'a> RequestKeys<'a> {
             }
             (KeyName::S3ObjectLockLegalHold, _) => upload.lock.legal_hold.map(hold_name),
             (KeyName::S3XAmzWebsiteRedirectLocation, _) => header_of(&upload.headers, REDIRECT_LOCATION),
+            (KeyName::S3XAmzStorageClass, _) => header_of(&upload.headers, STORAGE_CLASS),
             (KeyName::S3XAmzServerSideEncryption, Some(EncryptionScheme::S3)) => Some(AES256),
             (KeyName::S3XAmzServerSideEncryption, Some(EncryptionScheme::Kms { has_two_layers, .. })) => {
                 Some(kms_method(*has_two_layers))
@@ -341,6 +342,7 @@ impl Context for RequestKeys<'_> {
     fn was_checked(&self, name: KeyName) -> bool {
         match self.upload {
             ContinuedUpload::None => false,
+            ContinuedUpload::Present(_) if self.call.new_values.restored.is_some() => false,
             ContinuedUpload::Present(_) => is_of_acl(name) || name == KeyName::S3XAmzStorageClass,
             ContinuedUpload::Ended => KeyName::OF_NEW_OBJECT.contains(&name),
         }

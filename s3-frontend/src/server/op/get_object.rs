@@ -69,6 +69,9 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
             // them.
             Err(error) => match Box::pin(store.head(call.bucket(), call.key(), requested)).await {
                 Ok(info) if info.seen != seen => {}
+                Err(gone @ (ObjectError::NoSuchBucket | ObjectError::NoSuchSnapshot)) => {
+                    return Err(gone.into());
+                }
                 _ => return Err(error.into()),
             },
         }

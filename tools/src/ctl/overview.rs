@@ -11,8 +11,8 @@ const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Buckets and users",
         &[
-            "bucket", "version", "batch", "user", "key", "group", "policy", "account", "export", "apply",
-            "migrate",
+            "bucket", "version", "snapshot", "batch", "user", "key", "group", "policy", "account", "export",
+            "apply", "migrate",
         ],
     ),
     (

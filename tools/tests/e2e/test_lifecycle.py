@@ -202,6 +202,14 @@ def test_old_versions_end_but_for_the_newest(client, ruled, short_days):
     assert [rule["ID"] for rule in rules] == ["other"]
 
 
+def test_a_snapshot_keeps_what_expires(short_days, client, ruled):
+    client.put_object(Bucket=ruled, Key="old", Body=b"kept" * 100_000)
+    short_days.control("snapshot", "create", ruled, "all", check=True)
+    set_rules(client, ruled, rule("soon", Expiration={"Days": 1}))
+    wait_until(lambda: keys(client, ruled), [])
+    assert client.get_object(Bucket=f"{ruled}--snapshot-all", Key="old")["Body"].read() == b"kept" * 100_000
+
+
 def test_after_kill_nine_nothing_expires_early_and_nothing_that_is_locked():
     with Bucketsd(name="expiring", k=1, m=1, arguments=["--cache", "64MiB", "--lifecycle-day", "1s"]).format() as server:
         client = server.start().client()

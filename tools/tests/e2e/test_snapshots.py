@@ -92,6 +92,24 @@ def test_copies_of_objects_and_of_their_parts_write_no_bytes(server, s3, bucket)
     assert_same(read(s3, bucket, "copy"), data + b"more")
 
 
+def test_batch_copies_and_the_restore_of_a_huge_version_write_no_bytes(server, ctl, s3, bucket):
+    data, count = body(32 * MIB, "huge"), 161
+    s3.put_object(Bucket=bucket, Key="from/part", Body=data)
+    before = server.metric("buckets_bytes_copied_by_reference_total")
+    ctl("batch", "copy", f"{bucket}/from/", "--to", f"{bucket}/to/")
+    upload(s3, bucket, "huge", lambda _, **to: s3.upload_part_copy(CopySource=f"{bucket}/to/part", **to)["CopyPartResult"]["ETag"], count)
+    s3.put_object(Bucket=bucket, Key="huge", Body=b"end", WriteOffsetBytes=count * len(data))
+    assert server.metric("buckets_bytes_copied_by_reference_total") - before == (1 + count) * len(data)
+    assert read(s3, bucket, "huge", Range="bytes=-5") == data[-2:] + b"end"
+
+    ctl("bucket", "versioning", bucket, "on")
+    upload(s3, bucket, "huge", lambda _, **to: s3.upload_part_copy(CopySource=f"{bucket}/to/part", **to)["CopyPartResult"]["ETag"], count)
+    s3.put_object(Bucket=bucket, Key="huge", Body=b"")
+    ctl("version", "restore", bucket, "huge")
+    assert server.metric("buckets_bytes_copied_by_reference_total") - before == (1 + 3 * count) * len(data)
+    assert_same(read(s3, bucket, "huge", PartNumber=count), data)
+
+
 def test_a_copy_needs_the_key_of_its_source_and_gets_the_encryption_that_it_asks_for(s3, bucket):
     s3.put_object(Bucket=bucket, Key="source", Body=LARGE, **KEY)
     copy = {"Bucket": bucket, "Key": "copy", "CopySource": f"{bucket}/source"}

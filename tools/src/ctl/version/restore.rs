@@ -8,6 +8,7 @@ use time::{Duration, OffsetDateTime};
 /// More is not copied by one request, as in AWS.
 const COPY_BYTES_MAX: u64 = 5 << 30;
 const PART_BYTES: u64 = 1 << 30;
+const PART_BYTES_MIN: u64 = 5 << 20;
 const PARTS_MAX: u64 = 10_000;
 
 /// What a copy has only if the request for it says so.
@@ -108,6 +109,33 @@ fn copy_in_parts(
     copied.map(drop)
 }
 
+/// Where the parts of the copy end: where those of the original do, because then the server copies no bytes.
+fn ends_of_parts(
+    client: &AdminClient,
+    original: &Original<'_>,
+    found: &Response,
+) -> Result<Vec<u64>, AdminClientError> {
+    let count =
+        found.header("etag").and_then(|etag| etag.trim_matches('"').rsplit_once('-')?.1.parse::<u64>().ok());
+    let (mut connection, mut ends, mut end) = (S3Connection::new(client), Vec::new(), 0);
+    for number in 1..=count.unwrap_or(0) {
+        let query = [("partNumber", &*number.to_string()), ("versionId", original.version)];
+        let head = S3Request { method: "HEAD", path: original.path, query: &query, ..S3Request::default() };
+        let length = connection.exchange(&head)?.length;
+        end += length;
+        ends.push(end);
+        if end == found.length {
+            return Ok(ends);
+        }
+        // Appends make such parts.
+        if length < PART_BYTES_MIN {
+            break;
+        }
+    }
+    let part_bytes = PART_BYTES.max(found.length.div_ceil(PARTS_MAX));
+    Ok((1..=found.length.div_ceil(part_bytes)).map(|number| found.length.min(number * part_bytes)).collect())
+}
+
 /// Returns the parts as the request to complete the upload names them.
 fn copy_parts(
     client: &AdminClient,
@@ -115,12 +143,10 @@ fn copy_parts(
     found: &Response,
     id: &str,
 ) -> Result<String, AdminClientError> {
-    let part_bytes = PART_BYTES.max(found.length.div_ceil(PARTS_MAX));
-    let mut parts = String::new();
-    for number in 1..=found.length.div_ceil(part_bytes) {
-        let end = found.length.min(number * part_bytes);
-        let (range, number) =
-            (format!("bytes={}-{}", (number - 1) * part_bytes, end - 1), number.to_string());
+    let (mut parts, mut start) = (String::new(), 0);
+    for (end, number) in ends_of_parts(client, original, found)?.into_iter().zip(1u32..) {
+        let (range, number) = (format!("bytes={start}-{}", end - 1), number.to_string());
+        start = end;
         let headers = [
             ("x-amz-copy-source", original.source),
             ("x-amz-copy-source-if-match", found.header("etag").unwrap_or_default()),

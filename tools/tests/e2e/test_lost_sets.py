@@ -77,7 +77,11 @@ def test_a_lost_set_takes_only_its_own_objects(lost_set: int, lost_disks: int) -
 
         named = [json.loads(line) for line in report.read_text().splitlines()]
         is_known = lost_disks < 4
-        assert sorted(named, key=lambda line: line["key"]) == [{"bucket": BUCKET, "key": key} for key in gone if is_known]
+        # The parts of an upload may be in another set than its key. Then it is named in any case, and stays until it is deleted.
+        spread = ["multipart"] if given_up["lostBodies"] else []
+        assert sorted(named, key=lambda line: line["key"]) == [{"bucket": BUCKET, "key": key} for key in (gone if is_known else spread)]
+        with Wire(server) as wire:
+            assert all(key in gone and wire.request("DELETE", f"/{BUCKET}/{key}").status == 204 for key in spread)
         assert (given_up["partitions"], given_up["unknownPartitions"]) == (4, 0 if is_known else 4)
         # The keys that could not be read were exactly those of the lost set.
         assert set(statuses(server, gone).values()) == {404}

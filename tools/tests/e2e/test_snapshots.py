@@ -6,7 +6,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from bodies import MIB, assert_same, body, md5
-from bucketsd import wait_until
+from bucketsd import Deployment, wait_until
 from conftest import empty_bucket
 from errors import refused
 
@@ -210,18 +210,25 @@ def test_the_policy_of_a_bucket_applies_to_its_snapshots(server, ctl, s3, source
     ctl("user", "remove", source)
 
 
-def test_equal_uploads_end_as_one_and_the_settings_are_exported(server, ctl, s3, bucket, tmp_path):
+def test_equal_uploads_end_as_one(tmp_path):
+    # Its own deployment, because `info` shows the sums of all buckets.
+    with Deployment(nodes=1, disks=4, ec="2+2") as deployment:
+        (server,) = deployment.format().start().nodes
+        s3 = server.client()
+        s3.create_bucket(Bucket="equal")
+        file = tmp_path / "buckets.json"
+        file.write_text(json.dumps({"buckets": {"equal": {"deduplication": True}}}))
+        server.control("apply", file, check=True)
+        for number in range(10):
+            s3.put_object(Bucket="equal", Key=str(number), Body=LARGE)
+        wait_until(lambda: server.metric("buckets_bytes_deduplicated_total") == 9 * len(LARGE), seconds=100)
+        assert_same(read(s3, "equal", "7"), LARGE)
+        wait_until(lambda: "counting copies and duplicates once" in server.control("info").stdout)
+
+
+def test_the_settings_of_sharing_are_exported(ctl, bucket, tmp_path):
     file = tmp_path / "buckets.json"
     settings = {"deduplication": True, "snapshotSchedule": {"everySeconds": 10**10, "keep": 3}}
-    file.write_text(json.dumps({"buckets": {bucket: {"deduplication": True}}}))
-    ctl("apply", file)
-    before = server.metric("buckets_bytes_deduplicated_total")
-    for number in range(10):
-        s3.put_object(Bucket=bucket, Key=str(number), Body=LARGE)
-    wait_until(lambda: server.metric("buckets_bytes_deduplicated_total") - before == 9 * len(LARGE), seconds=100)
-    assert_same(read(s3, bucket, "7"), LARGE)
-    assert "counting copies and duplicates once" in ctl("info")
-
     file.write_text(json.dumps({"buckets": {bucket: settings}}))
     ctl("apply", file)
     assert json.loads(ctl("export"))["buckets"][bucket].items() >= settings.items()

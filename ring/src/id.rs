@@ -73,6 +73,8 @@ uuid_id!(
 impl BucketId {
     /// The bucket of the packs of small bodies. Clients have no access to it: ids of their buckets are random.
     pub const PACKS: BucketId = BucketId(Uuid::nil());
+    /// The same for the parts of storage classes. Their keys name their partitions.
+    pub const CLASS_PARTS: BucketId = BucketId(Uuid::from_u128(2));
 }
 
 impl ObjectId {

@@ -13,6 +13,7 @@
 //! - If there are too few partitions for new disks, these wait until they have [`split`].
 
 mod cancel;
+mod classes;
 mod divert;
 mod error;
 mod lost_disks;
@@ -51,6 +52,15 @@ pub enum Change {
         /// Its disks.
         disks: Vec<NewDisk>,
     },
+    /// Adds a set of at least K+M disks that only takes bodies of a storage class. Nothing moves.
+    AddClassSet {
+        /// Its disks.
+        disks: Vec<NewDisk>,
+        /// Its class.
+        class: String,
+        /// Its code; `None`: that of the newest set of the class, or else of the newest set without one.
+        coding: Option<Coding>,
+    },
     /// Adds disks to a set. They get their share once nothing else moves, as in a new set.
     AddDisks {
         /// The set.
@@ -70,7 +80,7 @@ pub enum Change {
     },
     /// New objects get another erasure code, and existing ones are written again.
     Recode {
-        /// The set; all active ones if it is `None`.
+        /// The set; all active ones without a storage class if it is `None`.
         set: Option<u16>,
         /// The new code.
         coding: Coding,
@@ -282,9 +292,10 @@ impl TopologyJson {
         self.check_may_begin(change, is_moving)?;
         match change {
             Change::AddSet { disks } => {
-                let set = next.append_set(disks)?;
+                let set = next.append_set(disks, self.newest_coding(None).unwrap_or(self.founding_coding))?;
                 next.grow_or_wait(set, is_moving)?;
             }
+            Change::AddClassSet { disks, class, coding } => next.add_class_set(disks, class, *coding)?,
             Change::AddDisks { set, disks } => {
                 let set = next.active_set(*set)?;
                 next.append_disks(set, disks, WAITS)?;
@@ -397,7 +408,8 @@ impl TopologyJson {
         let is_always_possible = match change {
             Change::AddSet { .. } | Change::AddDisks { .. } => is_moving,
             Change::RemoveSet { set } => self.is_waiting_set(*set),
-            Change::ReplaceDisk { .. }
+            Change::AddClassSet { .. }
+            | Change::ReplaceDisk { .. }
             | Change::LoseDisks { .. }
             | Change::RelieveDisks { .. }
             | Change::ReadmitDisk { .. }
@@ -572,10 +584,8 @@ impl TopologyJson {
         }
     }
 
-    fn append_set(&mut self, disks: &[NewDisk]) -> Result<usize, PlanError> {
-        // That of the newest active set.
-        let active = self.sets.iter().rfind(|set| set.state == MemberState::Active);
-        let (set, coding) = (self.sets.len(), active.map_or(self.founding_coding, |set| set.coding));
+    fn append_set(&mut self, disks: &[NewDisk], coding: Coding) -> Result<usize, PlanError> {
+        let set = self.sets.len();
         if disks.len() < usize::from(coding.n()) {
             return Err(PlanError::SmallSet { disks: disks.len(), coding });
         }
@@ -612,8 +622,9 @@ impl TopologyJson {
 
     fn remove_set(&mut self, number: u16) -> Result<(), PlanError> {
         let set = self.active_set(number)?;
-        let takes_more = |(other, weight): (usize, u128)| other != set && weight > 0;
-        if !self.set_weights().into_iter().enumerate().any(takes_more) {
+        let weights = self.set_weights();
+        if self.heirs(set, (0..weights.len()).filter(|other| *other != set && weights[*other] > 0)).is_empty()
+        {
             return Err(PlanError::LastSet(number));
         }
         self.sets[set].drain();

@@ -8,11 +8,13 @@
 //!   the numbers in a part always name the right disks.
 //! - A [`TopologyJson`] in memory satisfies [`TopologyJson::check`].
 
+mod classes;
 mod difference;
 mod groups;
 mod rows;
 mod v2;
 
+pub use classes::{CLASS_BYTES_MAX, LEVEL_OF_CLASSES, check_class_name, partition_of_class_part};
 pub use groups::{Groups, NewGroup, ROOT_VOTERS_MAX, Refounded, Splits};
 
 use crate::coding::Coding;
@@ -139,6 +141,8 @@ pub struct TopologySet {
     pub is_uneven: bool,
     /// Only the space that [`TopologyJson::keeps_reserve`] keeps free is left: it takes no uploads.
     pub is_full: bool,
+    /// Its storage class; `None`: it has keys, and the bodies of all objects whose class has no other place.
+    pub class: Option<String>,
     /// Its disks in the order in which they were added, including removed ones. An active set has at least K+M active disks.
     pub disks: Vec<TopologyDisk>,
 }
@@ -148,7 +152,15 @@ impl TopologySet {
     pub fn new(pool: u16, coding: Coding, disks: Vec<NewDisk>) -> TopologySet {
         let disks =
             disks.into_iter().map(|disk| TopologyDisk::new(0, disk, MemberState::Active, 1)).collect();
-        TopologySet { pool, state: MemberState::Active, coding, is_uneven: false, is_full: false, disks }
+        TopologySet {
+            pool,
+            state: MemberState::Active,
+            coding,
+            is_uneven: false,
+            is_full: false,
+            class: None,
+            disks,
+        }
     }
 
     /// Takes it out of use: its data is to move to other sets.
@@ -448,6 +460,7 @@ impl TopologyJson {
         self.check_sets()?;
         self.check_disks()?;
         self.check_partitions()?;
+        self.check_classes()?;
         self.check_groups()?;
         if self.generation == 1 && self.founding != self.founding_hash() {
             return Err(contradiction("its founding is not that of its disks and partitions"));

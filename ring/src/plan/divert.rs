@@ -87,6 +87,7 @@ impl TopologyJson {
             let may_go = |(number, of): &(u16, &Partition)| {
                 homes[usize::from(*number)] != usize::from(set)
                     && of.coding == of_set.coding
+                    && self.sets[homes[usize::from(*number)]].class == of_set.class
                     && of.is_known(stored)
             };
             let candidates = (0u16..).zip(&self.partitions).filter(may_go);

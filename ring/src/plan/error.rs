@@ -9,6 +9,9 @@ use crate::topology::{DISKS_MAX, SETS_MAX, TopologyError};
 /// Why a change was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
+    /// A set cannot have this storage class; says what is expected.
+    #[error("{0}")]
+    ClassName(String),
     /// An earlier change is in progress.
     #[error(
         "an earlier change is not finished: {moves} pieces of data still have to move between disks; wait for them (bucketsctl job list --watch), \

@@ -28,6 +28,7 @@ impl TopologyJson {
         for partition in self.root_partitions().iter().copied().chain(0..homes.len() as u16) {
             let more = usize::from(self.partitions[usize::from(partition)].coding.voters());
             if wanted.len() < ROOT_SETS
+                && !self.is_keyless(partition)
                 && voters + more <= ROOT_VOTERS_MAX
                 && sets.insert(homes[usize::from(partition)])
             {
@@ -108,8 +109,9 @@ impl TopologyJson {
         for partition in partitions.iter().map(|partition| usize::from(*partition)) {
             let home = &mut homes[partition];
             if !usable.contains(home) {
-                let emptiest = usable.iter().min_by_key(|set| fullness(counts[**set] + 1, weights[**set]));
-                *home = *emptiest.ok_or(PlanError::NoSetLeft)?;
+                let heirs = self.heirs(*home, usable.iter().copied()).into_iter();
+                let emptiest = heirs.min_by_key(|set| fullness(counts[*set] + 1, weights[*set]));
+                *home = emptiest.ok_or(PlanError::NoSetLeft)?;
                 counts[*home] += 1;
             }
             let of_partition = &mut planned.partitions[partition];

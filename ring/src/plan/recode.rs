@@ -17,7 +17,12 @@ impl TopologyJson {
     pub(super) fn recode(&mut self, set: Option<u16>, coding: Coding) -> Result<(), PlanError> {
         let sets: Vec<usize> = match set {
             Some(set) => vec![self.active_set(set)?],
-            None => (0..self.sets.len()).filter(|set| self.sets[*set].state == MemberState::Active).collect(),
+            None => {
+                let is_meant = |set: &usize| {
+                    self.sets[*set].state == MemberState::Active && self.sets[*set].class.is_none()
+                };
+                (0..self.sets.len()).filter(is_meant).collect()
+            }
         };
         let homes = self.homes();
         for set in sets.into_iter().filter(|set| self.sets[*set].coding != coding).collect::<Vec<_>>() {

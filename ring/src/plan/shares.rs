@@ -437,13 +437,19 @@ impl TopologyJson {
         whole.set_weights()
     }
 
-    /// The other sets with which a set exchanges partitions: those with its code that `can`. If it `must` exchange some and there are none, all that
-    /// can: then [`TopologyJson::after`] says why it is impossible.
+    /// The other sets with which a set exchanges partitions: those with its class and its code that `can`. If it `must` exchange some and there are
+    /// none, also those with another code: then [`TopologyJson::after`] says why it is impossible.
     fn partners(&self, set: usize, must: bool, can: impl Fn(usize) -> bool) -> Vec<usize> {
-        let all = || (0..self.sets.len()).filter(|other| *other != set && can(*other));
+        let others = (0..self.sets.len()).filter(|other| *other != set && can(*other));
+        let all: Vec<usize> = match self.sets[set].state {
+            MemberState::Active => {
+                others.filter(|other| self.sets[*other].class == self.sets[set].class).collect()
+            }
+            MemberState::Draining | MemberState::Removed => self.heirs(set, others),
+        };
         let alike: Vec<usize> =
-            all().filter(|other| self.sets[*other].coding == self.sets[set].coding).collect();
-        if alike.is_empty() && must { all().collect() } else { alike }
+            all.iter().copied().filter(|other| self.sets[*other].coding == self.sets[set].coding).collect();
+        if alike.is_empty() && must { all } else { alike }
     }
 
     /// The partition of a set whose removal balances the disks and leaders of the set best.

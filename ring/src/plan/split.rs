@@ -8,7 +8,7 @@
 use super::PlanError;
 use crate::id::GroupId;
 use crate::placement::voters;
-use crate::topology::{LEVEL_OF_SPLITS, MemberState, NewGroup, Partition, TopologyJson};
+use crate::topology::{LEVEL_OF_SPLITS, MemberState, NewGroup, PARTITIONS_MAX, Partition, TopologyJson};
 
 /// Partitions are added until no disk has to deviate from its share by more than this part of it.
 const DEVIATION_MAX: f64 = 0.07;
@@ -25,19 +25,30 @@ impl TopologyJson {
         if self.level < LEVEL_OF_SPLITS {
             return;
         }
-        let (weights, count) = (self.set_weights(), self.partitions.len() as u16);
+        let (mut weights, count) = (self.set_weights(), self.key_ranges().count);
+        weights
+            .iter_mut()
+            .zip(&self.sets)
+            .filter(|(_, set)| set.class.is_some())
+            .for_each(|(weight, _)| *weight = 0);
         let mut wanted = count + self.splits.left;
         while !self.are_enough(wanted.into(), &weights)
-            && let Some(doubled) = wanted.checked_mul(2)
+            && let Some(doubled) = wanted.checked_mul(2).filter(|doubled| self.can_number(*doubled))
         {
             wanted = doubled;
         }
         self.splits.left = wanted - count;
     }
 
+    /// Whether there are numbers for so many partitions with keys.
+    fn can_number(&self, partitions: u16) -> bool {
+        usize::from(partitions) + self.groups.keyless.len() <= PARTITIONS_MAX
+    }
+
     /// Whether so many partitions can be shared out evenly among sets with these weights and their disks, and most disks can lead one.
     fn are_enough(&self, partitions: usize, weights: &[u128]) -> bool {
-        let disks: usize = (0..self.sets.len()).map(|set| self.active_disks(set).count()).sum();
+        let with_keys = (0..self.sets.len()).filter(|set| self.sets[*set].class.is_none());
+        let disks: usize = with_keys.map(|set| self.active_disks(set).count()).sum();
         let (total, weight) = (weights.iter().sum::<u128>() as f64, self.disk_weight());
         // A whole number that was computed with a rounding error stays whole.
         let rounded = |exact: f64| [(exact + 1e-6).floor(), (exact - 1e-6).ceil()];
@@ -60,7 +71,7 @@ impl TopologyJson {
     pub fn may_split_for_size(&self) -> bool {
         self.level >= LEVEL_OF_SPLITS
             && self.splits.left == 0
-            && self.key_ranges().after_round().is_some()
+            && self.key_ranges().after_round().is_some_and(|after| self.can_number(after))
             && self.partitions.len() < FOR_SIZE_PER_DISK_MAX * self.disks().count()
     }
 
@@ -97,7 +108,8 @@ impl TopologyJson {
     /// Whether it is the turn of a partition to split. It also has to be at rest.
     pub fn is_due_to_split(&self, partition: u16) -> bool {
         let ranges = self.key_ranges();
-        ranges.upper_half(partition).is_some_and(|upper| upper - ranges.count < self.splits.left.min(AT_ONCE))
+        let upper = self.index_of(partition).and_then(|index| ranges.upper_half(index));
+        upper.is_some_and(|upper| upper - ranges.count < self.splits.left.min(AT_ONCE))
     }
 
     /// Begins another attempt to split the partition of a group, whose leader is in `term`.
@@ -105,11 +117,7 @@ impl TopologyJson {
         let partition = self.cancel_split(group)?;
         let is_due =
             self.is_due_to_split(partition) && self.unsettled_partitions().all(|other| other != partition);
-        let upper = self
-            .key_ranges()
-            .upper_half(partition)
-            .filter(|_| is_due)
-            .ok_or(PlanError::NoSplit(partition))?;
+        let upper = self.upper_half(partition).filter(|_| is_due).ok_or(PlanError::NoSplit(partition))?;
         let incarnation = self.next_incarnation();
         for half in [partition, upper] {
             self.add_group(GroupId::incarnation(half, incarnation), partition, term);
@@ -135,7 +143,7 @@ impl TopologyJson {
         if self.is_current(lower) {
             return Ok(());
         }
-        let is_next = self.splits.left > 0 && self.key_ranges().next_to_split() == partition;
+        let is_next = self.splits.left > 0 && self.next_to_split() == partition;
         let halves = self.halves(partition).filter(|[first, _]| is_next && first.group == lower);
         let halves = halves.ok_or(PlanError::NoSplit(partition))?;
         self.groups.new.retain(|new| !halves.contains(new));
@@ -150,10 +158,9 @@ impl TopologyJson {
     }
 
     fn add_upper_half(&mut self) {
-        let ranges = self.key_ranges();
-        let partition = ranges.next_to_split();
+        let partition = self.next_to_split();
         if let Some(eras) = self.eras.get(&partition).copied() {
-            self.eras.insert(ranges.count, eras);
+            self.eras.insert(self.partitions.len() as u16, eras);
         }
         self.partitions.push(self.partitions[usize::from(partition)].clone());
         (self.splits.done, self.splits.left) = (self.splits.done + 1, self.splits.left - 1);

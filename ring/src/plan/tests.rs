@@ -1,3 +1,4 @@
+mod classes;
 mod divert;
 mod lost_partitions;
 mod nodes;

@@ -23,11 +23,11 @@ impl TopologyJson {
             maintained,
             eras,
             splits: _,
-            groups: Groups { last_incarnation: _, new, root, refounded },
+            groups: Groups { last_incarnation: _, new, root, keyless: _, refounded },
         } = self;
         // After a round of splits, the root group's leader changes `is_uneven` of each set in turn. No start depends on it.
         let is_same = |(now, was): (&TopologySet, &TopologySet)| {
-            let TopologySet { pool, state, coding, is_uneven: _, is_full, disks } = now;
+            let TopologySet { pool, state, coding, is_uneven: _, is_full, class: _, disks } = now;
             (pool, state, coding, is_full, disks)
                 == (&was.pool, &was.state, &was.coding, &was.is_full, &was.disks)
         };

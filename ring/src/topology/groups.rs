@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS, TopologyError, TopologyJson, contradiction};
 use crate::id::GroupId;
-use crate::key::KeyRanges;
 
 /// Most voters of the root group.
 pub const ROOT_VOTERS_MAX: usize = 32;
@@ -37,6 +36,9 @@ pub struct Groups {
     /// See [`TopologyJson::root_partitions`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub root: Vec<u16>,
+    /// The partitions that were added with a storage class, in ascending order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keyless: Vec<u16>,
     /// When the root group was last founded again.
     #[serde(skip_serializing_if = "Refounded::is_never")]
     pub refounded: Refounded,
@@ -69,12 +71,6 @@ pub struct NewGroup {
 }
 
 impl TopologyJson {
-    /// Which partition has which keys.
-    pub fn key_ranges(&self) -> KeyRanges {
-        let count = self.partitions.len() as u16;
-        KeyRanges { founded: count - self.splits.done, count }
-    }
-
     /// The group of a partition. Panics if there is no such partition.
     pub fn group_of(&self, partition: u16) -> GroupId {
         GroupId::incarnation(partition, self.partitions[usize::from(partition)].incarnation)
@@ -108,7 +104,7 @@ impl TopologyJson {
         let of = |number| {
             self.groups.new.iter().filter(is_half).find(|new| new.group.as_partition() == Some(number))
         };
-        Some([*of(partition)?, *of(self.key_ranges().upper_half(partition)?)?])
+        Some([*of(partition)?, *of(self.upper_half(partition)?)?])
     }
 
     /// The partitions whose voters are also those of the root group.
@@ -144,7 +140,7 @@ impl TopologyJson {
                 "the root group votes in partition {partition}, which is not in it"
             )));
         }
-        let numbers = self.key_ranges().after_round().unwrap_or(count as u16);
+        let numbers = self.key_ranges().after_round().map_or(count as u16, |after| self.partition_at(after));
         let is_wrong = |new: &&NewGroup| {
             new.group.as_partition().is_none_or(|partition| partition >= numbers)
                 || self.disk(new.founder).is_none()

@@ -66,6 +66,8 @@ struct Set {
     uneven: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     full: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    class: Option<String>,
     disks: Vec<Disk>,
 }
 
@@ -162,6 +164,7 @@ impl File {
             erasure: Some(set.coding).filter(|coding| *coding != topology.founding_coding),
             uneven: set.is_uneven,
             full: set.is_full,
+            class: set.class.clone(),
             disks: set.disks.iter().map(disk).collect(),
         };
         let former = |former: &FormerPlaces| Former {
@@ -330,6 +333,7 @@ impl Set {
             coding: self.erasure.unwrap_or(founding_coding),
             is_uneven: self.uneven,
             is_full: self.full,
+            class: self.class,
             disks,
         }
     }

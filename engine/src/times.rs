@@ -287,6 +287,18 @@ pub(crate) const MOVE_STRIPE_PAUSE_MAX: Duration = Duration::from_millis(100);
 pub(crate) const CUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often schedules of snapshots are looked at, and what snapshots and loans have left behind.
 pub(crate) const SHARING_INTERVAL: Duration = Duration::from_secs(10);
+/// A request to a remote store has ended long before: its client has timeouts that depend on its length.
+pub(crate) const REMOTE_TIMEOUT: Duration = Duration::from_secs(1800);
+/// How long a client's request waits for the memory to ask a remote store.
+pub(crate) const REMOTE_FIRST_MEMORY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a body that has begun, and for background work.
+pub(crate) const REMOTE_MEMORY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often remote stores that fail are tried, and caches are trimmed. For so long, the last result says how a store is.
+pub(crate) const REMOTE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long an operator waits to learn whether a remote store answers.
+pub(crate) const REMOTE_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A remote store that no bucket has begun to use after this time never will be used.
+pub(crate) const REMOTE_UNUSED_AFTER: Duration = Duration::from_secs(600);
 /// The borrower of a new loan is asked for it after this time. If its record is not written by then, it never will be.
 pub(crate) const LOAN_ASKED_AFTER: Duration = Duration::from_secs(60);
 /// A removal of a bucket that is still there after this long is stuck; it normally takes seconds.

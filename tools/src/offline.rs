@@ -68,6 +68,7 @@ pub fn idle_node() -> NodeOptions {
         limits: buckets_engine::limits::Limits::USUAL,
         master_keys: None,
         key_service: None,
+        remotes: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: false,
         maintains: false,

@@ -2,6 +2,7 @@
 
 use super::ObjectHeaders;
 use super::lock::BucketLock;
+use super::remote::{BucketRemote, Gateway, Origin};
 use super::sharing::{BucketSharing, Layer, SharingChange};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
@@ -148,6 +149,26 @@ impl BucketSettings {
     /// See [`BucketSharing::lower`]. Empty unless the bucket is a fork.
     pub fn lower(&self) -> &[Layer] {
         self.sharing.as_ref().map_or(&[], |sharing| &sharing.lower)
+    }
+
+    /// See [`BucketSharing::remote`].
+    pub fn remote(&self) -> Option<BucketRemote> {
+        self.sharing.as_ref()?.remote
+    }
+
+    /// If it is a gateway bucket.
+    pub fn gateway(&self) -> Option<Gateway> {
+        if let BucketRemote::Gateway(gateway) = self.remote()? { Some(gateway) } else { None }
+    }
+
+    /// If it is being migrated.
+    pub fn origin(&self) -> Option<Origin> {
+        if let BucketRemote::Origin(origin) = self.remote()? { Some(origin) } else { None }
+    }
+
+    /// The same while the former server may have keys that were not taken over.
+    pub(crate) fn origin_with_keys(&self) -> Option<Origin> {
+        self.origin().filter(|origin| !origin.has_all_keys)
     }
 
     /// See [`BucketSharing::deduplication`].

@@ -1,6 +1,7 @@
 //! ETags: how clients tell bodies apart.
 
 use std::io::Write;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// By what clients know a body. With SSE-KMS and SSE-C the digest also depends on the data key: see [`crate::body::encryption`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,22 @@ pub enum ETagKind {
 }
 
 impl ETag {
+    /// The ETag that stands for one of another store: the same if it has the form of S3's, otherwise its hash.
+    pub(crate) fn of_token(token: &str) -> ETag {
+        let (digits, parts) =
+            token.split_once('-').map_or((token, None), |(digits, parts)| (digits, Some(parts)));
+        let kind = match parts {
+            None => Some(ETagKind::Md5),
+            Some(parts) => {
+                parts.parse().ok().filter(|parts| (1..=10_000).contains(parts)).map(ETagKind::Parts)
+            }
+        };
+        let parsed = u128::from_str_radix(digits, 16).ok().zip(kind);
+        let parsed = parsed.map(|(digest, kind)| ETag { digest: digest.to_be_bytes(), kind });
+        let hashed = || ETag { digest: xxh3_128(token.as_bytes()).to_be_bytes(), kind: ETagKind::Crc64Nvme };
+        parsed.filter(|etag| etag.text() == token).unwrap_or_else(hashed)
+    }
+
     /// The number of parts; 0 for a body that was not uploaded in parts.
     pub fn parts(&self) -> u16 {
         match self.kind {

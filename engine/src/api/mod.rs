@@ -10,6 +10,7 @@ mod etag;
 mod event;
 mod listing;
 mod lock;
+mod remote;
 mod sharing;
 
 pub use bucket::{
@@ -26,6 +27,12 @@ pub use event::{
 pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, ObjectSummary, rolled_up};
 pub use lock::{
     BucketLock, DefaultRetention, LockChange, ObjectLock, Retention, RetentionMode, RetentionPeriod,
+};
+pub use remote::{
+    BucketRemote, CLASS_BODY_BYTES_MIN, Gateway, INTELLIGENT_TIERING, IntelligentTiering, LABELLED_CLASSES,
+    Origin, REMOTES_MAX, RemoteAccess, RemoteAnswer, RemoteCondition, RemoteEntry, RemoteId, RemoteListing,
+    RemoteObject, RemoteReply, RemoteRequest, RemoteStatus, RemoteUsage, RemoteVersion, RemoteWrite, Remotes,
+    Warm,
 };
 pub use sharing::{
     BucketSharing, Difference, DifferencePage, FORK_DEPTH_MAX, Layer, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX,
@@ -57,8 +64,32 @@ pub enum VersionId {
 /// The length of a UUID with hyphens.
 const UUID_LEN: usize = 36;
 
+/// The orders of the versions that were taken over from another server. Clients know them by a UUID, as they did there.
+pub(crate) const MIGRATED_ORDERS: std::ops::Range<u64> = 1 << 62..(1 << 62) + (1 << 32);
+/// The order in an id that was parsed from a UUID: any of [`MIGRATED_ORDERS`].
+pub(crate) const UNKNOWN_ORDER: u64 = u64::MAX;
+
 impl VersionId {
-    /// Parses the output of `to_string`. A UUID, which other stores use as version id, parses as a version that no key has.
+    /// The text after which a listing continues. It has the order, so that works even if the version is removed meanwhile.
+    pub fn marker_text(&self) -> String {
+        match self {
+            VersionId::Null => self.to_string(),
+            VersionId::Id { object, order } => format!("{:032x}{order:x}", object.0.as_u128()),
+        }
+    }
+
+    /// Whether it is known to be a later version of the key than `other`.
+    pub fn is_newer_than(&self, other: &VersionId) -> bool {
+        match (self, other) {
+            (VersionId::Id { order, .. }, VersionId::Id { order: other, .. }) => {
+                *order != UNKNOWN_ORDER
+                    && *order > if *other == UNKNOWN_ORDER { MIGRATED_ORDERS.end - 1 } else { *other }
+            }
+            _ => false,
+        }
+    }
+
+    /// Parses the output of `to_string` and of [`VersionId::marker_text`].
     pub fn parse(text: &str) -> Option<VersionId> {
         if text == "null" {
             return Some(VersionId::Null);
@@ -66,14 +97,14 @@ impl VersionId {
         if text.len() == UUID_LEN
             && let Ok(foreign) = uuid::Uuid::try_parse(text)
         {
-            return Some(VersionId::Id { object: ObjectId(foreign), order: u64::MAX });
+            return Some(VersionId::Id { object: ObjectId(foreign), order: UNKNOWN_ORDER });
         }
         let (object, order) = text.split_at_checked(32)?;
         let object = u128::from_str_radix(object, 16).ok()?;
         let order = u64::from_str_radix(order, 16).ok()?;
         let version = VersionId::Id { object: ObjectId::from_bytes(object.to_be_bytes()), order };
         // Rejects other spellings of the same id.
-        (version.to_string() == text).then_some(version)
+        (version.marker_text() == text).then_some(version)
     }
 }
 
@@ -81,6 +112,9 @@ impl std::fmt::Display for VersionId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             VersionId::Null => f.write_str("null"),
+            VersionId::Id { object, order } if MIGRATED_ORDERS.contains(order) || *order == UNKNOWN_ORDER => {
+                write!(f, "{}", object.0.hyphenated())
+            }
             VersionId::Id { object, order } => {
                 write!(f, "{:032x}{order:x}", u128::from_be_bytes(*object.as_bytes()))
             }
@@ -195,6 +229,8 @@ pub struct ObjectInfo {
     pub parts: Vec<StoredPart>,
     /// For [`WriteCondition::IfUnchanged`].
     pub seen: SeenVersion,
+    /// If it was restored from a tier, or read with [`INTELLIGENT_TIERING`].
+    pub warm: Option<Warm>,
 }
 
 /// Tells a version from every other one, and from what becomes of it.
@@ -220,6 +256,8 @@ pub enum WriteCondition {
     IfMatch(String),
     /// The current object was created by this write, and the new one begins with its body. It keeps its headers.
     Extends(ObjectId),
+    /// The same, if it still has this length. From format level 5 on, a body that has moved may take parts, although it did not before.
+    ExtendsAt(ObjectId, u64),
     /// The current object is still exactly what a reader has seen: neither replaced, nor extended, nor tagged anew.
     IfUnchanged(SeenVersion),
     /// `If-Match` with further properties of the current object.
@@ -250,7 +288,8 @@ impl WriteCondition {
             (WriteCondition::Always, _)
             | (WriteCondition::IfAbsent | WriteCondition::IfSame { etag: None, .. }, None) => true,
             // Only its partition knows.
-            (WriteCondition::Extends(_), _) | (WriteCondition::IfUnchanged(_), Some(_)) => false,
+            (WriteCondition::Extends(_) | WriteCondition::ExtendsAt(..), _)
+            | (WriteCondition::IfUnchanged(_), Some(_)) => false,
             (WriteCondition::IfAbsent, Some(_)) => false,
             (
                 WriteCondition::IfMatch(_) | WriteCondition::IfSame { .. } | WriteCondition::IfUnchanged(_),
@@ -701,6 +740,9 @@ pub enum ObjectError {
     /// An administrative request that does not fit the present state.
     #[error("{0}")]
     Conflict(String),
+    /// This bucket cannot do that, or the store behind it cannot (501).
+    #[error("{0}")]
+    Unsupported(String),
     /// A bug (500).
     #[error("internal error: {0}")]
     Internal(String),
@@ -711,6 +753,18 @@ impl ObjectError {
     pub fn has_snapshots() -> ObjectError {
         let why = "The bucket has snapshots. Remove its forks and its snapshots first (`bucketsctl snapshot remove`).";
         ObjectError::InvalidBucketState(why.into())
+    }
+
+    /// The refusal of what a gateway bucket cannot have or do.
+    pub(crate) fn not_of_gateways(what: &str) -> ObjectError {
+        ObjectError::Unsupported(format!("A gateway bucket does not support {what}."))
+    }
+
+    /// The refusal of what has to wait for the end of a live migration.
+    pub(crate) fn not_while_migrated(what: &str) -> ObjectError {
+        ObjectError::InvalidBucketState(format!(
+            "The bucket is being migrated, which does not allow {what} before `bucketsctl migrate --finish`."
+        ))
     }
 
     /// Why an append to a versioned bucket is refused.

@@ -1,6 +1,6 @@
 //! Snapshots, forks and deduplication of buckets.
 
-use super::AccountId;
+use super::{AccountId, BucketRemote};
 use buckets_ring::id::BucketId;
 
 /// The most snapshots of one bucket. Every node and every partition has their list.
@@ -10,7 +10,7 @@ pub const SNAPSHOT_NAME_BYTES_MAX: usize = 64;
 /// The longest chain of forks of forks. A read asks each of them in turn.
 pub const FORK_DEPTH_MAX: usize = 8;
 
-/// The settings of a bucket that has, or has had, snapshots or deduplication, or is a fork.
+/// The settings of a bucket that has, or has had, snapshots, deduplication or a remote store, or is a fork.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketSharing {
     /// That of the last snapshot that was begun; 0 before the first. Each current version notes the epoch in which it became that.
@@ -23,6 +23,8 @@ pub struct BucketSharing {
     pub lower: Vec<Layer>,
     /// The account within which equal parts are stored once, if that is switched on.
     pub deduplication: Option<AccountId>,
+    /// Of a gateway bucket, and of one that is being migrated.
+    pub remote: Option<BucketRemote>,
 }
 
 impl BucketSharing {
@@ -132,6 +134,13 @@ pub enum SharingChange {
     Schedule(Option<SnapshotSchedule>),
     /// Switches deduplication on or off. What is shared already stays so.
     Deduplication(bool),
+    /// Changes [`BucketSharing::remote`], if that is still `from`.
+    Remote {
+        /// What the caller has seen.
+        from: Option<BucketRemote>,
+        /// What it becomes.
+        to: Option<BucketRemote>,
+    },
 }
 
 /// What was replaced or deleted after a snapshot and before the next one, and is stored only for it and earlier ones.

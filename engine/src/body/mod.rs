@@ -2,6 +2,7 @@
 
 pub(crate) mod block_reader;
 pub(crate) mod compression;
+pub(crate) mod decrypting;
 pub mod encryption;
 pub mod key_service;
 pub(crate) mod secrets;

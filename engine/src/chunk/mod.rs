@@ -1,6 +1,8 @@
 //! Erasure-coded bodies: split into chunks on the disks of a set, and read from any K of them.
 
+pub(crate) mod homes;
 mod inventory;
+mod located;
 mod read;
 mod reconstruct;
 pub(crate) mod serve;
@@ -9,6 +11,7 @@ mod stripes;
 mod write;
 
 pub(crate) use inventory::{FoundChunks, Shortage, chunk_sizes, find_chunks, lacked_by, list_confirmed};
+pub(crate) use located::{Located, RemotePart, StoredStream};
 pub(crate) use read::{PartStream, find_cached};
 pub(crate) use reconstruct::{copy_chunk, find_unrepairable, is_intact, reconstruct};
 pub(crate) use write::{Wanted, copy_part, drop_part, write_part};

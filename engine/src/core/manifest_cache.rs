@@ -243,6 +243,7 @@ fn cost(row: &Bytes, manifest: &Manifest) -> usize {
     let headers: usize = manifest.headers.iter().map(|(name, value)| text(name) + text(value)).sum();
     let parts = match &manifest.body {
         Body::Inline | Body::Packed(_) | Body::Deleted => 0,
+        Body::Remote(body) => size_of_val(&**body) + size_of_val(&body.extents[..]) + 2 * ALLOCATION_BYTES,
         Body::Renamed(kept) => size_of::<ChunkOwner>() + kept.key.len() + 2 * ALLOCATION_BYTES,
         Body::Chunked(parts) => {
             let part = |part: &Part| {

@@ -34,6 +34,7 @@ pub(crate) mod pace;
 pub(crate) mod paused_listings;
 pub(crate) mod reads_in_flight;
 pub(crate) mod recent_rate;
+pub(crate) mod remotes;
 pub(crate) mod repair_queue;
 pub(crate) mod root_view;
 pub(crate) mod routing;
@@ -44,6 +45,7 @@ pub(crate) mod unpacked_bodies;
 mod watched_nodes;
 pub(crate) mod workers;
 
+use crate::api::Remotes;
 use crate::format::DiskSizes;
 use crate::health::slow_disks::DiskLatencies;
 use crate::limits::Limits;
@@ -51,6 +53,7 @@ use crate::map::{CoreId, DiskIndex, DiskState, NodeMap};
 use crate::net::exchange::{CoreMessage, Exchange};
 use crate::net::message::{Answer, Leadership, Refusal, Request};
 use crate::net::peers::Nodes;
+use crate::records::manifest::ChunkOwner;
 use crate::records::root_state::RootState;
 use crate::sizing::Sizing;
 use crate::stats::counters::{CoreCounters, LiveCounters};
@@ -128,6 +131,10 @@ pub(crate) struct Core {
     pub(crate) root: RootView,
     /// The keys for bodies and for the secret keys of users.
     pub(crate) keys: Keys,
+    /// Tiers and other stores.
+    pub(crate) remotes: remotes::RemoteStores,
+    /// The versions of `INTELLIGENT_TIERING` that were read lately, and are to stay on the disks for longer.
+    pub(crate) read_lately: RefCell<BTreeMap<ObjectId, ChunkOwner>>,
     /// What computes on bodies.
     pub(crate) codecs: Codecs,
     /// Limits on what is in progress.
@@ -186,6 +193,7 @@ pub(crate) struct CoreParts {
     pub(crate) nodes: Rc<Nodes>,
     pub(crate) host: GroupHost,
     pub(crate) keys: Keys,
+    pub(crate) remotes: Option<Arc<dyn Remotes>>,
     pub(crate) caches: Caches,
     pub(crate) splits: splits::Splits,
     pub(crate) events_waiting_max: usize,
@@ -205,6 +213,15 @@ impl Core {
                 &parts.options.sizing,
                 parts.options.hard_disks,
             ),
+            remotes: remotes::RemoteStores::new(
+                parts.remotes,
+                parts
+                    .options
+                    .sizing
+                    .of_core(remotes::REMOTE_BYTES_MAX, parts.exchange.cores())
+                    .max(remotes::REMOTE_BYTES_MAX / 4),
+            ),
+            read_lately: RefCell::default(),
             latencies: DiskLatencies::new(parts.options.hard_disks),
             options: parts.options,
             limits: parts.limits,

@@ -53,11 +53,11 @@ impl OpenReads {
         for read in
             self.0.borrow().reads.values().take_while(|read| now.since(read.since) >= times::LONG_READ)
         {
-            let ranges = topology.key_ranges();
-            for partition in ranges
-                .lineage(ranges.partition(read.hash))
-                .take_while(|partition| *partition >= read.partition)
-            {
+            let present = match topology.is_keyless(read.partition) {
+                true => read.partition,
+                false => topology.partition_at(topology.key_ranges().partition(read.hash)),
+            };
+            for partition in topology.lineage(present).take_while(|partition| *partition >= read.partition) {
                 long.entry(topology.group_of(partition))
                     .or_default()
                     .entry(read.version)

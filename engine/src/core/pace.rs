@@ -54,6 +54,8 @@ impl Pace {
     pub(crate) const PACK_OR_JOIN: Pace = Pace::new(2, Yields::Always);
     /// Writing parts with a new erasure code.
     pub(crate) const RECODE: Pace = Pace::new(9, Yields::ToClientsAndRepairs);
+    /// Moving bodies to their storage class.
+    pub(crate) const RELOCATION: Pace = Pace::new(2, Yields::ToClients).at_most(times::MOVE_PART_PAUSE_MAX);
     /// Reading the rows of a partition that splits.
     pub(crate) const SPLIT: Pace = Pace::new(4, Yields::ToClients);
     /// The reads of a scrub.

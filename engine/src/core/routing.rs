@@ -93,7 +93,10 @@ impl Core {
 
     /// Sends a request to the leader of a partition. Reads are also served without a majority. If the group has split, a request for one
     /// key follows that key; others fail with [`Refusal::Split`].
-    pub(crate) async fn ask_group(self: &Rc<Self>, group: GroupId, op: PartitionOp) -> Answer {
+    pub(crate) async fn ask_group(self: &Rc<Self>, mut group: GroupId, op: PartitionOp) -> Answer {
+        if let Some((BucketId::CLASS_PARTS, key)) = op.key() {
+            group = Box::pin(self.group_of_class_part(key)).await?;
+        }
         let request = |group, without_majority| {
             let from = match without_majority || !op.is_read() {
                 true => ReadFrom::leader_or_newest_log(without_majority),
@@ -165,7 +168,18 @@ impl Core {
         Ok(done)
     }
 
-    /// Sends a request to every partition.
+    /// Another node may have written a part to a set that this one does not know yet.
+    async fn group_of_class_part(self: &Rc<Self>, key: &str) -> Result<GroupId, Refusal> {
+        let find = || self.map.topology().partition_of(BucketId::CLASS_PARTS, key.as_bytes());
+        if find().is_none() {
+            self.refresh_root().await?;
+        }
+        let unknown =
+            || ObjectError::Unavailable("this node does not know the set of a storage class yet".into());
+        Ok(self.map.group_of(find().ok_or_else(unknown)?))
+    }
+
+    /// Sends a request to every partition that has keys.
     pub(crate) async fn ask_all_partitions(self: &Rc<Self>, op: PartitionOp) -> Result<Vec<Reply>, Refusal> {
         self.in_all_partitions(usize::MAX, async |share| self.ask_group(share.group, op.clone()).await).await
     }

@@ -98,7 +98,7 @@ pub(crate) async fn add_replicas(core: &Rc<Core>, index: DiskIndex, disk: &Disk)
         .map
         .partitions_of(index)
         .into_iter()
-        .filter(|partition| *partition < topology.key_ranges().count);
+        .filter(|partition| usize::from(*partition) < topology.partitions.len());
     groups.extend(partitions.map(|partition| topology.group_of(partition)));
     groups.extend(topology.groups.new.iter().map(|new| new.group));
     groups.extend(disk.groups());

@@ -5,7 +5,6 @@ use super::places::{MoveNow, PlaceMove, PlaceNow};
 use super::{DiskIndex, DiskState, NodeMap};
 use crate::records::manifest::Part;
 use crate::records::manifest::Placement;
-use buckets_ring::KeyHash;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::BucketId;
 use buckets_ring::id::GroupId;
@@ -77,7 +76,7 @@ impl NodeMap {
     /// The same for the partition of a key.
     pub(crate) fn disks_for_key(&self, bucket: BucketId, key: &str) -> NewPlacement {
         let topology = self.topology.load();
-        self.disks_in(&topology, topology.key_ranges().partition(KeyHash::new(bucket, key.as_bytes())))
+        self.disks_in(&topology, topology.partition_of(bucket, key.as_bytes()).unwrap_or_default())
     }
 
     /// From one snapshot: a newer topology may be half applied.
@@ -223,7 +222,7 @@ impl NodeMap {
     fn moves(&self, disk: DiskIndex, is_wanted: impl Fn(&PlaceNow, &MoveNow) -> bool) -> Vec<PlaceMove> {
         let mut moves = Vec::new();
         // One that a newer topology adds has no group until that is applied.
-        let count = self.topology.load().key_ranges().count;
+        let count = self.topology.load().partitions.len() as u16;
         for partition in self.partitions_of(disk).into_iter().filter(|partition| *partition < count) {
             for (number, place) in self.places(partition) {
                 let moving = place.moving.filter(|moving| is_wanted(&place, moving));

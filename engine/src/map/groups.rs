@@ -3,7 +3,6 @@
 //! What must hold: a group has the same keys as long as it exists. So whoever is answered by the group that its own topology names, however old
 //! that is, has asked the right one. A group whose halves have taken over answers nothing.
 
-use buckets_ring::KeyHash;
 use buckets_ring::id::{BucketId, GroupId};
 
 use super::NodeMap;
@@ -23,15 +22,23 @@ impl Share {
 }
 
 impl NodeMap {
-    /// The partition that a key belongs to.
+    /// The partition that a key belongs to. For a part of a storage class that this node does not know yet, it is the first one, and requests
+    /// find the right one.
     pub fn partition_for(&self, bucket: BucketId, key: &str) -> u16 {
-        self.topology.load().key_ranges().partition(KeyHash::new(bucket, key.as_bytes()))
+        self.topology.load().partition_of(bucket, key.as_bytes()).unwrap_or_default()
     }
 
     /// The group of that partition.
     pub fn group_for(&self, bucket: BucketId, key: &str) -> GroupId {
         let topology = self.topology.load();
-        topology.group_of(topology.key_ranges().partition(KeyHash::new(bucket, key.as_bytes())))
+        topology.group_of(topology.partition_of(bucket, key.as_bytes()).unwrap_or_default())
+    }
+
+    /// The storage class of the set that has a partition.
+    pub(crate) fn class_of(&self, partition: u16) -> Option<String> {
+        let topology = self.topology.load();
+        let set = self.disk(topology.partitions.get(usize::from(partition))?.places[0].disk).set;
+        topology.sets[usize::from(set)].class.clone()
     }
 
     /// The group of a partition that this node knows.
@@ -41,7 +48,8 @@ impl NodeMap {
 
     /// The groups of all partitions.
     pub fn all_partitions(&self) -> Vec<GroupId> {
-        self.shares().into_iter().map(|share| share.group).collect()
+        let topology = self.topology.load();
+        (0..topology.partitions.len() as u16).map(|partition| topology.group_of(partition)).collect()
     }
 
     /// Those, after the root group.
@@ -52,21 +60,21 @@ impl NodeMap {
     /// All keys, by partition.
     pub(crate) fn shares(&self) -> Vec<Share> {
         let topology = self.topology.load();
-        let partitions = topology.key_ranges().count;
-        (0..partitions).map(|partition| Share { group: topology.group_of(partition), partitions }).collect()
+        let partitions = topology.partitions.len() as u16;
+        (0..partitions)
+            .filter(|partition| !topology.is_keyless(*partition))
+            .map(|partition| Share { group: topology.group_of(partition), partitions })
+            .collect()
     }
 
     /// The groups that have these keys now.
     pub(crate) fn successors(&self, share: Share) -> Vec<Share> {
         let topology = self.topology.load();
-        let ranges = topology.key_ranges();
+        let count = topology.partitions.len() as u16;
         let had_keys =
-            |new: &u16| ranges.lineage(*new).find(|old| *old < share.partitions) == Some(share.partition());
-        let partitions =
-            [share.partition()].into_iter().chain((share.partitions..ranges.count).filter(had_keys));
-        partitions
-            .map(|partition| Share { group: topology.group_of(partition), partitions: ranges.count })
-            .collect()
+            |new: &u16| topology.lineage(*new).find(|old| *old < share.partitions) == Some(share.partition());
+        let partitions = [share.partition()].into_iter().chain((share.partitions..count).filter(had_keys));
+        partitions.map(|partition| Share { group: topology.group_of(partition), partitions: count }).collect()
     }
 
     /// Whether a group takes requests and does its background work, as far as this node knows.

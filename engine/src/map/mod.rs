@@ -22,7 +22,6 @@ use buckets_peer::NodeId;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::{Endpoint, NodeAddress};
 use buckets_ring::id::{BucketId, DeploymentId, DiskUuid};
-use buckets_ring::key::KeyHash;
 use buckets_ring::topology::{MemberState, TopologyJson};
 pub(crate) use chunk_disks::{FormerCode, NewPlacement, spares_clients};
 pub use disk::{DiskState, MappedDisk};
@@ -274,7 +273,7 @@ impl NodeMap {
         if !topology.keeps_reserve {
             return false;
         }
-        let partition = usize::from(topology.key_ranges().partition(KeyHash::new(bucket, key.as_bytes())));
+        let partition = usize::from(topology.partition_of(bucket, key.as_bytes()).unwrap_or_default());
         let set = self.disk(topology.partitions[partition].places[0].disk).set;
         topology.sets[usize::from(set)].is_full
     }

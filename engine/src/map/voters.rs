@@ -29,8 +29,7 @@ impl NodeMap {
             None => self.root_partitions.load(Ordering::Acquire),
         };
         // The upper half of a partition that splits has the places of that one.
-        let of_parent =
-            |number| self.partitions.get(usize::from(self.topology.load().key_ranges().parent(number)?));
+        let of_parent = |number| self.partitions.get(usize::from(self.topology.load().parent(number)?));
         // The root group's former voters are the present ones in partitions whose code stays.
         let has_code = |number: u16| {
             self.partitions

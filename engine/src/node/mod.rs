@@ -7,6 +7,7 @@ pub(crate) mod serve;
 
 pub use buckets_peer::VERSIONS;
 
+use crate::api::Remotes;
 use crate::body::encryption::MasterKeys;
 use crate::body::key_service::KeyService;
 pub use crate::core::ScrubOptions;
@@ -80,6 +81,8 @@ pub struct NodeOptions {
     pub master_keys: Option<Arc<OnceLock<MasterKeys>>>,
     /// Keeps the keys that clients name with SSE-KMS. `None`: they are derived from the deployment's key.
     pub key_service: Option<Arc<dyn KeyService>>,
+    /// Reaches tiers and other stores.
+    pub remotes: Option<Arc<dyn Remotes>>,
     /// How many notifications may wait for a target in a partition: [`EVENTS_WAITING_MAX`] but in tests.
     pub events_waiting_max: usize,
     /// Whether events are dropped if too many wait for their targets. Otherwise writes to such buckets are refused.
@@ -200,6 +203,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
         nodes,
         host,
         keys,
+        remotes: options.remotes.clone(),
         caches,
         splits,
         events_waiting_max: options.events_waiting_max,
@@ -274,6 +278,8 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     partition::join_parts(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
     partition::deduplicate(core, options.pack_after.unwrap_or(times::REWRITE_INTERVAL_MAX));
     partition::tidy_shared_bodies(core);
+    partition::relocate_bodies(core);
+    crate::object::maintain_remotes(core);
     root::snapshots::follow_schedules(core);
     watch_disks(core, hanging);
     replicas::apply_topology(core);

@@ -4,14 +4,15 @@
 use super::get::{CopySource, Found};
 use super::put::{BodyWriter, Stored, check_length, commit, is_compressed};
 use super::store::Store;
+use super::verified_body::VerifiedBody;
 use crate::api::{
-    BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CustomerKey, ETagDigest, Encryption,
-    EncryptionScheme, Filling, ObjectError, ObjectInfo, ObjectLock, PutOutcome, PutRequest, Versioning,
-    WriteCondition,
+    BodySource, ChecksumAlgorithm, ChecksumRequest, CustomerKey, Encryption, EncryptionScheme, Filling,
+    ObjectError, ObjectInfo, ObjectLock, PutOutcome, PutRequest, Versioning, WriteCondition,
 };
 use crate::digest::BodyDigest;
 use crate::net::message::{PartitionOp, Refusal, Reply};
-use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, SHARED_PARTS};
+use crate::records::format_level::LEVEL_OF_SHARING;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord};
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, ObjectId};
 
@@ -25,6 +26,7 @@ impl Store {
         offset: u64,
         body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
+        self.own_bucket(&request.bucket, "appends").await?;
         let may_create = matches!(request.condition, WriteCondition::Always | WriteCondition::IfAbsent);
         let found = match self.find(&request.bucket, &request.key, None, true).await {
             Err(ObjectError::NoSuchKey) if offset == 0 && may_create => {
@@ -83,11 +85,7 @@ impl Store {
             None => reader,
         };
         // The digests of the client are those of what is added.
-        let sent = request.checksum.clone();
-        let algorithm = sent.as_ref().map_or(ChecksumAlgorithm::Crc64Nvme, |sent| sent.algorithm);
-        // Nobody sees an ETag of only these bytes.
-        let digest = Some(BodyDigest::new(ETagDigest::Crc64Nvme, request.content_md5, algorithm));
-        let mut added = VerifiedBody { body, digest, checksum: sent };
+        let mut added = VerifiedBody::new(&request, body);
         let whole = PutRequest {
             headers,
             encryption: match encryption {
@@ -101,13 +99,16 @@ impl Store {
             length: request.length.map(|length| size + length),
             condition: match may_grow {
                 true => WriteCondition::IfUnchanged(seen),
+                false if self.core.map.topology().level >= LEVEL_OF_SHARING => {
+                    WriteCondition::ExtendsAt(object, size)
+                }
                 false => WriteCondition::Extends(object),
             },
             content_md5: None,
             checksum: checksum.map(|known| ChecksumRequest { algorithm: known.algorithm, expected: None }),
             ..request
         };
-        let before = Some(CopySource::new(reader.read(0..size)).await);
+        let before = Some(reader.copied(0..size, false).await);
         self.put(whole, &mut LongerBody { before, added: &mut added }).await.map_err(wrong_offset)
     }
 
@@ -183,8 +184,10 @@ impl Store {
 /// Whether an append adds a part. Not to the copy of a whole object, which is one borrowed part: a chain of copies and appends would make reads
 /// ever slower.
 fn takes_parts(found: &Found) -> bool {
-    let is_copy =
-        |part: &Part| part.borrowed.as_ref().is_some_and(|borrowed| borrowed.lender.bucket != SHARED_PARTS);
+    let is_copy = |part: &Part| {
+        part.borrowed.as_ref().is_some_and(|borrowed| !borrowed.lender.is_single_part())
+            && part.remote().is_none()
+    };
     matches!(&found.manifest.body, Body::Chunked(parts) if !matches!(&parts[..], [only] if is_copy(only)))
         && found.kept_for.is_none()
         && found.inherited_as.is_none()
@@ -215,30 +218,6 @@ impl BodySource for LongerBody<'_> {
                 }
             }
             self.added.fill(buf).await
-        })
-    }
-}
-
-/// A body whose digests are compared with those of its sender when it ends.
-struct VerifiedBody<'a> {
-    body: &'a mut dyn BodySource,
-    digest: Option<BodyDigest>,
-    checksum: Option<ChecksumRequest>,
-}
-
-impl BodySource for VerifiedBody<'_> {
-    fn fill<'a>(&'a mut self, buf: &'a mut [u8]) -> Filling<'a> {
-        Box::pin(async move {
-            let count = self.body.fill(buf).await?;
-            if count > 0 {
-                self.digest.iter_mut().for_each(|digest| digest.update(&buf[..count]));
-            } else if !buf.is_empty()
-                && let Some(digest) = self.digest.take()
-            {
-                let verified = digest.finish(self.checksum.as_ref(), self.body.trailing_checksum());
-                verified.map_err(|error| BodyError::Source(Box::new(error)))?;
-            }
-            Ok(count)
         })
     }
 }

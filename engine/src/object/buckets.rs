@@ -1,22 +1,20 @@
 //! Buckets: their settings and documents, and how they are created and removed.
 
-use super::store::Store;
+use super::store::{Kind, Store};
 use crate::api::{
-    BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, IdentityChange,
-    Layer, ListRequest, NewBucket, ObjectError, SettingsChange, Versioning,
+    BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, Gateway,
+    IdentityChange, Layer, ListRequest, NewBucket, ObjectError, SettingsChange, Versioning,
 };
 use crate::net::message::{Refusal, RootOp};
 use crate::records::format_level;
 use crate::records::lifecycle_rules::{Lifecycle, Subject};
+use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
 use crate::records::root_state::records::BucketRecord;
 use buckets_index::VALUE_BYTES_MAX;
 use buckets_ring::id::{BucketId, UploadId};
 use bytes::Bytes;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// The identity record that exists while the deployment encrypts all new objects. The front end does not read it.
-const DEFAULT_ENCRYPTION_RECORD: &str = "default-encryption";
 
 /// A document is one row. Its stored form can be several times as long as what the client has sent.
 fn check_length(text: Option<&Bytes>) -> Result<(), ObjectError> {
@@ -126,6 +124,9 @@ impl Store {
     /// First the root group notes the attempt. Then every partition refuses writes to the bucket's id, and reports that it has no objects of it.
     /// Only then does the root group remove it. A concurrent PUT is either found by a partition, and the bucket stays, or it is refused.
     pub async fn delete_bucket(&self, name: &str) -> Result<(), ObjectError> {
+        if !self.is_local {
+            self.look_at_bucket(name, |bucket| bucket.settings.check_has_no_remote()).transpose()?;
+        }
         // Otherwise writes to a bucket with objects would be refused until the attempt has failed.
         let any = ListRequest { versions: true, max_keys: 1, ..ListRequest::default() };
         if !self.list(name, any).await?.entries.is_empty() {
@@ -168,6 +169,9 @@ impl Store {
         text: Option<Bytes>,
     ) -> Result<(), ObjectError> {
         check_length(text.as_ref())?;
+        if document == BucketDocument::Quota && text.is_some() && bucket.settings.gateway().is_some() {
+            return Err(ObjectError::not_of_gateways("a quota"));
+        }
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change_document(RootOp::SetDocument { name, id, document, text }).await
     }
@@ -292,10 +296,40 @@ impl Store {
 
     /// The id of a bucket, for what cannot be done with a snapshot.
     pub(crate) async fn known_bucket(&self, name: &str) -> Result<BucketId, ObjectError> {
+        let (Kind::Own(id) | Kind::Gateway(id, _)) = self.kind_of(name).await?;
+        Ok(id)
+    }
+
+    /// The same, and who has its objects.
+    pub(super) async fn kind_of(&self, name: &str) -> Result<Kind, ObjectError> {
         if self.epoch.is_some() {
             return Err(ObjectError::InvalidBucketState("A snapshot can only be listed and read.".into()));
         }
-        self.find_bucket(name, |record| record.info.id).await
+        let kind = |BucketRecord { info, .. }: &BucketRecord| match info
+            .settings
+            .gateway()
+            .filter(|_| !self.is_local)
+        {
+            Some(gateway) => Kind::Gateway(info.id, gateway),
+            None => Kind::Own(info.id),
+        };
+        self.find_bucket(name, kind).await
+    }
+
+    /// The id of a bucket, for what a gateway bucket cannot do either.
+    pub(super) async fn own_bucket(&self, name: &str, what: &str) -> Result<BucketId, ObjectError> {
+        match self.kind_of(name).await? {
+            Kind::Own(id) => Ok(id),
+            Kind::Gateway(..) => Err(ObjectError::not_of_gateways(what)),
+        }
+    }
+
+    /// The id and the settings of a gateway bucket, for reads; `None` for any other.
+    pub(super) async fn as_gateway(&self, name: &str) -> Result<Option<(BucketId, Gateway)>, ObjectError> {
+        self.find_bucket(name, |BucketRecord { info, .. }| {
+            Some((info.id, info.settings.gateway().filter(|_| !self.is_local)?))
+        })
+        .await
     }
 
     /// The layers below a bucket that was just found; none unless it is a fork.

@@ -1,13 +1,15 @@
 //! CopyObject, UploadPartCopy and restores from snapshots. The copy borrows the body of its source, where that gives what was asked for.
 
-use super::get::{CopySource, ObjectReader, Origin};
+use super::get::{ObjectReader, Origin};
 use super::put::{Stored, commit_part, is_compressed, owner_of_part};
 use super::store::Store;
 use crate::api::{
     Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagDigest, ETagKind, Encryption, EncryptionScheme,
-    ObjectError, PartInfo, PutOutcome, PutRequest, UploadPartRequest,
+    INTELLIGENT_TIERING, ObjectError, ObjectHeaders, PartInfo, PutOutcome, PutRequest, STORAGE_CLASS,
+    UploadPartRequest,
 };
 use crate::partition::borrowing::{borrow, borrow_all};
+use crate::partition::classes::Place;
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{ChunkOwner, Manifest, Part, PartRecord, SealedKey};
 use crate::stats::counters::count;
@@ -72,7 +74,15 @@ impl Store {
         let has_checksum = request.checksum.as_ref().is_none_or(|wanted| {
             source.checksum.as_ref().is_some_and(|known| known.algorithm == wanted.algorithm)
         });
+        let place = |headers: &ObjectHeaders| {
+            let (_, class) = headers.iter().find(|(name, _)| name == STORAGE_CLASS)?;
+            (class == INTELLIGENT_TIERING || Place::of_class(&self.core, class).is_some())
+                .then(|| class.clone())
+        };
+        let is_gateway = self.look_at_bucket(&request.bucket, |bucket| bucket.settings.gateway().is_some());
         self.is_worth_a_loan(source, source.size)
+            && place(&source.headers) == place(&request.headers)
+            && is_gateway == Some(false)
             && has_checksum
             && has_fitting_etag(source.etag, request.etags)
             && (may_be_compressed(source)
@@ -80,7 +90,12 @@ impl Store {
     }
 
     fn is_worth_a_loan(&self, source: &Manifest, bytes: u64) -> bool {
+        // What is mirrored to a former server replaces the bodies there.
+        let is_tier = |remote| {
+            self.core.known_remotes().stores.get(&remote).is_some_and(|remote| remote.record.is_tier)
+        };
         bytes > self.core.limits.rename_copied_bytes_max
+            && source.parts().iter().filter_map(Part::remote).all(is_tier)
             && !source.parts().is_empty()
             && self.core.map.topology().level >= LEVEL_OF_SHARING
     }
@@ -139,7 +154,8 @@ impl Store {
                 (None, DataKeyOfCopy::Own(_)) => {}
             }
         }
-        self.put(request, &mut CopySource::new(source.read(0..size)).await).await
+        let is_gateway = self.look_at_bucket(&request.bucket, |bucket| bucket.settings.gateway().is_some());
+        self.put(request, &mut source.copied(0..size, is_gateway == Some(true)).await).await
     }
 
     /// Stores a range of the source as a part of an upload, as [`Store::upload_part`] does.
@@ -155,7 +171,7 @@ impl Store {
         {
             return Ok((info, None));
         }
-        self.upload_part(request, &mut CopySource::new(source.read(range)).await).await
+        self.upload_part(request, &mut source.copied(range, false).await).await
     }
 
     /// `None` if the bytes have to be copied.
@@ -182,7 +198,9 @@ impl Store {
         let checksum = checksum.filter(|checksum| checksum.algorithm == algorithm);
         let is_to_be_compressed = !may_be_compressed(source)
             && is_compressed(request.compression.as_deref(), &request.key, &upload.headers);
+        let class = |headers: &ObjectHeaders| headers.iter().find(|(name, _)| name == STORAGE_CLASS).cloned();
         if upload.encryption.is_some()
+            || class(&upload.headers) != class(&source.headers)
             || upload.checksum.is_some() && checksum.is_none()
             || is_to_be_compressed
         {

@@ -42,7 +42,7 @@ impl Store {
         after: Option<&FeedPosition>,
         max: usize,
     ) -> Result<Option<FeedPage>, ObjectError> {
-        if after.is_some_and(|after| after.last.len() > self.topology().partitions.len()) {
+        if after.is_some_and(|after| after.last.len() > self.topology().key_ranges().count.into()) {
             // The node that gave out the position may know of more splits.
             self.core.refresh_root().await?;
         }
@@ -66,7 +66,7 @@ impl Store {
             let after = match after {
                 // Both halves of a partition have its entries with their numbers, and go on with higher ones.
                 Some(after) => ranges
-                    .lineage(share.partition())
+                    .lineage(self.index_of(share.group))
                     .find_map(|had| after.last.get(usize::from(had)))
                     .copied(),
                 None => Some(self.feed_start(share.group, (bucket.id, feed), oldest_unix_ms, of_each).await?),
@@ -122,6 +122,11 @@ impl Store {
         (0..=highest).map(of).collect()
     }
 
+    /// Positions leave out keyless partitions.
+    fn index_of(&self, group: GroupId) -> u16 {
+        group.as_partition().and_then(|partition| self.topology().index_of(partition)).unwrap_or_default()
+    }
+
     async fn feed_part(
         &self,
         group: GroupId,
@@ -131,7 +136,7 @@ impl Store {
     ) -> Result<Part, Refusal> {
         match self.core.ask_group(group, PartitionOp::GetFeed { bucket, feed, after, max }).await? {
             Reply::Feed { changes, last, has_more } => {
-                Ok(Part { partition: group.as_partition().unwrap_or_default(), changes, last, has_more })
+                Ok(Part { partition: self.index_of(group), changes, last, has_more })
             }
             _ => Err(ObjectError::Internal("unexpected reply to GetFeed".into()).into()),
         }

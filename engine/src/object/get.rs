@@ -11,18 +11,20 @@ use crate::api::{
 use crate::body::block_reader::{BlockReader, BlockStream};
 use crate::body::compression::{BLOCK_BYTES, DecompressingStream};
 use crate::body::encryption::DataKey;
-use crate::chunk::{PartStream, find_cached};
+use crate::chunk::{Located, PartStream, RemotePart, StoredStream, find_cached};
 use crate::core::Core;
 use crate::core::budget::Reservation;
 use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
 use crate::partition;
 use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, find_kept, find_pack, too_many_lenders};
 use crate::partition::retain_reads::{self, Reading};
-use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, SealedKey};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, SealedKey};
 use crate::stats::counters::count;
 use buckets_env::panics::never_contain;
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::LocalBoxStream;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::ops::Range;
@@ -43,7 +45,12 @@ impl Store {
         key: &str,
         version: Option<VersionId>,
     ) -> Result<ObjectInfo, ObjectError> {
-        Ok(self.find(bucket, key, version, false).await?.info())
+        match self.as_gateway(bucket).await? {
+            Some(gateway) => {
+                self.open_through((bucket, gateway), key, version, false).await.map(|reader| reader.info)
+            }
+            None => Ok(self.find(bucket, key, version, false).await?.info()),
+        }
     }
 
     /// Opens an object for reading. It stays readable as long as the result exists, even if the object is replaced or
@@ -54,7 +61,12 @@ impl Store {
         key: &str,
         version: Option<VersionId>,
     ) -> Result<ObjectReader, ObjectError> {
-        self.reader(key, self.find(bucket, key, version, true).await?)
+        if let Some(gateway) = self.as_gateway(bucket).await? {
+            return self.open_through((bucket, gateway), key, version, true).await;
+        }
+        let found = self.find(bucket, key, version, true).await?;
+        self.note_read(key, &found);
+        self.reader(key, found)
     }
 
     /// The same for the source of [`Store::copy`] or [`Store::copy_part`].
@@ -64,6 +76,9 @@ impl Store {
         key: &str,
         version: Option<VersionId>,
     ) -> Result<ObjectReader, ObjectError> {
+        if let Some(gateway) = self.as_gateway(bucket).await? {
+            return self.open_through((bucket, gateway), key, version, true).await;
+        }
         let found = self.find(bucket, key, version, true).await?;
         let origin = Some(Box::new(found.origin(key)));
         Ok(ObjectReader { origin, ..self.reader(key, found)? })
@@ -98,6 +113,13 @@ impl Store {
                         Found { bucket, versioning, manifest, small, kept_for: None, inherited_as: None }
                     }
                     // Boxed, as below, because it is rare.
+                    Reply::Below if self.epoch.is_none() && self.lower_of(name, bucket)?.is_empty() => {
+                        match Box::pin(self.take_over(bucket, key, Vec::new())).await? {
+                            true => continue,
+                            false if version.is_some() => return Err(ObjectError::NoSuchVersion),
+                            false => return Err(ObjectError::NoSuchKey),
+                        }
+                    }
                     Reply::Below => {
                         Box::pin(self.find_below((name, bucket, versioning), key, version, body)).await?
                     }
@@ -250,7 +272,17 @@ enum Source {
         /// Keeps the chunks from being removed.
         _reading: Reading,
     },
+    /// Only of a lender.
+    Remote {
+        manifest: Arc<Manifest>,
+        owner: Rc<ChunkOwner>,
+    },
+    Other(OtherBody),
 }
+
+/// Reads a range of a body that is no version's.
+pub(super) type OtherBody =
+    Box<dyn FnOnce(Range<u64>) -> LocalBoxStream<'static, Result<BodyBlock, ObjectError>>>;
 
 impl Source {
     /// `owner`: the version that the chunks were written for.
@@ -278,6 +310,7 @@ impl Source {
                 let _reading = retain_reads::begin(core, owner.bucket, &owner.key, owner.version);
                 Ok(Source::Chunked { manifest, owner, _reading })
             }
+            (Body::Remote(_), _) => Ok(Source::Remote { manifest, owner: owner() }),
             (Body::Renamed(_), _) => {
                 Err(ObjectError::Internal("the chunks of a renamed object were not found".into()))
             }
@@ -311,6 +344,12 @@ impl Source {
         queue: &mut VecDeque<Segment>,
     ) -> (Option<Segment>, Option<Reading>) {
         match self {
+            Source::Other(read) => (Some(Segment::Other(read(range))), None),
+            Source::Remote { manifest, owner } => {
+                let parts = RemotePart::all_in(&owner, &manifest, range).into_iter();
+                queue.extend(parts.map(|(range, part)| Segment::Part(Located::Remote(part), range)));
+                (None, None)
+            }
             Source::Inline { manifest, body } => (Some(Segment::Inline { manifest, body, range }), None),
             Source::Packed { manifest, at, pack, _reading } => {
                 let start = u64::from(at.offset);
@@ -320,7 +359,7 @@ impl Source {
             Source::Chunked { manifest, owner, _reading } => {
                 for (range, part) in manifest.parts_in(range) {
                     let Some(borrowed) = &part.borrowed else {
-                        queue.push_back(Segment::Part(part.clone(), range, owner.clone()));
+                        queue.push_back(Segment::Part(Located::Chunks(part.clone(), owner.clone()), range));
                         continue;
                     };
                     let range = borrowed.offset + range.start..borrowed.offset + range.end;
@@ -345,6 +384,24 @@ impl Source {
 }
 
 impl ObjectReader {
+    /// An object whose body is no version's.
+    pub(super) fn of_other(core: &Rc<Core>, info: ObjectInfo, body: OtherBody) -> ObjectReader {
+        ObjectReader {
+            core: core.clone(),
+            info,
+            lock: None,
+            source: Source::Other(body),
+            customer_key: None,
+            origin: None,
+        }
+    }
+
+    /// The same body as that of another object, which has the same length.
+    pub(super) fn shown_as(self, info: ObjectInfo) -> ObjectReader {
+        assert_eq!(info.size, self.info.size);
+        ObjectReader { info, ..self }
+    }
+
     /// The object's metadata.
     pub fn info(&self) -> &ObjectInfo {
         &self.info
@@ -393,7 +450,8 @@ enum Segment {
         stored: Range<u64>,
         range: Range<u64>,
     },
-    Part(Part, Range<u64>, Rc<ChunkOwner>),
+    Part(Located, Range<u64>),
+    Other(LocalBoxStream<'static, Result<BodyBlock, ObjectError>>),
     Borrowed {
         lender: Box<ChunkOwner>,
         range: Range<u64>,
@@ -545,7 +603,8 @@ impl BodyStream {
                     let owner = Rc::new(ChunkOwner { bucket, key, version: pack.object, upload: None });
                     if is_plain {
                         let stream = PartStream::new(&self.core, part, wanted, &owner)?;
-                        self.current = Some(Current::Stored(DecryptedPart::Plain(stream)));
+                        self.current =
+                            Some(Current::Stored(DecryptedPart::Plain(StoredStream::Chunks(stream))));
                         continue;
                     }
                     let bytes = (stored.end - stored.start) as usize;
@@ -553,15 +612,23 @@ impl BodyStream {
                     let body = stream.read_exact(bytes).await?.into();
                     self.next = Some(Segment::Inline { manifest, body, range });
                 }
-                Some(Segment::Part(part, ..)) if part.is_gap() => return Err(not_found_in_time()),
-                Some(Segment::Part(part, range, owner)) => {
+                Some(Segment::Other(mut stream)) => {
+                    if let Some(block) = stream.next().await.transpose()? {
+                        self.next = Some(Segment::Other(stream));
+                        return Ok(Some(block));
+                    }
+                }
+                Some(Segment::Part(Located::Chunks(part, _), _)) if part.is_gap() => {
+                    return Err(not_found_in_time());
+                }
+                Some(Segment::Part(part, range)) => {
                     let has_begun = std::mem::replace(&mut self.has_begun, true);
-                    let (core, key) = (&self.core, self.key.as_ref());
-                    let open = |range| DecryptedPart::open(core, &part, range, &owner, key, has_begun);
-                    self.current = Some(match part.uncompressed_len {
+                    let (core, key, extent) = (&self.core, self.key.as_ref(), part.extent());
+                    let open = |range| DecryptedPart::open(core, &part, range, key, has_begun);
+                    self.current = Some(match extent.uncompressed_len {
                         None => Current::Stored(open(range)?),
                         Some(len) => {
-                            let (zstd, stored) = (self.core.codecs.zstd.clone(), part.decrypted_len());
+                            let (zstd, stored) = (self.core.codecs.zstd.clone(), extent.decrypted_len());
                             let stream = DecompressingStream::open(zstd, range, len, stored, open);
                             Current::Compressed(Box::new(Box::pin(stream).await?))
                         }
@@ -575,6 +642,19 @@ impl BodyStream {
 impl BlockStream for BodyStream {
     async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
         BodyStream::next(self).await
+    }
+}
+
+impl ObjectReader {
+    /// A range as the source of a copy. One that waits for a remote store takes no turn: to the disks it is like a slow client.
+    pub(super) async fn copied(self, range: Range<u64>, is_to_remote: bool) -> CopySource {
+        let is_remote = match &self.source {
+            Source::Chunked { manifest, .. } => manifest.parts().iter().any(|part| part.remote().is_some()),
+            Source::Remote { .. } | Source::Other(_) => true,
+            Source::Inline { .. } | Source::Packed { .. } => false,
+        };
+        let stream = self.read(range);
+        if is_remote || is_to_remote { CopySource::only_read(stream) } else { CopySource::new(stream).await }
     }
 }
 

@@ -7,8 +7,8 @@
 use super::overlay::{self, Side};
 use super::store::Store;
 use crate::api::{
-    Layer, ListEntry, ListPage, ListRequest, ListUploadsRequest, ListedVersion, ObjectError, PartsPage,
-    REPLICATION_TO, UploadInfo, UploadsPage, rolled_up,
+    BucketRemote, Layer, ListEntry, ListPage, ListRequest, ListUploadsRequest, ListedVersion, ObjectError,
+    PartsPage, REPLICATION_TO, UploadInfo, UploadsPage, rolled_up,
 };
 use crate::map::{CoreId, DiskIndex, Share};
 use crate::net::message::{LayerRows, PartitionOp, ReadFrom, Refusal, Reply, Request};
@@ -23,7 +23,7 @@ use std::time::Duration;
 use std::vec::IntoIter;
 
 /// The longest key of an object, in bytes (AWS: 1,024).
-const KEY_BYTES_MAX: usize = 1024;
+pub(super) const KEY_BYTES_MAX: usize = 1024;
 /// A core of this node merges its partitions if it leads so many. With fewer, the second merge costs more than the requests that it saves.
 const MERGED_HERE_MIN: usize = 4;
 
@@ -31,6 +31,16 @@ impl Store {
     /// A page of a bucket's listing.
     pub async fn list(&self, bucket: &str, request: ListRequest) -> Result<ListPage, ObjectError> {
         let list = async |id, _| {
+            let remote = self.look_at_bucket(bucket, |bucket| bucket.settings.remote()).flatten();
+            match remote.filter(|_| request.max_keys > 0 && !self.is_local) {
+                Some(BucketRemote::Gateway(gateway)) => {
+                    return Box::pin(self.list_through(gateway, &request)).await;
+                }
+                Some(BucketRemote::Origin(origin)) if !origin.has_all_keys => {
+                    return Box::pin(self.list_over_origin(id, origin, &request)).await;
+                }
+                _ => {}
+            }
             let lower = self.lower_of(bucket, id)?;
             match lower.is_empty() && self.epoch.is_none() || request.max_keys == 0 {
                 true => self.list_in((id, None), &request).await,
@@ -79,7 +89,11 @@ impl Store {
         )
     }
 
-    async fn list_in(&self, listed: Listed, request: &ListRequest) -> Result<ListPage, ObjectError> {
+    pub(super) async fn list_in(
+        &self,
+        listed: Listed,
+        request: &ListRequest,
+    ) -> Result<ListPage, ObjectError> {
         if request.max_keys == 0 {
             return Ok(ListPage { entries: Vec::new(), next: None, next_version: None });
         }
@@ -314,7 +328,7 @@ fn first_share(max_keys: usize, some: usize, all: usize) -> usize {
 }
 
 /// A bucket, and which of its rows are listed if not its present objects.
-type Listed = (BucketId, Option<LayerRows>);
+pub(super) type Listed = (BucketId, Option<LayerRows>);
 
 /// Makes an entry of a lower layer what it will be once the fork has inherited it.
 fn show_inherited(fork: BucketId, entry: &mut ListEntry) {

@@ -1,6 +1,7 @@
 //! Multipart uploads: create, complete, abort. Parts are written in `put`.
 
-use super::store::Store;
+use super::gateway::check_native;
+use super::store::{Kind, Store};
 use crate::api::{
     CompleteUploadRequest, CreateUploadRequest, EncryptionScheme, ObjectError, PutOutcome, UploadSettings,
     WriteCondition,
@@ -19,7 +20,13 @@ impl Store {
         request: CreateUploadRequest,
     ) -> Result<(UploadId, Option<EncryptionScheme>), ObjectError> {
         let core = &self.core;
-        let bucket = self.known_bucket(&request.bucket).await?;
+        let bucket = match self.kind_of(&request.bucket).await? {
+            Kind::Own(bucket) => bucket,
+            Kind::Gateway(bucket, _) => {
+                check_native(&request.key, &request.headers, request.lock, request.encryption.as_ref())
+                    .map(|()| bucket)?
+            }
+        };
         // The ids of this core's uploads ascend, even within a millisecond.
         let (now, next) = (core.wall_unix_ms(), core.last_upload_ms.get() + 1);
         let began = if next > now + AHEAD_MS_MAX { now } else { next.max(now) };
@@ -59,7 +66,10 @@ impl Store {
     /// Makes the completed upload the current version of its key. Moves no data.
     pub async fn complete_upload(&self, request: CompleteUploadRequest) -> Result<PutOutcome, ObjectError> {
         let core = &self.core;
-        let bucket = self.known_bucket(&request.bucket).await?;
+        let bucket = match self.kind_of(&request.bucket).await? {
+            Kind::Own(bucket) => bucket,
+            Kind::Gateway(id, gateway) => return self.complete_through((id, gateway), request).await,
+        };
         let group = core.map.group_for(bucket, &request.key);
         let op = PartitionOp::CompleteUpload {
             bucket,

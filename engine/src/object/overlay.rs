@@ -58,7 +58,7 @@ pub(super) async fn list(
                 None => match lower.next() {
                     None => break,
                     Some(entry) if !hidden.contains(entry.text()) => entry,
-                    Some(ListEntry::Prefix(prefix)) if has_keys(side, &prefix).await? => {
+                    Some(ListEntry::Prefix(prefix)) if has_keys(side, &prefix, request.versions).await? => {
                         ListEntry::Prefix(prefix)
                     }
                     Some(_) => continue,
@@ -81,7 +81,7 @@ pub(super) async fn list(
 }
 
 /// Whether the overlay has any key with this prefix.
-async fn has_keys(side: &ListSide<'_>, prefix: &str) -> Result<bool, ObjectError> {
-    let first = ListRequest { prefix: prefix.to_owned(), max_keys: 1, ..ListRequest::default() };
+async fn has_keys(side: &ListSide<'_>, prefix: &str, versions: bool) -> Result<bool, ObjectError> {
+    let first = ListRequest { prefix: prefix.to_owned(), versions, max_keys: 1, ..ListRequest::default() };
     Ok(!Box::pin(list(side, &first, usize::MAX)).await?.entries.is_empty())
 }

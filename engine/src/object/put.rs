@@ -1,7 +1,6 @@
 //! PutObject and UploadPart: from reading the body to the durable manifest.
 
-use super::spread::{self, PART_BYTES_MIN};
-use super::store::Store;
+use super::store::{Kind, Store};
 use crate::api::{
     BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme, Filling,
     ObjectError, ObjectHeaders, PartInfo, PutOutcome, PutRequest, UploadPartRequest, VersionId,
@@ -9,6 +8,7 @@ use crate::api::{
 use crate::body::block_reader::BlockReader;
 use crate::body::compression::{BLOCK_BYTES, CompressingStream, read_block};
 use crate::body::encryption::{DataKey, EncryptingBody};
+use crate::chunk::homes::{self, PART_BYTES_MIN};
 use crate::chunk::{drop_part, write_part};
 use crate::core::Core;
 use crate::digest::{BodyDigest, Digested};
@@ -38,11 +38,15 @@ impl Store {
         body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
         let core = &self.core;
-        let bucket = self.known_bucket(&request.bucket).await?;
         check_length(request.length)?;
+        let bucket = match self.kind_of(&request.bucket).await? {
+            Kind::Own(bucket) => bucket,
+            Kind::Gateway(id, gateway) => return self.put_through((id, gateway), request, body).await,
+        };
         let is_large = request.length.is_some_and(|length| length >= core.limits.spread_bytes_min);
-        let home = is_large.then(|| spread::home(core, core.env.random_u64())).flatten();
-        spread::check_reserve(core, home.as_ref(), bucket, &request.key)?;
+        let home =
+            homes::for_new_body(core, &request.headers, request.length, is_large, || core.env.random_u64());
+        homes::check_reserve(core, home.as_ref(), bucket, &request.key)?;
         let algorithm = request.checksum.as_ref().map_or(ChecksumAlgorithm::Crc64Nvme, |c| c.algorithm);
         let digest = BodyDigest::new(request.etags, request.content_md5, algorithm);
         let object = ObjectId::from_random(core.env.random_id());
@@ -166,10 +170,10 @@ impl Store {
         let bucket = self.known_bucket(&request.bucket).await?;
         check_length(request.length)?;
         let is_large = request.length.is_some_and(|length| length >= PART_BYTES_MIN);
-        let home =
-            is_large.then(|| spread::home(core, spread::number_of(request.upload, request.number))).flatten();
-        spread::check_reserve(core, home.as_ref(), bucket, &request.key)?;
         let upload = self.upload_record(bucket, &request).await?;
+        let number = || homes::number_of(request.upload, request.number);
+        let home = homes::for_new_body(core, &upload.headers, request.length, is_large, number);
+        homes::check_reserve(core, home.as_ref(), bucket, &request.key)?;
         let expected = upload.checksum.map(|(algorithm, _)| algorithm);
         let sent = request.checksum.as_ref().map(|checksum| checksum.algorithm);
         if let (Some(expected), Some(sent)) = (expected, sent)

@@ -24,7 +24,7 @@ impl Store {
         check: impl FnOnce(&ObjectInfo) -> Result<(), E>,
     ) -> Result<(), E> {
         let core = &self.core;
-        let bucket = self.known_bucket(&request.bucket).await?;
+        let bucket = self.own_bucket(&request.bucket, "renames").await?;
         let rename = RenameRecord {
             id: request
                 .token
@@ -161,7 +161,11 @@ impl Store {
             part_checksums,
             body,
             former_part: FormerPart::default(),
-            sharing: Sharing { part_etags: manifest.sharing.part_etags.clone(), ..Sharing::default() },
+            sharing: Sharing {
+                part_etags: manifest.sharing.part_etags.clone(),
+                warm_until_unix_ms: manifest.sharing.warm_until_unix_ms,
+                ..Sharing::default()
+            },
             ..manifest.clone()
         };
         let op = PartitionOp::PutRenamed {

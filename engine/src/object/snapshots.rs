@@ -8,7 +8,7 @@ use crate::api::{
 };
 use crate::net::message::{PartitionOp, RootOp};
 use buckets_ring::id::BucketId;
-use futures::future::try_join;
+use futures::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -145,7 +145,16 @@ impl Store {
         let core = &self.core;
         let all =
             core.in_all_partitions(usize::MAX, async |share| core.shared_usage_in(share.group).await).await?;
-        Ok(all.into_iter().fold(SharedUsage::default(), |sum, usage| SharedUsage {
+        let topology = core.map.topology();
+        let of_classes = try_join_all(
+            topology
+                .groups
+                .keyless
+                .iter()
+                .map(|partition| core.shared_usage_in(topology.group_of(*partition))),
+        )
+        .await?;
+        Ok(all.into_iter().chain(of_classes).fold(SharedUsage::default(), |sum, usage| SharedUsage {
             borrowed_bytes: sum.borrowed_bytes.wrapping_add(usage.borrowed_bytes),
             kept_bytes: sum.kept_bytes.wrapping_add(usage.kept_bytes),
         }))

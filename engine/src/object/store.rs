@@ -2,8 +2,8 @@
 //! versions are here.
 
 use crate::api::{
-    ChangeableHeader, Deleted, Deletion, EventHandler, LockChange, ObjectError, Requester, VersionId,
-    WriteCondition,
+    ChangeableHeader, Deleted, Deletion, EventHandler, Gateway, LockChange, ObjectError, Requester,
+    VersionId, WriteCondition,
 };
 use crate::core::{Core, Next};
 use crate::net::message::{PartitionOp, Refusal, Reply};
@@ -20,16 +20,24 @@ pub struct Store {
     pub(super) only: Option<BucketId>,
     /// See [`Store::at`].
     pub(super) epoch: Option<u64>,
+    /// Whether gateway buckets are seen as what they store here: their caches, and the objects of completed uploads.
+    pub(super) is_local: bool,
+}
+
+/// Who has the objects of a bucket.
+pub(super) enum Kind {
+    Own(BucketId),
+    Gateway(BucketId, Gateway),
 }
 
 impl Store {
     pub(crate) fn new(core: Rc<Core>) -> Store {
-        Store { core, only: None, epoch: None }
+        Store { core, only: None, epoch: None, is_local: false }
     }
 
     /// The same store for requests that were allowed for this bucket. If another one has its name by now, they fail with `NoSuchBucket`.
     pub fn only(&self, bucket: BucketId) -> Store {
-        Store { core: self.core.clone(), only: Some(bucket), epoch: self.epoch }
+        Store { only: Some(bucket), ..self.clone() }
     }
 
     /// The same store for the snapshot with this epoch; `None`: for the present. Reads and listings of objects then show what the snapshot
@@ -61,7 +69,7 @@ impl Store {
         version: Option<VersionId>,
         change: LockChange,
     ) -> Result<(), ObjectError> {
-        let bucket = self.known_bucket(bucket).await?;
+        let bucket = self.own_bucket(bucket, "locks").await?;
         let group = self.core.map.group_for(bucket, key);
         self.core
             .ask_group(group, PartitionOp::SetLock { bucket, key: key.to_owned(), version, change })
@@ -89,8 +97,11 @@ impl Store {
         deletions: Vec<Deletion>,
         requester: Option<Box<Requester>>,
     ) -> Vec<Result<Deleted, ObjectError>> {
-        let bucket = match self.known_bucket(bucket).await {
-            Ok(bucket) => bucket,
+        let bucket = match self.kind_of(bucket).await {
+            Ok(Kind::Own(bucket)) => bucket,
+            Ok(Kind::Gateway(id, gateway)) => {
+                return Box::pin(self.delete_through((bucket, id, gateway), deletions)).await;
+            }
             Err(error) => return vec![Err(error); deletions.len()],
         };
         let mut results = vec![Ok(Deleted::default()); deletions.len()];
@@ -136,7 +147,7 @@ impl Store {
         condition: WriteCondition,
         requester: Option<Box<Requester>>,
     ) -> Result<Option<VersionId>, ObjectError> {
-        let bucket = self.known_bucket(bucket).await?;
+        let bucket = self.own_bucket(bucket, "tags or access control lists of objects").await?;
         let group = self.core.map.group_for(bucket, key);
         let key = key.to_owned();
         let op = PartitionOp::SetHeader { bucket, key, version, header, value, condition, requester };

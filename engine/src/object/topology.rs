@@ -82,7 +82,7 @@ impl Store {
             Change::Recode { .. } => self.check_recode(change),
             Change::LoseDisks { disks } => self.check_lost(disks),
             Change::NameNode { .. } if has_network => Err(ObjectError::Conflict(HAS_CLUSTER_FILE.to_owned())),
-            Change::AddSet { disks } | Change::AddDisks { disks, .. }
+            Change::AddSet { disks } | Change::AddClassSet { disks, .. } | Change::AddDisks { disks, .. }
                 if !has_network && disks.iter().any(|disk| disk.endpoint.node().is_some()) =>
             {
                 Err(ObjectError::Conflict(NO_CLUSTER_FILE.to_owned()))

@@ -92,7 +92,11 @@ impl Store {
         }
         let root = self.core.root.state.load();
         let named = root.buckets.iter().map(|(name, record)| (record.info.id, name.as_str()));
-        let named = named.chain([(BucketId::PACKS, PACKS_NAME), (SHARED_PARTS, SHARED_PARTS_NAME)]);
+        let named = named.chain([
+            (BucketId::PACKS, PACKS_NAME),
+            (SHARED_PARTS, SHARED_PARTS_NAME),
+            (BucketId::CLASS_PARTS, SHARED_PARTS_NAME),
+        ]);
         named.filter(|(id, _)| buckets.contains(id)).map(|(id, name)| (id, name.to_owned())).collect()
     }
 }

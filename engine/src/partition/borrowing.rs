@@ -5,12 +5,10 @@
 //!   If the record is never written, the lender finds that out ([`super::lifecycle::old_loans`]). So a crash can delay freeing, and lose nothing.
 //! - Bytes that are borrowed themselves are borrowed from their lender. So a chain of copies is no longer than one copy.
 
-use crate::api::ObjectError;
+use crate::api::{ObjectError, RemoteId};
 use crate::core::Core;
 use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
-use crate::records::manifest::{
-    Body, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, SHARED_PARTS, Sharing,
-};
+use crate::records::manifest::{Body, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, Sharing};
 use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use futures::{StreamExt, stream};
@@ -79,7 +77,7 @@ pub(crate) async fn borrow(
             }
             _ => return borrow_from(core, lender, range, borrower).await,
         }
-        if lender.bucket == SHARED_PARTS {
+        if lender.is_single_part() || RemoteId::of_bucket(lender.bucket).is_some() {
             return borrow_from(core, lender, range, borrower).await;
         }
         let Some(next) = find_kept(core, &lender).await? else { return Ok(None) };
@@ -202,7 +200,7 @@ pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option
                     borrowed.extend(others);
                     continue;
                 }
-                Body::Inline | Body::Deleted => continue,
+                Body::Inline | Body::Remote(_) | Body::Deleted => continue,
             };
             let Some(next) = next else { return Ok(None) };
             bodies.push(next.body.clone());

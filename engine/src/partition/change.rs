@@ -3,6 +3,7 @@
 use super::events::encode as encode_event;
 use super::lock_clock;
 use super::scan::read_row;
+use crate::api::MIGRATED_ORDERS;
 use crate::api::{BucketSettings, Event, EventDetails, ObjectError, Requester};
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
@@ -81,6 +82,11 @@ impl Change {
         self.sums.entry(row).or_default().iter_mut().zip(added).for_each(|(sum, added)| *sum += added);
     }
 
+    /// Counts that a borrowed part of a record in the batch gets shorter by so many bytes.
+    pub(super) fn shorten_borrowed(&mut self, bytes: u64) {
+        self.add_sums(rows::shared_sums(), [-(bytes as i64), 0]);
+    }
+
     /// Counts the borrowed ones among parts that come (1) or go (-1).
     fn count_borrowed(&mut self, parts: &[Part], sign: i64) {
         let bytes: u64 = parts.iter().map(Part::borrowed_len).sum();
@@ -122,6 +128,14 @@ impl Change {
             Body::Renamed(kept) => {
                 let record = GarbageRecord { parts: Vec::new(), version: None, kept: Some((**kept).clone()) };
                 self.put_garbage(version.object, &record);
+            }
+            // Several buckets may have taken over the same id.
+            Body::Chunked(parts) if MIGRATED_ORDERS.contains(&version.order) => {
+                let row = parts
+                    .iter()
+                    .take(1)
+                    .fold(version.object, |id, first| rows::within(BucketId(first.object.0), id));
+                self.add_unneeded_parts(row, version.object, parts.clone());
             }
             _ => self.add_garbage(version.object, version.parts()),
         }

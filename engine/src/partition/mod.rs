@@ -12,12 +12,14 @@ mod abandoned_parts;
 pub(crate) mod borrowing;
 mod bucket;
 mod change;
+pub(crate) mod classes;
 mod events;
 mod holders;
 mod lifecycle;
 mod lock;
 mod lock_clock;
 mod lost_bodies;
+pub(crate) mod mirrored;
 mod moves;
 mod next_check;
 mod ops;
@@ -66,6 +68,7 @@ pub(crate) use rewrite::deduplication::deduplicate;
 pub(crate) use rewrite::joining::join_parts;
 pub(crate) use rewrite::packing::{pack_bodies, pack_new_bodies};
 pub(crate) use rewrite::recode::recode_parts;
+pub(crate) use rewrite::relocation::relocate_bodies;
 pub(crate) use split::split_partitions;
 use std::rc::Rc;
 pub(crate) use usage::correct_usages;
@@ -176,6 +179,23 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         }
         PartitionOp::EndCut { bucket, number } => ops::cut::end(core, group, bucket, number).await,
         PartitionOp::GetSums { bucket } => Box::pin(ops::cut::sums(core, group, bucket, from)).await,
+        PartitionOp::Relocate { owner, queue, due_unix_ms } => {
+            core.check_space(group)?;
+            Box::pin(ops::warmth::relocate(core, group, &owner, queue, due_unix_ms)).await
+        }
+        PartitionOp::KeepWarm { owner, until_unix_ms } => {
+            core.check_space(group)?;
+            Box::pin(ops::warmth::keep_warm(core, group, &owner, until_unix_ms)).await
+        }
+        PartitionOp::TakeOver { bucket, key, listed } => {
+            core.check_space(group)?;
+            Box::pin(ops::take_over::take_over(core, group, (bucket, &key), listed, false))
+                .await
+                .map(Reply::Bool)
+        }
+        PartitionOp::MirrorAgain { bucket, key } => {
+            Box::pin(mirrored::mirror_again(core, group, bucket, &key)).await.map(|()| Reply::Done)
+        }
         PartitionOp::ReleaseKept { owner } => Box::pin(ops::rename::release_kept(core, group, &owner)).await,
         PartitionOp::Delete { bucket, deletions, requester } => {
             ops::delete::delete(core, group, bucket, &deletions, Change::requested_by(requester)).await

@@ -14,9 +14,7 @@ use crate::api::ObjectError;
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::Refusal;
-use crate::records::manifest::{
-    BadRecord, ChunkOwner, Lending, Manifest, ManifestSummary, Part, PartRecord, SHARED_PARTS,
-};
+use crate::records::manifest::{BadRecord, ChunkOwner, Lending, Manifest, ManifestSummary, Part, PartRecord};
 use crate::records::rows;
 use buckets_meta::{ViewError, ViewScan};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -50,7 +48,7 @@ impl Found {
             }
             (Found::OfUpload(_), None) => unreachable!("found by its upload"),
             (Found::OfVersion(version, _), _) => format!("{key}, version {}", version.manifest.version()),
-            (Found::Kept(..), _) if owner.bucket == SHARED_PARTS => key.to_string(),
+            (Found::Kept(..), _) if owner.is_single_part() => key.to_string(),
             (Found::Kept(kept, _), _) if kept.sharing.lending == Lending::OnlyLent => {
                 format!("{key}, which was deleted, but is in a snapshot or has copies")
             }

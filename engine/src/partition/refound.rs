@@ -52,7 +52,7 @@ pub(crate) async fn list_replica(
     Ok(Reply::Keys(page))
 }
 
-/// Opens the new groups of such partitions that this core leads.
+/// Opens the new groups of such partitions, and of new storage classes, that this core leads.
 pub(crate) fn open_refounded(core: &Rc<Core>) {
     core.work_every("lost partitions", times::POLL, async |core| {
         let topology = core.map.topology();
@@ -71,7 +71,8 @@ async fn open(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     if root.is_partial {
         return Err(Refusal::NotLeader);
     }
-    let mut buckets = root.buckets.values().peekable();
+    let has_keys = group.as_partition().is_some_and(|partition| !core.map.topology().is_keyless(partition));
+    let mut buckets = root.buckets.values().filter(|_| has_keys).peekable();
     while buckets.peek().is_some() {
         let mut batch = WriteBatch::new();
         while batch.bytes() < core.limits.proposal_bytes
@@ -93,6 +94,6 @@ async fn open(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         core.replicate(group, lead.term, batch, None).await?;
     }
     core.change_topology(Change::OpenGroup { group }).await?;
-    tracing::info!(%group, "a lost partition was founded again, and takes requests");
+    tracing::info!(%group, "an empty partition was founded, and takes requests");
     Ok(())
 }

@@ -9,13 +9,17 @@
 
 mod lending;
 mod preserved;
+mod remote;
+
+pub(super) use lending::Home;
 
 use super::bucket::OpenBucket;
 use super::change::{Change, row_bytes};
 use super::lock::check_removable;
 use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
-    Deleted, Deletion, EventDetails, EventKind, ObjectError, TAGGING, VersionId, Versioning, WriteCondition,
+    Deleted, Deletion, EventDetails, EventKind, MIGRATED_ORDERS, ObjectError, TAGGING, UNKNOWN_ORDER,
+    VersionId, Versioning, WriteCondition,
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
@@ -117,6 +121,10 @@ impl Key<'_> {
 
     /// A version by its id. The version `null` is also found by the id of its write, which no later one has.
     pub(super) async fn version(&self, id: VersionId) -> Result<Option<FoundVersion>, Refusal> {
+        if let VersionId::Id { object, order: UNKNOWN_ORDER } = id {
+            let found = Box::pin(self.version_of_write(object)).await?;
+            return Ok(found.filter(|found| MIGRATED_ORDERS.contains(&found.manifest.order)));
+        }
         let is_it = |manifest: &Manifest| match id {
             VersionId::Null => manifest.is_null,
             VersionId::Id { object, order } => (manifest.object, manifest.order) == (object, order),
@@ -180,12 +188,19 @@ impl Key<'_> {
             // If that record is damaged, the noncurrent versions are still found.
             current => current.map(|_| None),
         };
-        let Some(order) = self.read_order(&rows::version_order(object)).await? else { return not_current };
-        // Without the key's latch, another version may have the number meanwhile.
-        match self.read_manifest(&self.noncurrent_row(order)).await?.filter(|found| found.object == object) {
-            Some(manifest) => Ok(Some(FoundVersion { manifest, is_current: false })),
-            None => not_current,
+        // Where row `w` is for most versions, and for migrated ones.
+        for any_order in [0, MIGRATED_ORDERS.start] {
+            let Some(order) = self.read_order(&rows::order_of(self.bucket, object, any_order)).await? else {
+                continue;
+            };
+            // Without the key's latch, another version may have the number meanwhile.
+            if let Some(manifest) =
+                self.read_manifest(&self.noncurrent_row(order)).await?.filter(|found| found.object == object)
+            {
+                return Ok(Some(FoundVersion { manifest, is_current: false }));
+            }
         }
+        not_current
     }
 
     async fn read_order(&self, row: &Bytes) -> Result<Option<u64>, Refusal> {
@@ -209,6 +224,7 @@ impl Key<'_> {
             change.batch.delete(rows::being_renamed(self.bucket, self.key.as_bytes()));
             change.removes_damage = true;
         }
+        self.note_for_origin(change, open);
         let preserved = current.and_then(|current| self.preserve(change, open, current));
         let current = preserved.as_deref().or(current);
         let versioning = open.settings.versioning;
@@ -233,7 +249,13 @@ impl Key<'_> {
                 (replaced.order, replaced.modified_unix_ms)
             }
             current => {
-                let behind = |newest: &Manifest| (newest.order + 1, newest.modified_unix_ms);
+                let behind = |newest: &Manifest| {
+                    let is_migrated = MIGRATED_ORDERS.contains(&newest.order);
+                    (
+                        if is_migrated { MIGRATED_ORDERS.end } else { newest.order + 1 },
+                        newest.modified_unix_ms,
+                    )
+                };
                 let place = match current {
                     Some(current) => {
                         self.put_noncurrent(change, current);
@@ -267,6 +289,7 @@ impl Key<'_> {
                 });
                 change.usage(self.bucket).bytes += manifest.size as i64;
                 change.batch.put(self.current_row(), manifest.encode());
+                self.schedule_move(change, &manifest);
                 if manifest.is_to_be_packed() {
                     change.inline_bytes += inline.as_ref().map_or(0, |body| body.len() + row_bytes(self.key));
                     let id = || Bytes::copy_from_slice(manifest.object.as_bytes());
@@ -357,6 +380,9 @@ impl Key<'_> {
             _ => self.newest_noncurrent(&gone).await?.filter(|next| !next.is_delete_marker()),
         };
         change.usage(self.bucket).objects += i64::from(next.is_some()) - i64::from(is_current_gone);
+        if next.is_some() || is_current_gone {
+            self.note_for_origin(change, open);
+        }
         match next {
             Some(mut next) => {
                 self.delete_noncurrent(change, &next);
@@ -443,7 +469,7 @@ impl Key<'_> {
         let order = || encode_number(version.order);
         change.usage(self.bucket).noncurrent_versions += 1;
         change.batch.put(self.noncurrent_row(version.order), version.encode());
-        change.batch.put(rows::version_order(version.object), order());
+        change.batch.put(rows::order_of(self.bucket, version.object, version.order), order());
         if version.is_null {
             change.batch.put(self.null_row(), order());
         }
@@ -453,7 +479,7 @@ impl Key<'_> {
     fn delete_noncurrent(&self, change: &mut Change, version: &Manifest) {
         change.usage(self.bucket).noncurrent_versions -= 1;
         change.batch.delete(self.noncurrent_row(version.order));
-        change.batch.delete(rows::version_order(version.object));
+        change.batch.delete(rows::order_of(self.bucket, version.object, version.order));
         if version.is_null {
             change.batch.delete(self.null_row());
         }
@@ -472,13 +498,13 @@ impl Key<'_> {
 
     /// Removes the row of an inline body, or of one that is to be packed. Of a body in a pack, records that the pack need not keep it
     /// for this version.
-    fn free_small_body(&self, change: &mut Change, version: &Manifest) {
+    pub(super) fn free_small_body(&self, change: &mut Change, version: &Manifest) {
         match version.body {
             _ if version.is_to_be_packed() => change.batch.delete(self.body_row(version.order)),
             Body::Packed(PackedAt { pack, .. }) => {
                 change.release(pack, version.object, self.bytes_in_pack(version));
             }
-            Body::Inline | Body::Chunked(_) | Body::Renamed(_) | Body::Deleted => {}
+            Body::Inline | Body::Chunked(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => {}
         }
     }
 

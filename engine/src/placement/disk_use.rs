@@ -36,7 +36,7 @@ pub(crate) async fn plan_with_sizes<T: Send + 'static>(
     plan: impl FnOnce(&TopologyJson, &Stored) -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     let mut bytes = Vec::new();
-    for partition in 0..topology.key_ranges().count {
+    for partition in 0..topology.partitions.len() as u16 {
         bytes.push(bytes_in(core, topology.group_of(partition)).await?);
     }
     let stored = Stored::estimate(&topology, disks, &bytes);

@@ -28,6 +28,9 @@ pub(crate) const LEVEL_OF_SHARING: u16 = 5;
 
 pub(crate) const SHARING: Feature = Feature::since(LEVEL_OF_SHARING, "a snapshot, a fork or deduplication");
 
+pub(crate) const REMOTES: Feature =
+    Feature::since(LEVEL_OF_SHARING, "a tier, a gateway bucket or a live migration");
+
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {
         assert!(level <= LEVEL_NEWEST);

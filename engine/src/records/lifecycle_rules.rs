@@ -3,6 +3,7 @@
 //! What must hold: this module reads no clock and no store. Times are Unix milliseconds; as in S3, everything expires
 //! at the beginning of a day (UTC). The length of a day is an argument, so that tests need not wait.
 
+use crate::api::CLASS_BODY_BYTES_MIN;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -11,8 +12,7 @@ use serde::{Deserialize, Serialize};
 pub struct Lifecycle {
     /// In the client's order.
     pub rules: Vec<LifecycleRule>,
-    /// The smallest objects that transitions move: at least 128 KiB, unless it depends on the storage class. Returned only, because there are
-    /// no transitions.
+    /// Whether transitions move objects of any size. Otherwise they leave out those below 128 KiB, unless their filter names a size.
     #[serde(default)]
     pub transition_size_varies: bool,
 }
@@ -32,6 +32,34 @@ pub struct LifecycleRule {
     pub noncurrent: Option<NoncurrentExpiration>,
     /// Incomplete uploads are aborted after this many days.
     pub abort_uploads_days: Option<u32>,
+    /// When current objects get other storage classes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transitions: Vec<Transition>,
+    /// The same for noncurrent versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub noncurrent_transitions: Vec<Transition>,
+}
+
+/// When versions get a storage class.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transition {
+    /// The class.
+    pub class: String,
+    /// This many days after they were written, or became noncurrent. 0 means at once.
+    pub days: Option<u32>,
+    /// Or at this time, in Unix milliseconds.
+    pub date: Option<u64>,
+    /// The number of newest noncurrent versions that stay as they are.
+    pub newer_kept: Option<u32>,
+}
+
+impl Transition {
+    fn due(&self, since_unix_ms: u64, day_ms: u64) -> u64 {
+        match (self.days, self.date) {
+            (Some(days @ 1..), _) => days_after(since_unix_ms, days, day_ms),
+            (_, date) => date.unwrap_or(0),
+        }
+    }
 }
 
 /// What a rule applies to: everything that meets all conditions.
@@ -170,9 +198,35 @@ impl Lifecycle {
         self.enabled().any(|rule| rule.abort_uploads_days.is_some() && rule.filter.covers_key(key))
     }
 
-    /// Whether a rule removes noncurrent versions.
+    /// Whether a rule removes or moves noncurrent versions.
     pub(crate) fn ends_versions(&self) -> bool {
-        self.enabled().any(|rule| rule.noncurrent.is_some())
+        self.enabled().any(|rule| rule.noncurrent.is_some() || !rule.noncurrent_transitions.is_empty())
+    }
+
+    /// The storage classes that a version is to get, each with its time, the earliest first. `replaced`: if it is noncurrent, since when, and the
+    /// number of newer noncurrent versions.
+    pub(crate) fn transitions(
+        &self,
+        version: &Subject<'_>,
+        replaced: Option<(u64, u32)>,
+        day_ms: u64,
+    ) -> Vec<(u64, &str)> {
+        let is_large_enough = |filter: &LifecycleFilter| {
+            self.transition_size_varies
+                || version.size >= CLASS_BODY_BYTES_MIN
+                || filter.size_above.or(filter.size_below).is_some()
+        };
+        let (since, newer) = replaced.unwrap_or((version.modified_unix_ms, 0));
+        let covering =
+            self.enabled().filter(|rule| is_large_enough(&rule.filter) && rule.filter.covers(version));
+        let all = covering.flat_map(|rule| {
+            if replaced.is_some() { &rule.noncurrent_transitions } else { &rule.transitions }
+        });
+        let applying = all.filter(|transition| newer >= transition.newer_kept.unwrap_or(0));
+        let mut timed: Vec<_> =
+            applying.map(|transition| (transition.due(since, day_ms), &*transition.class)).collect();
+        timed.sort_unstable();
+        timed
     }
 
     /// When a current object expires, and by which rule.
@@ -238,7 +292,17 @@ impl Lifecycle {
             // A new version may push an older one beyond the number to keep.
             let older = rule.noncurrent.filter(|_| leaves_older);
             let older = older.map(|rule| after(if rule.newer_kept.is_some() { 0 } else { rule.days }));
-            ended.into_iter().chain(older).min()
+            let of_object = rule.transitions.iter().filter(|_| matches!(written, Written::Object { .. }));
+            let moved = of_object.chain(rule.noncurrent_transitions.iter().filter(|_| leaves_older)).map(
+                |transition| {
+                    if transition.newer_kept.is_some() {
+                        after(0)
+                    } else {
+                        transition.due(now_unix_ms, day_ms).max(now_unix_ms)
+                    }
+                },
+            );
+            ended.into_iter().chain(older).chain(moved).min()
         };
         self.enabled().filter(|rule| rule.filter.covers_key(key)).filter_map(of_rule).min()
     }

@@ -4,6 +4,7 @@ pub(crate) mod format_level;
 pub mod lifecycle_rules;
 pub mod manifest;
 pub(crate) mod packages;
+pub(crate) mod remote;
 pub(crate) mod root_copy;
 pub(crate) mod root_state;
 pub mod rows;

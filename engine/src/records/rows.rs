@@ -39,6 +39,9 @@
 //! 'D' object(16)                           -> ChunkOwner          this version may have parts to deduplicate
 //! 'M' bucket(16) kind(1)                   -> number(8) row       the bucket's rows have to be looked at: where that continues
 //! 'R' bucket(16) epoch(8, BE)              -> sums                its rows 'O' and their bytes; for shared parts: borrowed and kept bytes
+//! 'C' remote(8, BE) Unix ms(8, BE) id(16) -> ChunkOwner           then the body of this record may have to move to its storage class
+//! 'E' remote(8, BE) Unix ms(8, BE) object(16) -> bytes            then the pieces of this body have to be deleted from the tier
+//! 'F' bucket(16) escaped(key) id(16)       -> remote              this key has changed, and has to be mirrored to its former server
 //! 'Y' id(16) bucket(16) key                -> RenameRecord        an object was renamed to this key
 //! 'X' Unix ms(8, BE) id(16) bucket(16) key -> nothing             when that was
 //! 'Z' bucket(16) key                       -> RenameRecord        the current object is being renamed
@@ -55,8 +58,10 @@
 //! 'W' name                                 -> Unix ms             when the identity record was last used; root group
 //! ```
 
+mod remote;
 mod sharing;
 
+pub(crate) use remote::*;
 pub(crate) use sharing::*;
 
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
@@ -566,7 +571,7 @@ pub fn parse_key(row: &[u8]) -> Option<(BucketId, Vec<u8>)> {
         b'X' => plain_after(25),
         b'v' | b'i' | b'O' => Some((parse_bucket(row)?, parse_version(row)?.0)),
         b'H' => Some((parse_bucket(row)?, parse_kept(row.get(..row.len().checked_sub(16)?)?)?)),
-        b'u' | b'z' => Some((parse_bucket(row)?, parse_kept(row)?)),
+        b'u' | b'z' | b'F' => Some((parse_bucket(row)?, parse_kept(row)?)),
         _ => None,
     }
 }

@@ -1,5 +1,6 @@
 //! Decides what an operation on the root group changes, or why it is refused. Does no I/O.
 
+mod remote;
 mod sharing;
 
 use crate::api::{
@@ -48,7 +49,9 @@ pub(super) fn change(
             create_bucket(&mut batch, state, id, created_unix_ms, bucket, BucketSettings::default())?;
         }
         RootOp::CreateFork { id, created_unix_ms, bucket, settings } => {
-            sharing::check_source(state, &settings, bucket.owner)?;
+            if settings.gateway().is_none() {
+                sharing::check_source(state, &settings, bucket.owner)?;
+            }
             create_bucket(&mut batch, state, id, created_unix_ms, bucket, settings)?;
         }
         RootOp::EndSnapshot { name, id, number } => {
@@ -58,6 +61,7 @@ pub(super) fn change(
         RootOp::MarkDeleting { name, id } => {
             let record = existing(state, &name, id)?;
             sharing::check_no_snapshots(record)?;
+            remote::check_removable(record.newest_settings())?;
             let marked = BucketRecord { deleting: Some(next_attempt(state)), ..BucketRecord::clone(record) };
             reply = Reply::Attempt(next_attempt(state));
             batch.put(rows::root_bucket(&name), records::encode_bucket(&marked));
@@ -84,6 +88,7 @@ pub(super) fn change(
         RootOp::BeginSettings { name, id, change } => {
             let number = next_attempt(state);
             let record = existing(state, &name, id)?;
+            remote::check_change(record.newest_settings(), &change)?;
             let settings = match change {
                 SettingsChange::Sharing(change) => sharing::changed(state, record, change, number)?,
                 change => {
@@ -249,9 +254,14 @@ fn has_added(topology: &TopologyJson, change: &TopologyChange) -> bool {
             .iter()
             .all(|disk| topology.place_of(disk.uuid).is_some_and(|(found, _)| found == usize::from(*set))),
         // They are the first disks of their set.
-        TopologyChange::AddSet { disks } => (0..topology.sets.len()).any(|set| {
-            disks.iter().enumerate().all(|(index, disk)| topology.place_of(disk.uuid) == Some((set, index)))
-        }),
+        TopologyChange::AddSet { disks } | TopologyChange::AddClassSet { disks, .. } => {
+            (0..topology.sets.len()).any(|set| {
+                disks
+                    .iter()
+                    .enumerate()
+                    .all(|(index, disk)| topology.place_of(disk.uuid) == Some((set, index)))
+            })
+        }
         _ => false,
     }
 }

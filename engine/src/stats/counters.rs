@@ -80,6 +80,22 @@ counters! {
         bytes_copied_by_reference,
         /// Bytes of parts that deduplication has replaced by a reference to an equal one.
         bytes_deduplicated,
+        /// Bytes that have moved to a remote tier.
+        bytes_moved_to_tiers,
+        /// Bytes that have moved to disks: to a set of their storage class, back from a tier, or from a former server.
+        bytes_moved_to_disks,
+        /// Versions that lifecycle rules have given another storage class.
+        versions_transitioned,
+        /// Requests to tiers, to the stores behind gateway buckets, and to former servers.
+        remote_requests,
+        /// Those of them that the store could not serve.
+        remote_requests_failed,
+        /// Bytes of bodies that were read from these stores.
+        remote_bytes_read,
+        /// Bytes of bodies that were sent to them.
+        remote_bytes_written,
+        /// Bytes that clients of gateway buckets have got from the cache.
+        gateway_cached_bytes_read,
         /// References to bodies that were removed because no object uses them: of failed copies, and of objects that were lost.
         unused_references_removed,
         /// Snapshots of buckets that were taken.

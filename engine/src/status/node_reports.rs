@@ -78,7 +78,9 @@ impl Core {
             let name = match named {
                 Some((name, _)) => name.clone(),
                 None if bucket == BucketId::PACKS => PACKS_NAME.to_owned(),
-                None if bucket == SHARED_PARTS => SHARED_PARTS_NAME.to_owned(),
+                None if [SHARED_PARTS, BucketId::CLASS_PARTS].contains(&bucket) => {
+                    SHARED_PARTS_NAME.to_owned()
+                }
                 None => bucket.to_string(),
             };
             report.unreadable.push(format!("{name}/{what}"));

@@ -111,6 +111,7 @@ impl NodeAdmin for SharedReport {
             failing_work: Vec::new(),
             machines: Vec::new(),
             expirations: None,
+            remotes: Vec::new(),
         };
         async { Ok(info) }.boxed_local()
     }
@@ -438,6 +439,7 @@ fn start_engine(node: &SimNode, assembly: &Assembly, has_master_key: bool) -> St
         limits: buckets_engine::limits::Limits::SMALL,
         master_keys: MasterKeys::new(master_keys).map(|keys| Arc::new(keys.into())),
         key_service: None,
+        remotes: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: false,
         maintains: true,

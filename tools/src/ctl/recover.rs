@@ -149,7 +149,7 @@ pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
 fn report_lost_bodies(client: &AdminClient, path: &Path) -> Result<u64, String> {
     let topology = client.topology().map_err(|error| error.to_string())?;
     let groups: Vec<GroupId> =
-        (0..topology.key_ranges().count).map(|number| topology.group_of(number)).collect();
+        (0..topology.partitions.len() as u16).map(|number| topology.group_of(number)).collect();
     let page = |group, after: Option<&str>| client.objects_with_lost_bodies(group, after).map(Some);
     let not_written = |error: io::Error| CtlError::Other(format!("{}: {error}", path.display()));
     append_keys(path, &groups, page, not_written)

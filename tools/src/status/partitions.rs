@@ -14,13 +14,14 @@ pub(crate) fn partitions_info(topology: &TopologyJson, missing: &BTreeSet<u16>) 
     let disks = partitions.flat_map(Partition::numbered_places).flat_map(|(_, place)| place.disks());
     let missing_disks: BTreeSet<u16> = disks.filter(|disk| gone.contains(disk)).collect();
     let uneven = topology.sets.iter().filter(|set| set.state == MemberState::Active && set.is_uneven);
+    let with_keys: Vec<u16> = unavailable.iter().filter_map(|partition| topology.index_of(*partition)).collect();
     PartitionsInfo {
         count: topology.partitions.len() as u64,
         splits_left: topology.splits.left.into(),
         is_splitting: topology.is_splitting(),
         uneven_sets: uneven.count() as u64,
         unavailable: unavailable.len() as u64,
-        unavailable_share: share_of_keys(topology.key_ranges(), &unavailable),
+        unavailable_share: share_of_keys(topology.key_ranges(), &with_keys),
         missing_disks: missing_disks.into_iter().collect(),
         opening: topology.groups.new.iter().filter(|new| topology.is_current(new.group)).count() as u64,
         is_root_unavailable: false,

@@ -336,6 +336,11 @@ impl DataKey {
 }
 
 impl PartKey {
+    /// The key of a body in a tier. It must encrypt nothing else.
+    pub(crate) fn of_tier(key: &Key) -> PartKey {
+        PartKey { key: aead(key), outer: None }
+    }
+
     fn nonce(number: u64, is_last: bool) -> Nonce {
         let mut nonce = [0; NONCE_LEN];
         nonce[0] = u8::from(is_last);

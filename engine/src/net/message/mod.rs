@@ -465,7 +465,7 @@ pub struct DiskHeartbeat {
 }
 
 /// A body that is not in chunks of its own.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum SmallBody {
     /// Its bytes, as stored.
     Inline(Bytes),

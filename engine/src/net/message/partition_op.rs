@@ -2,7 +2,7 @@
 
 use crate::api::{
     BucketSettings, ChangeableHeader, ChecksumAlgorithm, CompletePart, Created, Deletion, ListRequest,
-    ListUploadsRequest, LockChange, Requester, VersionId, WriteCondition,
+    ListUploadsRequest, LockChange, RemoteId, RemoteVersion, Requester, VersionId, WriteCondition,
 };
 use crate::map::DiskIndex;
 use crate::records::manifest::{ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord};
@@ -298,6 +298,19 @@ pub enum PartitionOp {
     EndCut { bucket: BucketId, number: u64 },
     /// Returns the sums of what snapshots preserve of a bucket, or those of shared bytes.
     GetSums { bucket: BucketId },
+    /// Asks for a look at where the body of a record is: its lender has moved, or wants it to leave.
+    Relocate { owner: ChunkOwner, queue: Option<RemoteId>, due_unix_ms: u64 },
+    /// Changes [`crate::records::manifest::Sharing::warm_until_unix_ms`]. Fails with `NoSuchVersion`.
+    KeepWarm { owner: ChunkOwner, until_unix_ms: u64 },
+    /// Takes over a key from the server that its bucket is migrated from. The reply says whether it may have versions now.
+    TakeOver {
+        bucket: BucketId,
+        key: String,
+        /// Its versions there, the newest first. Without any, that server is asked.
+        listed: Vec<RemoteVersion>,
+    },
+    /// Has a key mirrored once more: a write of a former leader may have arrived last.
+    MirrorAgain { bucket: BucketId, key: String },
 }
 
 /// What a listing of a layer shows.
@@ -340,6 +353,8 @@ impl PartitionOp {
         match self {
             PartitionOp::Get { bucket, key, .. }
             | PartitionOp::GetAt { bucket, key, .. }
+            | PartitionOp::TakeOver { bucket, key, .. }
+            | PartitionOp::MirrorAgain { bucket, key }
             | PartitionOp::Put { bucket, key, .. }
             | PartitionOp::SetHeader { bucket, key, .. }
             | PartitionOp::SetLock { bucket, key, .. }
@@ -359,6 +374,8 @@ impl PartitionOp {
             PartitionOp::AbandonIfUnreferenced { owner, .. }
             | PartitionOp::ReportBadChunk { owner, .. }
             | PartitionOp::GetKept { owner }
+            | PartitionOp::Relocate { owner, .. }
+            | PartitionOp::KeepWarm { owner, .. }
             | PartitionOp::ReleaseKept { owner }
             | PartitionOp::Lend { lender: owner, .. }
             | PartitionOp::LendNew { lender: owner, .. }

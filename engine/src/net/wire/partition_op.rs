@@ -4,7 +4,7 @@ use super::blocks::InPayload;
 use super::codec::{Codec, In, Out, Wire, get, put, values, wire};
 use crate::api::{
     ChangeableHeader, CompletePart, Created, Deletion, ListRequest, ListUploadsRequest, LockChange,
-    ObjectLock, Retention, SeenVersion, WriteCondition,
+    ObjectLock, RemoteVersion, Retention, SeenVersion, WriteCondition,
 };
 use crate::net::message::{LayerRows, PartitionOp};
 use crate::records::manifest::{decode_lock, encode_lock};
@@ -64,6 +64,10 @@ wire! { enum PartitionOp "partition operation" {
     47 => BeginCut { bucket, number, settings },
     48 => EndCut { bucket, number },
     49 => GetSums { bucket },
+    50 => Relocate { owner, queue, due_unix_ms },
+    51 => KeepWarm { owner, until_unix_ms },
+    52 => TakeOver { bucket, key, listed },
+    53 => MirrorAgain { bucket, key },
 } }
 
 wire! { enum LayerRows "rows of a layer" {
@@ -78,6 +82,7 @@ wire! {
         prefix, delimiter, after, versions, with_acls, with_metadata, after_version, max_keys
     }
     struct ListUploadsRequest { prefix, delimiter, after, max_uploads }
+    struct RemoteVersion { id, is_delete_marker, modified_unix_ms }
     struct SeenVersion { object, size, tagging }
 }
 
@@ -116,4 +121,5 @@ wire! { enum WriteCondition "condition" {
     5 => Extends(object),
     6 => IfUnchanged(seen),
     7 => IfModified { after, until },
+    8 => ExtendsAt(object, size),
 } }

@@ -164,6 +164,7 @@ wire! { enum ObjectError "error" {
     33 => OtherRename,
     34 => KeyRefused(text),
     35 => NoSuchSnapshot,
+    36 => Unsupported(why),
 } }
 
 /// An error within another one. At the deepest level, a text takes the place of one that contains others.

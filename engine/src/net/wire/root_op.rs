@@ -2,8 +2,8 @@
 
 use super::codec::{In, Out, Wire, get, put, values, wire};
 use crate::api::{
-    BucketLock, BucketSettings, DefaultEncryption, IdentityChange, NewBucket, SettingsChange, SharingChange,
-    SnapshotKind, SnapshotSchedule, Versioning,
+    BucketLock, BucketRemote, BucketSettings, DefaultEncryption, Gateway, IdentityChange, NewBucket, Origin,
+    SettingsChange, SharingChange, SnapshotKind, SnapshotSchedule, Versioning,
 };
 use crate::net::message::{EndedPhase, Removal, RootOp};
 use crate::records::manifest::{decode_settings, encode_settings};
@@ -74,12 +74,15 @@ wire! { enum Change "topology change" {
     29 => SpreadRoot,
     30 => RefoundPartitions { groups },
     31 => OpenGroup { group },
+    32 => AddClassSet { disks, class, coding },
 } }
 
 wire! {
+    struct Gateway { remote, cache_bytes, cache_seconds }
     struct IdentityChange { name, present, next, needs_no_buckets_of }
     struct NewDisk { uuid, endpoint, capacity_bytes }
     struct NodeLabels { zone, rack }
+    struct Origin { remote, mirrors, has_all_keys }
     struct PlaceMove { partition, place, from, to, bytes }
     struct Rebalancing { generation, is_automatic, moves }
     struct Removal { id, name, attempt }
@@ -104,6 +107,12 @@ wire! { enum SharingChange "sharing change" {
     2 => RemoveSnapshots(epochs),
     3 => Schedule(schedule),
     4 => Deduplication(is_on),
+    5 => Remote { from, to },
+} }
+
+wire! { enum BucketRemote "remote store of a bucket" {
+    1 => Gateway(gateway),
+    2 => Origin(origin),
 } }
 
 wire! { enum SnapshotKind "kind of a snapshot" {

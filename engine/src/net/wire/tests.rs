@@ -1,5 +1,6 @@
 //! Every variant survives encoding; other bytes are refused.
 
+mod remotes;
 mod sharing;
 
 use super::payload::BAD_PAYLOAD;
@@ -1062,6 +1063,7 @@ fn every_request_survives() {
             .chain(requests_of_splits())
             .chain(requests_of_lost_sets())
             .chain(sharing::requests())
+            .chain(remotes::requests())
             .chain([Request::ChunkReadShared {
                 disk: 513,
                 chunk: ChunkId { object: OBJECT, number: 3 },
@@ -1074,7 +1076,7 @@ fn every_request_survives() {
     // All variants are tested: their numbers have no gaps, and a new variant does not compile without a number.
     assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(38, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
-    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(49));
+    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(53));
     let root = |request: &&Request| matches!(request, Request::Root(_));
     assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to_without(22, &[20]));
 }
@@ -1126,6 +1128,7 @@ fn every_reply_survives() {
             .into_iter()
             .chain(answers_of_splits())
             .chain(sharing::answers())
+            .chain(remotes::answers())
             .chain([root_remains(), Ok(Reply::SharedBlocks { blocks: Vec::new(), were_shared: true })])
             .collect::<Vec<_>>()
     };
@@ -1137,7 +1140,7 @@ fn every_reply_survives() {
     );
     assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(13));
     let errors = with(true).filter(|answer| matches!(answer, Err(Refusal::Object(_))));
-    assert_eq!(numbers(errors.map(|answer| encode_answer(&answer)), 4), first_to(35));
+    assert_eq!(numbers(errors.map(|answer| encode_answer(&answer)), 4), first_to(36));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::codec::{Codec, In, Out, Wire, get, put, values, wire};
 use crate::api::{
     AccountId, BucketDocument, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, DocumentId, ETag,
-    EncryptionScheme, Requester, Usage, VersionId,
+    EncryptionScheme, RemoteId, Requester, Usage, VersionId,
 };
 use crate::map::DiskState;
 use crate::net::message::{ChunkId, Leadership};
@@ -42,6 +42,7 @@ values! {
         |id, head| head.put_slice(id.as_bytes()),
         |fields| fields.take_array().map(|bytes| Self::from_bytes(*bytes));
     GroupId: |group, head| head.put_u32_le(group.0), |fields| fields.u32().map(GroupId);
+    RemoteId: |remote, head| head.put_u64_le(remote.0), |fields| fields.u64().map(RemoteId);
     DocumentId: |document, head| head.put_u64_le(document.0), |fields| fields.u64().map(DocumentId);
 
     ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, UploadRecord:

@@ -1,4 +1,4 @@
-//! Looks at the rows of a bucket once: after a snapshot was removed, and after deduplication was switched on.
+//! Looks at the rows of a bucket once: after a snapshot was removed, deduplication was switched on, or a migration has ended.
 //!
 //! What must hold:
 //! - The row `M` that asks for a scan is written with the settings, and has its position. Later settings begin it again.
@@ -85,6 +85,9 @@ async fn scan_page(
     let mut change = Change::default();
     match scan {
         BucketScan::Preserved => forget_unseen(core, lead, group, &settings, page).await?,
+        // The bucket may be migrated once more.
+        BucketScan::Covered if settings.origin().is_some() => {}
+        BucketScan::Covered => page.into_iter().for_each(|(row, _)| change.batch.delete(row)),
         BucketScan::Duplicates => {
             for (row, record) in page {
                 if let (Ok(manifest), Some((_, key))) = (Manifest::decode(&record), rows::parse_key(&row)) {

@@ -13,6 +13,7 @@ pub(super) mod bucket_scans;
 pub(super) mod garbage;
 pub(super) mod old_loans;
 pub(super) mod stale_uploads;
+mod transitions;
 
 use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};
 use super::change::Change;
@@ -20,7 +21,7 @@ use super::events::may_wait_for_copy;
 use super::ops::multipart;
 use super::references::Versions;
 use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
-use super::version::{Key, current_objects};
+use super::version::{FoundVersion, Key, current_objects};
 use super::{lock, lock_clock};
 use crate::api::{
     BucketSettings, Deletion, DocumentId, ObjectError, REPLICATION_PENDING, REPLICATION_TO, TAGGING,
@@ -334,6 +335,14 @@ impl KeyCheck<'_> {
             let _latch = core.partitions.latches.lock(group, rows::object(bucket, key.as_bytes())).await;
             let open = self.open().await?;
             let mut change = Change::default();
+            // It may have only some of its versions yet. The last one brings a new check.
+            if open.settings.origin_with_keys().is_some()
+                && open.settings.versioning != Versioning::Off
+                && !self.key.is_covered(u64::MAX).await?
+            {
+                self.schedule_next(&mut change, next);
+                return self.commit(&mut change).await;
+            }
             let current = self.key.current().await?;
             let expired = self.expire_current(&open, current, &mut change, &mut next).await?;
             if open.settings.versioning != Versioning::Off {
@@ -417,7 +426,8 @@ impl KeyCheck<'_> {
         }
     }
 
-    /// Adds the expiration of the current object to the change if it is due, with the same effect as a DELETE by a client.
+    /// Adds the expiration of the current object to the change if it is due, with the same effect as a DELETE by a client. Otherwise its
+    /// transition.
     async fn expire_current(
         &self,
         open: &OpenBucket,
@@ -434,6 +444,7 @@ impl KeyCheck<'_> {
             Some((at, _)) => note(next, at),
             None => {}
         }
+        self.transition(change, FoundVersion { manifest: current, is_current: true }, None, next);
         Ok(false)
     }
 
@@ -478,6 +489,7 @@ impl KeyCheck<'_> {
                     left => retention.until_unix_ms.max(self.now + left.min(core.options.day_ms)),
                 }
             });
+            let due_before = due.len();
             match at.map(|at| at.max(locked_until)) {
                 // Removing the legal hold schedules a check.
                 _ if version.lock.legal_hold == Some(true) => kept += 1,
@@ -493,6 +505,17 @@ impl KeyCheck<'_> {
                     kept += 1;
                 }
                 None => kept += 1,
+            }
+            if due.len() == due_before {
+                self.transition(
+                    change,
+                    FoundVersion { manifest: version, is_current: false },
+                    Some((replaced, newer_ones)),
+                    next,
+                );
+                if change.bytes() >= core.limits.proposal_bytes {
+                    self.commit(change).await?;
+                }
             }
             if due.len() == VERSIONS_AT_ONCE {
                 removed += due.len();

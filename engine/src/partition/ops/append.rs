@@ -75,6 +75,7 @@ pub(in crate::partition) async fn append(
     change.add_event(&open.settings, bucket, || key.event(EventKind::Put, &manifest, None));
     let longer = FoundVersion { manifest, is_current: true };
     key.rewrite(&mut change, &longer);
+    key.schedule_move(&mut change, &longer.manifest);
     next_check::schedule(
         &mut change.batch,
         &key,

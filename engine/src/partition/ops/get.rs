@@ -84,7 +84,7 @@ async fn small_body(
             None if key.core.map.group_for(BucketId::PACKS, &pack.to_string()) != key.group => Some(None),
             pack => pack.map(|pack| Some(SmallBody::Packed(pack))),
         },
-        Body::Chunked(_) | Body::Renamed(_) | Body::Deleted => Some(None),
+        Body::Chunked(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => Some(None),
     })
 }
 
@@ -211,7 +211,7 @@ async fn named_version(key: Key<'_>, version: VersionId) -> Result<Option<Manife
             Some(found) => break found,
             // It may have become current, or noncurrent, between the two reads.
             None if key.view.applied() != before => {}
-            None if bucket_exists(key.core, key.group, key.view, key.bucket).await?.lower().is_empty() => {
+            None if !has_lower_layer(&bucket_exists(key.core, key.group, key.view, key.bucket).await?) => {
                 return Err(ObjectError::NoSuchVersion.into());
             }
             None if !key.is_covered(u64::MAX).await? => return Ok(None),
@@ -225,14 +225,23 @@ async fn named_version(key: Key<'_>, version: VersionId) -> Result<Option<Manife
     }
 }
 
+/// Whether a bucket shows objects that it has no rows of.
+fn has_lower_layer(settings: &BucketSettings) -> bool {
+    !settings.lower().is_empty() || settings.origin_with_keys().is_some()
+}
+
 /// The answer for a key without a current object: it was deleted, never existed, or is below this fork. `None`: it has one now.
 async fn absent(key: Key<'_>) -> Result<Option<Reply>, Refusal> {
     let settings = bucket_exists(key.core, key.group, key.view, key.bucket).await?;
-    let is_fork = !settings.lower().is_empty();
+    let is_fork = has_lower_layer(&settings);
     let is_covered = is_fork && key.is_covered(u64::MAX).await?;
     // It may have been inherited since the first read.
-    if is_covered && key.current().await?.is_some() {
+    if (is_covered || !is_fork && settings.origin().is_some()) && key.current().await?.is_some() {
         return Ok(None);
+    }
+    // It may have some of its older versions already.
+    if is_fork && !is_covered && settings.origin().is_some() {
+        return Ok(Some(Reply::Below));
     }
     if settings.versioning != Versioning::Off
         && let Some(marker) =

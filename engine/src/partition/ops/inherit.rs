@@ -5,7 +5,8 @@
 //!   which covers the key for good. So no operation but a read needs to know of forks.
 //! - The layers below never change, and the copy looks like what readers have seen there, also to conditions. So inheriting shows to nobody.
 
-use crate::api::{EventKind, Layer, ObjectError, ObjectLock, REPLICATION_TO};
+use super::take_over::take_over;
+use crate::api::{EventKind, Layer, ObjectError, ObjectLock, REPLICATION_TO, Versioning, WriteCondition};
 use crate::core::Core;
 use crate::net::message::{PartitionOp, Refusal, Reply};
 use crate::partition::borrowing::{self, WithBody};
@@ -55,7 +56,7 @@ pub(crate) fn as_inherited(mut manifest: Manifest, object: ObjectId) -> Manifest
     Manifest { object, order: 0, is_null: true, lock: ObjectLock::default(), ..manifest }
 }
 
-/// Inherits the objects that an operation may change, if its bucket is a fork.
+/// Inherits the objects that an operation may change, if its bucket is a fork, or takes them over if it is being migrated.
 pub(in crate::partition) async fn before_write(
     core: &Rc<Core>,
     group: GroupId,
@@ -73,7 +74,16 @@ pub(in crate::partition) async fn before_write(
         _ => return Ok(()),
     };
     let settings = state_of(core, &core.lead(group)?.view, group, bucket).await?.settings;
-    if settings.lower().is_empty() {
+    if settings.origin().is_some() && matches!(op, PartitionOp::BeginRename { .. }) {
+        return Err(ObjectError::not_while_migrated("renames").into());
+    }
+    let is_migrated = settings.origin_with_keys().is_some();
+    // A deletion has an event only if there was an object.
+    let needs_no_object = settings.versioning == Versioning::Off
+        && settings.notification.is_none()
+        && settings.feed.is_none()
+        && replaces_anything(op);
+    if settings.lower().is_empty() && (!is_migrated || needs_no_object) {
         return Ok(());
     }
     let keys: BTreeSet<&String> =
@@ -82,8 +92,10 @@ pub(in crate::partition) async fn before_write(
         op,
         PartitionOp::Delete { .. } | PartitionOp::Put { .. } | PartitionOp::CompleteUpload { .. }
     );
-    let inherited =
-        stream::iter(keys).map(|key| inherit(core, group, (bucket, key), settings.lower(), replaces));
+    let inherited = stream::iter(keys).map(async |key| match is_migrated {
+        true => take_over(core, group, (bucket, key), Vec::new(), true).await.map(drop),
+        false => inherit(core, group, (bucket, key), settings.lower(), replaces).await,
+    });
     // All run to their end: they hold latches.
     let results: Vec<_> = Box::pin(inherited.buffer_unordered(AT_ONCE).collect()).await;
     results.into_iter().collect::<Result<(), Refusal>>().map_err(|refusal| match refusal {
@@ -91,6 +103,19 @@ pub(in crate::partition) async fn before_write(
         Refusal::Unknown => Refusal::NotLeader,
         refusal => refusal,
     })
+}
+
+/// Whether an operation does the same whatever its keys have, in a bucket without versions.
+fn replaces_anything(op: &PartitionOp) -> bool {
+    match op {
+        PartitionOp::Put { condition, .. } | PartitionOp::CompleteUpload { condition, .. } => {
+            *condition == WriteCondition::Always
+        }
+        PartitionOp::Delete { deletions, .. } => deletions
+            .iter()
+            .all(|deletion| deletion.condition == WriteCondition::Always && deletion.version.is_none()),
+        _ => false,
+    }
 }
 
 /// `replaces`: the write does not need the object, so it also goes ahead if that is lost.

@@ -4,7 +4,8 @@
 //! the cost depends on the number of entries, not on the number of keys below a common prefix.
 
 use crate::api::{
-    self, ACL, ListEntry, ListRequest, ListedVersion, ObjectHeaders, ObjectSummary, STORAGE_CLASS, VersionId,
+    self, ACL, ListEntry, ListRequest, ListedVersion, ObjectHeaders, ObjectSummary, STORAGE_CLASS,
+    UNKNOWN_ORDER, VersionId,
 };
 use crate::core::{Core, View};
 use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
@@ -281,6 +282,9 @@ async fn first_version(
     }
     let key = Key { core, group, view, bucket, key: after };
     let order = match version {
+        Some(id @ VersionId::Id { order: UNKNOWN_ORDER, .. }) => {
+            Some(key.version(id).await?.map_or(UNKNOWN_ORDER, |found| found.manifest.order))
+        }
         Some(VersionId::Id { order, .. }) => Some(order),
         Some(VersionId::Null) => key.version(VersionId::Null).await?.map(|null| null.manifest.order),
         None => None,

@@ -4,9 +4,10 @@
 
 use super::get::check_snapshot;
 use super::list::{entry, start_of, summary};
-use crate::api::{ListEntry, ListRequest, ListedVersion, rolled_up};
+use crate::api::{ListEntry, ListRequest, ListedVersion, ObjectError, rolled_up};
 use crate::core::Core;
 use crate::net::message::{Answer, LayerRows, ReadFrom, Refusal, Reply};
+use crate::partition::bucket::{bucket_exists, state_of};
 use crate::partition::scan::{decoded, next_row};
 use crate::records::manifest::{Manifest, ManifestSummary, decode_number};
 use crate::records::rows;
@@ -93,6 +94,16 @@ pub(in crate::partition) async fn run(
     };
     if let LayerRows::Snapshot(epoch) = shown {
         check_snapshot(core, group, &view, bucket, epoch).await?;
+    } else {
+        // From the end of a migration on, these rows are removed.
+        let settings = state_of(core, &view, group, bucket).await?.settings;
+        if settings.lower().is_empty() && settings.origin().is_none() {
+            bucket_exists(core, group, &view, bucket).await?;
+            return Err(ObjectError::Unavailable(
+                "the migration of the bucket has just ended; retry the request".into(),
+            )
+            .into());
+        }
     }
     Ok(Reply::Listed { entries, more })
 }

@@ -57,7 +57,7 @@ pub(in crate::partition) async fn lend_new(
     let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
     let mut change = with_new_loan(core, lender, id);
     change.add_parts(body.parts(), || lender.clone());
-    key.lend_new(&mut change, body, id, loan);
+    key.lend_new(&mut change, body, &[(id, loan.clone())]);
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Done)
 }

@@ -15,3 +15,5 @@ pub(super) mod lock_change;
 pub(super) mod multipart;
 pub(super) mod put;
 pub(super) mod rename;
+pub(super) mod take_over;
+pub(super) mod warmth;

@@ -26,8 +26,7 @@ use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{
-    Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, SHARED_PARTS, Sharing,
-    UploadRecord,
+    Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, Sharing, UploadRecord,
 };
 use crate::records::rows;
 use buckets_index::WriteBatch;
@@ -219,7 +218,7 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
 /// Fails if the names of the objects that parts were copied from would not fit the manifest.
 fn check_lenders(parts: &[Part]) -> Result<(), ObjectError> {
     let lenders = parts.iter().filter_map(|part| Some(&part.borrowed.as_ref()?.lender));
-    let mut lenders: Vec<&ChunkOwner> = lenders.filter(|lender| lender.bucket != SHARED_PARTS).collect();
+    let mut lenders: Vec<&ChunkOwner> = lenders.filter(|lender| !lender.is_single_part()).collect();
     lenders.dedup();
     match lenders.iter().map(|lender| lender.encode().len()).sum::<usize>() <= LENDERS_BYTES_MAX {
         true => Ok(()),

@@ -39,11 +39,18 @@ pub(in crate::partition) async fn put(
     abandoned_parts::check_not_abandoned(core, group, &lead, manifest.parts()).await?;
     moves::check_new_parts(core, &lead, group, manifest.parts()).await?;
     match (condition, &current) {
-        (WriteCondition::Extends(object), Some(current)) if current.object == *object => {
+        (WriteCondition::ExtendsAt(_, size), Some(current)) if current.size != *size => {
+            return Err(ObjectError::WrongOffset.into());
+        }
+        (WriteCondition::Extends(object) | WriteCondition::ExtendsAt(object, _), Some(current))
+            if current.object == *object =>
+        {
             // They may have changed since the writer has read the object.
             manifest.headers.clone_from(&current.headers);
         }
-        (WriteCondition::Extends(_), _) => return Err(ObjectError::WrongOffset.into()),
+        (WriteCondition::Extends(_) | WriteCondition::ExtendsAt(..), _) => {
+            return Err(ObjectError::WrongOffset.into());
+        }
         _ => check_condition(condition, current.as_ref())?,
     }
     lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;

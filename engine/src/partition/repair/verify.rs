@@ -183,7 +183,7 @@ impl Verify<'_> {
                     borrowed.push((Body::Chunked(others), owner.clone()));
                 }
                 Body::Inline if manifest.size > 0 => inline.push((manifest.order, owner.clone())),
-                Body::Inline | Body::Chunked(_) | Body::Deleted => {}
+                Body::Inline | Body::Chunked(_) | Body::Remote(_) | Body::Deleted => {}
             }
             let with_chunks = manifest.parts().iter().filter(|part| part.size > 0);
             parts.extend(with_chunks.map(|part| (owner.clone(), part.clone())));

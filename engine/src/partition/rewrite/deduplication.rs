@@ -7,13 +7,13 @@
 //! - The records of the parts are the index, so nothing is kept in memory, and nothing is left when the last loan ends.
 //! - A write only adds a row `D`, so its time says nothing about what others have stored.
 
-use super::{check_disks, check_may_rewrite, rewrite_parts};
+use super::{check_disks, check_may_rewrite, leave_at, rewrite_parts};
 use crate::api::{AccountId, BucketSettings, ObjectError};
 use crate::body::block_reader::BlockStream;
-use crate::chunk::{PartStream, Wanted, copy_part, drop_part};
+use crate::chunk::{PartStream, Wanted, copy_part};
 use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{PartitionOp, Refusal};
 use crate::partition::bucket::state_of;
 use crate::partition::change::Change;
 use crate::partition::scan::{decoded, read_page};
@@ -209,19 +209,5 @@ async fn add_new(
     let coding = core.map.disks_for_key(lender.bucket, &lender.key).coding;
     core.map.write_limit.take(part.size.div_ceil(coding.k().into()) * u64::from(coding.n()));
     let copy = Part { number: 0, ..copy_part(core, part, [former, lender], &[], Wanted::All, pacer).await? };
-    let (id, loan, borrowed) = borrowing::new_loan(core, lender, 0..copy.body_len(), borrower);
-    let manifest = Box::new(Manifest::of_shared_part(lender.version, copy.clone(), Some(digest)));
-    let answer = match copy.placement.missing == 0 && copy.placement.m >= coding.m() {
-        true => {
-            borrowing::ask(core, PartitionOp::LendNew { lender: lender.clone(), manifest, id, loan }).await
-        }
-        false => Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into()),
-    };
-    match &answer {
-        Ok(Reply::Done) => core.confirm_chunks(&copy, lender),
-        // It may have been added, so the chunks stay; `pending_chunks` decides about them later.
-        Err(refusal) if !refusal.is_definite() => {}
-        _ => drop(drop_part(core, &copy).await),
-    }
-    Ok(if let Reply::Object(equal, _) = answer? { Err(equal) } else { Ok(borrowed) })
+    leave_at(core, lender, copy, Some(digest), borrower).await
 }

@@ -11,21 +11,23 @@ pub(super) mod deduplication;
 pub(super) mod joining;
 pub(super) mod packing;
 pub(super) mod recode;
+pub(super) mod relocation;
 
 use super::change::Change;
 use super::references::{self, Found};
 use super::version::Key;
-use super::{abandoned_parts, moves};
+use super::{abandoned_parts, borrowing, moves};
 use crate::api::ObjectError;
 use crate::body::block_reader::BlockReader;
 use crate::chunk::{PartStream, drop_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::Refusal;
-use crate::records::manifest::{Body, ChunkOwner, Part};
+use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, Part};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// Fails while a disk that gets chunks with the present code is out of service. A copy would have fewer data chunks, and take more space for good.
 pub(super) fn check_disks(core: &Core, group: GroupId) -> Result<(), Refusal> {
@@ -157,6 +159,33 @@ pub(super) async fn commit_copies(
         Err(_) => {}
     }
     used
+}
+
+/// Gives a copy that was written for `lender` to that partition, and borrows it. The inner error is a part with this digest that somebody else
+/// has added meanwhile.
+pub(super) async fn leave_at(
+    core: &Rc<Core>,
+    lender: &ChunkOwner,
+    copy: Part,
+    digest: Option<&str>,
+    borrower: &ChunkOwner,
+) -> Result<Result<Part, Arc<Manifest>>, Refusal> {
+    let (id, loan, borrowed) = borrowing::new_loan(core, lender, 0..copy.body_len(), borrower);
+    let manifest = Box::new(Manifest::of_shared_part(lender.version, copy.clone(), digest));
+    let coding = core.map.disks_for_key(lender.bucket, &lender.key).coding;
+    let answer = match copy.placement.missing == 0 && copy.placement.m >= coding.m() {
+        true => {
+            borrowing::ask(core, PartitionOp::LendNew { lender: lender.clone(), manifest, id, loan }).await
+        }
+        false => Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into()),
+    };
+    match &answer {
+        Ok(Reply::Done) => core.confirm_chunks(&copy, lender),
+        // It may have been added, so the chunks stay; `pending_chunks` decides about them later.
+        Err(refusal) if !refusal.is_definite() => {}
+        _ => drop(drop_part(core, &copy).await),
+    }
+    Ok(if let Reply::Object(equal, _) = answer? { Err(equal) } else { Ok(borrowed) })
 }
 
 /// Confirms the chunks of the copies that are used, and removes those of the others.

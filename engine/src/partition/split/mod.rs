@@ -69,7 +69,7 @@ async fn begin_if_needed(core: &Core, group: GroupId) -> Option<(Lead, Splitting
         return None;
     }
     // The others wait for the next one, which must not wait for them.
-    let has_turn = core.splits.count() < AT_ONCE || topology.key_ranges().next_to_split() == partition;
+    let has_turn = core.splits.count() < AT_ONCE || topology.next_to_split() == partition;
     // Its disk may hang.
     let is_closed =
         core.env.timeout(times::QUESTION_TIMEOUT, core.splits.is_closed(&lead.view)).await?.ok()?;
@@ -119,7 +119,7 @@ async fn split(core: &Rc<Core>, group: GroupId, lead: &Lead, splitting: &Splitti
     let halves = core.map.topology().halves(partition).filter(is_own).ok_or_else(has_ended)?;
     let mut copier = Copier::begin(core, group, lead, splitting, halves.map(|half| half.group)).await?;
     copier.copy_all().await?;
-    while core.map.topology().key_ranges().next_to_split() != partition {
+    while core.map.topology().next_to_split() != partition {
         copier.catch_up().await?;
         core.env.sleep(times::LEADER_SEARCH_PAUSE_MAX).await;
     }

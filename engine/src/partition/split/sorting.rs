@@ -3,7 +3,7 @@
 //! What must hold:
 //! - All rows of a key go to the half of that key, and their parts name that half as their partition.
 //! - What is about the whole partition goes to both. So do abandoned parts, and deletions whose key was in the value.
-//! - Garbage stays with the lower half, and so does a row that cannot be decoded.
+//! - Garbage stays with the lower half, also that in tiers, and so does a row that cannot be decoded.
 //! - A pack goes with its own key. Versions of the other half go on referring to it: see [`crate::partition::rewrite::packing`].
 
 use std::collections::BTreeSet;
@@ -40,7 +40,9 @@ pub(super) struct Sorter<'a> {
 
 impl Sorter<'_> {
     pub(super) fn new(core: &Core, upper: u16) -> Sorter<'_> {
-        let ranges = KeyRanges { count: upper + 1, ..core.map.topology().key_ranges() };
+        let topology = core.map.topology();
+        let ranges =
+            KeyRanges { count: topology.index_of(upper).unwrap_or(upper) + 1, ..topology.key_ranges() };
         Sorter { core, upper, ranges, upper_uploads: BTreeSet::new(), notified: Vec::new() }
     }
 
@@ -58,13 +60,13 @@ impl Sorter<'_> {
         let key = match (row.first().copied().unwrap_or_default(), value) {
             (b'w' | b'q' | b'R' | b'S' | b'N', _) => return Half::Neither,
             (b's' | b'd' | b'l' | b'x' | b'm' | b'c' | b't' | b'L' | b'M', _) => return Half::Both,
-            (b'A' | b'D' | b'P' | b'r' | b'e' | b'j' | b'k' | b'h', None) => return Half::Both,
+            (b'A' | b'C' | b'D' | b'P' | b'r' | b'e' | b'j' | b'k' | b'h', None) => return Half::Both,
             (b'p', _)
                 if rows::parse_upload_of_part(row).is_some_and(|of| self.upper_uploads.contains(&of)) =>
             {
                 return Half::Upper;
             }
-            (b'A' | b'D' | b'P', Some(value)) => ChunkOwner::decode(value).ok().map(of_owner),
+            (b'A' | b'C' | b'D' | b'P', Some(value)) => ChunkOwner::decode(value).ok().map(of_owner),
             (b'r', Some(value)) => RepairRecord::decode(value).ok().map(|record| of_owner(record.owner)),
             (b'e', Some(upload)) => rows::parse_key(upload),
             (b'j', Some(value)) => key_of_event(row, value),
@@ -78,7 +80,7 @@ impl Sorter<'_> {
 
     fn half_of_key(&self, key: Option<(BucketId, Vec<u8>)>) -> Half {
         match key.map(|(bucket, key)| self.ranges.partition(KeyHash::new(bucket, &key))) {
-            Some(partition) if partition == self.upper => Half::Upper,
+            Some(index) if index + 1 == self.ranges.count => Half::Upper,
             _ => Half::Lower,
         }
     }

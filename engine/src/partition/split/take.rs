@@ -12,13 +12,13 @@ use buckets_meta::{Sums, parse_sums};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 
-use crate::api::ObjectError;
+use crate::api::{ObjectError, RemoteId};
 use crate::core::Core;
 use crate::core::groups::advance_members;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::scan::{read_record, read_row};
 use crate::records::manifest::{Manifest, ManifestSummary, Part, PartRecord, decode_number, encode_number};
-use crate::records::rows;
+use crate::records::rows::{self, Queued};
 
 /// Serves [`crate::net::message::PartitionOp::TakeRows`].
 pub(in crate::partition) async fn take_rows(
@@ -44,7 +44,7 @@ pub(in crate::partition) async fn take_rows(
     let (mut batch, mut all_sums) = (WriteBatch::new(), BTreeMap::<Bytes, Sums>::new());
     // A request may have a row twice.
     for (row, value) in BTreeMap::from_iter(taken) {
-        if let (Some(kind @ (b'o' | b'v' | b'p' | b'z' | b'O')), Some(bucket)) =
+        if let (Some(kind @ (b'o' | b'v' | b'p' | b'z' | b'O' | b'E' | b'F')), Some(bucket)) =
             (row.first().copied(), rows::parse_bucket(&row))
         {
             let before = read_row(core, &lead.view, group, &row).await?;
@@ -59,10 +59,10 @@ pub(in crate::partition) async fn take_rows(
                 ManifestSummary::decode(value.as_ref().filter(|_| kind == b'v')?).ok()
             };
             if let Some(old) = version(&before) {
-                batch.delete(rows::version_order(old.object));
+                batch.delete(rows::order_of(bucket, old.object, old.order));
             }
             if let Some(new) = version(&value) {
-                batch.put(rows::version_order(new.object), encode_number(new.order));
+                batch.put(rows::order_of(bucket, new.object, new.order), encode_number(new.order));
             }
         }
         match value {
@@ -85,10 +85,15 @@ pub(in crate::partition) async fn take_rows(
 
 /// What a record counts in rows with sums. One that is damaged counts no bytes: its bucket is counted again when it is deleted.
 fn sums_of(row: &[u8], bucket: BucketId, record: &[u8]) -> impl Iterator<Item = (Bytes, Sums)> + use<> {
+    let mut of_remote = None;
     let (size, borrowed, kept) = match row[0] {
+        b'E' | b'F' => Ok(Default::default()),
         b'p' => PartRecord::decode(record)
             .map(|PartRecord { part, .. }| (part.body_len(), part.borrowed_len(), 0)),
         _ => Manifest::decode(record).map(|manifest| {
+            let remote = RemoteId::of_bucket(bucket).zip(manifest.remote());
+            of_remote =
+                remote.map(|(remote, body)| (rows::remote_sums(remote), [1, body.stored_len(), 0, 0]));
             (manifest.size, manifest.parts().iter().map(Part::borrowed_len).sum(), manifest.kept_bytes())
         }),
     }
@@ -99,7 +104,13 @@ fn sums_of(row: &[u8], bucket: BucketId, record: &[u8]) -> impl Iterator<Item = 
         b'p' => Some((rows::usage(bucket), [0, 0, 0, size])),
         b'O' => rows::parse_preserved(row)
             .map(|(_, until)| (rows::preserved_sums(bucket, until), [1, size, 0, 0])),
-        _ => None,
+        b'E' => Queued::parse(row)
+            .and_then(|queued| queued.queue)
+            .map(|remote| (rows::remote_sums(remote), [1, 0, 0, 0])),
+        b'F' => decode_number("mirrored change", record)
+            .ok()
+            .map(|remote| (rows::mirror_sums(RemoteId(remote)), [1, 0, 0, 0])),
+        _ => of_remote,
     };
     own.into_iter().chain((borrowed > 0 || kept > 0).then(|| (rows::shared_sums(), [borrowed, kept, 0, 0])))
 }

@@ -8,6 +8,7 @@
 //! - Such a row has an order that no version has, so the row of its small body is its own.
 
 use super::{FoundVersion, Key};
+use crate::api::RemoteId;
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::scan::{is_damage, next_row};
@@ -24,6 +25,11 @@ pub(in crate::partition) enum Home {
 
 impl Home {
     pub(in crate::partition) fn manifest(&self) -> &Manifest {
+        let (Home::Version(FoundVersion { manifest, .. }) | Home::Kept(manifest)) = self;
+        manifest
+    }
+
+    pub(in crate::partition) fn manifest_mut(&mut self) -> &mut Manifest {
         let (Home::Version(FoundVersion { manifest, .. }) | Home::Kept(manifest)) = self;
         manifest
     }
@@ -73,17 +79,17 @@ impl Key<'_> {
         })
     }
 
-    fn set_lending(&self, change: &mut Change, home: Home, lending: Lending) {
+    /// Writes a record again after a change that does not affect its identity.
+    pub(in crate::partition) fn rewrite_home(&self, change: &mut Change, home: &Home) {
         match home {
-            Home::Version(mut version) => {
-                version.manifest.sharing.lending = lending;
-                self.rewrite(change, &version);
-            }
-            Home::Kept(mut kept) => {
-                kept.sharing.lending = lending;
-                change.batch.put(self.kept_row(kept.object), kept.encode());
-            }
+            Home::Version(version) => self.rewrite(change, version),
+            Home::Kept(kept) => change.batch.put(self.kept_row(kept.object), kept.encode()),
         }
+    }
+
+    fn set_lending(&self, change: &mut Change, mut home: Home, lending: Lending) {
+        home.manifest_mut().sharing.lending = lending;
+        self.rewrite_home(change, &home);
     }
 
     /// Adds a loan of a body.
@@ -96,18 +102,22 @@ impl Key<'_> {
         }
     }
 
-    /// Adds a body that never was that of a version, with its first loan.
+    /// Adds a body that never was that of a version, with its first loans.
     pub(in crate::partition) fn lend_new(
         &self,
         change: &mut Change,
         body: &Manifest,
-        id: ObjectId,
-        loan: &Loan,
+        loans: &[(ObjectId, Loan)],
     ) {
         let kept = only_lent(body.clone());
         change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
+        if let Some((remote, body)) = RemoteId::of_bucket(self.bucket).zip(kept.remote()) {
+            change.add_sums(rows::remote_sums(remote), [1, body.stored_len() as i64]);
+        }
         change.batch.put(self.kept_row(kept.object), kept.encode());
-        self.lend(change, Home::Kept(kept), id, loan);
+        for (id, loan) in loans {
+            change.batch.put(rows::loan(self.bucket, self.key.as_bytes(), kept.object, *id), loan.encode());
+        }
     }
 
     /// Removes loans of a version, and frees what only they have needed.
@@ -181,19 +191,23 @@ impl Key<'_> {
         mut kept: Manifest,
         ended: &[ObjectId],
     ) -> Result<(), Refusal> {
-        let places: Vec<Range<u64>> =
-            kept.placed_parts().filter(|(_, part)| !part.is_gap()).map(|(place, _)| place).collect();
+        let places: Vec<Range<u64>> = match kept.remote() {
+            Some(body) => body.placed().map(|(place, ..)| place).collect(),
+            None => kept.placed_parts().filter(|(_, part)| !part.is_gap()).map(|(place, _)| place).collect(),
+        };
         let Some(needed) = self.needed_parts(kept.object, &places, ended).await? else {
             change.batch.delete(self.kept_row(kept.object));
             // Also if the erasure code has changed since it was written.
             change.batch.delete(self.body_row(kept.order));
             self.free_small_body(change, &kept);
+            self.free_remote_body(change, &kept);
             if let Body::Chunked(parts) = &mut kept.body {
                 parts.retain(|part| !part.is_gap());
             }
             change.add_garbage_of(&kept);
             return Ok(());
         };
+        self.note_sparse(change, &mut kept, &needed);
         let parts = kept.parts_mut().iter_mut().filter(|part| !part.is_gap()).zip(needed);
         let to_gap = |part: &mut Part| {
             let gap = Part::gap(ObjectId::from_bytes([0; 16]), part.number, part.body_len());

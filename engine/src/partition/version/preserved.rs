@@ -59,6 +59,9 @@ impl Key<'_> {
         open: &OpenBucket,
         version: &mut FoundVersion,
     ) {
+        if version.is_current {
+            self.note_for_origin(change, open);
+        }
         if version.is_current
             && let Some(next) = self.preserve(change, open, &version.manifest)
         {

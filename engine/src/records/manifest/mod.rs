@@ -3,9 +3,12 @@
 //! What must hold: a record starts with its format version, so that old records stay readable; a record is decoded only
 //! if every length in it is valid; encoding is deterministic, so that replicas that apply the same batch have the same bytes.
 
+mod remote;
 mod sharing;
 mod v1;
 
+pub use remote::{Extent, RemoteBody, RemoteForm};
+pub(crate) use remote::{PIECE_BYTES, piece_key};
 pub(crate) use sharing::SHARED_PARTS;
 pub use sharing::{Borrowed, Lending, Loan, Sharing};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
@@ -13,7 +16,7 @@ pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester
 use crate::api::{
     ACL, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagKind, EncryptionScheme,
     ObjectHeaders, ObjectInfo, ObjectLock, PutOutcome, Requester, SeenVersion, StoredPart, TAGGING,
-    VersionId, Versioning,
+    VersionId, Versioning, Warm,
 };
 use crate::digest::ChecksumHasher;
 use crate::records::packages;
@@ -114,6 +117,8 @@ pub enum Body {
     Chunked(Vec<Part>),
     /// In the chunks of the version that was renamed to this one. The partition of that version's key keeps them.
     Renamed(Box<ChunkOwner>),
+    /// In a remote store. Only records that others borrow from have such a body.
+    Remote(Box<RemoteBody>),
     /// Nowhere: this version is a delete marker.
     Deleted,
 }
@@ -181,7 +186,7 @@ impl Placement {
 impl Part {
     /// Size of the plain body in bytes.
     pub fn body_len(&self) -> u64 {
-        self.uncompressed_len.unwrap_or_else(|| self.decrypted_len())
+        self.extent().body_len()
     }
 
     /// The sizes of the parts that clients see in its place, in bytes.
@@ -202,7 +207,7 @@ impl Part {
 
     /// Size of what was encrypted in bytes: of the body, or of the compressed body.
     pub fn decrypted_len(&self) -> u64 {
-        if self.encrypted_as.is_some() { packages::body_len(self.size) } else { self.size }
+        self.extent().decrypted_len()
     }
 }
 
@@ -274,6 +279,10 @@ impl Manifest {
             checksum: self.checksum.clone(),
             parts: self.uploaded_parts(),
             seen: self.seen(),
+            warm: (self.sharing.warm_until_unix_ms > 0).then(|| Warm {
+                until_unix_ms: self.sharing.warm_until_unix_ms,
+                is_on_its_way: self.parts().iter().any(|part| part.remote().is_some()),
+            }),
         }
     }
 
@@ -281,7 +290,7 @@ impl Manifest {
     pub(crate) fn uploaded_parts(&self) -> Vec<StoredPart> {
         let is_packed = match &self.body {
             _ if self.etag.parts() == 0 => return Vec::new(),
-            Body::Renamed(_) | Body::Deleted => return Vec::new(),
+            Body::Renamed(_) | Body::Remote(_) | Body::Deleted => return Vec::new(),
             Body::Inline | Body::Packed(_) => true,
             // Copied from a pack.
             Body::Chunked(parts) => matches!(parts[..], [Part { number: 0, .. }]),
@@ -351,7 +360,7 @@ impl Manifest {
                             && self.size <= PACKED_BYTES_MAX
                 )
             }
-            Body::Packed(_) | Body::Renamed(_) | Body::Deleted => false,
+            Body::Packed(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => false,
         }
     }
 
@@ -382,7 +391,7 @@ impl Manifest {
     /// The chunked parts; empty for an inline or packed body, and for one whose chunks another version has left behind.
     pub fn parts(&self) -> &[Part] {
         match &self.body {
-            Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Deleted => &[],
+            Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => &[],
             Body::Chunked(parts) => parts,
         }
     }
@@ -390,7 +399,7 @@ impl Manifest {
     /// The same to change them.
     pub(crate) fn parts_mut(&mut self) -> &mut [Part] {
         match &mut self.body {
-            Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Deleted => &mut [],
+            Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => &mut [],
             Body::Chunked(parts) => parts,
         }
     }

@@ -20,6 +20,9 @@ pub struct Sharing {
     pub part_etags: Vec<ETag>,
     /// The bucket and the version for which the data key was encrypted, if this is a copy of that version with the same key.
     pub sealed_for: Option<(BucketId, ObjectId)>,
+    /// Until then its body belongs on the disks, whatever its storage class; 0 for most. In the cache of a gateway bucket: until then it is served
+    /// without a question.
+    pub warm_until_unix_ms: u64,
 }
 
 /// Whether a body has rows [`Loan`].
@@ -79,7 +82,17 @@ impl ChunkOwner {
 
     /// A part in [`SHARED_PARTS`]. The number decides its partition.
     pub(crate) fn of_shared_part(number: u64, version: ObjectId) -> ChunkOwner {
-        ChunkOwner { bucket: SHARED_PARTS, key: format!("{number:016x}"), version, upload: None }
+        ChunkOwner::numbered(SHARED_PARTS, number, version)
+    }
+
+    /// The same in any bucket that clients cannot name.
+    pub(crate) fn numbered(bucket: BucketId, number: u64, version: ObjectId) -> ChunkOwner {
+        ChunkOwner { bucket, key: format!("{number:016x}"), version, upload: None }
+    }
+
+    /// Whether it is a part that was spread, deduplicated, or put on a set of its storage class.
+    pub(crate) fn is_single_part(&self) -> bool {
+        self.bucket == SHARED_PARTS || self.bucket == BucketId::CLASS_PARTS
     }
 }
 

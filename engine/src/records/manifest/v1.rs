@@ -1,5 +1,6 @@
 //! The first format. Integers are little-endian, strings are length-prefixed; see `docs/formats/records.md`.
 
+mod remote;
 mod sharing;
 
 pub(super) use sharing::{encode_loan, loan};
@@ -26,6 +27,7 @@ const BODY_CHUNKED: u8 = 1;
 const BODY_DELETED: u8 = 2;
 const BODY_PACKED: u8 = 3;
 const BODY_RENAMED: u8 = 4;
+const BODY_REMOTE: u8 = 5;
 
 /// Flags of a manifest: which fields of its [`FormerPart`] it has.
 const HAS_COMPRESSED_LEN: u8 = 1 << 2;
@@ -35,6 +37,8 @@ const HAS_PART_CHECKSUM: u8 = 1 << 4;
 /// Flags of a manifest: it has the epoch of its [`Sharing`], and the other fields.
 const HAS_EPOCH: u8 = 1 << 5;
 const HAS_SHARING: u8 = 1 << 6;
+/// Flag of a manifest: it has [`Sharing::warm_until_unix_ms`].
+const IS_WARM: u8 = 1 << 7;
 /// The flags of a borrowed part.
 const BORROWED: u8 = 1 << 4;
 
@@ -53,7 +57,8 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
         | encrypted_as.map_or(0, |_| HAS_ENCRYPTED_AS)
         | part_checksum.map_or(0, |_| HAS_PART_CHECKSUM)
         | if manifest.sharing.epoch > 0 { HAS_EPOCH } else { 0 }
-        | if sharing::has_more_than_epoch(&manifest.sharing) { HAS_SHARING } else { 0 };
+        | if sharing::has_more_than_epoch(&manifest.sharing) { HAS_SHARING } else { 0 }
+        | if manifest.sharing.warm_until_unix_ms > 0 { IS_WARM } else { 0 };
     out.put_u8(u8::from(manifest.is_null) | u8::from(manifest.is_being_renamed) << 1 | former);
     out.put_u8(match &manifest.body {
         Body::Inline => BODY_INLINE,
@@ -61,6 +66,7 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
         Body::Deleted => BODY_DELETED,
         Body::Packed(_) => BODY_PACKED,
         Body::Renamed(_) => BODY_RENAMED,
+        Body::Remote(_) => BODY_REMOTE,
     });
     out.put_u64_le(manifest.size);
     put_etag(&mut out, &manifest.etag);
@@ -74,6 +80,9 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     put_sealed_key(&mut out, manifest.encryption.as_ref());
     if former & HAS_SHARING != 0 {
         sharing::put_sharing(&mut out, &manifest.sharing);
+    }
+    if former & IS_WARM != 0 {
+        out.put_u64_le(manifest.sharing.warm_until_unix_ms);
     }
     compressed_len.iter().for_each(|len| out.put_u32_le(*len));
     encrypted_as.iter().for_each(|id| out.put_slice(id.as_bytes()));
@@ -91,6 +100,7 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
         }
         Body::Packed(at) => put_packed_at(&mut out, *at),
         Body::Renamed(kept) => put_owner(&mut out, kept),
+        Body::Remote(body) => remote::put_body(&mut out, body),
         Body::Inline | Body::Deleted => {}
     }
     out.freeze()
@@ -167,9 +177,6 @@ fn head<'a>(fields: &mut Fields<'a>) -> Result<Head<'a>, BadField> {
     let object = ObjectId::from_bytes(*head.take_array()?);
     let order = head.u64()?;
     let flags = head.u8()?;
-    if flags > 127 {
-        return Err(BadField::Invalid("the flags of a manifest"));
-    }
     let (is_null, is_being_renamed) = (flags & 1 != 0, flags & 2 != 0);
     let body = head.u8()?;
     let is_delete_marker = body == BODY_DELETED;
@@ -200,6 +207,7 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
     let checksum = checksum.map(|(algorithm, kind)| Checksum { algorithm, kind, value: value.to_vec() });
     let (headers, lock, encryption) = (headers(fields)?, lock(fields)?, sealed_key(fields)?);
     let sharing = if flags & HAS_SHARING != 0 { sharing::sharing(fields)? } else { Sharing::default() };
+    let warm_until_unix_ms = if flags & IS_WARM != 0 { fields.u64()? } else { 0 };
     let compressed_len = if flags & HAS_COMPRESSED_LEN != 0 { Some(fields.u32()?) } else { None };
     let encrypted_as =
         if flags & HAS_ENCRYPTED_AS != 0 { Some(ObjectId::from_bytes(fields.array()?)) } else { None };
@@ -225,6 +233,7 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
             Body::Packed(PackedAt { pack: ObjectId::from_bytes(fields.array()?), offset: fields.u32()? })
         }
         BODY_RENAMED => Body::Renamed(Box::new(owner(fields)?)),
+        BODY_REMOTE => Body::Remote(Box::new(remote::body(fields, size)?)),
         number => return Err(BadField::Unknown { what: "body", number }),
     };
     Ok(Manifest {
@@ -242,7 +251,7 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
         part_checksums,
         body,
         former_part: FormerPart { compressed_len, encrypted_as },
-        sharing: Sharing { epoch, ..sharing },
+        sharing: Sharing { epoch, warm_until_unix_ms, ..sharing },
     })
 }
 

@@ -67,7 +67,7 @@ pub(crate) fn parse_preserved(row: &[u8]) -> Option<(Vec<u8>, u64)> {
     parse_version(row).map(|(key, inverted)| (key, !inverted))
 }
 
-/// A fork does not show the object that its source has with this key.
+/// A fork, or a bucket that is being migrated, does not show the object that its source has with this key.
 pub(crate) fn covered(bucket: BucketId, key: &[u8]) -> Bytes {
     row(b'G', bucket, &[key])
 }
@@ -84,6 +84,8 @@ pub(crate) enum BucketScan {
     Preserved,
     /// Deduplication was switched on.
     Duplicates,
+    /// A migration has ended.
+    Covered,
 }
 
 impl BucketScan {
@@ -92,6 +94,7 @@ impl BucketScan {
         match self {
             BucketScan::Preserved => b"O",
             BucketScan::Duplicates => b"ovz",
+            BucketScan::Covered => b"G",
         }
     }
 
@@ -108,7 +111,7 @@ impl BucketScan {
     /// The scan and the bucket of such a row.
     pub(crate) fn parse(row: &[u8]) -> Option<(BucketScan, BucketId)> {
         let bucket = parse_bucket(row)?;
-        let all = [BucketScan::Preserved, BucketScan::Duplicates];
+        let all = [BucketScan::Preserved, BucketScan::Duplicates, BucketScan::Covered];
         all.into_iter().find(|scan| scan.row(bucket) == row).map(|scan| (scan, bucket))
     }
 }

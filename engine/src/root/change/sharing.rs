@@ -64,6 +64,7 @@ pub(super) fn changed(
         }
         SharingChange::Schedule(schedule) => sharing.schedule = schedule,
         SharingChange::Deduplication(is_on) => sharing.deduplication = is_on.then_some(record.info.owner),
+        SharingChange::Remote { to, .. } => sharing.remote = to,
     }
     Ok(settings)
 }

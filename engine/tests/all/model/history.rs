@@ -399,7 +399,9 @@ impl<'a> Search<'a> {
             WriteCondition::IfMatch(etag) => state.is_some_and(|version| {
                 etag == "*" || self.versions.get(&version).is_some_and(|v| v.etag() == Some(etag))
             }),
-            WriteCondition::Extends(_) => unreachable!("the model does not append"),
+            WriteCondition::Extends(_) | WriteCondition::ExtendsAt(..) => {
+                unreachable!("the model does not append")
+            }
             WriteCondition::IfUnchanged(_)
             | WriteCondition::IfSame { .. }
             | WriteCondition::IfModified { .. } => {

@@ -3,6 +3,7 @@
 //! What must hold: a node starts here as the daemon does, with the disks that can be found; a removed disk cannot be
 //! found; contents with different seeds have different bytes and, unless empty, different ETags.
 
+pub(crate) mod cloud;
 pub(crate) mod history;
 pub(crate) mod nodes;
 pub(crate) mod versions;
@@ -217,6 +218,7 @@ pub(crate) fn options() -> NodeOptions {
         versions: node::VERSIONS,
         limits: buckets_engine::limits::Limits::SMALL,
         key_service: None,
+        remotes: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: false,
         maintains: true,
@@ -350,7 +352,7 @@ pub(crate) fn put_request(bucket: &str, key: &str, content: Content) -> PutReque
     PutRequest {
         bucket: bucket.into(),
         key: key.into(),
-        headers: vec![("x-amz-meta-seed".into(), content.seed.to_string())],
+        headers: headers(content),
         encryption: encryption(content),
         length: known.then_some(content.len),
         compression: compression(content),
@@ -406,7 +408,7 @@ pub(crate) async fn upload_with_checksum(
         .create_upload(CreateUploadRequest {
             bucket: bucket.into(),
             key: key.into(),
-            headers: vec![("x-amz-meta-seed".into(), content.seed.to_string())],
+            headers: headers(content),
             lock: ObjectLock::default(),
             encryption: encryption(content),
             checksum,
@@ -522,6 +524,25 @@ async fn count_upload_bytes(store: &Store) -> Result<u64, ObjectError> {
         }
         after = page.next;
     }
+}
+
+/// A tier, a class of sets, and the class of objects that move by themselves. Each is that of 1,200 seeds, from this one on.
+const CLASSES: [&str; 3] = ["COLD", "HDD", "INTELLIGENT_TIERING"];
+const FIRST_SEED_OF_CLASSES: u64 = 6_000_000_000_000;
+
+/// Like `content`, with one of these storage classes.
+pub(crate) fn with_class(class: &str, content: Content) -> Content {
+    let number = CLASSES.iter().position(|known| *known == class).unwrap() as u64;
+    Content { seed: FIRST_SEED_OF_CLASSES + 1200 * number + content.seed, ..content }
+}
+
+pub(crate) fn headers(content: Content) -> Vec<(String, String)> {
+    let class = content
+        .seed
+        .checked_sub(FIRST_SEED_OF_CLASSES)
+        .and_then(|above| CLASSES.get((above / 1200) as usize));
+    let class = class.map(|class| ("x-amz-storage-class".to_owned(), (*class).to_owned()));
+    [("x-amz-meta-seed".to_owned(), content.seed.to_string())].into_iter().chain(class).collect()
 }
 
 /// Some bodies are compressed, and have bytes that can be. None with which errors were found before.

@@ -3,6 +3,7 @@
 //! What must hold: nodes share only the simulated network; a node that crashes takes its clients with it, and starts
 //! again with the content of its disks.
 
+use super::cloud::Cloud;
 use super::{INLINE_BYTES_MAX, MASTER_KEY, options};
 use buckets_disk::FormatMode;
 use buckets_engine::encryption::MasterKeys;
@@ -69,6 +70,8 @@ pub(crate) struct Nodes {
     pub(crate) day: Cell<Duration>,
     /// [`ScrubOptions::every`] of those that are started from now on.
     pub(crate) scrub_every: Cell<Option<Duration>>,
+    /// All remote stores. It answers only after [`Cloud::serve`].
+    pub(crate) cloud: Arc<Cloud>,
     limits: Cell<Limits>,
     /// Disks that do not exist, and that their nodes report as in service.
     pretended: BTreeSet<u16>,
@@ -252,6 +255,7 @@ impl Nodes {
             rebalance_every,
             day,
             scrub_every: Cell::new(options().scrub.every),
+            cloud: Arc::default(),
             limits: Cell::new(options().limits),
             pretended,
         }
@@ -495,6 +499,7 @@ impl Nodes {
             heal_after: self.heal_after.get(),
             rebalance_every: self.rebalance_every.get(),
             lifecycle_day: self.day.get(),
+            remotes: Some(self.cloud.clone()),
             limits: self.limits.get(),
             scrub: ScrubOptions { every: self.scrub_every.get(), ..options().scrub },
             ..options()

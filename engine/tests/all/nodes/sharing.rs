@@ -2,6 +2,7 @@
 
 mod lost_set;
 mod random;
+mod remotes;
 mod snapshots;
 
 use super::{counters, run_fixed, run_nodes, three_nodes, wait_until, with_bucket};
@@ -28,6 +29,7 @@ use std::time::Duration;
 /// Plain, and long enough to be borrowed.
 const LARGE: Content = Content { seed: 2, len: 100_000 };
 const SPREAD_BYTES_MIN: u64 = 120_000;
+const DAY: Duration = Duration::from_secs(240);
 
 /// Six disks on three nodes, of which each partition has three.
 fn run(seed: u64, drive: impl AsyncFnOnce(&Simulation, &Nodes, Env)) {
@@ -37,6 +39,7 @@ fn run(seed: u64, drive: impl AsyncFnOnce(&Simulation, &Nodes, Env)) {
     let nodes = Nodes::format_as(&simulation, plan, topology, 0);
     nodes.pack_after.set(Some(20 * PACK_AFTER));
     nodes.spread_from(SPREAD_BYTES_MIN);
+    nodes.day.set(DAY);
     run_nodes(simulation, nodes, drive);
 }
 

@@ -63,6 +63,7 @@ impl From<ObjectError> for S3Error {
                 .with_message(format!("{} ({what})", Code::ServiceUnavailable.message())),
             ObjectError::NoSpace => Code::InsufficientStorage.into(),
             ObjectError::Conflict(what) => Code::InvalidRequest.with_message(what),
+            ObjectError::Unsupported(what) => Code::NotImplemented.with_message(what),
             ObjectError::Internal(what) => {
                 tracing::error!(what, "a request has failed because of a bug or damaged metadata (InternalError)");
                 Code::InternalError.into()

@@ -22,6 +22,7 @@ fn settings() -> BucketSettings {
         schedule: Some(SCHEDULE),
         lower: vec![Layer { bucket: BUCKET, epoch: 7 }],
         deduplication: AccountId::parse("111122223333"),
+        remote: None,
     };
     BucketSettings { sharing: Some(Arc::new(sharing)), ..SETTINGS }
 }
@@ -48,6 +49,7 @@ fn borrowing() -> Manifest {
             lending: Lending::OnlyLent,
             part_etags: vec![plain.etag],
             sealed_for: Some((BUCKET, OBJECT)),
+            warm_until_unix_ms: 0,
         },
         ..plain
     }
@@ -114,5 +116,5 @@ pub(super) fn answers() -> Vec<Answer> {
 fn their_bytes_never_change() {
     let (requests, answers) =
         (requests().iter().map(encode_request).collect(), answers().iter().map(encode_answer).collect());
-    assert_eq!(digest(&[requests, answers]), "04bfbd6ff96f9c99");
+    assert_eq!(digest(&[requests, answers]), "494c88f211b7cc15");
 }

@@ -66,9 +66,14 @@ pub(in crate::partition) async fn take_released(
 pub(super) fn relatives(core: &Core, group: GroupId) -> impl Iterator<Item = GroupId> + use<> {
     let topology = core.map.topology();
     let ranges = topology.key_ranges();
-    let origin = ranges.lineage(group.as_partition().unwrap_or_default()).last().unwrap_or_default();
+    let origin = ranges
+        .lineage(group.as_partition().and_then(|own| topology.index_of(own)).unwrap_or_default())
+        .last()
+        .unwrap_or_default();
     let partitions = (origin..ranges.count).step_by(ranges.founded.into());
-    partitions.map(move |partition| topology.group_of(partition)).filter(move |other| *other != group)
+    partitions
+        .map(move |index| topology.group_of(topology.partition_at(index)))
+        .filter(move |other| *other != group)
 }
 
 /// Asks holders to move their bodies out of a pack. Returns whether any of them had some.

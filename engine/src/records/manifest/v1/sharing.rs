@@ -1,6 +1,6 @@
 //! The fields and records of shared bytes, from format level 5 on.
 
-use super::{VERSION, get_etag, owner, put_etag, put_owner};
+use super::{VERSION, get_etag, owner, put_etag, put_owner, remote};
 use crate::api::{AccountId, BucketSharing, Layer, Snapshot, SnapshotKind, SnapshotSchedule};
 use crate::records::manifest::{Borrowed, ChunkOwner, Lending, Loan, SHARED_PARTS, Sharing};
 use buckets_fields::{BadField, Fields, PutFields};
@@ -11,12 +11,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 const LENDER_IN_FULL: u8 = 0;
 const LENDER_AS_BEFORE: u8 = 1;
 const LENDER_SHARED_PART: u8 = 2;
+const LENDER_CLASS_PART: u8 = 3;
 
 pub(super) fn has_more_than_epoch(sharing: &Sharing) -> bool {
     sharing.lending != Lending::None || !sharing.part_etags.is_empty() || sharing.sealed_for.is_some()
 }
 
-/// Without the epoch, which is in the head.
+/// Without the fields that have flags of their own.
 pub(super) fn put_sharing(out: &mut BytesMut, sharing: &Sharing) {
     out.put_u8(sharing.lending as u8);
     out.put_list(&sharing.part_etags, put_etag);
@@ -32,7 +33,7 @@ pub(super) fn sharing(fields: &mut Fields<'_>) -> Result<Sharing, BadField> {
     let sealed_for = fields.optional(|fields| {
         Ok((BucketId::from_bytes(fields.array()?), ObjectId::from_bytes(fields.array()?)))
     })?;
-    Ok(Sharing { epoch: 0, lending, part_etags, sealed_for })
+    Ok(Sharing { lending, part_etags, sealed_for, ..Sharing::default() })
 }
 
 pub(super) fn put_borrowed<'a>(
@@ -41,10 +42,10 @@ pub(super) fn put_borrowed<'a>(
     last: &mut Option<&'a ChunkOwner>,
 ) {
     let Borrowed { lender, offset, shown_sizes } = borrowed;
-    let number = u64::from_str_radix(&lender.key, 16).ok().filter(|_| lender.bucket == SHARED_PARTS);
-    match number.filter(|number| *lender == ChunkOwner::of_shared_part(*number, lender.version)) {
+    let number = u64::from_str_radix(&lender.key, 16).ok().filter(|_| lender.is_single_part());
+    match number.filter(|number| *lender == ChunkOwner::numbered(lender.bucket, *number, lender.version)) {
         Some(number) => {
-            out.put_u8(LENDER_SHARED_PART);
+            out.put_u8(if lender.bucket == SHARED_PARTS { LENDER_SHARED_PART } else { LENDER_CLASS_PART });
             out.put_u64_le(number);
             out.put_slice(lender.version.as_bytes());
         }
@@ -71,6 +72,9 @@ pub(super) fn borrowed(
         LENDER_AS_BEFORE => last.clone().ok_or_else(invalid)?,
         LENDER_SHARED_PART => {
             ChunkOwner::of_shared_part(fields.u64()?, ObjectId::from_bytes(fields.array()?))
+        }
+        LENDER_CLASS_PART => {
+            ChunkOwner::numbered(BucketId::CLASS_PARTS, fields.u64()?, ObjectId::from_bytes(fields.array()?))
         }
         number => return Err(BadField::Unknown { what: "lender", number }),
     };
@@ -115,6 +119,7 @@ pub(super) fn put_bucket_sharing(out: &mut BytesMut, sharing: &BucketSharing) {
         out.put_u64_le(*epoch);
     });
     out.put_optional(sharing.deduplication, |out, account| out.put_text(account.as_str()));
+    out.put_optional(sharing.remote, remote::put_of_bucket);
 }
 
 pub(super) fn bucket_sharing(fields: &mut Fields<'_>) -> Result<BucketSharing, BadField> {
@@ -130,5 +135,12 @@ pub(super) fn bucket_sharing(fields: &mut Fields<'_>) -> Result<BucketSharing, B
         .list(|fields| Ok(Layer { bucket: BucketId::from_bytes(fields.array()?), epoch: fields.u64()? }))?;
     let deduplication =
         fields.optional(|fields| AccountId::parse(&fields.text()?).ok_or(BadField::Invalid("an account")))?;
-    Ok(BucketSharing { epoch, snapshots, schedule, lower, deduplication })
+    Ok(BucketSharing {
+        epoch,
+        snapshots,
+        schedule,
+        lower,
+        deduplication,
+        remote: fields.optional(remote::of_bucket)?,
+    })
 }

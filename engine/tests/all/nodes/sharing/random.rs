@@ -1,16 +1,19 @@
 //! Random copies, overwrites, deletions, snapshots and forks, against a model, while the deployment deduplicates, splits, moves, recodes,
-//! crashes and loses disks. Whatever can be named reads back whole, and after everything is deleted no chunk is left.
+//! crashes and loses disks, and while bodies move between classes. Whatever can be named reads back whole, and after everything is deleted no chunk is left.
 
+use super::remotes::{add_class_set, check_tier_is_left_empty, set_transitions};
 use super::{change, check_nothing_stays, copy_as_part, fork, list, open, run, snapshot};
+use crate::model::cloud::{Cloud, Mood};
 use crate::model::nodes::Nodes;
+use crate::model::with_class;
 use crate::model::{Content, complete_in, put_into, put_request, read_in, upload_into};
 use crate::nodes::recode::{recode, wait_until_recoded};
 use crate::nodes::{pages_of, wait_until_complete};
 use crate::renames;
 use crate::verify::{check_clean, verify};
 use buckets_engine::api::{
-    ListEntry, ListRequest, ListUploadsRequest, ObjectError, RenameRequest, SettingsChange, SharingChange,
-    Versioning, WriteCondition,
+    BodyError, ListEntry, ListRequest, ListUploadsRequest, ObjectError, RenameRequest, SettingsChange,
+    SharingChange, Versioning, WriteCondition,
 };
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
@@ -55,7 +58,7 @@ enum Write {
 }
 
 /// Few, so that many are equal: inline, small, long enough to be borrowed, and spread.
-fn content(random: &mut SimRng) -> Content {
+fn content(random: &mut SimRng, has_classes: bool) -> Content {
     let all = [
         (6, 100),
         (7, 9000),
@@ -68,7 +71,11 @@ fn content(random: &mut SimRng) -> Content {
         (28, 125_000),
     ];
     let (seed, len) = *random.pick(&all);
-    Content { seed, len }
+    if !has_classes {
+        return Content { seed, len };
+    }
+    let content = Content { seed, len: if len > 100_000 { 140_000 } else { len } };
+    *random.pick(&[content, content, with_class("COLD", content), with_class("HDD", content)])
 }
 
 fn name(bucket: usize) -> String {
@@ -81,13 +88,16 @@ struct Run<'a> {
     env: Env,
     store: Store,
     buckets: Vec<Bucket>,
+    has_classes: bool,
 }
 
 impl Run<'_> {
     /// Repeats a request until it gets an answer that does not depend on a failure.
     async fn answer<T>(&self, request: impl AsyncFn() -> Result<T, ObjectError>) -> Result<T, ObjectError> {
         for _ in 0..100 {
-            match request().await {
+            let of_source =
+                |error| if let ObjectError::Body(BodyError::Source(error)) = error { *error } else { error };
+            match request().await.map_err(of_source) {
                 Err(ObjectError::Unavailable(_) | ObjectError::Conflict(_)) => {
                     self.env.sleep(Duration::from_secs(1)).await
                 }
@@ -116,12 +126,12 @@ impl Run<'_> {
         let key = *random.pick(&KEYS);
         let source = Source { bucket: from, epoch, key };
         match (random.below(12), self.some_epoch(random, bucket)) {
-            (0, _) => Write::Upload(content(random)),
+            (0, _) => Write::Upload(content(random, self.has_classes)),
             (1 | 2, _) => Write::Delete,
             (3..=6, _) => Write::Copy(source),
             (7, _) => Write::CopyAsPart(source),
             (8, Some(epoch)) => Write::Restore(epoch),
-            _ => Write::Put(content(random)),
+            _ => Write::Put(content(random, self.has_classes)),
         }
     }
 
@@ -329,7 +339,13 @@ fn set(objects: &mut Objects, key: &'static str, content: Option<Content>) {
 }
 
 /// Begins one change of the deployment or one failure after the other, until `is_over`.
-async fn disturb(nodes: &Nodes, env: &Env, store: &Store, mut random: SimRng, is_over: &Cell<bool>) {
+pub(super) async fn disturb(
+    nodes: &Nodes,
+    env: &Env,
+    store: &Store,
+    mut random: SimRng,
+    is_over: &Cell<bool>,
+) {
     let mut changes = vec![0, 1, 2];
     random.shuffle(&mut changes);
     while !is_over.get() {
@@ -365,35 +381,57 @@ async fn disturb(nodes: &Nodes, env: &Env, store: &Store, mut random: SimRng, is
 
 #[test]
 fn all_that_can_be_named_reads_back_and_nothing_stays() {
-    sweep(0..6, |seed| {
-        run(seed, async |simulation, nodes, env| {
-            let (store, mut random) = (nodes.store(&env, 0, 0).await, simulation.rng());
-            let buckets = vec![Bucket::default(), Bucket::default()];
-            let mut run = Run { nodes, env: env.clone(), store: store.clone(), buckets };
-            for bucket in 0..run.buckets.len() {
-                store.create_bucket(&name(bucket), "").await.unwrap();
-            }
-            let (is_over, faults) = (Cell::new(false), random.fork());
-            let clients = async {
-                for _ in 0..ROUNDS {
-                    run.write_some(&mut random).await;
-                    run.rename(&mut random).await;
-                    run.change_buckets(&mut random).await;
-                    // Now and then long enough for unused references to be looked for.
-                    let pause_max = if random.one_in(12) { 100_000 } else { 2000 };
-                    env.sleep(Duration::from_millis(random.below(pause_max))).await;
-                    let bucket = run.some_bucket(&mut random);
-                    run.check(bucket, run.some_epoch(&mut random, bucket).filter(|_| random.one_in(2))).await;
+    sweep(0..6, |seed| run_model(seed, false));
+}
+
+#[test]
+fn the_same_holds_while_bodies_move_between_classes_and_an_unreliable_tier() {
+    sweep(0..4, |seed| run_model(seed, true));
+}
+
+fn run_model(seed: u64, has_classes: bool) {
+    run(seed, async |simulation, nodes, env| {
+        let (store, mut random) = (nodes.store(&env, 0, 0).await, simulation.rng());
+        let buckets = vec![Bucket::default(), Bucket::default()];
+        let mut run = Run { nodes, env: env.clone(), store: store.clone(), buckets, has_classes };
+        for bucket in 0..run.buckets.len() {
+            store.create_bucket(&name(bucket), "").await.unwrap();
+        }
+        if has_classes {
+            nodes.cloud.serve(&env, random.fork());
+            add_class_set(nodes, &env, &store).await;
+            store.add_tier("COLD", Cloud::access()).await.unwrap();
+            set_transitions(&store, &name(0), &[("b/", "COLD", 0), ("c", "HDD", 0)]).await;
+            nodes.cloud.state().mood = Mood::Unreliable;
+        }
+        let (is_over, faults) = (Cell::new(false), random.fork());
+        let clients = async {
+            for _ in 0..ROUNDS {
+                run.write_some(&mut random).await;
+                run.rename(&mut random).await;
+                run.change_buckets(&mut random).await;
+                if has_classes && random.one_in(4) {
+                    let is_emptied = random.one_in(3);
+                    run.answer(async || store.drain_tier("COLD", is_emptied).await).await.unwrap();
                 }
-                is_over.set(true);
-            };
-            join(clients, disturb(nodes, &env, &store, faults, &is_over)).await;
-            wait_until_recoded(&env, run.nodes).await;
-            env.sleep(Duration::from_secs(150)).await;
-            run.check_all().await;
-            check_clean(&verify(&store).await);
-            run.remove_all().await;
-            check_nothing_stays(&store).await;
-        });
+                // Now and then long enough for unused references to be looked for.
+                let pause_max = if random.one_in(12) { 100_000 } else { 2000 };
+                env.sleep(Duration::from_millis(random.below(pause_max))).await;
+                let bucket = run.some_bucket(&mut random);
+                run.check(bucket, run.some_epoch(&mut random, bucket).filter(|_| random.one_in(2))).await;
+            }
+            is_over.set(true);
+        };
+        join(clients, disturb(nodes, &env, &store, faults, &is_over)).await;
+        nodes.cloud.state().mood = Mood::Working;
+        wait_until_recoded(&env, run.nodes).await;
+        env.sleep(Duration::from_secs(150)).await;
+        run.check_all().await;
+        check_clean(&verify(&store).await);
+        run.remove_all().await;
+        match has_classes {
+            true => check_tier_is_left_empty(nodes, &store).await,
+            false => check_nothing_stays(&store).await,
+        }
     });
 }

@@ -1,0 +1,51 @@
+//! Decrypts a range of a body that was encrypted in packages.
+
+use super::block_reader::{BlockReader, BlockStream};
+use super::encryption::PartKey;
+use crate::api::ObjectError;
+use crate::records::packages::{PACKAGE_BYTES, TAG_BYTES, body_len};
+use bytes::Bytes;
+use std::ops::Range;
+
+/// Reads and decrypts a range of an encrypted part.
+pub(crate) struct DecryptingStream<S> {
+    key: PartKey,
+    stream: BlockReader<S>,
+    /// The next package, and the last one of the part.
+    number: u64,
+    last: u64,
+    /// The range of the plain body that is left.
+    wanted: Range<u64>,
+    body_len: u64,
+}
+
+impl<S: BlockStream> DecryptingStream<S> {
+    /// `stream` must read the [`crate::records::packages::stored_range`] of a part whose stored size is `stored`.
+    pub(crate) fn new(key: PartKey, stream: S, range: Range<u64>, stored: u64) -> DecryptingStream<S> {
+        let body_len = body_len(stored);
+        DecryptingStream {
+            key,
+            stream: BlockReader::new(stream),
+            number: range.start / PACKAGE_BYTES,
+            last: body_len.saturating_sub(1) / PACKAGE_BYTES,
+            wanted: range,
+            body_len,
+        }
+    }
+
+    /// The next bytes, never empty; `None` at the end of the range.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ObjectError> {
+        if self.wanted.is_empty() {
+            return Ok(None);
+        }
+        let start = self.number * PACKAGE_BYTES;
+        let body_bytes = PACKAGE_BYTES.min(self.body_len - start);
+        let mut package = self.stream.read_exact((body_bytes + TAG_BYTES) as usize).await?;
+        self.key.open(self.number, self.number == self.last, &mut package)?;
+        self.number += 1;
+        let end = self.wanted.end.min(start + body_bytes);
+        let piece = Bytes::from(package).slice((self.wanted.start - start) as usize..(end - start) as usize);
+        self.wanted.start = end;
+        Ok(Some(piece))
+    }
+}

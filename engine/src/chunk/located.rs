@@ -1,0 +1,229 @@
+//! Reads a part as it is stored, from its chunks or from a remote store.
+//!
+//! What must hold: no byte from a tier is returned before its package was authenticated. A former server only says that it is still the same
+//! object.
+
+use super::read::PartStream;
+use crate::api::{BodyBlock, ObjectError, RemoteId, RemoteRequest};
+use crate::body::block_reader::BlockStream;
+use crate::body::decrypting::DecryptingStream;
+use crate::body::encryption::PartKey;
+use crate::core::Core;
+use crate::core::remotes::{Held, Remote, Sent};
+use crate::records::manifest::{
+    ChunkOwner, Extent, Manifest, PIECE_BYTES, Part, RemoteBody, RemoteForm, piece_key,
+};
+use crate::records::packages;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The most bytes of one request. The first one of a body has a quarter, so that the client waits less.
+const WINDOW_BYTES: u64 = PIECE_BYTES / 2;
+/// Requests of one body that are under way.
+const WINDOWS_MAX: usize = 4;
+
+/// Where the stored bytes of a part are.
+#[derive(Clone)]
+pub(crate) enum Located {
+    /// With the record that has it.
+    Chunks(Part, Rc<ChunkOwner>),
+    Remote(RemotePart),
+}
+
+/// An extent of a body in a remote store.
+#[derive(Clone)]
+pub(crate) struct RemotePart {
+    pub(crate) remote: RemoteId,
+    /// The record of that body.
+    record: Arc<Manifest>,
+    /// Where its stored bytes begin there.
+    start: u64,
+    extent: Extent,
+}
+
+impl RemotePart {
+    /// Those that have bytes of a range of a body, each with the range within it. None unless the record is that of a remote body.
+    pub(crate) fn all_in(
+        lender: &ChunkOwner,
+        record: &Arc<Manifest>,
+        range: Range<u64>,
+    ) -> Vec<(Range<u64>, RemotePart)> {
+        let Some((remote, body)) = RemoteId::of_bucket(lender.bucket).zip(record.remote()) else {
+            return Vec::new();
+        };
+        let within = body.placed().take_while(|(place, ..)| place.start < range.end).filter_map(
+            |(place, start, extent)| {
+                let (from, to) = (range.start.max(place.start), range.end.min(place.end));
+                (from < to).then(|| {
+                    (
+                        from - place.start..to - place.start,
+                        RemotePart { remote, record: record.clone(), start, extent },
+                    )
+                })
+            },
+        );
+        within.collect()
+    }
+
+    pub(crate) fn body(&self) -> &RemoteBody {
+        self.record.remote().unwrap_or_else(|| unreachable!("it was made of such a record"))
+    }
+}
+
+impl Located {
+    pub(crate) fn extent(&self) -> Extent {
+        match self {
+            Located::Chunks(part, _) => part.extent(),
+            Located::Remote(part) => part.extent,
+        }
+    }
+
+    /// Reads a range of the stored bytes. `has_begun`: whether the caller already has other parts of the body.
+    pub(crate) fn read(
+        &self,
+        core: &Rc<Core>,
+        range: Range<u64>,
+        has_begun: bool,
+    ) -> Result<StoredStream, ObjectError> {
+        let part = match self {
+            Located::Chunks(part, owner) => {
+                return Ok(StoredStream::Chunks(
+                    PartStream::new(core, part, range, owner)?.continuing(has_begun),
+                ));
+            }
+            Located::Remote(part) => part,
+        };
+        let (range, stored) = (part.start + range.start..part.start + range.end, part.body().tier_bytes());
+        let windows = |left| Windows {
+            core: core.clone(),
+            part: part.clone(),
+            left,
+            under_way: VecDeque::new(),
+            held: None,
+            has_begun,
+        };
+        Ok(StoredStream::Remote(Box::new(match &part.body().form {
+            RemoteForm::Native { .. } => RemoteStream::Native(windows(range)),
+            RemoteForm::Encrypted(key) => {
+                let windows = windows(packages::stored_range(&range, stored));
+                RemoteStream::Encrypted(Box::new(DecryptingStream::new(
+                    PartKey::of_tier(key),
+                    windows,
+                    range,
+                    stored,
+                )))
+            }
+        })))
+    }
+}
+
+/// A range of stored bytes.
+pub(crate) enum StoredStream {
+    Chunks(PartStream),
+    Remote(Box<RemoteStream>),
+}
+
+impl BlockStream for StoredStream {
+    async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
+        match self {
+            StoredStream::Chunks(stream) => stream.next().await,
+            // Boxed: otherwise the futures of all reads were as large.
+            StoredStream::Remote(stream) => Box::pin(stream.next()).await,
+        }
+    }
+}
+
+/// The same from a remote store.
+pub(crate) enum RemoteStream {
+    Native(Windows),
+    Encrypted(Box<DecryptingStream<Windows>>),
+}
+
+impl RemoteStream {
+    async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
+        match self {
+            RemoteStream::Native(windows) => windows.next().await,
+            RemoteStream::Encrypted(stream) => match stream.next().await {
+                Err(ObjectError::Internal(_)) => Err(ObjectError::Unavailable(
+                    "a tier has returned other bytes than were written to it".into(),
+                )),
+                next => Ok(next?.map(BodyBlock::Inline)),
+            },
+        }
+    }
+}
+
+/// Reads a range of what the remote store has, with several requests under way.
+pub(crate) struct Windows {
+    core: Rc<Core>,
+    part: RemotePart,
+    /// What was not asked for yet.
+    left: Range<u64>,
+    /// Each with its length.
+    under_way: VecDeque<(u64, Sent)>,
+    /// The memory of the last block.
+    held: Option<Held>,
+    has_begun: bool,
+}
+
+impl Windows {
+    fn next_window(&self) -> Range<u64> {
+        let Range { start, end } = self.left;
+        let bytes = if self.has_begun { WINDOW_BYTES } else { WINDOW_BYTES / 4 };
+        start..end.min((start / bytes + 1) * bytes)
+    }
+
+    fn send(&mut self, remote: &Remote, held: Held) {
+        let window = self.next_window();
+        (self.left.start, self.has_begun) = (window.end, true);
+        let len = window.end - window.start;
+        let request = match &self.part.body().form {
+            RemoteForm::Native { key, version, token, .. } => RemoteRequest::Read {
+                key: key.clone(),
+                version: version.clone(),
+                token: Some(token.clone()),
+                range: window,
+            },
+            RemoteForm::Encrypted(_) => {
+                let (number, start) = (window.start / PIECE_BYTES, window.start % PIECE_BYTES);
+                let key = piece_key(self.core.map.deployment, self.part.record.object, number);
+                RemoteRequest::Read { key, version: None, token: None, range: start..start + len }
+            }
+        };
+        self.under_way.push_back((len, remote.send(&self.core, request, held)));
+    }
+}
+
+impl BlockStream for Windows {
+    async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
+        self.held = None;
+        if self.left.is_empty() && self.under_way.is_empty() {
+            return Ok(None);
+        }
+        let remote = self.core.remote(self.part.remote).await?;
+        while !self.left.is_empty() && self.under_way.len() < WINDOWS_MAX {
+            let Range { start, end } = self.next_window();
+            let held = match self.under_way.is_empty() {
+                true => Some(remote.reserve(&self.core, end - start, self.has_begun).await?),
+                false => remote.reserve_ahead(&self.core, end - start),
+            };
+            let Some(held) = held else { break };
+            self.send(&remote, held);
+        }
+        let Some((len, sent)) = self.under_way.pop_front() else { return Ok(None) };
+        let (reply, held) = sent.await.map_err(|error| match error {
+            ObjectError::Unavailable(_) => error,
+            ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. } => {
+                remote.unavailable("it does not have the bytes of this object any more")
+            }
+            ObjectError::PreconditionFailed => {
+                remote.unavailable("the object was replaced there before it was fetched")
+            }
+            error => remote.unavailable(&error.to_string()),
+        })?;
+        self.held = Some(held);
+        Ok(Some(BodyBlock::Inline(remote.bytes_of(reply, len)?)))
+    }
+}

@@ -1,0 +1,324 @@
+//! The remote stores that a core knows, and its requests to them.
+//!
+//! What must hold:
+//! - Requests to remote stores have memory of their own, and one store gets half of it at most. So none holds up a local request.
+//! - While a store keeps failing, one request at a time is sent. All others fail at once, with the cause.
+
+use super::Core;
+use super::budget::{Budget, Reservation};
+use crate::api::{
+    IdentityRecords, IntelligentTiering, ObjectError, RemoteAccess, RemoteEntry, RemoteId, RemoteListing,
+    RemoteObject, RemoteReply, RemoteRequest, Remotes,
+};
+use crate::records::remote::{RemoteRecord, intelligent_tiering};
+use crate::stats::counters::count;
+use crate::times;
+use buckets_env::Instant;
+use bytes::Bytes;
+use futures::channel::oneshot;
+use futures::future::LocalBoxFuture;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Memory of one core for requests to all remote stores, in bytes.
+pub(crate) const REMOTE_BYTES_MAX: usize = 256 << 20;
+/// What a request counts at least, in bytes. That limits their number.
+pub(crate) const REQUEST_BYTES_MIN: u64 = 256 << 10;
+/// After so many failures in a row, requests are no longer sent side by side.
+const FAILURES_MAX: u32 = 3;
+
+pub(crate) struct RemoteStores {
+    client: Option<Arc<dyn Remotes>>,
+    bytes_max: usize,
+    memory: Budget,
+    /// What was read from these records.
+    known: RefCell<(Arc<IdentityRecords>, Rc<Known>)>,
+}
+
+/// The records of the root group about remote stores.
+#[derive(Default)]
+pub(crate) struct Known {
+    pub(crate) stores: BTreeMap<RemoteId, Remote>,
+    pub(crate) intelligent: Option<IntelligentTiering>,
+}
+
+impl Known {
+    pub(crate) fn tier(&self, class: &str) -> Option<&Remote> {
+        self.stores.values().find(|remote| remote.record.is_tier && remote.record.name == class)
+    }
+}
+
+/// A remote store. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Remote {
+    pub(crate) record: Rc<RemoteRecord>,
+    state: Rc<State>,
+}
+
+struct State {
+    memory: Budget,
+    /// The part of it that requests may hold while they wait for their bodies.
+    for_bodies: Budget,
+    failures: Cell<u32>,
+    /// When the last request ended, and why it failed.
+    last: RefCell<Option<(Instant, Option<String>)>>,
+    is_being_tried: Cell<bool>,
+}
+
+/// Memory for a request, and for its reply.
+pub(crate) struct Held {
+    _of: [Reservation; 2],
+    _for_body: Option<Reservation>,
+}
+
+/// A request that goes on whether or not this is polled.
+pub(crate) type Sent = LocalBoxFuture<'static, Result<(RemoteReply, Held), ObjectError>>;
+
+impl RemoteStores {
+    pub(crate) fn new(client: Option<Arc<dyn Remotes>>, bytes_max: usize) -> RemoteStores {
+        RemoteStores { client, bytes_max, memory: Budget::new(bytes_max), known: RefCell::default() }
+    }
+}
+
+impl Core {
+    /// As far as this node knows.
+    pub(crate) fn known_remotes(&self) -> Rc<Known> {
+        let root = self.root.state.load();
+        let (of, known) = &mut *self.remotes.known.borrow_mut();
+        if !Arc::ptr_eq(of, &root.identities) {
+            let remote = |record: RemoteRecord| {
+                // Other keys may succeed.
+                let same = known
+                    .stores
+                    .get(&record.id)
+                    .filter(|former| former.record.sealed_keys == record.sealed_keys);
+                let state = same.map(|former| former.state.clone());
+                let remote = self.new_remote(record);
+                (remote.record.id, Remote { state: state.unwrap_or(remote.state), record: remote.record })
+            };
+            let stores = RemoteRecord::all(&root.identities).map(remote).collect();
+            (*of, *known) = (
+                root.identities.clone(),
+                Rc::new(Known { stores, intelligent: intelligent_tiering(&root.identities) }),
+            );
+        }
+        known.clone()
+    }
+
+    /// A store that need not be recorded yet.
+    pub(crate) fn new_remote(&self, record: RemoteRecord) -> Remote {
+        let memory = Budget::new(self.remotes.bytes_max / 2);
+        let state = State {
+            memory,
+            for_bodies: Budget::new(self.remotes.bytes_max / 8 * 3),
+            failures: Cell::new(0),
+            last: RefCell::default(),
+            is_being_tried: Cell::new(false),
+        };
+        Remote { record: Rc::new(record), state: Rc::new(state) }
+    }
+
+    /// A store that a record or a setting names.
+    pub(crate) async fn remote(self: &Rc<Self>, id: RemoteId) -> Result<Remote, ObjectError> {
+        if !self.known_remotes().stores.contains_key(&id) {
+            Box::pin(self.refresh_root()).await?;
+        }
+        let removed =
+            || ObjectError::Unavailable("the remote store was removed meanwhile; retry the request".into());
+        self.known_remotes().stores.get(&id).cloned().ok_or_else(removed)
+    }
+}
+
+impl std::fmt::Display for Remote {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let what = if self.record.is_tier { "the tier" } else { "the remote store of" };
+        write!(f, "{what} {}", self.record.name)
+    }
+}
+
+impl Remote {
+    pub(crate) fn id(&self) -> RemoteId {
+        self.record.id
+    }
+
+    pub(crate) fn unavailable(&self, why: &str) -> ObjectError {
+        ObjectError::Unavailable(format!("{self}: {why}"))
+    }
+
+    pub(crate) fn keeps_failing(&self) -> bool {
+        self.state.failures.get() >= FAILURES_MAX
+    }
+
+    /// When the last request ended, and why it failed.
+    pub(crate) fn last_result(&self) -> Option<(Instant, Option<String>)> {
+        self.state.last.borrow().clone()
+    }
+
+    fn check_may_send(&self) -> Result<(), ObjectError> {
+        match self.keeps_failing() && self.state.is_being_tried.get() {
+            true => Err(self.unavailable(&self.last_result().and_then(|(_, why)| why).unwrap_or_default())),
+            false => Ok(()),
+        }
+    }
+
+    /// Reserves memory. The wait is longer if the body `has_begun`, or no client waits.
+    pub(crate) async fn reserve(
+        &self,
+        core: &Core,
+        bytes: u64,
+        has_begun: bool,
+    ) -> Result<Held, ObjectError> {
+        self.check_may_send()?;
+        let bytes = bytes.max(REQUEST_BYTES_MIN) as usize;
+        let both = async {
+            [core.wait_for(&self.state.memory, bytes).await, core.wait_for(&core.remotes.memory, bytes).await]
+        };
+        let timeout =
+            if has_begun { times::REMOTE_MEMORY_TIMEOUT } else { times::REMOTE_FIRST_MEMORY_TIMEOUT };
+        let held = core.env.timeout(timeout, both).await.map(|_of| Held { _of, _for_body: None });
+        held.ok_or_else(|| self.unavailable("too many requests wait for it"))
+    }
+
+    /// The same for a body that has yet to arrive. Slow clients leave some memory for other requests.
+    pub(crate) async fn reserve_for_body(
+        &self,
+        core: &Core,
+        bytes: u64,
+        has_begun: bool,
+    ) -> Result<Held, ObjectError> {
+        self.check_may_send()?;
+        let timeout =
+            if has_begun { times::REMOTE_MEMORY_TIMEOUT } else { times::REMOTE_FIRST_MEMORY_TIMEOUT };
+        let for_body = core
+            .env
+            .timeout(timeout, core.wait_for(&self.state.for_bodies, bytes.max(REQUEST_BYTES_MIN) as usize))
+            .await;
+        let for_body = for_body.ok_or_else(|| self.unavailable("too many writes wait for it"))?;
+        Ok(Held { _for_body: Some(for_body), ..self.reserve(core, bytes, has_begun).await? })
+    }
+
+    /// The same for what is read or written ahead, if enough is left for others.
+    pub(crate) fn reserve_ahead(&self, core: &Core, bytes: u64) -> Option<Held> {
+        let (bytes, all) = (bytes.max(REQUEST_BYTES_MIN) as usize, &core.remotes);
+        let has_room = self.has_room(core, bytes);
+        Some(Held {
+            _of: [self.state.memory.try_take(bytes).filter(|_| has_room)?, all.memory.try_take(bytes)?],
+            _for_body: None,
+        })
+    }
+
+    /// Whether [`Remote::reserve_ahead`] may succeed.
+    pub(crate) fn has_room(&self, core: &Core, bytes: usize) -> bool {
+        let left_for_others = bytes + core.remotes.bytes_max / 4;
+        !self.keeps_failing()
+            && self.state.memory.unreserved().min(core.remotes.memory.unreserved()) >= left_for_others
+    }
+
+    /// Sends a request with the memory for it. That stays reserved until it has ended, also if nobody waits for it any more.
+    pub(crate) fn send(&self, core: &Rc<Core>, request: RemoteRequest, held: Held) -> Sent {
+        let ((answer, answered), remote, core) = (oneshot::channel(), self.clone(), core.clone());
+        core.env.clone().spawn(async move {
+            let reply = remote.exchange(&core, request).await;
+            let _ = answer.send(reply.map(|reply| (reply, held)));
+        });
+        Box::pin(async { answered.await.unwrap_or(Err(ObjectError::SlowDown)) })
+    }
+
+    async fn exchange(&self, core: &Core, request: RemoteRequest) -> Result<RemoteReply, ObjectError> {
+        self.check_may_send()?;
+        let (record, state) = (&self.record, &self.state);
+        if let RemoteRequest::Write(_, body) | RemoteRequest::WritePart { body, .. } = &request {
+            count(&core.counters.remote_bytes_written, body.len() as u64);
+        }
+        let is_trial = self.keeps_failing() && !state.is_being_tried.replace(true);
+        let reply = match (
+            &core.remotes.client,
+            core.keys.secrets.decrypt(&record.secret_name(), &record.sealed_keys),
+        ) {
+            (Some(client), Some(keys)) => {
+                let access = RemoteAccess { address: record.address.clone(), keys };
+                let reply = core.env.called_back(times::REMOTE_TIMEOUT, |answer| {
+                    client.send(record.id, access, request, answer)
+                });
+                reply.await.unwrap_or_else(|| Err(ObjectError::Unavailable("it does not answer".into())))
+            }
+            (None, _) => Err(ObjectError::Unavailable("this node cannot reach remote stores".into())),
+            (_, None) => Err(ObjectError::Unavailable(
+                "its keys were encrypted with another secret of the deployment; set them again".into(),
+            )),
+        };
+        state.is_being_tried.set(state.is_being_tried.get() && !is_trial);
+        let failure = if let Err(ObjectError::Unavailable(why)) = &reply { Some(why.clone()) } else { None };
+        count(&core.counters.remote_requests, 1);
+        count(&core.counters.remote_requests_failed, failure.is_some().into());
+        state.failures.set(failure.as_ref().map_or(0, |_| state.failures.get().saturating_add(1)));
+        core.attempted("reach a remote store", &record.name, failure.as_ref().map_or(Ok(()), Err));
+        state.last.replace(Some((core.env.now(), failure.clone())));
+        match &reply {
+            Ok(RemoteReply::Bytes(bytes)) => count(&core.counters.remote_bytes_read, bytes.len() as u64),
+            Ok(RemoteReply::Object(object)) => {
+                count(&core.counters.remote_bytes_read, object.body.as_ref().map_or(0, Bytes::len) as u64)
+            }
+            _ => {}
+        }
+        failure.map_or(reply, |why| Err(self.unavailable(&why)))
+    }
+
+    /// Sends a request without a long body or reply, and waits for that.
+    pub(crate) async fn ask(
+        &self,
+        core: &Rc<Core>,
+        request: RemoteRequest,
+    ) -> Result<RemoteReply, ObjectError> {
+        let held = self.reserve(core, 0, false).await?;
+        Ok(self.send(core, request, held).await?.0)
+    }
+
+    /// See [`RemoteRequest::Describe`]. The body has [`REQUEST_BYTES_MIN`] at most.
+    pub(crate) async fn describe(
+        &self,
+        core: &Rc<Core>,
+        describe: RemoteRequest,
+    ) -> Result<RemoteObject, ObjectError> {
+        match self.ask(core, describe).await? {
+            RemoteReply::Object(object)
+                if object.body.as_ref().is_none_or(|body| body.len() as u64 == object.size) =>
+            {
+                Ok(*object)
+            }
+            _ => Err(self.unavailable("it has sent another length than the object has")),
+        }
+    }
+
+    /// A page, and whether more may follow.
+    pub(crate) async fn list(
+        &self,
+        core: &Rc<Core>,
+        listing: RemoteListing,
+    ) -> Result<(Vec<RemoteEntry>, bool), ObjectError> {
+        match self.ask(core, RemoteRequest::List(listing)).await? {
+            RemoteReply::Page(entries, has_more) => Ok((entries, has_more)),
+            _ => Err(ObjectError::Internal("unexpected reply to a remote listing".into())),
+        }
+    }
+
+    /// Succeeds if it can be listed.
+    pub(crate) async fn probe(&self, core: &Rc<Core>) -> Result<(), ObjectError> {
+        self.list(
+            core,
+            RemoteListing { max_keys: 1, delimiter: Some("/".into()), ..RemoteListing::default() },
+        )
+        .await
+        .map(drop)
+    }
+
+    /// The bytes in the reply to a read of so many.
+    pub(crate) fn bytes_of(&self, reply: RemoteReply, len: u64) -> Result<Bytes, ObjectError> {
+        match reply {
+            RemoteReply::Bytes(bytes) if bytes.len() as u64 == len => Ok(bytes),
+            _ => Err(self.unavailable("it has sent another length than was asked for")),
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The cache of a gateway bucket. Its entries are ordinary objects of that bucket, under keys that clients cannot name. So all nodes share it.
+//!
+//! What must hold:
+//! - The *entry* of a key has the metadata, and a short body. It is served without a question only after the store was found to have the same
+//!   object while the entry existed. A write removes the entry afterwards, so none outlives the object that it replaces.
+//! - A longer body is cached in *blocks*, whose keys depend on the object's token. They never change, so nobody has to remove them.
+
+use crate::api::{
+    Deletion, ETagDigest, Gateway, ListEntry, ListRequest, ObjectError, ObjectHeaders, ObjectInfo,
+    PutOutcome, PutRequest, RemoteObject, WriteCondition,
+};
+use crate::net::message::PartitionOp;
+use crate::object::get::ObjectReader;
+use crate::object::store::Store;
+use crate::partition::borrowing;
+use crate::records::manifest::ChunkOwner;
+use blake2::Digest;
+use buckets_ring::id::{BucketId, ObjectId};
+use futures::future::LocalBoxFuture;
+
+/// The start of the keys of entries and blocks.
+const START: &str = "\u{1}";
+/// The header of an entry with the size, the time and the token of its object.
+const FACTS: &str = "x-buckets-cached";
+/// What the names of the object's own headers begin with in an entry: a storage class must not count here.
+const OF_OBJECT: &str = "x-buckets-there-";
+/// A cache that is too large is trimmed to so many tenths of its size.
+const TRIMMED_TENTHS: u64 = 9;
+/// What an entry counts beside its body, in bytes: its rows.
+const ENTRY_BYTES: u64 = 1 << 10;
+/// Of so many entries, the older half is removed.
+const SAMPLE_KEYS: usize = 1000;
+
+pub(super) struct Cache {
+    /// It sees the bucket as it is stored here.
+    pub(super) store: Store,
+    pub(super) bucket: String,
+    pub(super) id: BucketId,
+    pub(super) gateway: Gateway,
+}
+
+/// The entry of a key.
+pub(super) struct Entry {
+    pub(super) object: RemoteObject,
+    /// It has the object's body if it has its length.
+    pub(super) stored: ObjectReader,
+    /// Whether it may be served without a question.
+    pub(super) is_fresh: bool,
+}
+
+/// Hashed, so that they are not too long, and any range of them is a random sample.
+fn hashed(texts: &[&str]) -> String {
+    let mut hash = blake2::Blake2b::<blake2::digest::consts::U24>::new();
+    for text in texts {
+        hash.update((text.len() as u64).to_le_bytes());
+        hash.update(text);
+    }
+    format!("{START}{:x}", hash.finalize())
+}
+
+fn object_of(entry: &ObjectInfo) -> Option<RemoteObject> {
+    let (_, facts) = entry.headers.iter().find(|(name, _)| name == FACTS)?;
+    let mut facts = facts.splitn(3, ' ');
+    let (size, modified_unix_ms) = (facts.next()?.parse().ok()?, facts.next()?.parse().ok()?);
+    let own =
+        |(name, value): &(String, String)| Some((name.strip_prefix(OF_OBJECT)?.to_owned(), value.clone()));
+    let headers = entry.headers.iter().filter_map(own).collect();
+    Some(RemoteObject {
+        size,
+        modified_unix_ms,
+        token: facts.next()?.to_owned(),
+        headers,
+        ..RemoteObject::default()
+    })
+}
+
+impl Cache {
+    pub(super) fn is_on(&self) -> bool {
+        self.gateway.cache_bytes > 0
+    }
+
+    /// `None` also if it cannot be read: the store has the object. Boxed, because the function that it calls has called it.
+    fn open(&self, key: String) -> LocalBoxFuture<'_, Option<ObjectReader>> {
+        Box::pin(async move {
+            if self.is_on() { self.store.open(&self.bucket, &key, None).await.ok() } else { None }
+        })
+    }
+
+    pub(super) async fn entry(&self, key: &str) -> Option<Entry> {
+        let stored = self.open(hashed(&[key])).await?;
+        // The age may have been longer when it was found to be the same.
+        let now = self.store.core.wall_unix_ms();
+        let is_fresh = stored
+            .info()
+            .warm
+            .is_some_and(|warm| (now + 1..=self.fresh_until(now)).contains(&warm.until_unix_ms));
+        Some(Entry { object: object_of(stored.info())?, stored, is_fresh })
+    }
+
+    fn fresh_until(&self, unix_ms: u64) -> u64 {
+        unix_ms.saturating_add(self.gateway.cache_seconds.saturating_mul(1000))
+    }
+
+    pub(super) async fn block(&self, key: &str, token: &str, number: u64) -> Option<ObjectReader> {
+        self.open(hashed(&[key, token, &number.to_string()])).await
+    }
+
+    async fn put(&self, key: String, headers: ObjectHeaders, mut body: &[u8]) -> Result<(), ObjectError> {
+        let (bucket, length) = (self.bucket.clone(), Some(body.len() as u64));
+        let request = PutRequest {
+            bucket,
+            key,
+            headers,
+            length,
+            etags: ETagDigest::Crc64Nvme,
+            ..PutRequest::default()
+        };
+        self.store.put(request, &mut body).await.map(drop)
+    }
+
+    /// Adds an entry that is not fresh.
+    pub(super) async fn add_entry(&self, key: &str, object: &RemoteObject) -> Result<(), ObjectError> {
+        let facts =
+            (FACTS.to_owned(), format!("{} {} {}", object.size, object.modified_unix_ms, object.token));
+        let headers = object
+            .headers
+            .iter()
+            .map(|(name, value)| (format!("{OF_OBJECT}{name}"), value.clone()))
+            .chain([facts]);
+        self.put(hashed(&[key]), headers.collect(), object.body.as_deref().unwrap_or_default()).await
+    }
+
+    pub(super) async fn add_block(
+        &self,
+        key: &str,
+        token: &str,
+        number: u64,
+        body: &[u8],
+    ) -> Result<(), ObjectError> {
+        self.put(hashed(&[key, token, &number.to_string()]), Vec::new(), body).await
+    }
+
+    /// Keeps the answer to the completion of an upload, for a client that repeats the request.
+    pub(super) async fn note_completed(&self, key: &str, upload: ObjectId, outcome: &PutOutcome) {
+        let facts =
+            (FACTS.to_owned(), format!("{} {} {}", outcome.size, outcome.modified_unix_ms, outcome.etag));
+        // If this fails, that client gets `NoSuchUpload`.
+        let _ = self.put(hashed(&[key, &upload.to_string()]), vec![facts], b"").await;
+    }
+
+    /// That answer, until it is trimmed.
+    pub(super) async fn completed(&self, key: &str, upload: ObjectId) -> Option<PutOutcome> {
+        let noted =
+            Box::pin(self.store.head(&self.bucket, &hashed(&[key, &upload.to_string()]), None)).await.ok()?;
+        let RemoteObject { size, modified_unix_ms, token, .. } = object_of(&noted)?;
+        Some(PutOutcome {
+            etag: token,
+            checksum: None,
+            size,
+            modified_unix_ms,
+            version: None,
+            encryption: None,
+        })
+    }
+
+    /// Makes the entry with this id fresh, if it is still there. The store was asked at `asked_unix_ms`, after the entry was read.
+    pub(super) async fn refresh(&self, key: &str, entry: ObjectId, asked_unix_ms: u64) {
+        if self.gateway.cache_seconds > 0 {
+            let owner = ChunkOwner::of_version(self.id, &hashed(&[key]), entry);
+            // If this fails, the next reader asks again.
+            let _ = borrowing::ask(
+                &self.store.core,
+                PartitionOp::KeepWarm { owner, until_unix_ms: self.fresh_until(asked_unix_ms) },
+            )
+            .await;
+        }
+    }
+
+    /// Also while the cache is off: not every node may know that yet. Boxed, as above.
+    pub(super) fn forget(&self, key: &str) -> LocalBoxFuture<'_, Result<(), ObjectError>> {
+        let key = hashed(&[key]);
+        Box::pin(async move {
+            self.store.delete(&self.bucket, &key, None, WriteCondition::Always).await.map(drop)
+        })
+    }
+}
+
+/// Removes entries and blocks until a cache has no more than this size, and the objects of uploads that were completed before a time. `store`
+/// sees the bucket as it is stored here.
+pub(in crate::object) async fn trim(
+    store: &Store,
+    bucket: &str,
+    cache_bytes: u64,
+    completed_before_unix_ms: u64,
+) -> Result<(), ObjectError> {
+    let page = async |prefix: &str, after| {
+        let request =
+            ListRequest { prefix: prefix.to_owned(), after, max_keys: SAMPLE_KEYS, ..ListRequest::default() };
+        let object = |entry| if let ListEntry::Object(object) = entry { Some(object) } else { None };
+        Ok::<Vec<_>, ObjectError>(
+            store.list(bucket, request).await?.entries.into_iter().filter_map(object).collect(),
+        )
+    };
+    let remove = async |keys: Vec<String>| {
+        let deletions = keys.into_iter().map(|key| Deletion { key, ..Deletion::default() }).collect();
+        store.delete_many(bucket, deletions, None).await.into_iter().try_for_each(|deleted| deleted.map(drop))
+    };
+    let usage = store.usage(bucket).await?;
+    let mut bytes = usage.bytes + usage.objects * ENTRY_BYTES;
+    let completed = page("", Some(format!("{START}g"))).await?;
+    bytes = completed.iter().fold(bytes, |bytes, object| bytes.saturating_sub(object.size + ENTRY_BYTES));
+    remove(
+        completed
+            .iter()
+            .filter(|object| object.modified_unix_ms < completed_before_unix_ms)
+            .map(|object| object.key.to_string())
+            .collect(),
+    )
+    .await?;
+    let wanted = if bytes > cache_bytes { cache_bytes / 10 * TRIMMED_TENTHS } else { bytes };
+    while bytes > wanted {
+        let mut sample = page(START, Some(hashed(&[&store.core.env.random_u64().to_string()]))).await?;
+        if sample.len() < SAMPLE_KEYS {
+            sample = page(START, None).await?;
+        }
+        if sample.is_empty() {
+            break;
+        }
+        sample.sort_by_key(|object| object.modified_unix_ms);
+        let mut keys = Vec::new();
+        for object in &sample[..if wanted == 0 { sample.len() } else { sample.len().div_ceil(2) }] {
+            if bytes > wanted {
+                bytes = bytes.saturating_sub(object.size + ENTRY_BYTES);
+                keys.push(object.key.to_string());
+            }
+        }
+        remove(keys).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,235 @@
+//! Live migrations: a bucket shows the objects of its former server, and takes them over.
+//! [`crate::partition::ops::take_over`] says what must hold.
+
+use super::overlay::{self, Side};
+use super::remote_objects::{listing_of, page_of};
+use super::store::Store;
+use crate::api::{
+    BucketInfo, BucketRemote, ListEntry, ListPage, ListRequest, ObjectError, Origin, RemoteAccess,
+    RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, Versioning,
+};
+use crate::net::message::{LayerRows, PartitionOp, Reply};
+use crate::partition::borrowing;
+use buckets_ring::id::BucketId;
+use futures::future::LocalBoxFuture;
+use futures::{StreamExt, stream};
+use std::collections::BTreeSet;
+
+/// Keys that are taken over at the same time.
+const TAKEN_AT_ONCE: usize = 32;
+/// A request names no more versions of a key. The partition asks for more itself.
+const LISTED_VERSIONS_MAX: usize = 100;
+
+/// Which listing of the former server is gone through.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MigrationPass {
+    /// Of all versions, if the bucket has some.
+    Everything,
+    /// Of the current objects: some servers leave keys out of the other one.
+    Current,
+}
+
+/// Keys of the former server.
+#[derive(Clone, Debug)]
+pub struct MigrationPage {
+    entries: Vec<RemoteEntry>,
+    /// Whether more may follow.
+    pub has_more: bool,
+}
+
+impl MigrationPage {
+    /// Its keys, in order.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.entries.iter().map(|entry| entry.text.as_str())
+    }
+
+    /// Keeps the keys for which [`Store::take_over_all`] has returned an error.
+    pub fn keep_failed(&mut self, results: &[Result<(), ObjectError>]) {
+        let mut results = results.iter();
+        self.entries.retain(|_| results.next().is_some_and(Result::is_err));
+    }
+}
+
+fn origin_of(bucket: &BucketInfo) -> Result<Origin, ObjectError> {
+    let not_migrated = || ObjectError::Conflict(format!("the bucket {} is not being migrated", bucket.name));
+    bucket.settings.origin().ok_or_else(not_migrated)
+}
+
+impl Store {
+    /// From now on, an empty bucket shows the objects of another server. If it does so already, only the keys and `mirrors` change, and it looks for
+    /// keys again that it lacks.
+    pub async fn begin_migration(
+        &self,
+        bucket: &BucketInfo,
+        access: RemoteAccess,
+        mirrors: bool,
+    ) -> Result<(), ObjectError> {
+        let to = match bucket.settings.remote() {
+            Some(BucketRemote::Gateway(_)) => return Err(ObjectError::not_of_gateways("a migration")),
+            Some(BucketRemote::Origin(origin)) if mirrors && !origin.mirrors => {
+                return Err(ObjectError::Conflict(
+                    "what was written so far was not mirrored, so that cannot begin now".into(),
+                ));
+            }
+            Some(BucketRemote::Origin(origin)) => {
+                self.change_access(origin.remote, access).await?;
+                Origin { mirrors, ..origin }
+            }
+            None => {
+                let any = ListRequest { versions: true, max_keys: 1, ..ListRequest::default() };
+                if !self.list(&bucket.name, any).await?.entries.is_empty() {
+                    let why = "the bucket has objects already; a live migration needs an empty one, so go on without --live";
+                    return Err(ObjectError::Conflict(why.into()));
+                }
+                Origin {
+                    remote: self.add_remote(&bucket.name, false, access).await?,
+                    mirrors,
+                    has_all_keys: false,
+                }
+            }
+        };
+        self.change_remote(bucket, Some(BucketRemote::Origin(to))).await
+    }
+
+    /// The next keys of the former server.
+    pub async fn keys_to_migrate(
+        &self,
+        bucket: &BucketInfo,
+        pass: MigrationPass,
+        after: Option<String>,
+        max_keys: usize,
+    ) -> Result<MigrationPage, ObjectError> {
+        let is_versioned = bucket.settings.versioning != Versioning::Off;
+        let listing = RemoteListing {
+            after,
+            versions: is_versioned && pass == MigrationPass::Everything,
+            max_keys,
+            ..RemoteListing::default()
+        };
+        let (mut entries, has_more) =
+            self.core.remote(origin_of(bucket)?.remote).await?.list(&self.core, listing).await?;
+        for RemoteEntry { object, versions, .. } in entries.iter_mut().filter(|_| !is_versioned) {
+            versions.extend(object.iter().map(|object| RemoteVersion {
+                id: None,
+                is_delete_marker: false,
+                modified_unix_ms: object.modified_unix_ms,
+            }));
+        }
+        Ok(MigrationPage { entries, has_more })
+    }
+
+    /// Takes over these keys, and returns a result for each. Their bodies follow in the background.
+    pub async fn take_over_all(
+        &self,
+        bucket: BucketId,
+        page: &MigrationPage,
+    ) -> Vec<Result<(), ObjectError>> {
+        let taken = stream::iter(&page.entries).map(async |entry| {
+            let listed = Some(&entry.versions).filter(|versions| versions.len() <= LISTED_VERSIONS_MAX);
+            self.take_over(bucket, &entry.text, listed.cloned().unwrap_or_default()).await.map(drop)
+        });
+        taken.buffered(TAKEN_AT_ONCE).collect().await
+    }
+
+    /// Returns whether the key may have versions now.
+    pub(super) async fn take_over(
+        &self,
+        bucket: BucketId,
+        key: &str,
+        listed: Vec<RemoteVersion>,
+    ) -> Result<bool, ObjectError> {
+        if !(1..=super::list::KEY_BYTES_MAX).contains(&key.len()) {
+            return Err(ObjectError::Conflict("the key is longer than S3 allows".into()));
+        }
+        let reply =
+            borrowing::ask(&self.core, PartitionOp::TakeOver { bucket, key: key.to_owned(), listed }).await?;
+        Ok(matches!(reply, Reply::Bool(true)))
+    }
+
+    /// Records that all keys were taken over: the former server is not asked for any again.
+    pub async fn note_all_keys(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
+        self.change_remote(
+            bucket,
+            Some(BucketRemote::Origin(Origin { has_all_keys: true, ..origin_of(bucket)? })),
+        )
+        .await
+    }
+
+    /// What is still to be fetched and mirrored.
+    pub async fn left_to_migrate(&self, bucket: &BucketInfo) -> Result<RemoteUsage, ObjectError> {
+        self.remote_usage(origin_of(bucket)?.remote).await
+    }
+
+    /// Ends a migration. Fails with `Conflict` while anything is left, unless that `is_accepted`: then the other keys are given up, changes are no
+    /// longer mirrored, and only the bodies of versions that are here go on being fetched.
+    pub async fn end_migration(&self, bucket: &BucketInfo, is_accepted: bool) -> Result<(), ObjectError> {
+        let origin = origin_of(bucket)?;
+        let RemoteUsage { bodies, bytes, .. } = self.remote_usage(origin.remote).await?;
+        if !is_accepted && !origin.has_all_keys {
+            return Err(ObjectError::Conflict(
+                "not all keys were taken over yet; see `bucketsctl job list`".into(),
+            ));
+        }
+        if !is_accepted && bodies > 0 {
+            return Err(ObjectError::Conflict(format!(
+                "{bodies} bodies with {bytes} bytes are still to be fetched; see `bucketsctl job list`"
+            )));
+        }
+        self.change_remote(bucket, None).await?;
+        self.remove_if_unused(origin.remote).await.map(drop)
+    }
+
+    /// Lists a bucket over its former server.
+    pub(super) async fn list_over_origin(
+        &self,
+        bucket: BucketId,
+        origin: Origin,
+        request: &ListRequest,
+    ) -> Result<ListPage, ObjectError> {
+        let remote = &self.core.remote(origin.remote).await?;
+        let side = |side, request: ListRequest| -> LocalBoxFuture<'_, _> {
+            Box::pin(async move {
+                match side {
+                    Side::Own => self.list_in((bucket, None), &request).await,
+                    Side::Covered => {
+                        self.list_in(
+                            (bucket, Some(LayerRows::Covered(u64::MAX))),
+                            &ListRequest { versions: false, ..request },
+                        )
+                        .await
+                    }
+                    Side::Lower if !request.versions => {
+                        Ok(page_of(remote.list(&self.core, listing_of(&request)).await?, false))
+                    }
+                    // The keys are taken over, and are then among the own ones, with the ids and the order of their versions.
+                    Side::Lower => {
+                        let root = self.core.root.state.load_full();
+                        let versions = root
+                            .buckets
+                            .values()
+                            .any(|of| of.info.id == bucket && of.info.settings.versioning != Versioning::Off);
+                        let (entries, has_more) = remote
+                            .list(&self.core, RemoteListing { versions, ..listing_of(&request) })
+                            .await?;
+                        let keys = MigrationPage {
+                            entries: entries.iter().filter(|entry| entry.object.is_some()).cloned().collect(),
+                            has_more,
+                        };
+                        // Those that never can be are listed as they are there.
+                        let mut left = BTreeSet::new();
+                        for (key, taken) in keys.keys().zip(self.take_over_all(bucket, &keys).await) {
+                            match taken {
+                                Err(ObjectError::Unsupported(_)) => drop(left.insert(key)),
+                                taken => taken?,
+                            }
+                        }
+                        let mut page = page_of((entries, has_more), true);
+                        page.entries.retain(|entry| !matches!(entry, ListEntry::Object(object) if !left.contains(&*object.key)));
+                        Ok(page)
+                    }
+                }
+            })
+        };
+        overlay::list(&side, request, self.core.limits.listed_headers_bytes_max).await
+    }
+}

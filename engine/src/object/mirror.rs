@@ -1,0 +1,179 @@
+//! Writes the changes of a bucket that is being migrated to its former server, so that there is a way back.
+//!
+//! What must hold:
+//! - That server gets the current object as it is when its turn comes, or a deletion. So it ends with the same, however often a key has changed.
+//! - An object there is not replaced while a version here still needs its bytes.
+//! - A write that may have arrived after that of a newer leader is followed by another one.
+
+use super::get::{CopySource, Found};
+use super::remote_objects;
+use super::store::Store;
+use crate::api::{
+    ACL, BucketInfo, EncryptionScheme, ObjectError, Origin, REPLICATION_TO, RemoteCondition, RemoteRequest,
+    RemoteWrite, STORAGE_CLASS, VersionId, Versioning,
+};
+use crate::core::Core;
+use crate::core::remotes::Remote;
+use crate::net::message::{PartitionOp, Refusal};
+use crate::partition::borrowing;
+use crate::partition::mirrored::{ChangedKey, changed_keys, next_changed_bucket};
+use crate::times;
+use buckets_ring::id::{BucketId, GroupId};
+use futures::{StreamExt, stream};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// Keys of one bucket that are written at the same time.
+const MIRRORED_AT_ONCE: usize = 16;
+/// How often a former leader asks the present one to mirror a key again.
+const ASKED_AGAIN_MAX: usize = 60;
+const WORK: &str = "mirror changes to a former server";
+
+/// The buckets that a task of this core mirrors.
+pub(super) type Busy = Rc<RefCell<BTreeSet<BucketId>>>;
+
+/// Starts a task for each bucket with changes in the partitions that this core leads, so that no server delays another.
+pub(super) async fn start_mirroring(core: &Rc<Core>, busy: &Busy) {
+    for group in core.led_groups() {
+        let mut after = None;
+        while let Ok(Some(bucket)) = next_changed_bucket(core, group, after).await {
+            after = Some(bucket);
+            if busy.borrow_mut().insert(bucket) {
+                let (store, busy) = (Store::new(core.clone()).only(bucket), busy.clone());
+                core.spawn_part_of_step(async move {
+                    if store.core.attempted(WORK, "", mirror_bucket(&store, bucket).await).is_none() {
+                        store.core.env.sleep(times::REMOTE_INTERVAL).await;
+                    }
+                    busy.borrow_mut().remove(&bucket);
+                });
+            }
+        }
+    }
+}
+
+/// Fails with the first failure, after all keys had their turn.
+async fn mirror_bucket(store: &Store, id: BucketId) -> Result<(), ObjectError> {
+    let (core, mut result) = (&store.core, Ok(()));
+    for group in core.led_groups() {
+        let mut next = None;
+        while let Ok((keys, after)) = changed_keys(core, group, id, next.take()).await
+            && !keys.is_empty()
+        {
+            // After the rows: whoever wrote them knew at least these settings.
+            let target = match store.bucket_with_id(id).await? {
+                Some(bucket) => match store.newest_origin(&bucket.name).filter(|origin| origin.mirrors) {
+                    Some(origin) => Some((bucket, core.remote(origin.remote).await?)),
+                    None => None,
+                },
+                None => None,
+            };
+            let mirrored = stream::iter(keys).map(async |changed| match &target {
+                Some((bucket, remote))
+                    if !mirror(store, group, bucket, remote, &changed)
+                        .await
+                        .map_err(|error| named(bucket, &changed, &error))? =>
+                {
+                    Ok(())
+                }
+                _ => changed.end(core, group).await.or_else(|refusal| {
+                    if matches!(refusal, Refusal::NotLeader) { Ok(()) } else { Err(refusal.into()) }
+                }),
+            });
+            result = result.and(
+                mirrored.buffer_unordered(MIRRORED_AT_ONCE).collect::<Vec<_>>().await.into_iter().collect(),
+            );
+            let Some(after) = after else { break };
+            next = Some(after);
+        }
+    }
+    result
+}
+
+fn named(bucket: &BucketInfo, changed: &ChangedKey, error: &ObjectError) -> ObjectError {
+    ObjectError::Conflict(format!("{}/{}: {error}", bucket.name, changed.key.escape_debug()))
+}
+
+/// Returns false if the key has to wait.
+async fn mirror(
+    store: &Store,
+    group: GroupId,
+    bucket: &BucketInfo,
+    remote: &Remote,
+    changed: &ChangedKey,
+) -> Result<bool, ObjectError> {
+    let (core, key) = (&store.core, changed.key.clone());
+    let found = existing(store.find(&bucket.name, &key, None, true).await)?;
+    // Every write there replaces it.
+    let null = match bucket.settings.versioning {
+        Versioning::Suspended => {
+            existing(store.find(&bucket.name, &key, Some(VersionId::Null), false).await)?
+        }
+        _ => None,
+    };
+    if found
+        .iter()
+        .chain(&null)
+        .any(|found| found.manifest.parts().iter().any(|part| part.remote() == Some(remote.id())))
+    {
+        return Ok(false);
+    }
+    changed.confirm(core, group).await?;
+    let written = match found {
+        Some(found) => write(store, remote, key.clone(), found).await,
+        None => remote.ask(core, RemoteRequest::Delete(key.clone())).await.map(drop),
+    };
+    if changed.confirm(core, group).await.is_err() {
+        let again = PartitionOp::MirrorAgain { bucket: bucket.id, key };
+        for _ in 0..ASKED_AGAIN_MAX {
+            match borrowing::ask(core, again.clone()).await {
+                Ok(_) => break,
+                Err(_) => core.env.sleep(times::POLL).await,
+            }
+        }
+    }
+    written.map(|()| true)
+}
+
+fn existing(found: Result<Found, ObjectError>) -> Result<Option<Found>, ObjectError> {
+    match found {
+        Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+            Ok(None)
+        }
+        found => found.map(Some),
+    }
+}
+
+async fn write(store: &Store, remote: &Remote, key: String, found: Found) -> Result<(), ObjectError> {
+    let core = &store.core;
+    let object = store.reader(&key, found)?;
+    let mut info = object.info().clone();
+    // Not every server has the same storage classes, or the same users.
+    let is_own = |name: &str| {
+        name == ACL
+            || name == STORAGE_CLASS
+            || name.starts_with(REPLICATION_TO)
+            || name.starts_with("x-buckets-")
+            || name == "x-amz-replication-status"
+    };
+    info.headers.retain(|(name, _)| !is_own(name));
+    match info.encryption {
+        Some(EncryptionScheme::Customer { .. }) => {
+            return Err(ObjectError::Unsupported("it is encrypted with the key of a client".into()));
+        }
+        Some(_) => info.headers.push(("x-amz-server-side-encryption".to_owned(), "AES256".to_owned())),
+        None => {}
+    }
+    let write = RemoteWrite { key, headers: info.headers, condition: RemoteCondition::Always };
+    let sizes = (Some(info.size), info.parts.iter().map(|part| part.size).collect());
+    remote_objects::write(core, remote, write, sizes, &mut CopySource::only_read(object.read(0..info.size)))
+        .await
+        .map(drop)
+}
+
+impl Store {
+    /// Also that of a change in progress, which partitions may have already.
+    fn newest_origin(&self, bucket: &str) -> Option<Origin> {
+        self.core.root.state.load().buckets.get(bucket)?.newest_settings().origin()
+    }
+}

@@ -1,0 +1,188 @@
+//! Objects that a remote store has in their native form: how they are written there, and how they are listed here.
+
+use crate::api::{
+    BodyError, BodySource, ETag, ListEntry, ListPage, ListRequest, ListedVersion, ObjectError, ObjectSummary,
+    RemoteCondition, RemoteEntry, RemoteListing, RemoteReply, RemoteRequest, RemoteWrite,
+};
+use crate::core::Core;
+use crate::core::remotes::{Held, Remote, Sent};
+use buckets_ring::id::ObjectId;
+use bytes::Bytes;
+use futures::future::OptionFuture;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
+
+/// Longer bodies are written in parts of at least this length: each request is in memory.
+const PART_BYTES: u64 = 8 << 20;
+/// The longest request. Conditional writes are one request up to this length, because not every service has conditions for uploads.
+const REQUEST_BYTES_MAX: u64 = 32 << 20;
+/// As in S3.
+const PARTS_MAX: u64 = 10_000;
+/// Parts of one body that are written at the same time.
+const WRITES_MAX: usize = 4;
+
+/// Fails unless a body of this length can be written.
+pub(super) fn check_length(length: u64) -> Result<(), ObjectError> {
+    if length <= PARTS_MAX * REQUEST_BYTES_MAX { Ok(()) } else { Err(ObjectError::TooLarge) }
+}
+
+/// Writes an object, and returns its token and its length. Nothing changes there unless the body was read to its end. `parts`: the sizes of the parts
+/// in which a client has uploaded it. If they are short enough they are kept, and with them its ETag.
+pub(super) async fn write(
+    core: &Rc<Core>,
+    remote: &Remote,
+    write: RemoteWrite,
+    (length, mut parts): (Option<u64>, Vec<u64>),
+    body: &mut dyn BodySource,
+) -> Result<(String, u64), ObjectError> {
+    check_length(length.unwrap_or(0))?;
+    let single_max =
+        if write.condition == RemoteCondition::Always { 2 * PART_BYTES } else { REQUEST_BYTES_MAX };
+    let is_single = length.is_some_and(|length| length <= single_max);
+    // Appended parts may be shorter than those of an upload can be.
+    let is_short = parts.iter().rev().skip(1).any(|size| *size < 5 << 20);
+    if is_short
+        || parts.iter().any(|size| !(1..=REQUEST_BYTES_MAX).contains(size))
+        || is_single && write.condition != RemoteCondition::Always
+    {
+        parts.clear();
+    }
+    let each = match length {
+        // One more finds the end.
+        Some(length) if is_single && parts.is_empty() => length + 1,
+        length => PART_BYTES.max(length.unwrap_or(0).div_ceil(PARTS_MAX)),
+    };
+    let bytes = parts.first().copied().unwrap_or(each);
+    let held = remote.reserve_for_body(core, bytes, false).await?;
+    let first = read(core, body, bytes).await?;
+    if parts.is_empty() && (first.len() as u64) < bytes {
+        let size = first.len() as u64;
+        return Ok((text(remote.send(core, RemoteRequest::Write(write, first), held).await?.0)?, size));
+    }
+    let upload = text(remote.send(core, RemoteRequest::BeginUpload(write.clone()), held).await?.0)?;
+    let sizes = parts.into_iter().skip(1).chain(std::iter::repeat(each));
+    let written = async {
+        let (parts, size) = write_parts(core, remote, (&write.key, &upload), first, sizes, body).await?;
+        let held = remote.reserve(core, 0, true).await?;
+        let complete = RemoteRequest::CompleteUpload(write.clone(), upload.clone(), parts);
+        Ok((text(remote.send(core, complete, held).await?.0)?, size))
+    };
+    let written = written.await;
+    if written.is_err() {
+        // If this fails, too, the store's own rules remove the parts.
+        let _ = remote.ask(core, RemoteRequest::AbortUpload { key: write.key, upload }).await;
+    }
+    written
+}
+
+/// Returns what the store has said of each part, and their length.
+async fn write_parts(
+    core: &Rc<Core>,
+    remote: &Remote,
+    (key, upload): (&str, &str),
+    first: Bytes,
+    sizes: impl Iterator<Item = u64>,
+    body: &mut dyn BodySource,
+) -> Result<(Vec<String>, u64), ObjectError> {
+    let send = |index, body, held: Held| {
+        remote.send(
+            core,
+            RemoteRequest::WritePart { key: key.to_owned(), upload: upload.to_owned(), index, body },
+            held,
+        )
+    };
+    let mut size = first.len() as u64;
+    let held = remote.reserve(core, size, true).await?;
+    let (mut under_way, mut parts): (VecDeque<Sent>, _) = ([send(0, first, held)].into(), Vec::new());
+    for bytes in sizes {
+        let held = loop {
+            match (
+                remote.reserve_ahead(core, bytes).filter(|_| under_way.len() < WRITES_MAX),
+                under_way.is_empty(),
+            ) {
+                (Some(held), _) => break held,
+                (None, true) => break remote.reserve_for_body(core, bytes, true).await?,
+                (None, false) => parts.extend(
+                    OptionFuture::from(under_way.pop_front()).await.map(|sent| text(sent?.0)).transpose()?,
+                ),
+            }
+        };
+        let part = read(core, body, bytes).await?;
+        if part.is_empty() {
+            break;
+        }
+        size += part.len() as u64;
+        under_way.push_back(send(parts.len() + under_way.len(), part, held));
+    }
+    for sent in under_way {
+        parts.push(text(sent.await?.0)?);
+    }
+    Ok((parts, size))
+}
+
+/// So many bytes, or fewer at the end.
+async fn read(core: &Core, body: &mut dyn BodySource, bytes: u64) -> Result<Bytes, ObjectError> {
+    let (mut buffer, mut filled) = (vec![0; bytes as usize], 0);
+    while filled < buffer.len() {
+        match body.fill(&mut buffer[filled..]).await {
+            Ok(0) => break,
+            Ok(count) => filled += count,
+            Err(BodyError::Source(error)) => return Err(*error),
+            Err(error) => return Err(error.into()),
+        }
+        core.env.yield_if_needed().await;
+    }
+    buffer.truncate(filled);
+    Ok(buffer.into())
+}
+
+fn text(reply: RemoteReply) -> Result<String, ObjectError> {
+    if let RemoteReply::Text(text) = reply {
+        Ok(text)
+    } else {
+        Err(ObjectError::Internal("unexpected reply to a remote write".into()))
+    }
+}
+
+/// What stands for the id of the write that has created an object there.
+pub(super) fn id_of(key: &str, token: &str) -> ObjectId {
+    ObjectId::from_bytes(xxh3_128_with_seed(token.as_bytes(), xxh3_64(key.as_bytes())).to_be_bytes())
+}
+
+/// The same request to a remote store, for its current objects.
+pub(super) fn listing_of(request: &ListRequest) -> RemoteListing {
+    let ListRequest { prefix, delimiter, after, max_keys, .. } = request.clone();
+    RemoteListing {
+        prefix,
+        delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()),
+        after,
+        versions: false,
+        max_keys,
+    }
+}
+
+/// A page of a remote store as one of a bucket. `versions`: each object is the version `null`.
+pub(super) fn page_of((entries, has_more): (Vec<RemoteEntry>, bool), versions: bool) -> ListPage {
+    let next = entries.last().filter(|_| has_more).map(|last| last.text.clone());
+    let entry = |RemoteEntry { text, object, .. }| {
+        let Some(object) = object else { return ListEntry::Prefix(text) };
+        let id = id_of(&text, &object.token);
+        ListEntry::Object(ObjectSummary {
+            key: text.into(),
+            size: object.size,
+            etag: ETag::of_token(&object.token),
+            modified_unix_ms: object.modified_unix_ms,
+            checksum: None,
+            version: versions.then_some(ListedVersion {
+                object: id,
+                order: 0,
+                is_null: true,
+                is_latest: true,
+                is_delete_marker: false,
+            }),
+            headers: object.headers,
+        })
+    };
+    ListPage { entries: entries.into_iter().map(entry).collect(), next, next_version: None }
+}

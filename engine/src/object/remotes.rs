@@ -1,0 +1,510 @@
+//! Adds, changes and removes remote stores: tiers, and those of buckets.
+//!
+//! What must hold:
+//! - A store is recorded only after it has answered, and a tier only after it has stored, returned and deleted an object.
+//! - A record is removed only when nothing is left that needs it: no body, no row `E`, and no bucket.
+
+use super::store::Store;
+use super::{gateway, mirror, warmth};
+use crate::api::{
+    BucketInfo, BucketRemote, BucketSettings, BucketSharing, Gateway, INTELLIGENT_TIERING, IdentityChange,
+    IntelligentTiering, LABELLED_CLASSES, NewBucket, ObjectError, Origin, REMOTES_MAX, RemoteAccess,
+    RemoteId, RemoteRequest, RemoteStatus, RemoteUsage, RemoteWrite, SettingsChange, SharingChange,
+};
+use crate::chunk::homes::has_set;
+use crate::core::Core;
+use crate::core::remotes::Remote;
+use crate::net::message::RootOp;
+use crate::partition::classes::Place;
+use crate::records::format_level;
+use crate::records::manifest::piece_key;
+use crate::records::remote::{INTELLIGENT_RECORD, RemoteRecord};
+use crate::times;
+use buckets_ring::id::{BucketId, ObjectId};
+use buckets_ring::topology::check_class_name;
+use bytes::Bytes;
+use futures::future::{join, join_all};
+use futures::{StreamExt, stream};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Stores whose state is found out at the same time.
+const ASKED_AT_ONCE: usize = 32;
+/// How often the cache of a gateway bucket is emptied for its removal: reads that are under way add to it.
+const REMOVAL_ATTEMPTS: u32 = 5;
+
+/// Starts the background work that remote stores need beside the moving of bodies.
+pub(crate) fn maintain_remotes(core: &Rc<Core>) {
+    let (busy, mut last) = (mirror::Busy::default(), core.env.now());
+    core.work_every("reads and mirrored changes", times::POLL, async move |core| {
+        warmth::record_reads(core).await;
+        // Otherwise there are only rows of migrations that have ended.
+        if !core.known_remotes().stores.is_empty()
+            || core.env.now().since(last) >= times::HOUSEKEEPING_INTERVAL
+        {
+            last = core.env.now();
+            mirror::start_mirroring(core, &busy).await;
+        }
+    });
+    core.work_every("remote stores", times::REMOTE_INTERVAL, async |core| {
+        let (known, store) = (core.known_remotes(), Store::new(core.clone()));
+        // Until they answer again, so that `info` goes on naming them. Those that hang go on in the background.
+        let failing = known
+            .stores
+            .values()
+            .filter(|remote| remote.last_result().is_some_and(|(_, failure)| failure.is_some()));
+        core.env
+            .timeout(times::REMOTE_STATUS_TIMEOUT, join_all(failing.map(|remote| remote.probe(core))))
+            .await;
+        for remote in known.stores.values().filter(|remote| !remote.record.is_tier && store.leads_root()) {
+            core.attempted(
+                "trim a cache, or forget an unused remote store",
+                &remote.record.name,
+                store.tidy(remote).await,
+            );
+        }
+    });
+}
+
+fn conflict<T>(why: String) -> Result<T, ObjectError> {
+    Err(ObjectError::Conflict(why))
+}
+
+impl Store {
+    /// Whether new objects may have this storage class, as far as this node knows.
+    pub fn has_class(&self, class: &str) -> bool {
+        LABELLED_CLASSES.contains(&class) || Place::of_class(&self.core, class).is_some()
+    }
+
+    /// Whether objects can be moved to it.
+    pub fn has_place_for(&self, class: &str) -> bool {
+        Place::of_class(&self.core, class).is_some()
+            || class == INTELLIGENT_TIERING && self.intelligent_tiering().is_some()
+    }
+
+    /// Whether a tier has this class, also if it is being emptied.
+    pub fn is_tier(&self, class: &str) -> bool {
+        self.core.known_remotes().tier(class).is_some()
+    }
+
+    /// The setting of the deployment, as far as this node knows.
+    pub fn intelligent_tiering(&self) -> Option<IntelligentTiering> {
+        self.core.known_remotes().intelligent.clone()
+    }
+
+    /// Changes it. An object that was written without it moves down only after its next read, or after a transition to that class.
+    pub async fn set_intelligent_tiering(
+        &self,
+        setting: Option<IntelligentTiering>,
+    ) -> Result<(), ObjectError> {
+        self.core.refresh_root().await?;
+        match &setting {
+            Some(IntelligentTiering { days: 0, .. }) => {
+                return conflict("objects stay on the disks for one day at least".into());
+            }
+            Some(IntelligentTiering { class, .. }) if Place::of_class(&self.core, class).is_none() => {
+                return conflict(format!("no set and no tier takes objects of the class {class}"));
+            }
+            _ => {}
+        }
+        self.change_record(
+            INTELLIGENT_RECORD.to_owned(),
+            None,
+            setting.map(|setting| serde_json::to_vec(&setting).unwrap_or_default().into()),
+        )
+        .await
+    }
+
+    /// `present`: what the caller has seen; `None`: whatever is there.
+    async fn change_record(
+        &self,
+        name: String,
+        present: Option<Option<Bytes>>,
+        next: Option<Bytes>,
+    ) -> Result<(), ObjectError> {
+        let present = present.unwrap_or_else(|| self.core.root.state.load().identities.get(&name).cloned());
+        self.change_identities(vec![IdentityChange { name, present, next, needs_no_buckets_of: None }]).await
+    }
+
+    async fn replace_record(
+        &self,
+        present: &RemoteRecord,
+        next: Option<RemoteRecord>,
+    ) -> Result<(), ObjectError> {
+        self.change_record(
+            present.record_name(),
+            Some(Some(present.encode())),
+            next.as_ref().map(RemoteRecord::encode),
+        )
+        .await
+    }
+
+    /// The record with these keys, after the store was found to work with them.
+    async fn checked(&self, mut record: RemoteRecord, keys: &str) -> Result<RemoteRecord, ObjectError> {
+        let core = &self.core;
+        record.sealed_keys = self.encrypt_secret(&record.secret_name(), keys).to_vec();
+        let remote = core.new_remote(record.clone());
+        let check = async {
+            remote.probe(core).await?;
+            if record.is_tier {
+                let (key, body) = (
+                    piece_key(core.map.deployment, ObjectId::from_random(core.env.random_id()), 0),
+                    Bytes::from_static(b"check"),
+                );
+                let len = body.len() as u64;
+                remote
+                    .ask(
+                        core,
+                        RemoteRequest::Write(
+                            RemoteWrite { key: key.clone(), ..RemoteWrite::default() },
+                            body.clone(),
+                        ),
+                    )
+                    .await?;
+                let read = remote
+                    .ask(
+                        core,
+                        RemoteRequest::Read { key: key.clone(), version: None, token: None, range: 0..len },
+                    )
+                    .await;
+                remote.ask(core, RemoteRequest::Delete(key)).await?;
+                if remote.bytes_of(read?, len)? != body {
+                    return Err(remote.unavailable("it has returned other bytes than were written to it"));
+                }
+            }
+            Ok(())
+        };
+        match check.await {
+            Ok(()) => Ok(record),
+            Err(ObjectError::Unavailable(why)) => conflict(why),
+            Err(error) => conflict(format!("{remote}: {error}")),
+        }
+    }
+
+    /// Records a store.
+    pub(super) async fn add_remote(
+        &self,
+        name: &str,
+        is_tier: bool,
+        RemoteAccess { address, keys }: RemoteAccess,
+    ) -> Result<RemoteId, ObjectError> {
+        let core = &self.core;
+        core.refresh_root().await?;
+        format_level::REMOTES.check(&core.map.topology())?;
+        if core.known_remotes().stores.len() >= REMOTES_MAX {
+            return conflict(format!(
+                "there are {REMOTES_MAX} tiers, gateway buckets and live migrations, which is the maximum"
+            ));
+        }
+        if is_tier && (self.is_tier(name) || has_set(&core.map.topology(), name)) {
+            return conflict(format!("a tier or a set has the storage class {name} already"));
+        }
+        // JSON keeps so many bits in every language.
+        let id = RemoteId((core.env.random_u64() >> 11).max(1));
+        let record = RemoteRecord {
+            id,
+            name: name.to_owned(),
+            is_tier,
+            is_draining: false,
+            added_unix_ms: 0,
+            address,
+            sealed_keys: Vec::new(),
+        };
+        let record =
+            RemoteRecord { added_unix_ms: core.wall_unix_ms(), ..self.checked(record, &keys).await? };
+        self.change_record(record.record_name(), Some(None), Some(record.encode())).await.map(|()| id)
+    }
+
+    /// Adds a tier, whose name is a storage class.
+    pub async fn add_tier(&self, name: &str, access: RemoteAccess) -> Result<(), ObjectError> {
+        check_class_name(name).or_else(conflict)?;
+        self.add_remote(name, true, access).await.map(drop)
+    }
+
+    async fn tier(&self, name: &str) -> Result<Remote, ObjectError> {
+        self.core.refresh_root().await?;
+        self.core
+            .known_remotes()
+            .tier(name)
+            .cloned()
+            .map_or_else(|| conflict(format!("there is no tier {name}")), Ok)
+    }
+
+    /// The id and the address of a tier.
+    pub async fn address_of_tier(&self, name: &str) -> Result<(RemoteId, String), ObjectError> {
+        self.tier(name).await.map(|tier| (tier.id(), tier.record.address.clone()))
+    }
+
+    /// The address of a store.
+    pub async fn address_of(&self, id: RemoteId) -> Result<String, ObjectError> {
+        self.core.remote(id).await.map(|remote| remote.record.address.clone())
+    }
+
+    /// Gives a store other keys.
+    pub async fn change_keys(&self, id: RemoteId, keys: &str) -> Result<(), ObjectError> {
+        self.core.refresh_root().await?;
+        let present = self.core.remote(id).await?.record;
+        self.replace_record(&present, Some(self.checked(RemoteRecord::clone(&present), keys).await?)).await
+    }
+
+    /// The same, if it still has this address.
+    pub(super) async fn change_access(&self, id: RemoteId, access: RemoteAccess) -> Result<(), ObjectError> {
+        match self.core.remote(id).await?.record.address == access.address {
+            true => self.change_keys(id, &access.keys).await,
+            false => conflict("the bucket uses another remote store".into()),
+        }
+    }
+
+    /// Begins to bring all bodies of a tier back to the disks, or lets it take objects again.
+    pub async fn drain_tier(&self, name: &str, is_draining: bool) -> Result<(), ObjectError> {
+        let present = self.tier(name).await?.record;
+        self.replace_record(&present, Some(RemoteRecord { is_draining, ..RemoteRecord::clone(&present) }))
+            .await
+    }
+
+    /// Removes a tier. Fails with `Conflict` unless it is empty.
+    pub async fn remove_tier(&self, name: &str) -> Result<(), ObjectError> {
+        let tier = self.tier(name).await?;
+        if self.intelligent_tiering().is_some_and(|setting| setting.class == name) {
+            return conflict(format!(
+                "{INTELLIGENT_TIERING} moves objects to {name}; first change that with `bucketsctl tier intelligent`"
+            ));
+        }
+        let check_empty = async || match self.remote_usage(tier.id()).await? {
+            RemoteUsage { bodies: 0, .. } => Ok(()),
+            RemoteUsage { bytes, .. } => conflict(format!(
+                "the tier {name} still holds data ({bytes} bytes); `bucketsctl tier empty {name}` brings it back to the disks"
+            )),
+        };
+        check_empty().await?;
+        // From then on, nothing begins to move there.
+        let draining = RemoteRecord { is_draining: true, ..RemoteRecord::clone(&tier.record) };
+        self.replace_record(&tier.record, Some(draining.clone())).await?;
+        if let Err(error) = check_empty().await {
+            return self
+                .replace_record(&draining, Some(RemoteRecord::clone(&tier.record)))
+                .await
+                .and(Err(error));
+        }
+        self.replace_record(&draining, None).await
+    }
+
+    /// Creates a gateway bucket. Fails like [`Store::add_bucket`].
+    pub async fn add_gateway(
+        &self,
+        bucket: NewBucket,
+        access: RemoteAccess,
+        cache_bytes: u64,
+        cache_seconds: u64,
+    ) -> Result<(), ObjectError> {
+        if self.bucket(&bucket.name).await.is_ok() {
+            return Err(ObjectError::BucketExists);
+        }
+        let (core, name) = (&self.core, bucket.name.clone());
+        let remote = Some(BucketRemote::Gateway(Gateway {
+            remote: self.add_remote(&name, false, access).await?,
+            cache_bytes,
+            cache_seconds,
+        }));
+        let settings = BucketSettings {
+            sharing: Some(Arc::new(BucketSharing { remote, ..BucketSharing::default() })),
+            ..BucketSettings::default()
+        };
+        let id = BucketId::from_random(core.env.random_id());
+        self.create_with(
+            RootOp::CreateFork { id, created_unix_ms: core.wall_unix_ms(), bucket, settings },
+            name,
+            id,
+            false,
+        )
+        .await
+    }
+
+    pub(super) async fn change_remote(
+        &self,
+        bucket: &BucketInfo,
+        to: Option<BucketRemote>,
+    ) -> Result<(), ObjectError> {
+        // A change that was interrupted is finished first.
+        let newest = self.core.root.state.load().buckets.get(&bucket.name).cloned();
+        if let Some(record) = newest {
+            self.core.finish_settings_of(&record).await?;
+        }
+        self.change_settings(
+            bucket,
+            SettingsChange::Sharing(SharingChange::Remote { from: bucket.settings.remote(), to }),
+        )
+        .await
+    }
+
+    /// Changes the cache of a gateway bucket.
+    pub async fn set_cache(
+        &self,
+        bucket: &BucketInfo,
+        cache_bytes: Option<u64>,
+        cache_seconds: Option<u64>,
+    ) -> Result<(), ObjectError> {
+        let present = gateway_of(bucket)?;
+        let (cache_bytes, cache_seconds) =
+            (cache_bytes.unwrap_or(present.cache_bytes), cache_seconds.unwrap_or(present.cache_seconds));
+        self.change_remote(
+            bucket,
+            Some(BucketRemote::Gateway(Gateway { cache_bytes, cache_seconds, ..present })),
+        )
+        .await
+    }
+
+    /// Removes a gateway bucket with its cache. Its store keeps its objects.
+    pub async fn remove_gateway(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
+        let (remote, local) = (gateway_of(bucket)?.remote, Store { is_local: true, ..self.only(bucket.id) });
+        self.set_cache(bucket, Some(0), None).await?;
+        for _ in 0..REMOVAL_ATTEMPTS {
+            gateway::trim(&local, &bucket.name, 0, u64::MAX).await?;
+            match local.delete_bucket(&bucket.name).await {
+                Err(ObjectError::BucketNotEmpty) => self.core.env.sleep(times::POLL_FAST).await,
+                Err(error) => return Err(error),
+                Ok(()) => return self.remove_if_unused(remote).await.map(drop),
+            }
+        }
+        Err(ObjectError::BucketNotEmpty)
+    }
+
+    /// The bucket that uses a store, also if that has only begun or is ending.
+    fn user_of(&self, remote: &RemoteRecord) -> Option<(Arc<BucketInfo>, BucketRemote)> {
+        let record = self.core.root.state.load().buckets.get(&remote.name)?.clone();
+        let mut uses =
+            [record.newest_settings(), &record.info.settings].into_iter().filter_map(BucketSettings::remote);
+        uses.find(|used| used.remote() == remote.id).map(|used| (record.info.clone(), used))
+    }
+
+    /// Removes the record of a bucket's store if nothing needs it any more. Returns whether it is gone.
+    pub(super) async fn remove_if_unused(&self, id: RemoteId) -> Result<bool, ObjectError> {
+        self.core.refresh_root().await?;
+        let Some(remote) = self.core.known_remotes().stores.get(&id).cloned() else { return Ok(true) };
+        if self.core.root.state.load().is_partial
+            || self.user_of(&remote.record).is_some()
+            || self.remote_usage(id).await?.bodies > 0
+        {
+            return Ok(false);
+        }
+        self.replace_record(&remote.record, None).await.map(|()| true)
+    }
+
+    async fn tidy(&self, remote: &Remote) -> Result<(), ObjectError> {
+        let (now, day_ms) = (self.core.wall_unix_ms(), self.core.options.day_ms);
+        match self.user_of(&remote.record) {
+            Some((bucket, BucketRemote::Gateway(gateway))) => {
+                let local = Store { is_local: true, ..self.only(bucket.id) };
+                gateway::trim(
+                    &local,
+                    &bucket.name,
+                    gateway.cache_bytes,
+                    now.saturating_sub(day_ms.max(times::REMOTE_UNUSED_AFTER.as_millis() as u64)),
+                )
+                .await
+            }
+            None if now.saturating_sub(remote.record.added_unix_ms)
+                > times::REMOTE_UNUSED_AFTER.as_millis() as u64 =>
+            {
+                self.remove_if_unused(remote.id()).await.map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What all partitions have in a store.
+    pub(super) async fn remote_usage(&self, id: RemoteId) -> Result<RemoteUsage, ObjectError> {
+        let core = &self.core;
+        let of = async |group, bucket| {
+            core.sums_in(group, bucket).await.map(|mut sums| sums.pop().unwrap_or_default().1)
+        };
+        let all = core.in_all_partitions(usize::MAX, async |share| {
+            let (bodies, changes) =
+                join(of(share.group, id.bucket()), of(share.group, id.bucket_of_changes())).await;
+            Ok((bodies?, changes?.0))
+        });
+        Ok(all.await?.into_iter().fold(RemoteUsage::default(), |sum, ((bodies, bytes), changes)| {
+            RemoteUsage {
+                bodies: sum.bodies.wrapping_add(bodies),
+                bytes: sum.bytes.wrapping_add(bytes),
+                changes: sum.changes.wrapping_add(changes),
+            }
+        }))
+    }
+
+    /// All stores that are in use, by name, as far as this node knows. With `asks`, those are asked that this core has not heard from lately.
+    pub async fn remote_statuses(&self, asks: bool) -> Vec<RemoteStatus> {
+        let (core, known) = (&self.core, self.core.known_remotes());
+        let statuses = stream::iter(known.stores.values()).map(async |remote| {
+            let (record, user) =
+                (&remote.record, self.user_of(&remote.record).filter(|_| !remote.record.is_tier));
+            let failure = async {
+                if asks
+                    && remote
+                        .last_result()
+                        .is_none_or(|(at, _)| core.env.now().since(at) > times::REMOTE_INTERVAL)
+                {
+                    let answer = core.env.timeout(times::REMOTE_STATUS_TIMEOUT, remote.probe(core)).await;
+                    if answer.is_none() {
+                        return Some(format!(
+                            "it does not answer within {} seconds",
+                            times::REMOTE_STATUS_TIMEOUT.as_secs()
+                        ));
+                    }
+                }
+                remote.last_result()?.1
+            };
+            let usage = async {
+                match &user {
+                    Some((bucket, BucketRemote::Gateway(_))) => self
+                        .usage(&bucket.name)
+                        .await
+                        .map(|usage| RemoteUsage { bodies: usage.objects, bytes: usage.bytes, changes: 0 }),
+                    _ => self.remote_usage(record.id).await,
+                }
+            };
+            let (failure, usage) = join(failure, core.env.timeout(times::REMOTE_STATUS_TIMEOUT, usage)).await;
+            let (usage, of_bucket) = (usage.and_then(Result::ok), user.map(|(_, used)| used));
+            // Of a migration that was ended early, only bodies are left.
+            let ended =
+                BucketRemote::Origin(Origin { remote: record.id, mirrors: false, has_all_keys: true });
+            let is_left =
+                !record.is_tier && of_bucket.is_none() && usage.is_some_and(|usage| usage.bodies > 0);
+            let (of_bucket, name, address) =
+                (of_bucket.or(is_left.then_some(ended)), record.name.clone(), record.address.clone());
+            let status = RemoteStatus {
+                id: record.id,
+                name,
+                of_bucket,
+                address,
+                is_draining: record.is_draining,
+                failure,
+                usage,
+            };
+            (record.is_tier || of_bucket.is_some()).then_some(status)
+        });
+        let mut statuses: Vec<_> =
+            statuses.buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready).collect().await;
+        statuses.sort_by(|one, other| one.name.cmp(&other.name));
+        statuses
+    }
+
+    /// Encrypts the keys of all stores with the deployment's current secret.
+    pub async fn renew_remote_keys(&self) -> Result<(), ObjectError> {
+        self.core.refresh_root().await?;
+        for Remote { record, .. } in self.core.known_remotes().stores.values() {
+            if let Some(sealed) = self.renew_secret(&record.secret_name(), &record.sealed_keys) {
+                self.replace_record(
+                    record,
+                    Some(RemoteRecord { sealed_keys: sealed.to_vec(), ..RemoteRecord::clone(record) }),
+                )
+                .await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn gateway_of(bucket: &BucketInfo) -> Result<Gateway, ObjectError> {
+    bucket.settings.gateway().map_or_else(|| conflict(format!("{} is no gateway bucket", bucket.name)), Ok)
+}

@@ -1,0 +1,81 @@
+//! Brings the bodies of versions back to the disks for a time: when they are restored, and when those of `INTELLIGENT_TIERING` are read.
+//!
+//! What must hold: a read writes nothing. It is noted in memory, and recorded later, at most once in half the time after which the object moves
+//! down. If a note is lost, the object only moves too early.
+
+use super::get::Found;
+use super::store::Store;
+use crate::api::{INTELLIGENT_TIERING, ObjectError, VersionId};
+use crate::core::Core;
+use crate::net::message::PartitionOp;
+use crate::partition::borrowing;
+use crate::partition::classes::{Place, class_of, destination, warm_ms};
+use crate::records::lifecycle_rules::days_after;
+use crate::records::manifest::ChunkOwner;
+use futures::{StreamExt, stream};
+use std::rc::Rc;
+
+/// Reads that a core has noted and not recorded. Further ones are noted when they are repeated.
+const NOTED_MAX: usize = 10_000;
+/// Versions that are changed at the same time.
+const RECORDED_AT_ONCE: usize = 64;
+
+impl Store {
+    /// RestoreObject: keeps the body of a version on the disks until so many days from now have passed. Returns whether it is there already, or
+    /// `None` if its storage class is no tier. Fails like `head`.
+    pub async fn restore_from_tier(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: Option<VersionId>,
+        days: u32,
+    ) -> Result<Option<bool>, ObjectError> {
+        let (core, id) = (&self.core, self.own_bucket(bucket, "RestoreObject").await?);
+        let Found { manifest, bucket: found_in, .. } = self.find(bucket, key, version, false).await?;
+        if !matches!(class_of(&manifest).and_then(|class| Place::of_class(core, class)), Some(Place::Tier(_)))
+        {
+            return Ok(None);
+        }
+        if found_in != id {
+            return Err(ObjectError::InvalidBucketState(
+                "The object belongs to the source of this fork: restore it there, or copy it.".into(),
+            ));
+        }
+        let (owner, now) = (ChunkOwner::of_version(id, key, manifest.object), core.wall_unix_ms());
+        borrowing::ask(
+            core,
+            PartitionOp::KeepWarm { owner, until_unix_ms: days_after(now, days, core.options.day_ms) },
+        )
+        .await?;
+        Ok(Some(
+            manifest.sharing.warm_until_unix_ms > now
+                && manifest.parts().iter().all(|part| part.remote().is_none()),
+        ))
+    }
+
+    /// Notes that a version is read.
+    pub(super) fn note_read(&self, key: &str, found: &Found) {
+        let core = &self.core;
+        if class_of(&found.manifest) == Some(INTELLIGENT_TIERING)
+            && let Some(((_, until), [least, _])) = destination(core, &found.manifest).zip(warm_ms(core))
+            && until < core.wall_unix_ms().saturating_add(least)
+            && core.read_lately.borrow().len() < NOTED_MAX
+        {
+            core.read_lately.borrow_mut().insert(
+                found.manifest.object,
+                ChunkOwner::of_version(found.bucket, key, found.manifest.object),
+            );
+        }
+    }
+}
+
+/// Records the reads that this core has noted.
+pub(super) async fn record_reads(core: &Rc<Core>) {
+    let read = core.read_lately.take();
+    let Some([_, most]) = warm_ms(core).filter(|_| !read.is_empty()) else { return };
+    let until_unix_ms = core.wall_unix_ms().saturating_add(most);
+    let recorded = stream::iter(read.into_values())
+        .map(|owner| borrowing::ask(core, PartitionOp::KeepWarm { owner, until_unix_ms }));
+    // Some are gone. The others are noted again by their next read.
+    recorded.buffer_unordered(RECORDED_AT_ONCE).count().await;
+}

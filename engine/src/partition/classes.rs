@@ -1,0 +1,132 @@
+//! Says where the body of a version belongs.
+//!
+//! What must hold:
+//! - That follows from its storage class, the time, and the sets and tiers of the deployment. Whoever changes the first adds a row `C` in the same
+//!   batch, and [`super::rewrite::relocation`] does the rest.
+//! - Reads never depend on it: they follow the record.
+
+use super::change::Change;
+use crate::api::{CLASS_BODY_BYTES_MIN, INTELLIGENT_TIERING, LABELLED_CLASSES, RemoteId, STORAGE_CLASS};
+use crate::chunk::homes::has_set;
+use crate::core::Core;
+use crate::records::manifest::{ChunkOwner, Manifest, Part};
+use crate::records::rows::{self, Queued};
+use buckets_ring::id::BucketId;
+use buckets_ring::topology::partition_of_class_part;
+
+/// Where bodies can be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// On the sets without a class.
+    Standard,
+    /// On the sets of this class.
+    Class(String),
+    Tier(RemoteId),
+}
+
+impl Place {
+    /// `None` if neither a set nor a tier takes objects of this class.
+    pub(crate) fn of_class(core: &Core, class: &str) -> Option<Place> {
+        if has_set(&core.map.topology(), class) {
+            return Some(Place::Class(class.to_owned()));
+        }
+        let known = core.known_remotes();
+        known.tier(class).filter(|tier| !tier.record.is_draining).map(|tier| Place::Tier(tier.id()))
+    }
+
+    /// Of the chunks of a record.
+    pub(super) fn of_chunks(core: &Core, owner: &ChunkOwner) -> Place {
+        let partition =
+            partition_of_class_part(owner.key.as_bytes()).filter(|_| owner.bucket == BucketId::CLASS_PARTS);
+        partition.and_then(|partition| core.map.class_of(partition)).map_or(Place::Standard, Place::Class)
+    }
+
+    pub(super) fn queue(&self) -> Option<RemoteId> {
+        if let Place::Tier(remote) = self { Some(*remote) } else { None }
+    }
+}
+
+/// The storage class of a version, unless it is `STANDARD`.
+pub(crate) fn class_of(version: &Manifest) -> Option<&str> {
+    version.headers.iter().find(|(name, _)| name == STORAGE_CLASS).map(|(_, class)| class.as_str())
+}
+
+/// For how long an object of [`INTELLIGENT_TIERING`] stays on the disks after a read: at least, and at most. In between, reads change nothing.
+pub(crate) fn warm_ms(core: &Core) -> Option<[u64; 2]> {
+    let least =
+        u64::from(core.known_remotes().intelligent.as_ref()?.days).saturating_mul(core.options.day_ms);
+    Some([least, least.saturating_add(least / 2)])
+}
+
+/// Where a body belongs in the end, and until when it stays on the sets without a class. `None`: always there.
+pub(crate) fn destination(core: &Core, version: &Manifest) -> Option<(Place, u64)> {
+    let (class, mut until) = (class_of(version)?, version.sharing.warm_until_unix_ms);
+    let place = match class {
+        INTELLIGENT_TIERING => {
+            until = until.max(version.modified_unix_ms.saturating_add(warm_ms(core)?[1]));
+            Place::of_class(core, &core.known_remotes().intelligent.as_ref()?.class)?
+        }
+        class => Place::of_class(core, class)?,
+    };
+    let bytes_min = if matches!(place, Place::Class(_)) { CLASS_BODY_BYTES_MIN } else { 1 };
+    (version.size >= bytes_min).then_some((place, until))
+}
+
+/// Adds the row by which a new or changed version is found, if its body may be in the wrong place.
+pub(super) fn schedule(
+    core: &Core,
+    change: &mut Change,
+    version: &Manifest,
+    owner: impl FnOnce() -> ChunkOwner,
+) {
+    let (class, remote) = (class_of(version), version.parts().iter().find_map(Part::remote));
+    if class.is_none() && remote.is_none() {
+        return;
+    }
+    let is_there = |place: &Place| {
+        let has_part = |part: &Part| {
+            part.borrowed.as_ref().is_some_and(|borrowed| Place::of_chunks(core, &borrowed.lender) == *place)
+        };
+        !version.parts().is_empty() && version.parts().iter().all(has_part)
+    };
+    let queue = match destination(core, version) {
+        Some((place, 0)) if is_there(&place) => return,
+        Some((place, _)) => remote.or(place.queue()),
+        // This node may not know the class yet.
+        None if remote.is_some()
+            || class.is_some_and(|class| {
+                !LABELLED_CLASSES.contains(&class) && Place::of_class(core, class).is_none()
+            }) =>
+        {
+            remote
+        }
+        None => return,
+    };
+    enqueue(change, &owner(), queue, core.wall_unix_ms());
+}
+
+/// Adds a row `C`.
+pub(super) fn enqueue(change: &mut Change, owner: &ChunkOwner, queue: Option<RemoteId>, due_unix_ms: u64) {
+    let queued = Queued { queue, due_unix_ms, id: rows::within(owner.bucket, owner.version) };
+    change.batch.put(queued.row(Queued::TO_MOVE), owner.encode());
+}
+
+/// Gives a version a storage class; `None`: `STANDARD`.
+pub(super) fn set_class(version: &mut Manifest, class: Option<&str>) {
+    version.headers.retain(|(name, _)| name != STORAGE_CLASS);
+    version.headers.extend(class.map(|class| (STORAGE_CLASS.to_owned(), class.to_owned())));
+    version.sharing.warm_until_unix_ms = 0;
+}
+
+/// The first of the keys of a bucket that clients cannot name, from a random one on, that belongs to the same partition as `beside`. So one batch
+/// can write both records.
+pub(super) fn lender_beside(core: &Core, bucket: BucketId, beside: &ChunkOwner) -> ChunkOwner {
+    let (topology, first) = (core.map.topology(), core.env.random_u64());
+    let version = buckets_ring::id::ObjectId::from_random(core.env.random_id());
+    let partition = |owner: &ChunkOwner| topology.partition_of(owner.bucket, owner.key.as_bytes());
+    let mut lenders =
+        (0u64..).map(|attempt| ChunkOwner::numbered(bucket, first.wrapping_add(attempt), version));
+    lenders
+        .find(|lender| partition(lender) == partition(beside))
+        .unwrap_or_else(|| unreachable!("a partition with keys has some of each bucket"))
+}

@@ -1,0 +1,52 @@
+//! Gives versions the storage classes that lifecycle rules name.
+//!
+//! What must hold: a rule never undoes a later step of the rules, and never takes an object out of a tier to put it on disks.
+
+use super::{KeyCheck, note, subject};
+use crate::api::INTELLIGENT_TIERING;
+use crate::partition::change::Change;
+use crate::partition::classes::{Place, class_of, set_class, warm_ms};
+use crate::partition::version::FoundVersion;
+use crate::stats::counters::count;
+
+impl KeyCheck<'_> {
+    /// Adds the transition of a version to the change, if one is due. `replaced`: see [`crate::records::lifecycle_rules::Lifecycle::transitions`].
+    pub(super) fn transition(
+        &self,
+        change: &mut Change,
+        mut version: FoundVersion,
+        replaced: Option<(u64, u32)>,
+        next: &mut Option<u64>,
+    ) {
+        let (core, manifest) = (self.key.core, &mut version.manifest);
+        if manifest.is_delete_marker() {
+            return;
+        }
+        let steps = self.rules.transitions(&subject(self.key.key, manifest), replaced, core.options.day_ms);
+        let (due, later) = steps.split_at(steps.partition_point(|(at, _)| *at <= self.now));
+        later.first().iter().for_each(|(at, _)| note(next, *at));
+        let Some(&(_, class)) = due.last() else { return };
+        let (present, place) = (class_of(manifest), Place::of_class(core, class));
+        let is_in_tier =
+            present.is_some_and(|present| matches!(Place::of_class(core, present), Some(Place::Tier(_))));
+        if present == Some(class) {
+            // It may have got the class when that was only a label.
+            return self.key.schedule_move(change, manifest);
+        }
+        if later.iter().any(|(_, step)| Some(*step) == present)
+            || is_in_tier && !matches!(place, Some(Place::Tier(_)))
+        {
+            return;
+        }
+        let warm = warm_ms(core).filter(|_| class == INTELLIGENT_TIERING);
+        // The class may have a place again later.
+        if place.is_none() && warm.is_none() || manifest.is_being_renamed {
+            return note(next, self.now + core.options.day_ms);
+        }
+        set_class(manifest, Some(class));
+        manifest.sharing.warm_until_unix_ms = warm.map_or(0, |[_, most]| self.now + most);
+        self.key.schedule_move(change, manifest);
+        self.key.rewrite(change, &version);
+        count(&core.counters.versions_transitioned, 1);
+    }
+}

@@ -1,0 +1,96 @@
+//! The changes that wait to be mirrored to the servers that buckets are migrated from.
+//!
+//! What must hold: a row `F` is removed only by whoever has read it before the object that it has mirrored. Later changes have rows of their own.
+
+use super::bucket::open_bucket;
+use super::change::Change;
+use super::latch;
+use super::scan::read_page;
+use super::version::Key;
+use crate::api::RemoteId;
+use crate::core::Core;
+use crate::net::message::Refusal;
+use crate::records::manifest::decode_number;
+use crate::records::rows;
+use buckets_ring::id::{BucketId, GroupId};
+use bytes::Bytes;
+use std::rc::Rc;
+
+/// Rows that are read at once.
+const PAGE_ROWS: usize = 256;
+
+/// A key that has changed.
+pub(crate) struct ChangedKey {
+    pub(crate) key: String,
+    /// Each with the store that it was written for.
+    rows: Vec<(Bytes, RemoteId)>,
+    term: u64,
+}
+
+/// The first bucket after this one that has such rows in a partition.
+pub(crate) async fn next_changed_bucket(
+    core: &Core,
+    group: GroupId,
+    after: Option<BucketId>,
+) -> Result<Option<BucketId>, Refusal> {
+    let mut rest = rows::of_kind(b'F');
+    after
+        .into_iter()
+        .for_each(|bucket| rest.start = rows::starting_with(rows::bucket_start(b'F', bucket)).end);
+    let (first, _) = read_page(core, &core.lead(group)?, group, rest, 1).await?;
+    Ok(first.first().and_then(|(row, _)| rows::parse_bucket(row)))
+}
+
+/// The changed keys of a bucket from a row on, and the row to continue from.
+pub(crate) async fn changed_keys(
+    core: &Core,
+    group: GroupId,
+    bucket: BucketId,
+    from: Option<Bytes>,
+) -> Result<(Vec<ChangedKey>, Option<Bytes>), Refusal> {
+    let (lead, all) = (core.lead(group)?, rows::starting_with(rows::bucket_start(b'F', bucket)));
+    let (page, next) = read_page(core, &lead, group, from.unwrap_or(all.start)..all.end, PAGE_ROWS).await?;
+    let mut keys: Vec<ChangedKey> = Vec::new();
+    for (row, remote) in page {
+        let key = rows::parse_key(&row)
+            .map(|(_, key)| String::from_utf8_lossy(&key).into_owned())
+            .unwrap_or_default();
+        let row = (row, RemoteId(decode_number("mirrored change", &remote).unwrap_or_default()));
+        match keys.last_mut().filter(|last| last.key == key) {
+            Some(last) => last.rows.push(row),
+            None => keys.push(ChangedKey { key, rows: vec![row], term: lead.term }),
+        }
+    }
+    Ok((keys, next))
+}
+
+/// Serves [`crate::net::message::PartitionOp::MirrorAgain`].
+pub(super) async fn mirror_again(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+) -> Result<(), Refusal> {
+    let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
+    let (lead, mut change) = (core.lead(group)?, Change::default());
+    let open = open_bucket(core, &lead, group, bucket).await?;
+    Key { core, group, view: &lead.view, bucket, key }.note_for_origin(&mut change, &open);
+    if change.batch.is_empty() { Ok(()) } else { change.commit(core, group, lead.term).await }
+}
+
+impl ChangedKey {
+    /// Fails if another leader may have mirrored a later change.
+    pub(crate) async fn confirm(&self, core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+        core.confirm_leader(group, self.term).await
+    }
+
+    /// Removes its rows.
+    pub(crate) async fn end(self, core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+        let mut change = Change::default();
+        for (row, remote) in self.rows {
+            change.batch.delete(row);
+            change.add_sums(rows::mirror_sums(remote), [-1, 0]);
+        }
+        change.commit(core, group, self.term).await
+    }
+}

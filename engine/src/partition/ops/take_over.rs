@@ -1,0 +1,279 @@
+//! A bucket that is being migrated takes over a key from its former server.
+//!
+//! What must hold:
+//! - Before a key is read, or a write depends on what it has, it gets all its versions, and then the row `G`. From then on, the former server is
+//!   only asked for their bodies. So a deleted object never comes back.
+//! - Nobody else writes to the former server, and only keys with a row `G` are mirrored to it. So taking over shows to nobody.
+//! - Older versions come first, and the current one is in the batch with the row `G`. An attempt that is repeated leaves out those that are there.
+
+use crate::api::{
+    BucketSettings, DefaultEncryption, ETag, ETagKind, Encryption, LABELLED_CLASSES, MIGRATED_ORDERS,
+    ObjectError, RemoteListing, RemoteObject, RemoteRequest, RemoteVersion, STORAGE_CLASS, Versioning,
+};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::core::remotes::{REQUEST_BYTES_MIN, Remote};
+use crate::net::message::Refusal;
+use crate::partition::borrowing::new_loan;
+use crate::partition::bucket::{open_bucket, state_of};
+use crate::partition::change::Change;
+use crate::partition::classes::{Place, lender_beside};
+use crate::partition::version::Key;
+use crate::partition::{latch, lock_clock, next_check};
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::{Body, ChunkOwner, Extent, Manifest, RemoteForm, encode_number};
+use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
+use crate::records::rows;
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use md5::Digest;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// Versions of one key that are asked for at the same time, and added in one batch.
+const VERSIONS_AT_ONCE: usize = 16;
+/// The longest part that clients can upload, and so the longest that is stored.
+const PART_BYTES_MAX: u64 = 5 << 30;
+
+/// A version, with what has to be written for it.
+struct Migrated {
+    manifest: Manifest,
+    inline: Option<Bytes>,
+    /// The record of its body there.
+    remote: Option<Manifest>,
+}
+
+/// Serves [`crate::net::message::PartitionOp::TakeOver`]. `is_written`: the key is covered even if the former server does not have it.
+pub(in crate::partition) async fn take_over(
+    core: &Rc<Core>,
+    group: GroupId,
+    (bucket, key): (BucketId, &str),
+    mut listed: Vec<RemoteVersion>,
+    is_written: bool,
+) -> Result<bool, Refusal> {
+    let lead = core.lead(group)?;
+    let own = Key { core, group, view: &lead.view, bucket, key };
+    let settings = state_of(core, &lead.view, group, bucket).await?.settings;
+    let Some(origin) = settings.origin_with_keys() else { return Ok(true) };
+    let _one_at_a_time = latch(core, group, rows::covered(bucket, key.as_bytes())).await?;
+    if own.is_covered(u64::MAX).await? {
+        return Ok(true);
+    }
+    let remote = core.remote(origin.remote).await?;
+    if listed.is_empty() {
+        listed = versions_there(core, &remote, key, settings.versioning).await?;
+    }
+    let mut batches = listed.chunks(VERSIONS_AT_ONCE).rev().peekable();
+    let mut has_any = false;
+    loop {
+        let described = stream::iter(batches.next().unwrap_or_default().iter().rev())
+            .map(|version| describe(own, &remote, &settings, version));
+        let versions: Vec<Option<Migrated>> = described.buffered(VERSIONS_AT_ONCE).try_collect().await?;
+        let (versions, is_last): (Vec<_>, _) =
+            (versions.into_iter().flatten().collect(), batches.peek().is_none());
+        if is_last && has_any && versions.is_empty() {
+            // None of the others would become current.
+            return Err(remote
+                .unavailable("versions were removed there while they were taken over; retry the request")
+                .into());
+        }
+        has_any |= !versions.is_empty();
+        if is_last && !has_any && !is_written {
+            // A client may have written or deleted it meanwhile, and that was mirrored.
+            core.confirm_leader(group, lead.term).await?;
+            return own.is_covered(u64::MAX).await;
+        }
+        if !add(own, &lead, &remote, versions, is_last).await? || is_last {
+            return Ok(true);
+        }
+    }
+}
+
+/// The versions that the former server has of a key, the newest first.
+async fn versions_there(
+    core: &Rc<Core>,
+    remote: &Remote,
+    key: &str,
+    versioning: Versioning,
+) -> Result<Vec<RemoteVersion>, ObjectError> {
+    let version = |id| vec![RemoteVersion { id, is_delete_marker: false, modified_unix_ms: 0 }];
+    if versioning == Versioning::Off {
+        return Ok(version(None));
+    }
+    let listing =
+        RemoteListing { prefix: key.to_owned(), versions: true, max_keys: 1, ..RemoteListing::default() };
+    if let Some(entry) = remote.list(core, listing).await?.0.into_iter().find(|entry| entry.text == key) {
+        return Ok(entry.versions);
+    }
+    // Some servers leave objects out of their listings.
+    let describe =
+        RemoteRequest::Describe { key: key.to_owned(), version: None, body_bytes_max: 0, is_migrated: false };
+    match remote.describe(core, describe).await {
+        Ok(object) => Ok(version(Some(object.version.unwrap_or_else(|| "null".to_owned())))),
+        Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// `None` if the former server does not have it.
+async fn describe(
+    own: Key<'_>,
+    remote: &Remote,
+    settings: &BucketSettings,
+    listed: &RemoteVersion,
+) -> Result<Option<Migrated>, Refusal> {
+    let Key { core, bucket, key, .. } = own;
+    let id = listed.id.as_deref().unwrap_or("null");
+    let derived = || uuid::Uuid::new_v5(&bucket.0, format!("{id}\0{key}").as_bytes());
+    let object = ObjectId(
+        uuid::Uuid::try_parse(id).ok().filter(|uuid| uuid.to_string() == id).unwrap_or_else(derived),
+    );
+    let marker =
+        Manifest { is_null: id == "null", ..Manifest::delete_marker(object, listed.modified_unix_ms) };
+    if listed.is_delete_marker {
+        return Ok(Some(Migrated { manifest: marker, inline: None, remote: None }));
+    }
+    let body_bytes_max = REQUEST_BYTES_MIN.min(core.map.inline_bytes_max as u64);
+    let describe = RemoteRequest::Describe {
+        key: key.to_owned(),
+        version: listed.id.clone(),
+        body_bytes_max,
+        is_migrated: true,
+    };
+    let mut there = match remote.describe(core, describe).await {
+        Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(None),
+        Err(ObjectError::Conflict(why) | ObjectError::Unsupported(why)) => {
+            return Err(ObjectError::Unsupported(format!(
+                "The object cannot be taken over from the former server: {why}"
+            ))
+            .into());
+        }
+        described => described?,
+    };
+    let is_known = |class: &str| LABELLED_CLASSES.contains(&class) || Place::of_class(core, class).is_some();
+    there.headers.retain(|(name, value)| name != STORAGE_CLASS || is_known(value));
+    let is_encrypted =
+        there.is_encrypted || core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD);
+    let encryption =
+        match settings.encryption.clone().or_else(|| is_encrypted.then(DefaultEncryption::default)) {
+            Some(default) => Some(
+                core.new_data_key(&Encryption::from(&default), &ChunkOwner::of_version(bucket, key, object))
+                    .await?
+                    .1,
+            ),
+            None => None,
+        };
+    let etag = ETag::of_token(&there.token);
+    let is_md5 = etag.kind == ETagKind::Md5 && !there.is_encrypted;
+    let is_intact = |body: &Bytes| !is_md5 || md5::Md5::digest(body)[..] == etag.digest;
+    let inline = there.body.take().filter(|body| !body.is_empty() && encryption.is_none() && is_intact(body));
+    let form = RemoteForm::Native {
+        key: key.to_owned(),
+        version: listed.id.clone(),
+        token: there.token.clone(),
+        has_md5: is_md5,
+    };
+    let has_remote_body = inline.is_none() && there.size > 0;
+    let remote = has_remote_body.then(|| Manifest::of_remote(object, form, extents_of(&there, etag)));
+    let manifest = Manifest {
+        size: there.size,
+        etag,
+        // A listing has the milliseconds.
+        modified_unix_ms: Some(listed.modified_unix_ms)
+            .filter(|listed| *listed > 0)
+            .unwrap_or(there.modified_unix_ms),
+        headers: there.headers,
+        lock: there.lock,
+        encryption,
+        body: Body::Inline,
+        ..marker
+    };
+    Ok(Some(Migrated {
+        manifest,
+        inline: inline.map(|body| [object.as_bytes(), &body[..]].concat().into()),
+        remote,
+    }))
+}
+
+/// The parts of a body: as many as its ETag says. All but the last are taken to be as long as the first, unless that cannot be.
+fn extents_of(there: &RemoteObject, etag: ETag) -> Vec<Extent> {
+    let count = match etag.parts() {
+        0 => there.size.div_ceil(PART_BYTES_MAX),
+        parts => u64::from(parts).min(there.size),
+    };
+    let fits = |first: &u64| {
+        (1..=PART_BYTES_MAX).contains(first)
+            && (1..=PART_BYTES_MAX).contains(&there.size.saturating_sub((count - 1) * first))
+    };
+    let each = there.first_part_bytes.filter(fits).unwrap_or(there.size / count);
+    (1..count).map(|_| each).chain([there.size - (count - 1) * each]).map(Extent::plain).collect()
+}
+
+/// Adds versions, the oldest first. Returns false if the key is covered already.
+async fn add(
+    own: Key<'_>,
+    lead: &Lead,
+    remote: &Remote,
+    versions: Vec<Migrated>,
+    is_last: bool,
+) -> Result<bool, Refusal> {
+    let Key { core, group, bucket, key, .. } = own;
+    let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
+    let open = open_bucket(core, lead, group, bucket).await?;
+    if open.settings.origin_with_keys().is_none() || own.is_covered(u64::MAX).await? {
+        return Ok(false);
+    }
+    let (mut change, newest) = (Change::default(), own.newest_noncurrent(&BTreeSet::new()).await?);
+    // A client may have written it just before the migration began.
+    let has_own = own.current().await?.is_some()
+        || newest.as_ref().is_some_and(|newest| !MIGRATED_ORDERS.contains(&newest.order));
+    let first = if open.settings.versioning == Versioning::Off { 0 } else { MIGRATED_ORDERS.start };
+    let (mut order, count) = (newest.map_or(first, |newest| newest.order + 1), versions.len());
+    for (at, Migrated { mut manifest, inline, remote: record }) in
+        versions.into_iter().enumerate().filter(|_| !has_own)
+    {
+        if own.version_of_write(manifest.object).await?.is_some() {
+            continue;
+        }
+        let owner = ChunkOwner::of_version(bucket, key, manifest.object);
+        if let Some(mut record) = record {
+            let lender = lender_beside(core, remote.id().bucket(), &owner);
+            let (id, loan, mut part) = new_loan(core, &lender, 0..manifest.size, &owner);
+            let sizes: Vec<u64> =
+                record.remote().iter().flat_map(|body| &body.extents).map(|extent| extent.size).collect();
+            part.number = u16::from(manifest.etag.parts() > 0);
+            if let Some(borrowed) =
+                part.borrowed.as_mut().filter(|_| manifest.etag.parts() > 0 && sizes.len() > 1)
+            {
+                borrowed.shown_sizes = sizes;
+            }
+            record.object = lender.version;
+            Key { bucket: lender.bucket, key: &lender.key, ..own }.lend_new(
+                &mut change,
+                &record,
+                &[(id, loan)],
+            );
+            manifest.body = Body::Chunked(vec![part]);
+            change.add_parts(manifest.parts(), || owner.clone());
+        }
+        if manifest.lock.retention.is_some() {
+            lock_clock::put_clock(&mut change.batch, core, lead, group).await?;
+        }
+        (manifest.order, manifest.sharing.epoch, order) = (order, open.settings.epoch(), order + 1);
+        own.add_migrated(
+            &mut change,
+            &manifest,
+            inline,
+            is_last && at + 1 == count && !manifest.is_delete_marker(),
+        );
+    }
+    if is_last {
+        change.batch.put(rows::covered(bucket, key.as_bytes()), encode_number(0));
+        next_check::schedule(&mut change.batch, &own, lead, &open.settings, Written::Versions).await?;
+    }
+    if !change.batch.is_empty() {
+        change.commit(core, group, lead.term).await?;
+    }
+    Ok(true)
+}

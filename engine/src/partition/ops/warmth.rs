@@ -1,0 +1,47 @@
+//! The requests that make a partition look at where the body of a version is.
+
+use crate::api::{ObjectError, RemoteId};
+use crate::core::Core;
+use crate::net::message::{Answer, Reply};
+use crate::partition::change::Change;
+use crate::partition::version::Key;
+use crate::partition::{classes, latch};
+use crate::records::manifest::{ChunkOwner, Part};
+use crate::records::rows;
+use buckets_ring::id::GroupId;
+use std::rc::Rc;
+
+/// Serves [`crate::net::message::PartitionOp::Relocate`].
+pub(in crate::partition) async fn relocate(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    queue: Option<RemoteId>,
+    due_unix_ms: u64,
+) -> Answer {
+    let mut change = Change::default();
+    classes::enqueue(&mut change, owner, queue, due_unix_ms);
+    change.commit(core, group, core.lead(group)?.term).await.map(|()| Reply::Done)
+}
+
+/// Serves [`crate::net::message::PartitionOp::KeepWarm`].
+pub(in crate::partition) async fn keep_warm(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    until_unix_ms: u64,
+) -> Answer {
+    let lead = core.lead(group)?;
+    let _latch = latch(core, group, rows::object(owner.bucket, owner.key.as_bytes())).await?;
+    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let mut version = key.version_of_write(owner.version).await?.ok_or(ObjectError::NoSuchVersion)?;
+    version.manifest.sharing.warm_until_unix_ms = until_unix_ms;
+    let mut change = Change::default();
+    key.rewrite(&mut change, &version);
+    match version.manifest.parts().iter().find_map(Part::remote) {
+        // Before all transitions.
+        Some(remote) => classes::enqueue(&mut change, owner, Some(remote), 0),
+        None => key.schedule_move(&mut change, &version.manifest),
+    }
+    change.commit(core, group, lead.term).await.map(|()| Reply::Done)
+}

@@ -1,0 +1,83 @@
+//! Deletes bodies from tiers.
+//!
+//! What must hold: a body is deleted only while its row `E` is committed, and nothing can refer to it any more. The row goes after the last
+//! piece.
+
+use crate::api::{ObjectError, RemoteId, RemoteRequest};
+use crate::core::Core;
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::scan::read_page;
+use crate::records::manifest::{PIECE_BYTES, decode_number, piece_key};
+use crate::records::rows::{self, Queued};
+use buckets_index::WriteBatch;
+use buckets_ring::id::GroupId;
+use futures::{StreamExt, stream};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// Rows that one batch removes.
+const PAGE_ROWS: usize = 256;
+/// Requests at the same time.
+const DELETED_AT_ONCE: usize = 32;
+
+/// Erases the bodies of a partition that are due. No body of it is being written to this tier meanwhile.
+pub(super) async fn erase_due(core: &Rc<Core>, group: GroupId, tier: RemoteId) -> Result<(), Refusal> {
+    let (lead, due) = (core.lead(group)?, Queued::due(Queued::TO_ERASE, Some(tier), core.wall_unix_ms()));
+    if read_page(core, &lead, group, due.clone(), 1).await?.0.is_empty() {
+        return Ok(());
+    }
+    // After this batch, none is under way that removes such a row and refers to its body. Those of other terms never will be committed.
+    let mut barrier = WriteBatch::new();
+    barrier.delete(rows::mark_of_move());
+    core.propose(group, lead.term, barrier).await?;
+    let (mut next, mut result) = (Some(due.start), Ok(()));
+    while let Some(from) = next {
+        let page;
+        (page, next) = read_page(core, &lead, group, from..due.end.clone(), PAGE_ROWS).await?;
+        // Of a damaged row, only the first piece is known.
+        let bodies = page.iter().filter_map(|(row, bytes)| {
+            Some((Queued::parse(row)?, decode_number("erased body", bytes).unwrap_or(1)))
+        });
+        result = result.and(erase(core, (group, lead.term), bodies.collect()).await);
+    }
+    result
+}
+
+/// Erases bodies of one tier, each with its length there, and removes their rows.
+pub(super) async fn erase(
+    core: &Rc<Core>,
+    (group, term): (GroupId, u64),
+    bodies: Vec<(Queued, u64)>,
+) -> Result<(), Refusal> {
+    let Some(tier) = bodies.first().and_then(|(queued, _)| queued.queue) else { return Ok(()) };
+    if !core.known_remotes().stores.contains_key(&tier) {
+        core.refresh_root().await?;
+    }
+    // Nothing is written to a tier that was removed.
+    let remote = core.known_remotes().stores.get(&tier).cloned();
+    let pieces = bodies
+        .iter()
+        .flat_map(|(queued, bytes)| (0..bytes.div_ceil(PIECE_BYTES)).map(|number| (queued.id, number)));
+    let deletions = stream::iter(pieces).map(async |(id, number)| {
+        let delete = RemoteRequest::Delete(piece_key(core.map.deployment, id, number));
+        Some((id, remote.as_ref()?.ask(core, delete).await.err()?))
+    });
+    let failed: Vec<(_, ObjectError)> =
+        deletions.buffer_unordered(DELETED_AT_ONCE).filter_map(std::future::ready).collect().await;
+    let (left, mut change) = (failed.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>(), Change::default());
+    bodies
+        .iter()
+        .filter(|(queued, _)| !left.contains(&queued.id))
+        .for_each(|(queued, _)| forget(&mut change, *queued));
+    if !change.batch.is_empty() {
+        change.commit(core, group, term).await?;
+    }
+    failed.into_iter().next().map_or(Ok(()), |(_, error)| Err(error.into()))
+}
+
+/// Removes a row `E` that is there.
+pub(super) fn forget(change: &mut Change, queued: Queued) {
+    change.batch.delete(queued.row(Queued::TO_ERASE));
+    queued.queue.into_iter().for_each(|tier| change.add_sums(rows::remote_sums(tier), [-1, 0]));
+}

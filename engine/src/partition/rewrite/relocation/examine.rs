@@ -1,0 +1,232 @@
+//! Finds out whether the body of a record is where it belongs, and ends its row `C` if so.
+
+use super::pieces::{Piece, Pieces, Source, with_kept_chunks};
+use crate::api::{ObjectError, RemoteId};
+use crate::chunk::Located;
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::net::message::{PartitionOp, Refusal};
+use crate::partition::borrowing::{self, borrow_all};
+use crate::partition::change::Change;
+use crate::partition::classes::{Place, class_of, destination, enqueue, set_class};
+use crate::partition::references;
+use crate::partition::rewrite::commit_copies;
+use crate::partition::scan::{Row, read_page};
+use crate::partition::version::{Home, Key};
+use crate::records::manifest::{Body, ChunkOwner, Lending, Loan, Manifest, Part, RemoteForm};
+use crate::records::rows::{self, Queued};
+use buckets_ring::id::{GroupId, ObjectId};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Borrowers that are told at the same time.
+const TOLD_AT_ONCE: usize = 64;
+
+/// A record with bytes that have to move.
+pub(super) struct Misplaced {
+    pub(super) row: Row,
+    pub(super) owner: ChunkOwner,
+    pub(super) manifest: Manifest,
+    pub(super) target: Place,
+    /// `None` stands for a body that is inline or in a pack.
+    pub(super) parts: Vec<Option<Part>>,
+}
+
+/// `None` if nothing is to move now.
+pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result<Option<Misplaced>, Refusal> {
+    let lead = core.lead(group)?;
+    let (Some(queued), Ok(owner)) = (Queued::parse(&row.0), ChunkOwner::decode(&row.1)) else {
+        return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
+    };
+    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let Some(home) = key.home(owner.version).await? else {
+        return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
+    };
+    let (is_version, manifest) = (matches!(home, Home::Version(_)), home.into_manifest());
+    if manifest.is_being_renamed {
+        return Ok(None);
+    }
+    let later = destination(core, &manifest);
+    let place =
+        later.as_ref().filter(|(_, until)| *until <= core.wall_unix_ms()).map(|(place, _)| place.clone());
+    // What is only kept for others has no class.
+    let wanted = is_version.then(|| place.clone().unwrap_or(Place::Standard));
+    match misplaced_parts(core, &owner, &manifest, wanted.as_ref()).await? {
+        Some(_) if matches!(manifest.body, Body::Renamed(_)) => {
+            borrow_kept(core, group, &owner, manifest).await?
+        }
+        Some((Place::Tier(remote), _)) if queued.queue != Some(remote) => {
+            replace_row(core, &lead, group, &row.0, Some((&owner, remote))).await?;
+        }
+        Some((target, parts)) => return Ok(Some(Misplaced { row, owner, manifest, target, parts })),
+        None => {
+            if manifest.sharing.lending != Lending::None {
+                let loans = rows::loans_of(owner.bucket, owner.key.as_bytes(), owner.version);
+                tell_borrowers(core, &lead, group, loans, (queued.queue, core.wall_unix_ms())).await?;
+            }
+            end(&key, &lead, &row.0, (&owner, &manifest), later.filter(|_| place.is_none())).await?;
+        }
+    }
+    Ok(None)
+}
+
+/// Where the first piece has to go that is not in its place, and the parts with pieces that have to go there.
+async fn misplaced_parts(
+    core: &Rc<Core>,
+    owner: &ChunkOwner,
+    manifest: &Manifest,
+    wanted: Option<&Place>,
+) -> Result<Option<(Place, Vec<Option<Part>>)>, Refusal> {
+    if matches!(manifest.body, Body::Inline | Body::Packed(_)) {
+        let target = wanted.filter(|wanted| **wanted != Place::Standard);
+        return Ok(target.map(|target| (target.clone(), vec![None])));
+    }
+    let (owner, manifest) = with_kept_chunks(core, owner, manifest).await?;
+    let (mut pieces, mut found) = (Pieces::of(core, &owner), None::<(Place, Vec<_>)>);
+    for part in manifest.parts().iter().filter(|part| !part.is_gap()) {
+        let mut offset = 0;
+        while offset < part.body_len() {
+            let piece = pieces.at(Some(part), offset).await?;
+            if let Some(target) = target_of(core, &piece, wanted) {
+                let (first, parts) = found.get_or_insert_with(|| (target.clone(), Vec::new()));
+                parts.extend((*first == target).then(|| Some(part.clone())));
+                break;
+            }
+            offset += piece.extent.body_len();
+            core.env.yield_if_needed().await;
+        }
+    }
+    Ok(found)
+}
+
+/// `None` if the piece stays.
+fn target_of(core: &Core, piece: &Piece, wanted: Option<&Place>) -> Option<Place> {
+    let (present, must_leave) = match &piece.source {
+        Source::Inline(_) => (Place::Standard, false),
+        Source::Stored(Located::Chunks(_, owner), _) => (Place::of_chunks(core, owner), false),
+        // It may have to be encrypted before it goes on to a tier.
+        Source::Stored(Located::Remote(part), _) if matches!(part.body().form, RemoteForm::Native { .. }) => {
+            return Some(
+                wanted.filter(|wanted| wanted.queue().is_none()).cloned().unwrap_or(Place::Standard),
+            );
+        }
+        Source::Stored(Located::Remote(part), _) => match is_draining(core, part.remote) {
+            true => (Place::Standard, true),
+            false => (Place::Tier(part.remote), part.body().is_sparse),
+        },
+    };
+    let target = wanted.unwrap_or(&present);
+    (must_leave || *target != present).then(|| target.clone())
+}
+
+fn is_draining(core: &Core, tier: RemoteId) -> bool {
+    core.known_remotes().stores.get(&tier).is_some_and(|tier| tier.record.is_draining)
+}
+
+/// Removes the row of a record that was found in its place, unless the record has changed since. `later`: where it belongs from when on.
+async fn end(
+    key: &Key<'_>,
+    lead: &Lead,
+    row: &Bytes,
+    (owner, seen): (&ChunkOwner, &Manifest),
+    later: Option<(Place, u64)>,
+) -> Result<(), Refusal> {
+    let Key { core, group, .. } = *key;
+    let _latches = references::lock(core, group, owner).await;
+    let Some(mut home) = key.home(owner.version).await?.filter(|home| home.manifest() == seen) else {
+        return Ok(());
+    };
+    let mut change = Change::default();
+    change.batch.delete(row.clone());
+    if let Some((place, until)) = later {
+        enqueue(&mut change, owner, place.queue(), until);
+    }
+    if class_of(seen)
+        .is_some_and(|class| core.known_remotes().tier(class).is_some_and(|tier| tier.record.is_draining))
+    {
+        set_class(home.manifest_mut(), None);
+        key.rewrite_home(&mut change, &home);
+    }
+    change.commit(core, group, lead.term).await
+}
+
+/// Removes a row, or moves it to the queue of a tier.
+async fn replace_row(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    row: &Bytes,
+    to: Option<(&ChunkOwner, RemoteId)>,
+) -> Result<(), Refusal> {
+    let mut change = Change::default();
+    change.batch.delete(row.clone());
+    to.iter().for_each(|(owner, remote)| enqueue(&mut change, owner, Some(*remote), core.wall_unix_ms()));
+    change.commit(core, group, lead.term).await
+}
+
+/// Lets a renamed object borrow the chunks that are kept for it. Then it has parts that can move.
+async fn borrow_kept(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    renamed: Manifest,
+) -> Result<(), Refusal> {
+    let Some(copy) = borrow_all(core, (owner.clone(), Arc::new(renamed.clone())), owner).await? else {
+        return Ok(());
+    };
+    let refer = async |lead: &Lead, change: &mut Change| {
+        let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+        let is_same = |home: &Home| home.manifest().body == renamed.body && !home.manifest().is_being_renamed;
+        let Some(mut home) = key.home(owner.version).await?.filter(is_same) else { return Ok(Vec::new()) };
+        // Under another id: the version's own is for the row of its removal.
+        change.add_garbage_of(&Manifest {
+            object: ObjectId::from_random(core.env.random_id()),
+            ..renamed.clone()
+        });
+        let manifest = home.manifest_mut();
+        (manifest.body, manifest.part_checksums) = (copy.body.clone(), copy.part_checksums.clone());
+        key.rewrite_home(change, &home);
+        Ok(copy.parts().to_vec())
+    };
+    commit_copies(core, group, owner, copy.parts(), references::lock(core, group, owner), refer)
+        .await
+        .map(drop)
+}
+
+/// Asks all that borrow from a tier through this partition to leave it. Those that were asked before get no second row.
+pub(super) async fn ask_all_to_leave(core: &Rc<Core>, group: GroupId, tier: RemoteId) -> Result<(), Refusal> {
+    let loans = rows::starting_with(rows::bucket_start(b'H', tier.bucket()));
+    tell_borrowers(core, &core.lead(group)?, group, loans, (Some(tier), 0)).await
+}
+
+/// Has the borrowers of these loans add a row `C`, to a queue and with a time.
+async fn tell_borrowers(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    Range { start, end }: Range<Bytes>,
+    (queue, due_unix_ms): (Option<RemoteId>, u64),
+) -> Result<(), Refusal> {
+    let (mut next, mut failure) = (Some(start), None);
+    while let Some(from) = next {
+        let page;
+        (page, next) = read_page(core, lead, group, from..end.clone(), core.limits.page_rows_max).await?;
+        let mut borrowers: Vec<ChunkOwner> =
+            page.iter().filter_map(|(_, loan)| Loan::decode(loan).ok()?.borrower).collect();
+        borrowers.iter_mut().for_each(|owner| owner.upload = None);
+        borrowers.dedup();
+        let told = stream::iter(borrowers)
+            .map(|owner| borrowing::ask(core, PartitionOp::Relocate { owner, queue, due_unix_ms }));
+        failure = failure.or(told
+            .buffer_unordered(TOLD_AT_ONCE)
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .find_map(Result::err));
+    }
+    // That of another partition says nothing about this one.
+    failure.map_or(Ok(()), |refusal| Err(ObjectError::from(refusal).into()))
+}

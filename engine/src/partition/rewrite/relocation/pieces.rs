@@ -1,0 +1,288 @@
+//! Finds the stored parts behind the body of a record, and replaces them in it.
+//!
+//! What must hold:
+//! - A borrowed part may span several stored ones. These move one after the other: each is cut off its front, and the rest keeps the loan.
+//! - Clients see the same parts before and after.
+//! - Nothing keeps the stored parts meanwhile. If they are freed, reading them fails, and the next attempt finds the record as it is then.
+
+use crate::api::{BodyBlock, ObjectError};
+use crate::body::block_reader::BlockStream;
+use crate::chunk::{Located, RemotePart, StoredStream};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::net::message::{PartitionOp, Refusal, SmallBody};
+use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, too_many_lenders};
+use crate::partition::change::Change;
+use crate::partition::version::{Home, Key};
+use crate::records::manifest::{Body, ChunkOwner, Extent, FormerPart, Manifest, Part};
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// A stored part, or a range of one that is neither compressed nor encrypted.
+#[derive(Clone)]
+pub(super) struct Piece {
+    pub(super) source: Source,
+    pub(super) extent: Extent,
+    /// What it is the beginning of.
+    replaces: Replaced,
+}
+
+#[derive(Clone)]
+pub(super) enum Source {
+    Inline(Bytes),
+    /// With where the piece begins in it.
+    Stored(Located, u64),
+}
+
+#[derive(Clone)]
+enum Replaced {
+    /// The body, which is inline or in a pack.
+    Small(Body),
+    /// The part with this id, when it has this length left.
+    Part(ObjectId, u64),
+}
+
+/// The pieces of one record.
+pub(super) struct Pieces<'a> {
+    core: &'a Rc<Core>,
+    owner: &'a ChunkOwner,
+    /// The records that were read last, one for each step from a part to its bytes.
+    lenders: Vec<(ChunkOwner, WithBody)>,
+}
+
+fn moved_on() -> Refusal {
+    ObjectError::Unavailable("a body has moved meanwhile, or is lost".into()).into()
+}
+
+impl<'a> Pieces<'a> {
+    pub(super) fn of(core: &'a Rc<Core>, owner: &'a ChunkOwner) -> Pieces<'a> {
+        Pieces { core, owner, lenders: Vec::new() }
+    }
+
+    /// The piece of a part that begins at `offset` in it. `None` for the part: of the whole body, which is inline or in a pack.
+    pub(super) async fn at(&mut self, part: Option<&Part>, offset: u64) -> Result<Piece, Refusal> {
+        let Some(part) = part else {
+            let (manifest, small) = self.lender(0, self.owner).await?;
+            let (source, extent) = self.small(&manifest, small).await?;
+            return Ok(Piece { source, extent, replaces: Replaced::Small(manifest.body.clone()) });
+        };
+        let replaces = Replaced::Part(part.object, part.body_len() - offset);
+        let (mut owner, mut part, mut range) = (self.owner.clone(), part.clone(), offset..part.body_len());
+        for depth in 0..usize::from(LENDERS_MAX) {
+            let Some(borrowed) = part.borrowed.take() else {
+                let extent = Some(part.extent()).filter(|_| !part.is_gap()).ok_or_else(moved_on)?;
+                return trimmed(
+                    Source::Stored(Located::Chunks(part, Rc::new(owner)), 0),
+                    extent,
+                    range,
+                    replaces,
+                );
+            };
+            (owner, range) = (borrowed.lender, borrowed.offset + range.start..borrowed.offset + range.end);
+            let (manifest, small) = self.lender(depth, &owner).await?;
+            if let Some((within, first)) =
+                RemotePart::all_in(&owner, &manifest, range.clone()).into_iter().next()
+            {
+                let located = Located::Remote(first);
+                return trimmed(Source::Stored(located.clone(), 0), located.extent(), within, replaces);
+            }
+            let Some((within, first)) = manifest.parts_in(range.clone()).next() else {
+                let (source, extent) = self.small(&manifest, small).await?;
+                return trimmed(source, extent, range, replaces);
+            };
+            (part, range) = (first.clone(), within);
+        }
+        Err(too_many_lenders().into())
+    }
+
+    async fn lender(&mut self, depth: usize, owner: &ChunkOwner) -> Result<WithBody, Refusal> {
+        if self.lenders.get(depth).is_none_or(|(known, _)| known != owner) {
+            let found = borrowing::find(self.core, PartitionOp::GetKept { owner: owner.clone() }).await?;
+            self.lenders.truncate(depth);
+            self.lenders.push((owner.clone(), found.ok_or_else(moved_on)?));
+        }
+        Ok(self.lenders[depth].1.clone())
+    }
+
+    async fn small(
+        &self,
+        manifest: &Manifest,
+        small: Option<SmallBody>,
+    ) -> Result<(Source, Extent), Refusal> {
+        let extent = manifest.small_extent();
+        let (pack, offset) = match (&manifest.body, small) {
+            (Body::Inline, Some(SmallBody::Inline(body))) if body.len() as u64 == extent.size => {
+                return Ok((Source::Inline(body), extent));
+            }
+            (Body::Packed(at), Some(SmallBody::Packed(pack))) => (pack, at.offset),
+            (Body::Packed(at), None) => {
+                (borrowing::find_pack(self.core, at.pack).await?.ok_or_else(moved_on)?, at.offset)
+            }
+            _ => return Err(moved_on()),
+        };
+        let part = pack
+            .parts()
+            .first()
+            .filter(|part| u64::from(offset) + extent.size <= part.size)
+            .ok_or_else(moved_on)?;
+        let owner = ChunkOwner::of_version(BucketId::PACKS, &pack.object.to_string(), pack.object);
+        Ok((Source::Stored(Located::Chunks(part.clone(), Rc::new(owner)), offset.into()), extent))
+    }
+}
+
+/// The piece for a range of the plain bytes of a stored part.
+fn trimmed(source: Source, extent: Extent, range: Range<u64>, replaces: Replaced) -> Result<Piece, Refusal> {
+    if range == (0..extent.body_len()) {
+        return Ok(Piece { source, extent, replaces });
+    }
+    if extent != Extent::plain(extent.size) || range.end > extent.size {
+        return Err(ObjectError::Internal(
+            "a part borrows only some of an encrypted or compressed one".into(),
+        )
+        .into());
+    }
+    let source = match source {
+        Source::Inline(body) => Source::Inline(body.slice(range.start as usize..range.end as usize)),
+        Source::Stored(located, start) => Source::Stored(located, start + range.start),
+    };
+    Ok(Piece { source, extent: Extent::plain(range.end - range.start), replaces })
+}
+
+/// The stored bytes of pieces, one after the other.
+pub(super) struct PiecesStream<'a> {
+    core: &'a Rc<Core>,
+    left: VecDeque<&'a Piece>,
+    current: Option<StoredStream>,
+}
+
+impl<'a> PiecesStream<'a> {
+    pub(super) fn new(core: &'a Rc<Core>, pieces: impl IntoIterator<Item = &'a Piece>) -> PiecesStream<'a> {
+        PiecesStream { core, left: pieces.into_iter().collect(), current: None }
+    }
+}
+
+impl BlockStream for PiecesStream<'_> {
+    async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
+        loop {
+            if let Some(current) = &mut self.current
+                && let Some(block) = current.next().await?
+            {
+                self.core.env.yield_if_needed().await;
+                return Ok(Some(block));
+            }
+            self.current = None;
+            match self.left.pop_front() {
+                None => return Ok(None),
+                Some(Piece { source: Source::Inline(body), .. }) => {
+                    return Ok(Some(BodyBlock::Inline(body.clone())));
+                }
+                Some(Piece { source: Source::Stored(located, start), extent, .. }) => {
+                    self.current = Some(located.read(self.core, *start..start + extent.size, true)?);
+                }
+            }
+        }
+    }
+}
+
+/// Puts new parts in the place of pieces of a record, if it still has these. The caller holds its latch. Returns the parts that it has now.
+pub(super) async fn replace(
+    core: &Rc<Core>,
+    (lead, group): (&Lead, GroupId),
+    change: &mut Change,
+    owner: &ChunkOwner,
+    moved: impl IntoIterator<Item = (&Piece, &Part)>,
+) -> Result<Vec<Part>, Refusal> {
+    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    // The parts of an object that is being renamed may belong to the new version already.
+    let Some(mut home) = key.home(owner.version).await?.filter(|home| !home.manifest().is_being_renamed)
+    else {
+        return Ok(Vec::new());
+    };
+    let manifest = home.manifest_mut();
+    let (mut was_to_be_packed, mut former, mut used) = (manifest.is_to_be_packed(), Vec::new(), Vec::new());
+    for (piece, new) in moved {
+        match &piece.replaces {
+            Replaced::Small(body) if *body == manifest.body && new.body_len() == manifest.size => {
+                key.free_small_body(change, manifest);
+                (manifest.body, manifest.former_part, was_to_be_packed) =
+                    (Body::Chunked(vec![new.clone()]), FormerPart::default(), false);
+            }
+            Replaced::Small(_) => continue,
+            Replaced::Part(id, len) => {
+                let Some(at) =
+                    manifest.parts().iter().position(|part| (part.object, part.body_len()) == (*id, *len))
+                else {
+                    continue;
+                };
+                match cut_front(manifest, at, new.clone())? {
+                    Some(whole) => former.push(whole),
+                    None => change.shorten_borrowed(new.body_len()),
+                }
+            }
+        }
+        used.push(new.clone());
+    }
+    if used.is_empty() {
+        return Ok(used);
+    }
+    if let Home::Version(version) = &home {
+        key.update_small_body(change, was_to_be_packed, &version.manifest);
+    }
+    key.rewrite_home(change, &home);
+    if !former.is_empty() {
+        change.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
+    }
+    Ok(used)
+}
+
+/// Puts a part before the one at `at`, which gets shorter by as much. Returns that one if nothing is left of it.
+fn cut_front(manifest: &mut Manifest, at: usize, mut new: Part) -> Result<Option<Part>, ObjectError> {
+    let Body::Chunked(parts) = &mut manifest.body else { unreachable!("it has a part") };
+    let (old, len) = (&mut parts[at], new.body_len());
+    let (mut front, mut end): (Vec<u64>, u64) = (old.shown_sizes().collect(), 0);
+    let count = front.iter().position(|size| {
+        end += size;
+        end == len
+    });
+    // Clients see no parts of an object that was not uploaded in any.
+    if count.is_none() && (manifest.etag.parts() > 0 || front.len() > 1) {
+        return Err(ObjectError::Internal("a stored part ends within one that clients see".into()));
+    }
+    let rest = front.split_off(count.map_or(0, |last| last + 1));
+    let several = |sizes: Vec<u64>| if sizes.len() > 1 { sizes } else { Vec::new() };
+    new.number = old.number;
+    match &mut new.borrowed {
+        Some(borrowed) => borrowed.shown_sizes = several(front),
+        // Only the parts of appends are joined, which are short, and have no checksums.
+        None => new.joined_sizes = several(front).into_iter().map(|size| size as u32).collect(),
+    }
+    if count.is_none() || !new.joined_sizes.is_empty() {
+        manifest.part_checksums.clear();
+    }
+    let left = old.body_len() - len;
+    let Some(borrowed) = old.borrowed.as_mut().filter(|_| left > 0) else {
+        return Ok(Some(std::mem::replace(old, new)));
+    };
+    (borrowed.offset, borrowed.shown_sizes) = (borrowed.offset + len, several(rest));
+    (old.uncompressed_len, old.number) = (Some(left), old.number + new.shown_count());
+    parts.insert(at, new);
+    Ok(None)
+}
+
+/// The same record with the chunks that are kept for it, if it was renamed.
+pub(super) async fn with_kept_chunks(
+    core: &Rc<Core>,
+    owner: &ChunkOwner,
+    manifest: &Manifest,
+) -> Result<(ChunkOwner, Arc<Manifest>), Refusal> {
+    match &manifest.body {
+        Body::Renamed(kept) => {
+            Ok(((**kept).clone(), borrowing::find_kept(core, kept).await?.ok_or_else(moved_on)?))
+        }
+        _ => Ok((owner.clone(), Arc::new(manifest.clone()))),
+    }
+}

@@ -1,0 +1,167 @@
+//! Writes the misplaced parts of a record to the disks of a class.
+
+use super::examine::Misplaced;
+use super::pieces::{self, Piece, Pieces, PiecesStream, Source};
+use crate::api::{BodyError, ChecksumAlgorithm, ETagDigest, ObjectError};
+use crate::body::block_reader::BlockReader;
+use crate::body::encryption::EncryptingBody;
+use crate::chunk::{Located, drop_part, homes, write_part};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::digest::BodyDigest;
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::classes::Place;
+use crate::partition::references;
+use crate::partition::rewrite::{check_disks, commit_copies, leave_at};
+use crate::records::manifest::{Extent, Part, RemoteForm};
+use crate::records::packages;
+use crate::stats::counters::count;
+use crate::times;
+use buckets_ring::id::{GroupId, ObjectId};
+use std::rc::Rc;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// One batch replaces several parts, because the record of an object with many is large. But not after these bytes, or a part of the time for which
+/// a loan waits for its record.
+const BATCH_BYTES: u64 = 64 << 20;
+const BATCH_PARTS_MAX: usize = 128;
+/// So many adjacent bytes of a large body go to the same partition.
+const SPREAD_BYTES: u64 = 128 << 20;
+
+pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced) -> Result<(), Refusal> {
+    let (mut pieces, mut written) = (Pieces::of(core, &body.owner), Vec::<(Piece, Part)>::new());
+    let (mut moved, mut bytes, mut began) = (0, 0, core.env.now());
+    for part in &body.parts {
+        let mut offset = 0;
+        while offset < part.as_ref().map_or(body.manifest.size, Part::body_len) {
+            let piece = pieces.at(part.as_ref(), offset).await?;
+            offset += piece.extent.body_len();
+            bytes += piece.extent.size;
+            let is_full = bytes > BATCH_BYTES
+                || written.len() == BATCH_PARTS_MAX
+                || core.env.now().since(began) > times::LOAN_ASKED_AFTER / 8;
+            if is_full && !written.is_empty() {
+                if !commit(core, group, body, std::mem::take(&mut written)).await? {
+                    return Ok(());
+                }
+                (bytes, began) = (piece.extent.size, core.env.now());
+            }
+            let pacer = Pacer::begin(core, Class::Maintenance(Pace::RELOCATION));
+            match write(core, group, body, &piece, moved).await {
+                Ok(copy) => {
+                    moved += piece.extent.size;
+                    written.push((piece, copy));
+                }
+                Err(refusal) => return commit(core, group, body, written).await.and(Err(refusal)),
+            }
+            pacer.pause().await;
+        }
+    }
+    commit(core, group, body, written).await.map(drop)
+}
+
+/// Returns whether the record still had all these pieces.
+async fn commit(
+    core: &Rc<Core>,
+    group: GroupId,
+    body: &Misplaced,
+    written: Vec<(Piece, Part)>,
+) -> Result<bool, Refusal> {
+    let (owner, copies): (_, Vec<Part>) =
+        (&body.owner, written.iter().map(|(_, copy)| copy.clone()).collect());
+    let refer = async |lead: &Lead, change: &mut Change| {
+        pieces::replace(core, (lead, group), change, owner, written.iter().map(|(piece, copy)| (piece, copy)))
+            .await
+    };
+    let used =
+        commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await?;
+    count(&core.counters.bytes_moved_to_disks, used.iter().map(Part::body_len).sum());
+    Ok(used.len() == copies.len())
+}
+
+/// Returns the part for the record. `before`: the bytes that have moved before this piece.
+async fn write(
+    core: &Rc<Core>,
+    group: GroupId,
+    body: &Misplaced,
+    piece: &Piece,
+    before: u64,
+) -> Result<Part, Refusal> {
+    let (number, size) = (core.env.random_u64(), piece.extent.size);
+    let home = match &body.target {
+        Place::Class(class) => Some(homes::class_home(core, class, number).ok_or_else(|| {
+            ObjectError::Unavailable(format!("the sets of the class {class} are full, or lack disks"))
+        })?),
+        _ if body.manifest.size >= core.limits.spread_bytes_min => {
+            homes::home(core, xxh3_64_with_seed(body.owner.version.as_bytes(), before / SPREAD_BYTES))
+        }
+        _ => None,
+    };
+    let owner = home.as_ref().unwrap_or(&body.owner);
+    core.lead(group)?;
+    check_disks(core, core.map.group_for(owner.bucket, &owner.key))?;
+    core.check_reserve(owner.bucket, &owner.key)?;
+    let (is_native, md5) = match &piece.source {
+        Source::Stored(Located::Remote(part), _) => match part.body().form {
+            RemoteForm::Native { has_md5, .. } => {
+                (true, (has_md5 && size == body.manifest.size).then_some(body.manifest.etag.digest))
+            }
+            RemoteForm::Encrypted(_) => (false, None),
+        },
+        _ => (false, None),
+    };
+    let data_key = match body.manifest.encryption.as_ref().filter(|_| is_native) {
+        Some(sealed) => Some(
+            core.data_key(sealed, &body.manifest.sealed_owner(body.owner.bucket, &body.owner.key), None)
+                .await?,
+        ),
+        None => None,
+    };
+    // Other copies do not wait for a remote store.
+    let _turn = if matches!(piece.source, Source::Stored(Located::Remote(_), _)) {
+        None
+    } else {
+        Some(core.wait_to_copy_body().await)
+    };
+    let (object, mut source) =
+        (ObjectId::from_random(core.env.random_id()), BlockReader::new(PiecesStream::new(core, [piece])));
+    let mut digest =
+        md5.map_or_else(BodyDigest::off, |_| BodyDigest::new(ETagDigest::Md5, md5, ChecksumAlgorithm::Md5));
+    let (written, extent) = match data_key {
+        Some(key) => {
+            let extent = Extent {
+                size: packages::stored_len(size),
+                encrypted_as: Some(object),
+                uncompressed_len: None,
+            };
+            let mut encrypted = EncryptingBody::new(key.of_part(object), &mut source, &mut digest);
+            (
+                write_part(core, object, owner, Some(extent.size), &mut encrypted, &mut BodyDigest::off())
+                    .await,
+                extent,
+            )
+        }
+        None => (write_part(core, object, owner, Some(size), &mut source, &mut digest).await, piece.extent),
+    };
+    let written = written.map_err(|error| {
+        if let ObjectError::Body(BodyError::Source(error)) = error { *error } else { error }
+    })?;
+    if md5.is_some() && digest.finish(None, None).is_err() {
+        drop_part(core, &written).await;
+        let key = body.owner.key.escape_debug();
+        return Err(ObjectError::Unavailable(format!(
+            "the former server has sent a body for {key} that does not match its ETag"
+        ))
+        .into());
+    }
+    let copy =
+        Part { encrypted_as: extent.encrypted_as, uncompressed_len: extent.uncompressed_len, ..written };
+    match &home {
+        Some(home) => Ok(leave_at(core, home, copy, None, &body.owner)
+            .await?
+            .unwrap_or_else(|_| unreachable!("it has no digest"))),
+        None => Ok(copy),
+    }
+}

@@ -1,0 +1,275 @@
+//! Writes misplaced parts to a tier.
+//!
+//! What must hold:
+//! - Before the first byte leaves, a row `E` says that the pieces are to be deleted. The batch that refers to them removes that row, in the same
+//!   term. So a crash leaves nothing behind, and local bytes become garbage only after the tier has confirmed every piece.
+//! - The tier is found to take bodies after that row is committed. So whoever empties it either sees the row, or is seen.
+//! - Each body has a random key, which never leaves the deployment.
+
+use super::erasing;
+use super::examine::Misplaced;
+use super::pieces::{self, Piece, Pieces, PiecesStream};
+use crate::api::{BodySource, ObjectError, RemoteId, RemoteRequest, RemoteWrite};
+use crate::body::block_reader::BlockReader;
+use crate::body::encryption::{EncryptingBody, PartKey};
+use crate::core::Core;
+use crate::core::groups::Lead;
+use crate::core::pace::{Class, Pace, Pacer};
+use crate::core::remotes::{Remote, Sent};
+use crate::digest::BodyDigest;
+use crate::net::message::Refusal;
+use crate::partition::borrowing::new_loan;
+use crate::partition::change::Change;
+use crate::partition::classes::{enqueue, lender_beside};
+use crate::partition::rewrite::commit_copies;
+use crate::partition::version::Key;
+use crate::records::manifest::{
+    ChunkOwner, Manifest, PIECE_BYTES, Part, RemoteForm, encode_number, piece_key,
+};
+use crate::records::packages;
+use crate::records::rows::{self, Queued};
+use crate::stats::counters::count;
+use buckets_ring::id::{GroupId, ObjectId};
+use futures::future::OptionFuture;
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
+
+/// The parts of one body in a tier. Each has a loan.
+const PARTS_MAX: usize = 256;
+/// No part is added to a body of this length. A failure repeats no more than that.
+const BODY_BYTES: u64 = 1 << 30;
+/// The same for a pack of small bodies.
+const PACK_BYTES: u64 = 4 * PIECE_BYTES;
+/// Pieces of one body that are written at the same time.
+const WRITES_MAX: usize = 3;
+/// A body that nothing refers to after this part of a day is erased. A writer that was only paused has ended by then.
+const ERASED_AFTER_DAY_PARTS: u64 = 24;
+/// A body that could not be read is tried again after this part of a day.
+const READ_AGAIN_DAY_PARTS: u64 = 96;
+
+/// Divides small bodies into packs, each of which one batch can commit.
+pub(super) fn packs_of(core: &Core, bodies: Vec<Misplaced>) -> Vec<Vec<Misplaced>> {
+    let (mut packs, mut next, mut bytes, mut record_bytes) = (Vec::new(), Vec::new(), 0, 0);
+    for body in bodies {
+        bytes += body.manifest.size;
+        record_bytes += body.manifest.encode().len() + 4 * body.owner.key.len();
+        next.push(body);
+        if bytes >= PACK_BYTES || record_bytes >= core.limits.proposal_bytes {
+            packs.push(std::mem::take(&mut next));
+            (bytes, record_bytes) = (0, 0);
+        }
+    }
+    packs.extend(Some(next).filter(|last| !last.is_empty()));
+    packs
+}
+
+/// Moves one large body, or small ones together. One that cannot be read holds up no other, and is not tried again at once: each attempt costs
+/// requests.
+pub(super) async fn move_readable(
+    core: &Rc<Core>,
+    group: GroupId,
+    tier: RemoteId,
+    bodies: &[Misplaced],
+) -> Result<(), Refusal> {
+    let is_unreadable =
+        |moved: &Result<(), Refusal>| matches!(moved, Err(Refusal::Object(ObjectError::Body(_))));
+    if bodies.len() > 1 {
+        let together = move_all(core, group, tier, bodies).await;
+        if !is_unreadable(&together) {
+            return together;
+        }
+    }
+    let mut result = Ok(());
+    for body in bodies {
+        let moved = move_all(core, group, tier, std::slice::from_ref(body)).await;
+        if !is_unreadable(&moved) {
+            moved?;
+            continue;
+        }
+        let mut change = Change::default();
+        change.batch.delete(body.row.0.clone());
+        enqueue(
+            &mut change,
+            &body.owner,
+            Some(tier),
+            core.wall_unix_ms() + core.options.day_ms / READ_AGAIN_DAY_PARTS,
+        );
+        change.commit(core, group, core.lead(group)?.term).await?;
+        result = result.and(moved);
+    }
+    result
+}
+
+async fn move_all(
+    core: &Rc<Core>,
+    group: GroupId,
+    tier: RemoteId,
+    bodies: &[Misplaced],
+) -> Result<(), Refusal> {
+    let (mut next, mut bytes) = (Vec::<(&ChunkOwner, Piece)>::new(), 0);
+    for body in bodies {
+        let mut pieces = Pieces::of(core, &body.owner);
+        for part in &body.parts {
+            let mut offset = 0;
+            while offset < part.as_ref().map_or(body.manifest.size, Part::body_len) {
+                let piece = pieces.at(part.as_ref(), offset).await?;
+                (offset, bytes) = (offset + piece.extent.body_len(), bytes + piece.extent.size);
+                next.push((&body.owner, piece));
+                if next.len() == PARTS_MAX || bytes >= BODY_BYTES {
+                    if !move_pieces(core, group, tier, &next).await? {
+                        return Ok(());
+                    }
+                    (next, bytes) = (Vec::new(), 0);
+                }
+            }
+        }
+    }
+    if next.is_empty() { Ok(()) } else { move_pieces(core, group, tier, &next).await.map(drop) }
+}
+
+/// Makes one body in the tier of these pieces. Returns whether any record still had some.
+async fn move_pieces(
+    core: &Rc<Core>,
+    group: GroupId,
+    tier: RemoteId,
+    moved: &[(&ChunkOwner, Piece)],
+) -> Result<bool, Refusal> {
+    let (term, lender) = (core.lead(group)?.term, lender_beside(core, tier.bucket(), moved[0].0));
+    let mut key = [0; 32];
+    key.copy_from_slice([core.env.random_id(), core.env.random_id()].as_flattened());
+    let extents = moved.iter().map(|(_, piece)| piece.extent).collect();
+    let record = Manifest::of_remote(lender.version, RemoteForm::Encrypted(key), extents);
+    let bytes = packages::stored_len(moved.iter().map(|(_, piece)| piece.extent.size).sum());
+
+    let due_unix_ms = core.wall_unix_ms() + core.options.day_ms / ERASED_AFTER_DAY_PARTS;
+    let intent = Queued { queue: Some(tier), due_unix_ms, id: lender.version };
+    let mut change = Change::default();
+    change.batch.put(intent.row(Queued::TO_ERASE), encode_number(bytes));
+    change.add_sums(rows::remote_sums(tier), [1, 0]);
+    change.commit(core, group, term).await?;
+
+    let moving = async {
+        core.refresh_root().await?;
+        let remote =
+            core.known_remotes().stores.get(&tier).filter(|remote| !remote.record.is_draining).cloned();
+        let Some(remote) = remote else { return Ok(false) };
+        let mut plain = BlockReader::new(PiecesStream::new(core, moved.iter().map(|(_, piece)| piece)));
+        let mut digest = BodyDigest::off();
+        upload(
+            core,
+            &remote,
+            lender.version,
+            bytes,
+            &mut EncryptingBody::new(PartKey::of_tier(&key), &mut plain, &mut digest),
+        )
+        .await?;
+        refer_to(core, (group, term), (&lender, &record), intent, moved).await
+    };
+    let result = moving.await;
+    // After other failures the row stays until it is due: a write that has timed out may still arrive.
+    if matches!(result, Ok(false) | Err(Refusal::Object(ObjectError::Body(_)))) {
+        // If this fails, the row stays.
+        let _ = erasing::erase(core, (group, term), vec![(intent, bytes)]).await;
+    }
+    result
+}
+
+/// Writes the pieces of a body, which has so many bytes.
+async fn upload(
+    core: &Rc<Core>,
+    remote: &Remote,
+    id: ObjectId,
+    bytes: u64,
+    body: &mut dyn BodySource,
+) -> Result<(), ObjectError> {
+    let mut under_way: VecDeque<Sent> = VecDeque::new();
+    let sent = async {
+        for number in 0..bytes.div_ceil(PIECE_BYTES) {
+            let pacer = Pacer::begin(core, Class::Maintenance(Pace::RELOCATION));
+            let mut piece = vec![0; PIECE_BYTES.min(bytes - number * PIECE_BYTES) as usize];
+            let mut filled = 0;
+            while filled < piece.len() {
+                filled += match body.fill(&mut piece[filled..]).await {
+                    Ok(0) => {
+                        return Err(ObjectError::Internal("a part is shorter than its record says".into()));
+                    }
+                    Ok(count) => count,
+                    Err(error) => return Err(error.into()),
+                };
+                core.env.yield_if_needed().await;
+            }
+            pacer.pause().await;
+            let held = loop {
+                let held =
+                    remote.reserve_ahead(core, piece.len() as u64).filter(|_| under_way.len() < WRITES_MAX);
+                match (held, under_way.is_empty()) {
+                    (Some(held), _) => break held,
+                    (None, true) => break remote.reserve(core, piece.len() as u64, true).await?,
+                    (None, false) => drop(OptionFuture::from(under_way.pop_front()).await.transpose()?),
+                }
+            };
+            let write =
+                RemoteWrite { key: piece_key(core.map.deployment, id, number), ..RemoteWrite::default() };
+            under_way.push_back(remote.send(core, RemoteRequest::Write(write, piece.into()), held));
+        }
+        Ok(())
+    };
+    let mut result = sent.await;
+    // Also after a failure: a piece must not arrive after it was erased.
+    for write in under_way {
+        result = result.and(write.await.map(drop));
+    }
+    result
+}
+
+/// Commits the record of a body that is in its tier, and lets the versions borrow from it.
+async fn refer_to(
+    core: &Rc<Core>,
+    (group, term): (GroupId, u64),
+    (lender, record): (&ChunkOwner, &Manifest),
+    intent: Queued,
+    moved: &[(&ChunkOwner, Piece)],
+) -> Result<bool, Refusal> {
+    let places = record.remote().into_iter().flat_map(|body| body.placed());
+    let loans: Vec<_> = moved
+        .iter()
+        .zip(places)
+        .map(|((owner, piece), (place, ..))| (*owner, piece, new_loan(core, lender, place, owner)))
+        .collect();
+    let parts: Vec<Part> = loans.iter().map(|(.., (.., part))| part.clone()).collect();
+    let lock = async {
+        let mut latches = Vec::new();
+        // In ascending order, as always when several are held.
+        for row in moved
+            .iter()
+            .map(|(owner, _)| rows::object(owner.bucket, owner.key.as_bytes()))
+            .collect::<BTreeSet<_>>()
+        {
+            latches.push(core.partitions.latches.lock(group, row).await);
+        }
+        latches
+    };
+    let refer = async |lead: &Lead, change: &mut Change| {
+        if lead.term != term {
+            return Err(Refusal::NotLeader);
+        }
+        let mut used = Vec::new();
+        for of_owner in loans.chunk_by(|(one, ..), (next, ..)| one == next) {
+            let new = of_owner.iter().map(|(_, piece, (.., part))| (*piece, part));
+            used.extend(pieces::replace(core, (lead, group), change, of_owner[0].0, new).await?);
+        }
+        let is_used = |id: &ObjectId| used.iter().any(|part| part.object == *id);
+        let loans: Vec<_> = loans
+            .iter()
+            .filter(|(.., (id, ..))| is_used(id))
+            .map(|(.., (id, loan, _))| (*id, loan.clone()))
+            .collect();
+        Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key }
+            .lend_new(change, record, &loans);
+        erasing::forget(change, intent);
+        Ok(used)
+    };
+    let used = commit_copies(core, group, lender, &parts, lock, refer).await?;
+    count(&core.counters.bytes_moved_to_tiers, used.iter().map(Part::body_len).sum());
+    Ok(!used.is_empty())
+}

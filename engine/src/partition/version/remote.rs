@@ -1,0 +1,98 @@
+//! Records of bodies in remote stores, and versions that come from the server that a bucket is migrated from.
+//!
+//! What must hold:
+//! - The sums of a remote store count each of its records and rows `E` in the batch that adds or removes it. So it holds nothing if they are 0.
+//! - The batch that removes the record of a body in a tier adds the row `E` by which its pieces are deleted.
+//! - Each change of the current object of a key adds a row `F` in its batch, while that bucket is mirrored.
+
+use super::Key;
+use crate::api::{RemoteId, Versioning};
+use crate::partition::bucket::OpenBucket;
+use crate::partition::change::{Change, row_bytes};
+use crate::partition::classes;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, RemoteBody, encode_number};
+use crate::records::rows::{self, Queued};
+use buckets_ring::id::ObjectId;
+use bytes::Bytes;
+
+/// The borrowers of a sparse pack are asked to leave it after this part of a day: often the rest is deleted soon, too.
+const SPARSE_AFTER_DAY_PARTS: u64 = 24;
+
+impl Key<'_> {
+    /// Accounts for the removal of a record, if its body is in a remote store.
+    pub(super) fn free_remote_body(&self, change: &mut Change, kept: &Manifest) {
+        let Some((remote, body)) = RemoteId::of_bucket(self.bucket).zip(kept.remote()) else { return };
+        let is_erased = body.tier_bytes() > 0;
+        change.add_sums(rows::remote_sums(remote), [-i64::from(!is_erased), -(body.stored_len() as i64)]);
+        if is_erased {
+            let queued = Queued { queue: Some(remote), due_unix_ms: 0, id: kept.object };
+            change.batch.put(queued.row(Queued::TO_ERASE), encode_number(body.tier_bytes()));
+        }
+    }
+
+    /// Marks a body in a tier if less than half of it is needed. `needed`: for each of its extents.
+    pub(super) fn note_sparse(&self, change: &mut Change, kept: &mut Manifest, needed: &[bool]) {
+        let owner = ChunkOwner::of_version(self.bucket, self.key, kept.object);
+        let Body::Remote(body) = &mut kept.body else { return };
+        let of_needed = |body: &RemoteBody| {
+            body.extents
+                .iter()
+                .zip(needed)
+                .filter(|(_, is_needed)| **is_needed)
+                .map(|(extent, _)| extent.size)
+                .sum::<u64>()
+        };
+        if !body.is_sparse && body.tier_bytes() > 0 && 2 * of_needed(body) < body.stored_len() {
+            body.is_sparse = true;
+            let due = self.core.wall_unix_ms() + self.core.options.day_ms / SPARSE_AFTER_DAY_PARTS;
+            classes::enqueue(change, &owner, RemoteId::of_bucket(self.bucket), due);
+        }
+    }
+
+    /// Call this in each change of the current object.
+    pub(in crate::partition) fn note_for_origin(&self, change: &mut Change, open: &OpenBucket) {
+        let Some(origin) = open.settings.origin() else { return };
+        // Such a write may not have taken over the key first.
+        if !origin.has_all_keys && open.settings.versioning == Versioning::Off {
+            change.batch.put(rows::covered(self.bucket, self.key.as_bytes()), encode_number(0));
+        }
+        if origin.mirrors {
+            let row = rows::to_mirror(
+                self.bucket,
+                self.key.as_bytes(),
+                ObjectId::from_random(self.core.env.random_id()),
+            );
+            change.batch.put(row, encode_number(origin.remote.0));
+            change.add_sums(rows::mirror_sums(origin.remote), [1, 0]);
+        }
+    }
+
+    /// Adds a version as the former server has it. Nobody is told. `inline`: as in [`super::NewVersion`].
+    pub(in crate::partition) fn add_migrated(
+        &self,
+        change: &mut Change,
+        version: &Manifest,
+        inline: Option<Bytes>,
+        is_current: bool,
+    ) {
+        change.usage(self.bucket).bytes += version.size as i64;
+        if is_current {
+            change.usage(self.bucket).objects += 1;
+            change.batch.put(self.current_row(), version.encode());
+        } else {
+            self.put_noncurrent(change, version);
+        }
+        if let Some(inline) = inline {
+            change.inline_bytes += inline.len() + row_bytes(self.key);
+            change.batch.put(self.body_row(version.order), inline);
+        }
+        self.schedule_move(change, version);
+    }
+
+    /// See [`classes::schedule`].
+    pub(in crate::partition) fn schedule_move(&self, change: &mut Change, version: &Manifest) {
+        classes::schedule(self.core, change, version, || {
+            ChunkOwner::of_version(self.bucket, self.key, version.object)
+        });
+    }
+}

@@ -1,0 +1,70 @@
+//! Keys of the rows of storage classes and remote stores.
+
+use super::{escaped_row, preserved_sums, version_order};
+use crate::api::{MIGRATED_ORDERS, RemoteId};
+use buckets_ring::id::{BucketId, ObjectId};
+use bytes::Bytes;
+use std::ops::Range;
+
+/// An id that differs between buckets. Those of migrated versions may be the same in several.
+pub(crate) fn within(bucket: BucketId, version: ObjectId) -> ObjectId {
+    ObjectId::from_bytes((bucket.0.as_u128() ^ version.0.as_u128()).to_be_bytes())
+}
+
+/// A row `C` or `E`: something that is due at a time. Each remote store has a queue of its own, so that none waits for another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Queued {
+    /// `None`: it concerns only disks.
+    pub(crate) queue: Option<RemoteId>,
+    pub(crate) due_unix_ms: u64,
+    pub(crate) id: ObjectId,
+}
+
+impl Queued {
+    /// A record whose body may be in the wrong place.
+    pub(crate) const TO_MOVE: u8 = b'C';
+    /// A body whose pieces have to be deleted from its tier.
+    pub(crate) const TO_ERASE: u8 = b'E';
+
+    pub(crate) fn row(self, kind: u8) -> Bytes {
+        let queue = self.queue.map_or(0, |remote| remote.0).to_be_bytes();
+        Bytes::from([&[kind][..], &queue, &self.due_unix_ms.to_be_bytes(), self.id.as_bytes()].concat())
+    }
+
+    pub(crate) fn parse(row: &[u8]) -> Option<Queued> {
+        let (queue, rest) = row.get(1..)?.split_first_chunk()?;
+        let (due, id) = rest.split_first_chunk()?;
+        let queue = Some(RemoteId(u64::from_be_bytes(*queue))).filter(|remote| remote.0 != 0);
+        Some(Queued {
+            queue,
+            due_unix_ms: u64::from_be_bytes(*due),
+            id: ObjectId::from_bytes(id.try_into().ok()?),
+        })
+    }
+
+    /// The rows of a queue that are due at a time.
+    pub(crate) fn due(kind: u8, queue: Option<RemoteId>, unix_ms: u64) -> Range<Bytes> {
+        let at = |due_unix_ms| Queued { queue, due_unix_ms, id: ObjectId::from_bytes([0; 16]) }.row(kind);
+        at(0)..at(unix_ms.saturating_add(1))
+    }
+}
+
+/// A change of a key that has to be mirrored to the server that its bucket is migrated from.
+pub(crate) fn to_mirror(bucket: BucketId, key: &[u8], change: ObjectId) -> Bytes {
+    escaped_row(b'F', bucket, key, change.as_bytes())
+}
+
+/// The number of the records and the rows `E` of a remote store, and the length of the bodies in these records.
+pub(crate) fn remote_sums(remote: RemoteId) -> Bytes {
+    preserved_sums(remote.bucket(), 0)
+}
+
+/// The number of its rows `F`.
+pub(crate) fn mirror_sums(remote: RemoteId) -> Bytes {
+    preserved_sums(remote.bucket_of_changes(), 0)
+}
+
+/// The row `w` of a version.
+pub(crate) fn order_of(bucket: BucketId, version: ObjectId, order: u64) -> Bytes {
+    version_order(if MIGRATED_ORDERS.contains(&order) { within(bucket, version) } else { version })
+}

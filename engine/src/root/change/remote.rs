@@ -1,0 +1,58 @@
+//! Decides what buckets with a remote store cannot do.
+//!
+//! What must hold: while a bucket is migrated, it keeps versions exactly as its former server does, and nothing but a version refers to a body
+//! that is still there. So a mirrored write never replaces bytes that are needed.
+
+use crate::api::{BucketRemote, BucketSettings, ObjectError, SettingsChange, SharingChange, Versioning};
+
+/// Fails if a bucket with these settings cannot have this change.
+pub(super) fn check_change(present: &BucketSettings, change: &SettingsChange) -> Result<(), ObjectError> {
+    let is_gateway = present.gateway().is_some();
+    let what = match change {
+        SettingsChange::Sharing(SharingChange::Remote { from, .. }) if *from != present.remote() => {
+            return Err(ObjectError::OperationAborted);
+        }
+        SettingsChange::Sharing(SharingChange::Remote { from: None, .. }) => {
+            return check_may_migrate(present);
+        }
+        _ if present.remote().is_none() => return Ok(()),
+        SettingsChange::Versioning(versioning) if *versioning != present.versioning => {
+            "a change of versioning"
+        }
+        SettingsChange::SuspendVersioning { .. } if present.versioning != Versioning::Suspended => {
+            "a change of versioning"
+        }
+        SettingsChange::Sharing(SharingChange::BeginSnapshot { .. } | SharingChange::Schedule(Some(_))) => {
+            "snapshots or forks"
+        }
+        SettingsChange::Sharing(SharingChange::Deduplication(true)) if is_gateway => "deduplication",
+        SettingsChange::Encryption(Some(_)) if is_gateway => "a default encryption",
+        SettingsChange::Lifecycle(Some(_)) if is_gateway => "lifecycle rules",
+        SettingsChange::Notification { rules: Some(_), .. } if is_gateway => "notifications",
+        _ => return Ok(()),
+    };
+    Err(match is_gateway {
+        true => ObjectError::not_of_gateways(what),
+        false => ObjectError::not_while_migrated(what),
+    })
+}
+
+fn check_may_migrate(present: &BucketSettings) -> Result<(), ObjectError> {
+    let is_in_use = |of: &crate::api::BucketSharing| {
+        !of.lower.is_empty() || !of.snapshots.is_empty() || of.schedule.is_some()
+    };
+    match present.sharing.as_deref().is_some_and(is_in_use) {
+        true => Err(ObjectError::Conflict(
+            "a fork or a bucket with snapshots cannot be the destination of a live migration".into(),
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Fails for a bucket that is being migrated.
+pub(super) fn check_removable(settings: &BucketSettings) -> Result<(), ObjectError> {
+    match settings.remote() {
+        Some(BucketRemote::Origin(_)) => Err(ObjectError::not_while_migrated("its removal")),
+        Some(BucketRemote::Gateway(_)) | None => Ok(()),
+    }
+}

@@ -57,21 +57,17 @@ pub(crate) const USER_METADATA: &str = "x-amz-meta-";
 
 /// The class of objects without another one. It is neither stored nor shown in headers.
 const STANDARD: &str = "STANDARD";
-/// The other storage classes that clients can choose. All objects are stored alike. `GLACIER` and `DEEP_ARCHIVE` are missing, because clients
-/// would expect that such objects have to be restored.
-const STORAGE_CLASSES: [&str; 5] =
-    ["REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR"];
 
 const WRITE_OFFSET: &str = "x-amz-write-offset-bytes";
 
 /// With this metadata, MinIO stores the files in a tar archive as objects. Its clients would not notice that only the archive is stored.
 const AUTO_EXTRACT: &str = "snowball-auto-extract";
 
-/// The headers to store with a new object.
-pub(crate) fn stored_headers(head: &Head) -> S3Result<ObjectHeaders> {
+/// The headers to store with a new object. `has_class`: whether objects may have a storage class.
+pub(crate) fn stored_headers(head: &Head, has_class: impl Fn(&str) -> bool) -> S3Result<ObjectHeaders> {
     let mut headers = ObjectHeaders::new();
     if let Some(class) = head.header(STORAGE_CLASS).filter(|class| *class != STANDARD) {
-        if !STORAGE_CLASSES.contains(&class) {
+        if !has_class(class) {
             return Err(Code::InvalidStorageClass.with_detail("StorageClassRequested", class));
         }
         headers.push((STORAGE_CLASS.to_owned(), class.to_owned()));
@@ -245,6 +241,10 @@ pub(crate) fn other_overrides<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn stored_headers(head: &Head) -> S3Result<ObjectHeaders> {
+        super::stored_headers(head, |class| buckets_engine::api::LABELLED_CLASSES.contains(&class))
+    }
 
     fn head(lines: &str) -> Head {
         let mut head = Head::default();

@@ -19,6 +19,7 @@ pub(crate) async fn head_bucket(call: &Call<'_>) -> S3Result<Response> {
 
 pub(crate) async fn delete_bucket(call: &Call<'_>) -> S3Result<Response> {
     if force_delete::is_requested(call) {
+        call.allowed_bucket()?.info.settings.check_has_no_remote()?;
         let sharing = call.allowed_bucket()?.info.settings.sharing.clone();
         if sharing.is_some_and(|sharing| !sharing.snapshots.is_empty()) {
             return Err(ObjectError::has_snapshots().into());

@@ -1,6 +1,7 @@
 //! GetBucketLifecycleConfiguration, PutBucketLifecycleConfiguration, DeleteBucketLifecycle, and the headers that say
 //! when an object or an upload expires.
 
+use super::lifecycle_transitions::{TransitionsBuilder, classes_of, write_transitions};
 use crate::protocol::date;
 use crate::protocol::http::response::ResponseHead;
 use crate::protocol::http::target::{Slash, encode};
@@ -26,7 +27,7 @@ const RULES_MAX: usize = 1000;
 const ID_CHARS_MAX: usize = 255;
 const NEWER_KEPT_MAX: u32 = 100;
 const MILLIS_PER_DAY: u64 = 86_400_000;
-/// Terraform waits until it reads back what it wrote. Without transitions it has no effect.
+/// Whether transitions leave out small objects.
 const TRANSITION_SIZE: &str = "x-amz-transition-default-minimum-object-size";
 /// Its values: the same for all storage classes, or not.
 const TRANSITION_SIZES: [&str; 2] = ["all_storage_classes_128K", "varies_by_storage_class"];
@@ -46,7 +47,14 @@ pub(crate) async fn get_bucket_lifecycle(call: &Call<'_>) -> S3Result<Response> 
 pub(crate) async fn put_bucket_lifecycle(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
     let mut rules = read_lifecycle(&document, call.options.compatibility)?;
-    let size = call.header(TRANSITION_SIZE).unwrap_or(TRANSITION_SIZES[0]);
+    let classes: Vec<&str> = rules.rules.iter().flat_map(classes_of).collect();
+    if !classes.iter().all(|class| call.store.has_place_for(class)) {
+        let message = "The storage class of a transition must be that of a set or a tier: see `bucketsctl tier list`";
+        return Err(Code::InvalidStorageClass.with_message(message));
+    }
+    // MinIO moves objects of any size.
+    let moves_all = call.options.is_as_minio() && !classes.is_empty();
+    let size = call.header(TRANSITION_SIZE).unwrap_or(TRANSITION_SIZES[usize::from(moves_all)]);
     rules.transition_size_varies = match TRANSITION_SIZES.iter().position(|known| *known == size) {
         Some(position) => position == 1,
         None => {
@@ -141,8 +149,7 @@ struct RuleBuilder {
     date: Option<String>,
     noncurrent_days: Option<u32>,
     newer_kept: Option<u32>,
-    /// It moves objects to another storage class.
-    has_transition: bool,
+    transitions: TransitionsBuilder,
     /// An action that only MinIO has.
     extension: Option<&'static str>,
     /// There is something inside of `And`.
@@ -276,8 +283,7 @@ impl RuleBuilder {
             }
             "/NoncurrentVersionExpiration" | "/AbortIncompleteMultipartUpload" => Ok(()),
             _ if path.starts_with("/Transition") || path.starts_with("/NoncurrentVersionTransition") => {
-                self.has_transition = true;
-                Ok(())
+                self.transitions.visit(path, text)
             }
             _ => {
                 let extension =
@@ -321,10 +327,7 @@ impl RuleBuilder {
             ));
         }
         filter.tags = Tags::from_pairs(self.tags)?.to_stored_tags();
-        if self.has_transition {
-            // Objects of all storage classes are stored alike.
-            return Err(Code::InvalidStorageClass.into());
-        }
+        self.transitions.build(&mut rule, midnight)?;
         if let Some(expiration) = &mut rule.expiration {
             expiration.date = self.date.as_deref().map(midnight).transpose()?;
             match expiration {
@@ -360,7 +363,7 @@ impl RuleBuilder {
             refused("ExpiredObjectDeleteMarker cannot be specified with Tags.")
         } else if deletes_markers && has_size {
             refused("ExpiredObjectDeleteMarker cannot be specified with Object Size.")
-        } else if !aborts_uploads && rule.expiration.is_none() && rule.noncurrent.is_none() {
+        } else if !aborts_uploads && rule.expiration.is_none() && rule.noncurrent.is_none() && classes_of(&rule).next().is_none() {
             refused("At least one action needs to be specified in a rule.")
         } else {
             Ok(rule)
@@ -391,7 +394,7 @@ fn noncurrent_expiration(
     }
 }
 
-/// A date of Expiration, in Unix milliseconds.
+/// A date of an action, in Unix milliseconds.
 fn midnight(text: &str) -> S3Result<u64> {
     // The time may be left out.
     let with_time = || date::parse_iso8601_millis(&format!("{text}T00:00:00Z"));
@@ -424,6 +427,7 @@ fn write_lifecycle(lifecycle: &Lifecycle) -> XmlWriter {
             newer_kept.iter().for_each(|kept| xml.number("NewerNoncurrentVersions", u64::from(*kept)));
             xml.close("NoncurrentVersionExpiration");
         }
+        write_transitions(&mut xml, rule);
         if let Some(days) = rule.abort_uploads_days {
             xml.open("AbortIncompleteMultipartUpload");
             xml.number("DaysAfterInitiation", u64::from(days));
@@ -479,6 +483,9 @@ mod tests {
             "<Expiration><Date>2030-01-01T00:00:00.000Z</Date></Expiration>",
             "<NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays><NewerNoncurrentVersions>5\
              </NewerNoncurrentVersions></NoncurrentVersionExpiration>",
+            "<Transition><Days>0</Days><StorageClass>HDD</StorageClass></Transition><Transition><Date>2030-01-01T00:00:00.000Z</Date>\
+             <StorageClass>COLD</StorageClass></Transition><NoncurrentVersionTransition><NoncurrentDays>3</NoncurrentDays>\
+             <NewerNoncurrentVersions>2</NewerNoncurrentVersions><StorageClass>COLD</StorageClass></NoncurrentVersionTransition>",
         ];
         for filter in filters {
             for action in actions {
@@ -537,10 +544,9 @@ mod tests {
             (in_all(EXPIRES).repeat(2), Code::InvalidArgument),
             (long_id, Code::InvalidArgument),
             (in_all(EXPIRES).replace("Enabled", "enabled"), Code::MalformedXML),
-            (
-                in_all("<Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>"),
-                Code::InvalidStorageClass,
-            ),
+            (in_all("<Transition><Days>1</Days></Transition>"), Code::MalformedXML),
+            (in_all("<Transition><Days>1</Days><Date>2030-01-01</Date><StorageClass>A</StorageClass></Transition>"), Code::MalformedXML),
+            (in_all(&"<Transition><Days>1</Days><StorageClass>A</StorageClass></Transition>".repeat(2)), Code::InvalidRequest),
             (in_all(&abort(0)), Code::InvalidArgument),
             (rule(&format!("{tagged}{}", abort(1))), Code::InvalidRequest),
             (rule(&format!("<Prefix>a</Prefix><Filter/>{EXPIRES}")), Code::MalformedXML),

@@ -39,7 +39,7 @@ pub(crate) async fn copy_object_if(
     let replaces = is_replaced(call, "x-amz-metadata-directive")?;
     let replaces_tags = is_replaced(call, "x-amz-tagging-directive")?;
     object_headers::refuse_write_offset(call.head)?;
-    let kept = object_headers::stored_headers(call.head)?;
+    let kept = object_headers::stored_headers(call.head, |class| call.store.has_class(class))?;
     let bucket = call.allowed_bucket()?;
     let mut encryption = encryption::for_new_object(call)?;
     let changes_encryption = encryption.is_some() || encryption::copy_source_key(call)?.is_some();

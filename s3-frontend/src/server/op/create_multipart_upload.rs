@@ -16,7 +16,7 @@ use buckets_ring::id::UploadId;
 pub(crate) async fn create_multipart_upload(call: &Call<'_>) -> S3Result<Response> {
     let checksum = checksum::for_multipart_upload(call.head)?;
     object_headers::refuse_write_offset(call.head)?;
-    let mut headers = object_headers::stored_headers(call.head)?;
+    let mut headers = object_headers::stored_headers(call.head, |class| call.store.has_class(class))?;
     acl::add_to_new_object(call, &mut headers)?;
     add_targets(call, &mut headers).await;
     let request = CreateUploadRequest {

@@ -18,6 +18,7 @@ use crate::server::op::bucket_lifecycle::add_expiration;
 use crate::server::op::encryption;
 use crate::server::op::put_object::checksum_headers;
 use crate::server::op::redirect;
+use crate::server::op::restore_object::add_restore_state;
 use crate::server::op::upload_part::part_number;
 use crate::server::response::{Response, ResponseBody};
 use buckets_engine::api::{
@@ -38,6 +39,7 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
         encryption::check_key(object.info().encryption.as_ref(), key.as_ref())?;
         let visible = call.visible_details(object.info()).await?;
         let (mut response, range) = describe(call, object.info(), visible)?;
+        add_restore_state(call, &mut response.head, object.info());
         if requested.is_none() {
             add_expiration(call, &mut response.head, object.info()).await;
         }
@@ -100,6 +102,7 @@ pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
     encryption::check_key(info.encryption.as_ref(), encryption::key_for_read(call)?.as_ref())?;
     let visible = call.visible_details(&info).await?;
     let (mut response, range) = describe(call, &info, visible)?;
+    add_restore_state(call, &mut response.head, &info);
     if call.version()?.is_none() {
         add_expiration(call, &mut response.head, &info).await;
     }
@@ -276,6 +279,7 @@ mod tests {
             encryption: None,
             checksum: None,
             parts: Vec::new(),
+            warm: None,
             seen: SeenVersion { object: ObjectId::from_bytes([1; 16]), size: 30, tagging: 0 },
         };
         assert_eq!(part_range(&info, 1), Ok(0..30));

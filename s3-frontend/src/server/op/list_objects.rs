@@ -126,7 +126,7 @@ pub(crate) async fn list_object_versions(call: &Call<'_>) -> S3Result<Response> 
         parameters.keys.write(&mut xml, "NextKeyMarker", next);
     }
     if let Some(next) = &page.next_version {
-        xml.text("NextVersionIdMarker", &next.to_string());
+        xml.text("NextVersionIdMarker", &next.marker_text());
     }
     parameters.write_limits(&mut xml, page.next.is_some());
     parameters.write_entries(&mut xml, &page);

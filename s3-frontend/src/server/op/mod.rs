@@ -28,6 +28,7 @@ pub(crate) mod encryption;
 mod force_delete;
 pub(crate) mod get_object;
 pub(crate) mod get_object_attributes;
+pub(crate) mod lifecycle_transitions;
 pub(crate) mod list_buckets;
 pub(crate) mod list_multipart_uploads;
 pub(crate) mod list_objects;
@@ -40,6 +41,7 @@ pub(crate) mod public_access;
 pub(crate) mod put_object;
 mod redirect;
 pub(crate) mod rename_object;
+pub(crate) mod restore_object;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod upload_part;
@@ -143,7 +145,7 @@ async fn perform_other(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<
         Operation::GetObjectAcl => acl::get_object_acl(call).await,
         Operation::PutObjectAcl => acl::put_object_acl(call, body).await,
         Operation::GetObjectTorrent => settings::get_object_torrent(call).await,
-        Operation::RestoreObject => settings::restore_object(call).await,
+        Operation::RestoreObject => restore_object::restore_object(call, body).await,
         Operation::GetObjectTagging => object_tagging::get_object_tagging(call).await,
         Operation::PutObjectTagging => object_tagging::put_object_tagging(call, body).await,
         Operation::DeleteObjectTagging => object_tagging::delete_object_tagging(call).await,

@@ -78,7 +78,7 @@ pub(crate) async fn new_object(
     created_by: Created,
     length: Option<u64>,
 ) -> S3Result<PutRequest> {
-    let mut headers = object_headers::stored_headers(call.head)?;
+    let mut headers = object_headers::stored_headers(call.head, |class| call.store.has_class(class))?;
     acl::add_to_new_object(call, &mut headers)?;
     add_targets(call, &mut headers).await;
     let bucket = call.allowed_bucket()?;

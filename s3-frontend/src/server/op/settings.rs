@@ -5,7 +5,6 @@
 
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
-use crate::protocol::s3::object_headers::storage_class;
 use crate::protocol::s3::route::BUCKET_SETTINGS;
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
@@ -49,15 +48,6 @@ pub(crate) async fn delete_bucket_setting(call: &Call<'_>) -> S3Result<Response>
 /// GetObjectTorrent: BitTorrent has ended at AWS, too.
 pub(crate) async fn get_object_torrent(_: &Call<'_>) -> S3Result<Response> {
     Err(S3Error::not_implemented("torrent"))
-}
-
-/// RestoreObject: no object is archived.
-pub(crate) async fn restore_object(call: &Call<'_>) -> S3Result<Response> {
-    let info = call.allowed_object().await?;
-    let message = "Restore is not allowed for the object's current storage class";
-    Err(Code::InvalidObjectState
-        .with_message(message)
-        .with_detail("StorageClass", storage_class(&info.headers)))
 }
 
 fn requested_setting(call: &Call<'_>) -> &'static str {

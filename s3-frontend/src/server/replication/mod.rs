@@ -396,12 +396,7 @@ impl Replicator<'_> {
     /// Whether the object there is a copy of a newer version than the one that the change is about.
     async fn is_overtaken(&self, present: &HttpResponse) -> Result<bool, Failure> {
         let copied = self.copied(present).await?.and_then(|copied| copied.version);
-        Ok(match (copied, self.version) {
-            (Some(VersionId::Id { order, .. }), Some(VersionId::Id { order: of_change, .. })) => {
-                order > of_change
-            }
-            _ => false,
-        })
+        Ok(copied.zip(self.version).is_some_and(|(copied, of_change)| copied.is_newer_than(&of_change)))
     }
 
     /// Whether a deletion was undone here: its delete marker is gone, and the key has an object again.

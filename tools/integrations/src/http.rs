@@ -30,7 +30,7 @@ pub(crate) fn client_with_ca(
     builder(timeout).tls_certs_merge(more).build().map_err(failed)
 }
 
-fn builder(timeout: Duration) -> ClientBuilder {
+pub(crate) fn builder(timeout: Duration) -> ClientBuilder {
     // Fails if the process has one already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     Client::builder().timeout(timeout).redirect(Policy::none())

@@ -1,4 +1,4 @@
-//! The services that a node speaks with beside other nodes and clients: identity providers, webhooks, message brokers and key services.
+//! The services that a node speaks with beside other nodes and clients: identity providers, webhooks, message brokers, key services and remote stores.
 //!
 //! What must hold: no core waits for them.
 
@@ -8,6 +8,7 @@ mod events;
 mod http;
 mod ldap;
 mod openid;
+mod remotes;
 mod replication;
 mod token;
 mod url;
@@ -24,6 +25,7 @@ use ldap::Directory;
 pub use ldap::LdapSection;
 pub use openid::OpenIdSection;
 use openid::{Provider, RegisteredProviders};
+pub use remotes::RemoteClients;
 pub use replication::ReplicationSection;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

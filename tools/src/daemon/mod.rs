@@ -44,7 +44,7 @@ use buckets_engine::peers::Network;
 use buckets_engine::sizing::Sizing;
 use buckets_env::real::StartError;
 use buckets_identity::IdentityProviders;
-use buckets_integrations::{Integrations, IntegrationsError, Vault, WhenFull};
+use buckets_integrations::{Integrations, IntegrationsError, RemoteClients, Vault, WhenFull};
 use buckets_peer::{PeerOptions, Tls};
 use buckets_ring::assembly::AssemblyError;
 use buckets_ring::endpoint::{NodeAddress, Scheme};
@@ -365,6 +365,7 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
             Some(kms) => Some(Arc::new(Vault::start(kms)?)),
             None => None,
         },
+        remotes: Some(Arc::new(RemoteClients::start()?)),
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: config.events.when_full == WhenFull::Drop,
         maintains: true,

@@ -1,0 +1,159 @@
+//! The clients of remote stores: S3, Azure Blob Storage and Google Cloud Storage.
+//!
+//! What must hold:
+//! - No core waits for a store, and stores share no limit. So one that hangs delays only its own requests.
+//! - Clients of Buckets see the errors. None has a URL, a secret, or a sentence of the store.
+
+mod azure;
+mod blobs;
+mod failure;
+mod google;
+mod listing;
+mod s3;
+mod transport;
+mod xml;
+
+use crate::{IntegrationsError, start_thread};
+use azure::Azure;
+use buckets_admin_api::{RemoteKeys, RemoteLocation, RemoteService};
+use buckets_engine::api::{ObjectError, RemoteAccess, RemoteAnswer, RemoteId, RemoteReply, RemoteRequest, RemoteWrite, Remotes};
+use failure::Failure;
+use google::Google;
+use s3::S3;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+/// Requests of a node to one store at a time. Each has a connection.
+const REQUESTS_MAX: usize = 128;
+/// How long another one waits for its turn.
+const TURN_TIMEOUT: Duration = Duration::from_secs(60);
+/// A client that was not used for so long is dropped: its store may have been removed.
+const UNUSED_AFTER: Duration = Duration::from_secs(600);
+
+/// Sends the requests to all remote stores from a thread of its own.
+#[derive(Debug)]
+pub struct RemoteClients {
+    runtime: Handle,
+    clients: Arc<Clients>,
+}
+
+/// Each with the time of its last request.
+#[derive(Debug, Default)]
+struct Clients(Mutex<HashMap<RemoteId, (Arc<Client>, Instant)>>);
+
+struct Client {
+    access: RemoteAccess,
+    prefix: String,
+    service: Service,
+    turns: Semaphore,
+}
+
+enum Service {
+    S3(S3),
+    Azure(Azure),
+    Google(Google),
+}
+
+impl RemoteClients {
+    /// Starts the thread.
+    pub fn start() -> Result<RemoteClients, IntegrationsError> {
+        Ok(RemoteClients { runtime: start_thread("remote-stores")?, clients: Arc::default() })
+    }
+}
+
+impl Remotes for RemoteClients {
+    fn send(&self, remote: RemoteId, access: RemoteAccess, request: RemoteRequest, answer: RemoteAnswer) {
+        let clients = self.clients.clone();
+        self.runtime.spawn(async move {
+            let work = Box::pin(async { clients.of(remote, access)?.send(request).await });
+            // It reads whatever a store sends.
+            answer(match buckets_env::panics::contain(work).await {
+                Ok(reply) => reply.map_err(ObjectError::from),
+                Err(panic) => {
+                    // The message of a library may quote a key.
+                    tracing::error!(location = panic.location, "a request to a remote store panicked: this is a bug");
+                    Err(ObjectError::Unavailable("the request has failed because of a bug".to_owned()))
+                }
+            });
+        });
+    }
+}
+
+impl Clients {
+    fn of(&self, remote: RemoteId, access: RemoteAccess) -> Result<Arc<Client>, Failure> {
+        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((client, used)) = clients.get_mut(&remote).filter(|(client, _)| client.access == access) {
+            *used = Instant::now();
+            return Ok(client.clone());
+        }
+        clients.retain(|_, (_, used)| used.elapsed() < UNUSED_AFTER);
+        let client = Arc::new(Client::new(access)?);
+        clients.insert(remote, (client.clone(), Instant::now()));
+        Ok(client)
+    }
+}
+
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.access.fmt(f)
+    }
+}
+
+impl Client {
+    fn new(access: RemoteAccess) -> Result<Client, Failure> {
+        let read = RemoteLocation::from_address(&access.address).zip(RemoteKeys::from_text(&access.keys));
+        let (location, keys) = read.ok_or(Failure::unavailable("this version cannot read its address or its keys"))?;
+        let service = match location.service {
+            RemoteService::S3 => Service::S3(S3::new(&location, keys)?),
+            RemoteService::Azure => Service::Azure(Azure::new(&location, keys)?),
+            RemoteService::Gcs => Service::Google(Google::new(&location, keys)?),
+        };
+        Ok(Client { access, prefix: location.prefix, service, turns: Semaphore::new(REQUESTS_MAX) })
+    }
+
+    async fn send(&self, mut request: RemoteRequest) -> Result<RemoteReply, Failure> {
+        let turn = tokio::time::timeout(TURN_TIMEOUT, self.turns.acquire()).await;
+        let _turn = turn.map_err(|_| Failure::unavailable("too many requests wait for it"))?;
+        match &mut request {
+            RemoteRequest::Describe { key, .. }
+            | RemoteRequest::Read { key, .. }
+            | RemoteRequest::Write(RemoteWrite { key, .. }, _)
+            | RemoteRequest::BeginUpload(RemoteWrite { key, .. })
+            | RemoteRequest::WritePart { key, .. }
+            | RemoteRequest::CompleteUpload(RemoteWrite { key, .. }, ..)
+            | RemoteRequest::AbortUpload { key, .. }
+            | RemoteRequest::Delete(key) => {
+                // Without a key, the request would be one about the bucket.
+                if key.is_empty() {
+                    return Err(Failure::unsupported("empty keys"));
+                }
+                key.insert_str(0, &self.prefix);
+            }
+            RemoteRequest::List(listing) => {
+                listing.prefix.insert_str(0, &self.prefix);
+                // The prefix itself may be the key of an object that stands for the folder.
+                let after = format!("{}{}", self.prefix, listing.after.take().unwrap_or_default());
+                listing.after = Some(after).filter(|after| !after.is_empty());
+            }
+        }
+        let is_removal = matches!(request, RemoteRequest::Delete(_) | RemoteRequest::AbortUpload { .. });
+        let reply = match &self.service {
+            Service::S3(s3) => s3.send(request).await,
+            Service::Azure(azure) => azure.send(request).await,
+            Service::Google(google) => google.send(request).await,
+        };
+        match reply {
+            Ok(RemoteReply::Page(mut entries, has_more)) => {
+                for entry in &mut entries {
+                    entry.text.drain(..self.prefix.len());
+                }
+                Ok(RemoteReply::Page(entries, has_more))
+            }
+            Err(failure) if is_removal && failure.is_missing() => Ok(RemoteReply::Done),
+            reply => reply,
+        }
+    }
+}

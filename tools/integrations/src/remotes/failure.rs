@@ -1,0 +1,163 @@
+//! Why a request to a remote store has failed, and what that means.
+//!
+//! What must hold: a key is missing only if the store says so by name. A bare 404 may be about the bucket, or come from a proxy.
+
+use buckets_engine::api::ObjectError;
+use std::error::Error;
+
+/// Longer error codes are none.
+const CODE_BYTES_MAX: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Failure {
+    /// The HTTP status, and the store's error code. That is empty if it has sent none.
+    #[error("{0} {1}")]
+    Refused(u16, String),
+    /// The connection could not be made, or it broke.
+    #[error("{0}")]
+    Connection(String),
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    Unsupported(String),
+    /// The object is not the expected one.
+    #[error("the object has changed")]
+    Changed,
+}
+
+impl Failure {
+    pub(super) fn refused(status: u16, code: &str) -> Failure {
+        let is_code = code.len() <= CODE_BYTES_MAX && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        Failure::Refused(status, if is_code { code.to_owned() } else { String::new() })
+    }
+
+    pub(super) fn unavailable(why: &str) -> Failure {
+        Failure::Unavailable(why.to_owned())
+    }
+
+    pub(super) fn unsupported(what: &str) -> Failure {
+        Failure::Unsupported(format!("The remote store of this bucket does not support {what}."))
+    }
+
+    pub(super) fn malformed() -> Failure {
+        Failure::unavailable("its answer is not one of this kind of store")
+    }
+
+    /// For the errors of builders, which may quote the keys.
+    pub(super) fn unusable_keys() -> Failure {
+        Failure::unavailable("its keys are malformed, or are for another kind of store")
+    }
+
+    /// Of a service that hands out temporary keys.
+    pub(super) fn of_sign_in(error: object_store::Error) -> Failure {
+        let cause = Failure::within(&error).map(|cause| format!(": {}", cause.to_string().trim_end()));
+        Failure::Unavailable(format!("this node gets no keys for it{}", cause.unwrap_or_default()))
+    }
+
+    fn within(error: &(dyn Error + 'static)) -> Option<Failure> {
+        std::iter::successors(Some(error), |error| (*error).source()).find_map(|error| error.downcast_ref().cloned())
+    }
+
+    pub(super) fn has_status(&self, wanted: u16) -> bool {
+        matches!(self, Failure::Refused(status, _) if *status == wanted)
+    }
+
+    /// A response to HEAD has no body that could say what was not found, or what is wrong.
+    pub(super) fn lacks_code(&self) -> bool {
+        matches!(self, Failure::Refused(400 | 404, code) if code.is_empty())
+    }
+
+    /// Whether there is no such key, version or upload.
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Failure::Refused(_, code) if matches!(&**code, "NoSuchKey" | "NoSuchVersion" | "BlobNotFound" | "NoSuchUpload"))
+    }
+
+    /// Whether the same request may succeed in a moment.
+    pub(super) fn is_transient(&self) -> bool {
+        match self {
+            Failure::Refused(status, code) => matches!(status, 408 | 429 | 500 | 502..=504) || code == "RequestTimeout",
+            failure => matches!(failure, Failure::Connection(_)),
+        }
+    }
+}
+
+impl From<object_store::Error> for Failure {
+    fn from(error: object_store::Error) -> Failure {
+        Failure::within(&error).unwrap_or_else(Failure::malformed)
+    }
+}
+
+impl From<Failure> for ObjectError {
+    fn from(failure: Failure) -> ObjectError {
+        match failure {
+            Failure::Refused(status, code) => meaning(status, &code),
+            Failure::Connection(why) | Failure::Unavailable(why) => ObjectError::Unavailable(why),
+            Failure::Unsupported(what) => ObjectError::Unsupported(what),
+            Failure::Changed => ObjectError::PreconditionFailed,
+        }
+    }
+}
+
+fn meaning(status: u16, code: &str) -> ObjectError {
+    let said = if code.is_empty() { format!("HTTP {status}") } else { format!("HTTP {status} {code}") };
+    let why = match (status, code) {
+        (_, "NoSuchKey" | "NoSuchVersion" | "BlobNotFound") => return ObjectError::NoSuchKey,
+        // A range is always within the body that the object had.
+        (412 | 416, _) | (_, "BlobAlreadyExists" | "ConditionalRequestConflict") => return ObjectError::PreconditionFailed,
+        (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => {
+            return ObjectError::Conflict(format!("the remote store has archived the object; restore it there ({said})"));
+        }
+        (501, _) => return ObjectError::Unsupported(format!("The remote store does not support this request ({said}).")),
+        (_, "NoSuchBucket" | "ContainerNotFound" | "ContainerBeingDeleted" | "ContainerDisabled") => "its bucket does not exist",
+        (507, _) => "it is full",
+        _ if code.contains("Quota") || code.contains("StorageFull") => "it is full",
+        (429, _) | (_, "SlowDown" | "SlowDownRead" | "SlowDownWrite" | "ServerBusy") => "it throttles requests",
+        (_, "RequestTimeTooSkewed") => "its clock and that of this node differ",
+        (300..=399, _) | (_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
+            "its bucket is in another region or at another endpoint"
+        }
+        (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" | "InvalidAuthenticationInfo") => {
+            "it refuses the keys"
+        }
+        // Azure drops the blocks of an upload when another write to the key ends.
+        (_, "NoSuchUpload" | "InvalidBlockList" | "InvalidPart") => "it has lost the parts of the upload",
+        (_, "BadDigest" | "IncompleteBody" | "RequestTimeout" | "OperationAborted") => "the request did not arrive whole and in time",
+        (400 | 405 | 409 | 411 | 413, _) if !code.is_empty() => {
+            return ObjectError::Conflict(format!("the remote store refuses the request ({said})"));
+        }
+        (500.., _) => "it has failed",
+        _ => "its answer is unexpected",
+    };
+    ObjectError::Unavailable(format!("{why} ({said})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_of_the_three_services_have_their_causes() {
+        for (status, code, expected) in [
+            (404, "NoSuchKey", "the key does not exist"),
+            (404, "BlobNotFound", "the key does not exist"),
+            (404, "", "unavailable: its answer is unexpected (HTTP 404)"),
+            (404, "NoSuchBucket", "unavailable: its bucket does not exist"),
+            (404, "ContainerNotFound", "unavailable: its bucket does not exist"),
+            (503, "SlowDown", "unavailable: it throttles"),
+            (503, "ServerBusy", "unavailable: it throttles"),
+            (429, "", "unavailable: it throttles"),
+            (507, "XMinioStorageFull", "unavailable: it is full"),
+            (403, "QuotaExceeded", "unavailable: it is full"),
+            (400, "ExpiredToken", "unavailable: it refuses the keys"),
+            (301, "PermanentRedirect", "unavailable: its bucket is in another region"),
+            (409, "BlobAlreadyExists", "the condition does not hold"),
+            (409, "BlobArchived", "the remote store has archived"),
+            (403, "InvalidObjectState", "the remote store has archived"),
+            (400, "MetadataTooLarge", "the remote store refuses the request"),
+            (500, "see http://a/?sig=b", "unavailable: it has failed (HTTP 500)"),
+        ] {
+            let text = ObjectError::from(Failure::refused(status, code)).to_string();
+            assert!(text.starts_with(expected), "{status} {code}: {text}");
+        }
+    }
+}

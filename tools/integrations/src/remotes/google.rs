@@ -1,0 +1,70 @@
+//! A bucket of Google Cloud Storage, through its XML API.
+
+use super::blobs::Blobs;
+use super::failure::Failure;
+use super::listing::{self, Page, Pages, Query};
+use super::transport::{self, Transport, in_path};
+use buckets_admin_api::{RemoteKeys, RemoteLocation};
+use buckets_engine::api::{RemoteListing, RemoteReply, RemoteRequest};
+use bytes::Bytes;
+use object_store::StaticCredentialProvider;
+use object_store::gcp::{GcpCredential, GoogleCloudStorage, GoogleCloudStorageBuilder};
+use reqwest::Method;
+use std::sync::Arc;
+
+pub(super) struct Google {
+    blobs: Blobs<GoogleCloudStorage>,
+    transport: Transport,
+    /// Of the bucket.
+    url: String,
+}
+
+impl Google {
+    pub(super) fn new(location: &RemoteLocation, keys: RemoteKeys) -> Result<Google, Failure> {
+        // Otherwise Google decompresses an object with this encoding, and ignores the range.
+        let transport = Transport::new(&[("accept-encoding", "gzip")])?;
+        let endpoint = transport::endpoint(location, "https://storage.googleapis.com".to_owned())?;
+        let builder = match keys {
+            // The library asks for a token before each write, even if it is not to sign. Without this one it would ask the machine.
+            RemoteKeys::Anonymous => {
+                let none = StaticCredentialProvider::new(GcpCredential { bearer: String::new() });
+                GoogleCloudStorageBuilder::new().with_skip_signature(true).with_credentials(Arc::new(none))
+            }
+            RemoteKeys::ServiceAccount { json } => GoogleCloudStorageBuilder::new().with_service_account_key(json),
+            RemoteKeys::Environment => GoogleCloudStorageBuilder::from_env(),
+            _ => return Err(Failure::unusable_keys()),
+        };
+        let builder = builder.with_bucket_name(&location.bucket).with_base_url(&endpoint);
+        let store = builder.with_http_connector(transport.clone()).with_retry(transport::no_retries()).build();
+        let store = store.map_err(|_| Failure::unusable_keys())?;
+        let blobs = Blobs { store, storage_class: location.storage_class.clone(), has_generations: true };
+        Ok(Google { blobs, transport, url: format!("{endpoint}/{}", in_path(&location.bucket)) })
+    }
+
+    pub(super) async fn send(&self, request: RemoteRequest) -> Result<RemoteReply, Failure> {
+        // The library would report a failure to get it as one of the store.
+        self.token().await?;
+        match request {
+            RemoteRequest::List(wanted) if !wanted.versions => listing::list(self, wanted).await,
+            request => self.blobs.send(request).await,
+        }
+    }
+
+    async fn token(&self) -> Result<Arc<GcpCredential>, Failure> {
+        self.blobs.store.credentials().get_credential().await.map_err(Failure::of_sign_in)
+    }
+}
+
+impl Pages for Google {
+    async fn page(&self, wanted: &RemoteListing, from: Option<Query>) -> Result<Page, Failure> {
+        let (query, token) = (listing::s3_query(wanted, from), self.token().await?);
+        let query: Vec<_> = query.iter().map(|(name, value)| (*name, &**value)).collect();
+        let authorization = format!("Bearer {}", token.bearer);
+        let header = (!token.bearer.is_empty()).then_some(("authorization", &*authorization));
+        let request = transport::request(Method::GET, &self.url, &query, header.as_slice(), Bytes::new())?;
+        let mut page = listing::s3_page(&self.transport.send(request).await?.body, false)?;
+        // Its storage classes are none of S3.
+        page.entries.iter_mut().flat_map(|entry| &mut entry.object).for_each(|object| object.headers.clear());
+        Ok(page)
+    }
+}

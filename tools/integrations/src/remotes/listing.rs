@@ -1,0 +1,206 @@
+//! Makes a page of a listing from the pages of a remote store.
+//!
+//! The listings of `object_store` are not used. They drop the slash at the end of a key, fail at a key with two slashes in a row, and at
+//! Azure leave out the key that equals the prefix.
+//!
+//! What must hold: a page is in byte order, has only what follows `after`, and has all versions of its keys.
+
+use super::failure::Failure;
+use super::transport::token_of;
+use super::xml::Element;
+use buckets_engine::api::{RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteVersion, STORAGE_CLASS};
+use percent_encoding::percent_decode_str;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// As in S3.
+const PAGE_KEYS_MAX: usize = 1000;
+/// A key has several versions, and only the next key shows that they have ended.
+const PAGE_VERSIONS_MIN: usize = 16;
+/// A store that has sent so many pages for one of ours may never end.
+const PAGES_MAX: usize = 10_000;
+
+/// Parameters of a request.
+pub(super) type Query = Vec<(&'static str, String)>;
+
+/// A page of a store.
+pub(super) struct Page {
+    /// In a listing of versions, one for each version.
+    pub(super) entries: Vec<RemoteEntry>,
+    /// What asks for the next page.
+    pub(super) next: Option<Query>,
+}
+
+/// A store that can be listed.
+pub(super) trait Pages {
+    /// `from`: [`Page::next`] of the page before.
+    fn page(&self, listing: &RemoteListing, from: Option<Query>) -> impl Future<Output = Result<Page, Failure>> + Send;
+}
+
+pub(super) async fn list(store: &impl Pages, mut listing: RemoteListing) -> Result<RemoteReply, Failure> {
+    // Some stores refuse a start outside the prefix.
+    listing.after.take_if(|after| *after < listing.prefix);
+    if listing.after.as_ref().is_some_and(|after| !after.starts_with(&listing.prefix)) {
+        return Ok(RemoteReply::Page(Vec::new(), false));
+    }
+    let wanted = listing.max_keys.max(1);
+    // The first entry may be `after` itself.
+    listing.max_keys = wanted.saturating_add(1).clamp(if listing.versions { PAGE_VERSIONS_MIN } else { 1 }, PAGE_KEYS_MAX);
+    let (mut found, mut from) = (BTreeMap::<String, RemoteEntry>::new(), None);
+    for _ in 0..PAGES_MAX {
+        let page = store.page(&listing, from.clone()).await?;
+        if page.next.is_some() && page.next == from {
+            break;
+        }
+        // Versions and delete markers may come as two lists.
+        if !listing.versions && !page.entries.iter().filter(|entry| entry.object.is_some()).is_sorted_by_key(|entry| &entry.text) {
+            return Err(Failure::unsupported("listings in the order of their keys"));
+        }
+        let is_wanted = |entry: &RemoteEntry| entry.text.starts_with(&listing.prefix) && Some(&entry.text) > listing.after.as_ref();
+        for mut entry in page.entries.into_iter().filter(is_wanted) {
+            let versions = std::mem::take(&mut entry.versions);
+            found.entry(entry.text.clone()).or_insert(entry).versions.extend(versions);
+        }
+        // The next page may have more versions of the last key.
+        let whole = found.len().saturating_sub(usize::from(listing.versions && page.next.is_some()));
+        if whole > 0 || page.next.is_none() {
+            let entries = found.into_values().take(whole.min(wanted)).map(with_markers_in_place).collect();
+            return Ok(RemoteReply::Page(entries, page.next.is_some() || whole > wanted));
+        }
+        (from, listing.max_keys) = (page.next, PAGE_KEYS_MAX);
+    }
+    Err(Failure::unavailable("its listing does not advance"))
+}
+
+/// The first version stays the first: [`s3_page`] has put the current one there.
+fn with_markers_in_place(mut entry: RemoteEntry) -> RemoteEntry {
+    if let [_, older @ ..] = &mut entry.versions[..]
+        && older.chunk_by(|one, other| one.is_delete_marker == other.is_delete_marker).count() == 2
+    {
+        older.sort_by_key(|version| Reverse(version.modified_unix_ms));
+    }
+    entry
+}
+
+/// The parameters of ListObjectsV2 or ListObjectVersions.
+pub(super) fn s3_query(listing: &RemoteListing, from: Option<Query>) -> Query {
+    let (kind, after) = if listing.versions { (("versions", ""), "key-marker") } else { (("list-type", "2"), "start-after") };
+    let mut query = vec![(kind.0, kind.1.to_owned()), ("encoding-type", "url".to_owned()), ("max-keys", listing.max_keys.to_string())];
+    query.extend(Some(("prefix", listing.prefix.clone())).filter(|(_, prefix)| !prefix.is_empty()));
+    query.extend(listing.delimiter.clone().map(|delimiter| ("delimiter", delimiter)));
+    query.extend(from.unwrap_or_else(|| listing.after.iter().map(|key| (after, key.clone())).collect()));
+    query
+}
+
+/// Their answer.
+pub(super) fn s3_page(document: &[u8], has_versions: bool) -> Result<Page, Failure> {
+    let root = Element::of(document)?;
+    if root.name != if has_versions { "ListVersionsResult" } else { "ListBucketResult" } {
+        return Err(if has_versions { Failure::unsupported("listings of versions") } else { Failure::malformed() });
+    }
+    let is_encoded = root.text_of("EncodingType") == Some("url");
+    let key = |text: &str| if is_encoded { decoded(&text.replace('+', " ")) } else { Ok(text.to_owned()) };
+    let (mut entries, mut older) = (Vec::new(), Vec::new());
+    for child in &root.children {
+        let entry = match &*child.name {
+            "CommonPrefixes" => RemoteEntry { text: key(child.required("Prefix")?)?, ..RemoteEntry::default() },
+            "Contents" | "Version" | "DeleteMarker" => s3_entry(key(child.required("Key")?)?, child)?,
+            _ => continue,
+        };
+        if child.text_of("IsLatest") == Some("false") { &mut older } else { &mut entries }.push(entry);
+    }
+    entries.append(&mut older);
+    let next = match (root.text_of("IsTruncated") == Some("true"), has_versions) {
+        (false, _) => None,
+        (true, false) => Some(vec![("continuation-token", root.required("NextContinuationToken")?.to_owned())]),
+        (true, true) => {
+            let version = root.text_of("NextVersionIdMarker").map(|id| ("version-id-marker", id.to_owned()));
+            Some([("key-marker", key(root.required("NextKeyMarker")?)?)].into_iter().chain(version).collect())
+        }
+    };
+    Ok(Page { entries, next })
+}
+
+fn s3_entry(text: String, listed: &Element) -> Result<RemoteEntry, Failure> {
+    let is_delete_marker = listed.name == "DeleteMarker";
+    let modified_unix_ms = unix_ms_of(listed.required("LastModified")?)?;
+    let class = listed.text_of("StorageClass").filter(|class| *class != "STANDARD");
+    let object = RemoteObject {
+        size: if is_delete_marker { 0 } else { listed.required("Size")?.parse().map_err(|_| Failure::malformed())? },
+        token: token_of(listed.text_of("ETag").unwrap_or_default()),
+        modified_unix_ms,
+        headers: class.iter().map(|class| (STORAGE_CLASS.to_owned(), (*class).to_owned())).collect(),
+        ..RemoteObject::default()
+    };
+    let id = Some(listed.text_of("VersionId").unwrap_or("null").to_owned());
+    let version = (listed.name != "Contents").then_some(RemoteVersion { id, is_delete_marker, modified_unix_ms });
+    Ok(RemoteEntry { text, object: Some(object), versions: version.into_iter().collect() })
+}
+
+pub(super) fn decoded(text: &str) -> Result<String, Failure> {
+    Ok(percent_decode_str(text).decode_utf8().map_err(|_| Failure::unsupported("keys that are not UTF-8"))?.into_owned())
+}
+
+/// Of a time as XML or as HTTP has it.
+pub(super) fn unix_ms_of(text: &str) -> Result<u64, Failure> {
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok().or_else(|| httpdate::parse_http_date(text).ok().map(OffsetDateTime::from));
+    Ok(u64::try_from(time.ok_or_else(Failure::malformed)?.unix_timestamp_nanos() / 1_000_000).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    /// The documents of a store. Each names the index of the next one.
+    struct Documents(Vec<String>);
+
+    impl Pages for Documents {
+        async fn page(&self, listing: &RemoteListing, from: Option<Query>) -> Result<Page, Failure> {
+            let index: usize = from.map_or(0, |from| from[0].1.parse().unwrap());
+            let root = if listing.versions { "ListVersionsResult" } else { "ListBucketResult" };
+            let (next, has_more) = (index + 1, index + 1 < self.0.len());
+            let end = format!("<NextKeyMarker>{next}</NextKeyMarker><NextContinuationToken>{next}</NextContinuationToken>");
+            let document = format!("<{root}>{}<IsTruncated>{has_more}</IsTruncated>{end}</{root}>", self.0[index]);
+            s3_page(document.as_bytes(), listing.versions)
+        }
+    }
+
+    fn entry(kind: &str, key: &str, second: u8, is_latest: bool) -> String {
+        let facts = format!("<Size>1</Size><LastModified>2020-01-01T00:00:0{second}Z</LastModified><IsLatest>{is_latest}</IsLatest>");
+        format!("<{kind}><Key>{key}</Key><VersionId>{second}</VersionId>{facts}</{kind}>")
+    }
+
+    fn listed(documents: &[&[String]], listing: RemoteListing) -> Result<(Vec<RemoteEntry>, bool), Failure> {
+        let store = Documents(documents.iter().map(|entries| entries.concat()).collect());
+        let RemoteReply::Page(entries, has_more) = list(&store, listing).now_or_never().unwrap()? else { panic!() };
+        Ok((entries, has_more))
+    }
+
+    #[test]
+    fn a_key_has_all_its_versions_in_order() {
+        let first = [entry("Version", "a", 4, false), entry("Version", "a", 2, false), entry("DeleteMarker", "a", 5, true)];
+        let second = [entry("DeleteMarker", "a", 3, false), entry("Version", "b", 1, true)];
+        let listing = RemoteListing { versions: true, max_keys: 10, ..RemoteListing::default() };
+        let (entries, has_more) = listed(&[&first, &second, &[]], listing).unwrap();
+        let ids: Vec<_> = entries[0].versions.iter().map(|version| version.id.as_deref().unwrap()).collect();
+        assert_eq!((entries.len(), has_more, ids), (1, true, vec!["5", "4", "3", "2"]));
+    }
+
+    #[test]
+    fn a_store_that_ignores_the_start_is_paged_on_and_spaces_are_kept() {
+        let [a, b, c, d] = ["a", "b", "c ", "d"].map(|key| entry("Contents", key, 1, true));
+        let listing = RemoteListing { after: Some("b".into()), max_keys: 1, ..RemoteListing::default() };
+        let (entries, has_more) = listed(&[&[a, b], &[], &[c, d]], listing).unwrap();
+        assert_eq!((entries.len(), &*entries[0].text, has_more), (1, "c ", true));
+    }
+
+    #[test]
+    fn another_order_is_refused() {
+        let entries = ["a/b", "a-b"].map(|key| entry("Contents", key, 1, true));
+        let failure = listed(&[&entries], RemoteListing { max_keys: 5, ..RemoteListing::default() }).unwrap_err();
+        assert_eq!(failure, Failure::unsupported("listings in the order of their keys"));
+    }
+}

@@ -1,0 +1,264 @@
+//! A remote store with the API of S3.
+//!
+//! `object_store` finds the keys and signs. The requests are our own: its paths cannot express every key, and it has no versions, tags or locks.
+
+use super::failure::Failure;
+use super::listing::{self, Page, Pages, Query, unix_ms_of};
+use super::transport::{self, Response, Transport, etag_of, in_path, token_of};
+use super::xml::Element;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use buckets_admin_api::{RemoteKeys, RemoteLocation};
+use buckets_engine::api::{
+    ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteWrite, Retention, RetentionMode,
+    STORAGE_CLASS, TAGGING,
+};
+use bytes::Bytes;
+use md5::{Digest, Md5};
+use object_store::StaticCredentialProvider;
+use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
+use reqwest::Method;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The headers of an object beside its user metadata.
+const OBJECT_HEADERS: [&str; 8] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+    "x-amz-website-redirect-location",
+    STORAGE_CLASS,
+];
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
+/// Longer bodies are hashed on another thread.
+const HASHED_HERE_BYTES_MAX: usize = 64 << 10;
+
+type Pairs<'a> = [(&'a str, &'a str)];
+
+pub(super) struct S3 {
+    transport: Transport,
+    /// Of the bucket, without a slash at its end.
+    url: String,
+    region: String,
+    /// `None`: requests are not signed.
+    keys: Option<AwsCredentialProvider>,
+    storage_class: Option<String>,
+}
+
+fn is_of_object(header: &str) -> bool {
+    OBJECT_HEADERS.contains(&header) || header.starts_with("x-amz-meta-")
+}
+
+impl S3 {
+    pub(super) fn new(location: &RemoteLocation, keys: RemoteKeys) -> Result<S3, Failure> {
+        let (transport, bucket) = (Transport::new(&[])?, in_path(&location.bucket));
+        let region = location.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
+        let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
+        let domain = format!("s3.{}.amazonaws.com{}", in_path(&region), if region.starts_with("cn-") { ".cn" } else { "" });
+        // Amazon's certificate does not cover a bucket with dots in the name of the host.
+        let url = match location.endpoint.is_none() && bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
+            true => transport::endpoint(location, format!("https://{bucket}.{domain}"))?,
+            false => format!("{}/{bucket}", transport::endpoint(location, format!("https://{domain}"))?),
+        };
+        let keys: Option<AwsCredentialProvider> = match keys {
+            RemoteKeys::Anonymous => None,
+            RemoteKeys::AccessKey { access_key, secret_key } if is_printable(&access_key) && is_printable(&region) => {
+                Some(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id: access_key, secret_key, token: None })))
+            }
+            RemoteKeys::Environment => {
+                let builder = AmazonS3Builder::from_env().with_bucket_name(&location.bucket).with_region(&region);
+                let store = builder.with_http_connector(transport.clone()).with_retry(transport::no_retries()).build();
+                Some(store.map_err(Failure::of_sign_in)?.credentials().clone())
+            }
+            _ => return Err(Failure::unusable_keys()),
+        };
+        Ok(S3 { transport, url, region, keys, storage_class: location.storage_class.clone() })
+    }
+
+    pub(super) async fn send(&self, request: RemoteRequest) -> Result<RemoteReply, Failure> {
+        Ok(match request {
+            RemoteRequest::Describe { key, version, body_bytes_max, is_migrated } => {
+                let (mut object, has_tags) = self.describe(&key, version.as_deref(), body_bytes_max).await?;
+                if is_migrated {
+                    self.add_tags_and_parts(&key, &mut object, has_tags).await?;
+                }
+                RemoteReply::Object(Box::new(object))
+            }
+            RemoteRequest::Read { key, version, token, range } => RemoteReply::Bytes(self.read(&key, version.as_deref(), token, range).await?),
+            RemoteRequest::Write(write, body) => {
+                let condition = condition_of(&write.condition);
+                let headers = self.headers_of(&write).chain(condition.iter().map(|(name, value)| (*name, &**value)));
+                let headers: Vec<_> = headers.collect();
+                RemoteReply::Text(self.call(Method::PUT, &write.key, &[], &headers, body).await?.token()?)
+            }
+            RemoteRequest::BeginUpload(write) => {
+                let headers: Vec<_> = self.headers_of(&write).collect();
+                let begun = self.call(Method::POST, &write.key, &[("uploads", "")], &headers, Bytes::new()).await?;
+                RemoteReply::Text(Element::of(&begun.body)?.required("UploadId")?.to_owned())
+            }
+            RemoteRequest::WritePart { key, upload, index, body } => {
+                let query = [("partNumber", &*(index + 1).to_string()), ("uploadId", &upload)];
+                RemoteReply::Text(self.call(Method::PUT, &key, &query, &[], body).await?.token()?)
+            }
+            RemoteRequest::CompleteUpload(write, upload, parts) => RemoteReply::Text(self.complete(&write, &upload, &parts).await?),
+            RemoteRequest::AbortUpload { key, upload } => {
+                self.call(Method::DELETE, &key, &[("uploadId", &upload)], &[], Bytes::new()).await.map(|_| RemoteReply::Done)?
+            }
+            RemoteRequest::Delete(key) => self.call(Method::DELETE, &key, &[], &[], Bytes::new()).await.map(|_| RemoteReply::Done)?,
+            RemoteRequest::List(wanted) => listing::list(self, wanted).await?,
+        })
+    }
+
+    /// Without a key, the request is about the bucket.
+    async fn call(&self, method: Method, key: &str, query: &Pairs<'_>, headers: &Pairs<'_>, body: Bytes) -> Result<Response, Failure> {
+        // The HTTP client would resolve them, and reach another key.
+        if key.split('/').any(|segment| segment == "." || segment == "..") {
+            return Err(Failure::unsupported("keys with . or .. between slashes"));
+        }
+        let md5 = if method == Method::PUT { Some(content_md5(body.clone()).await?) } else { None };
+        let headers: Vec<_> = headers.iter().copied().chain(md5.as_deref().map(|md5| ("content-md5", md5))).collect();
+        let mut request = transport::request(method, &format!("{}/{}", self.url, in_path(key)), query, &headers, body)?;
+        if let Some(keys) = &self.keys {
+            let keys = keys.get_credential().await.map_err(Failure::of_sign_in)?;
+            let signed = AwsAuthorizer::new(&keys, "s3", &self.region).with_sign_payload(false).try_authorize(&mut request, None);
+            signed.map_err(|_| Failure::unusable_keys())?;
+        }
+        self.transport.send(request).await
+    }
+
+    /// A request without a body about a version, or about the current one.
+    async fn ask(&self, method: Method, (key, version): (&str, Option<&str>), query: &Pairs<'_>, headers: &Pairs<'_>) -> Result<Response, Failure> {
+        let query: Vec<_> = query.iter().copied().chain(version.map(|version| ("versionId", version))).collect();
+        self.call(method, key, &query, headers, Bytes::new()).await
+    }
+
+    /// Also returns whether it has tags.
+    async fn describe(&self, key: &str, version: Option<&str>, body_bytes_max: u64) -> Result<(RemoteObject, bool), Failure> {
+        let range = format!("bytes=0-{}", body_bytes_max.saturating_sub(1));
+        let range = [("range", &*range)];
+        let head = || self.ask(Method::HEAD, (key, version), &[], &[]);
+        let get = || self.ask(Method::GET, (key, version), &[], &range);
+        let first = if body_bytes_max == 0 { head().await } else { get().await };
+        let response = match first {
+            Err(failure) if body_bytes_max == 0 && failure.lacks_code() => get().await,
+            response => response,
+        };
+        let response = match response {
+            // An empty object has no range.
+            Err(failure) if failure.has_status(416) => head().await?,
+            response => response?,
+        };
+        let mut object = object_of(&response)?;
+        object.version = object.version.or(version.map(str::to_owned));
+        let has_tags = response.header("x-amz-tagging-count").is_some_and(|count| count != "0");
+        object.body = Some(response.body).filter(|body| body.len() as u64 == object.size && object.size <= body_bytes_max);
+        Ok((object, has_tags))
+    }
+
+    async fn add_tags_and_parts(&self, key: &str, object: &mut RemoteObject, has_tags: bool) -> Result<(), Failure> {
+        let of = (key, object.version.as_deref());
+        if has_tags {
+            let tagging = Element::of(&self.ask(Method::GET, of, &[("tagging", "")], &[]).await?.body)?;
+            let tags = tagging.child("TagSet").ok_or_else(Failure::malformed)?.children.iter();
+            let tags = tags.map(|tag| Ok((tag.required("Key")?, tag.text_of("Value").unwrap_or_default())));
+            let tags = tags.collect::<Result<Vec<_>, Failure>>()?;
+            object.headers.extend((!tags.is_empty()).then(|| (TAGGING.to_owned(), transport::query_of(&tags))));
+        }
+        if object.token.split_once('-').is_some_and(|(_, parts)| parts != "1") {
+            object.first_part_bytes = match self.ask(Method::HEAD, of, &[("partNumber", "1")], &[]).await {
+                Ok(part) => part.header("content-length").and_then(|length| length.parse().ok()),
+                // Not every store knows the parts.
+                Err(failure) if failure.has_status(400) || !matches!(ObjectError::from(failure.clone()), ObjectError::Unavailable(_)) => None,
+                Err(failure) => return Err(failure),
+            };
+        }
+        Ok(())
+    }
+
+    async fn read(&self, key: &str, version: Option<&str>, token: Option<String>, range: Range<u64>) -> Result<Bytes, Failure> {
+        let (wanted, etag) = (format!("{}-{}", range.start, range.end - 1), token.as_deref().map(etag_of));
+        let bytes = format!("bytes={wanted}");
+        let headers: Vec<_> = [("range", &*bytes)].into_iter().chain(etag.as_deref().map(|etag| ("if-match", etag))).collect();
+        let response = self.ask(Method::GET, (key, version), &[], &headers).await?;
+        // Not every store heeds the condition.
+        if token.is_some() && response.token().ok() != token {
+            return Err(Failure::Changed);
+        }
+        let is_wanted = response.header("content-range").map_or(range.start == 0, |sent| sent.starts_with(&format!("bytes {wanted}/")));
+        if !is_wanted || response.body.len() as u64 != range.end - range.start {
+            return Err(Failure::unavailable("it has sent another range than was asked for"));
+        }
+        Ok(response.body)
+    }
+
+    fn headers_of<'a>(&'a self, write: &'a RemoteWrite) -> impl Iterator<Item = (&'a str, &'a str)> + Send {
+        let has_class = write.headers.iter().any(|(name, _)| name == STORAGE_CLASS);
+        let class = self.storage_class.as_deref().filter(|_| !has_class).map(|class| (STORAGE_CLASS, class));
+        let is_sent = |name: &str| is_of_object(name) || name == TAGGING || name == ENCRYPTION;
+        let own: Vec<_> = write.headers.iter().filter(|(name, _)| is_sent(name)).map(|(name, value)| (&**name, &**value)).collect();
+        own.into_iter().chain(class)
+    }
+
+    async fn complete(&self, write: &RemoteWrite, upload: &str, parts: &[String]) -> Result<String, Failure> {
+        let part = |(number, token): (usize, &String)| {
+            format!("<Part><PartNumber>{number}</PartNumber><ETag>\"{}\"</ETag></Part>", quick_xml::escape::escape(token))
+        };
+        let parts: String = (1..).zip(parts).map(part).collect();
+        let body = format!("<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{parts}</CompleteMultipartUpload>");
+        let condition = condition_of(&write.condition);
+        let headers: Vec<_> = condition.iter().map(|(name, value)| (*name, &**value)).collect();
+        let completed = self.call(Method::POST, &write.key, &[("uploadId", upload)], &headers, body.into()).await?;
+        Ok(token_of(Element::of(&completed.body)?.required("ETag")?))
+    }
+}
+
+impl Pages for S3 {
+    async fn page(&self, wanted: &RemoteListing, from: Option<Query>) -> Result<Page, Failure> {
+        let query = listing::s3_query(wanted, from);
+        let query: Vec<_> = query.iter().map(|(name, value)| (*name, &**value)).collect();
+        listing::s3_page(&self.call(Method::GET, "", &query, &[], Bytes::new()).await?.body, wanted.versions)
+    }
+}
+
+/// The header for a condition. Azure has the same.
+pub(super) fn condition_of(condition: &RemoteCondition) -> Option<(&'static str, String)> {
+    match condition {
+        RemoteCondition::Always => None,
+        RemoteCondition::IfAbsent => Some(("if-none-match", "*".to_owned())),
+        RemoteCondition::IfToken(token) => Some(("if-match", etag_of(token))),
+    }
+}
+
+async fn content_md5(body: Bytes) -> Result<String, Failure> {
+    let is_short = body.len() <= HASHED_HERE_BYTES_MAX;
+    let hash = move || BASE64_STANDARD.encode(Md5::digest(&body));
+    if is_short { Ok(hash()) } else { tokio::task::spawn_blocking(hash).await.map_err(|_| Failure::unavailable("this node is stopping")) }
+}
+
+/// What the headers of a response say of its object.
+fn object_of(response: &Response) -> Result<RemoteObject, Failure> {
+    let size = response.header("content-range").map_or(response.header("content-length"), |range| range.rsplit('/').next());
+    let kept = response.headers.iter().filter(|(name, value)| is_of_object(name.as_str()) && (*name != STORAGE_CLASS || *value != "STANDARD"));
+    let mut headers: Vec<_> = kept.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())).collect();
+    // The cache compares them.
+    headers.sort();
+    let mode = response.header("x-amz-object-lock-mode").map(|mode| match mode {
+        "GOVERNANCE" => RetentionMode::Governance,
+        _ => RetentionMode::Compliance,
+    });
+    let until = response.header("x-amz-object-lock-retain-until-date").map(unix_ms_of).transpose()?;
+    let retention = mode.zip(until).map(|(mode, until_unix_ms)| Retention { mode, until_unix_ms });
+    Ok(RemoteObject {
+        size: size.and_then(|size| size.parse().ok()).ok_or_else(Failure::malformed)?,
+        token: response.token()?,
+        modified_unix_ms: unix_ms_of(response.header("last-modified").unwrap_or_default())?,
+        headers,
+        version: response.header("x-amz-version-id").map(str::to_owned),
+        lock: ObjectLock { retention, legal_hold: response.header("x-amz-object-lock-legal-hold").map(|hold| hold == "ON") },
+        is_encrypted: response.header(ENCRYPTION).is_some(),
+        ..RemoteObject::default()
+    })
+}

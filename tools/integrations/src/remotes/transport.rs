@@ -1,0 +1,211 @@
+//! Sends HTTP requests to a remote store: our own, and those of the library.
+//!
+//! What must hold:
+//! - A response is read whole, up to a length and a time that follow from the request.
+//! - A conditional write is never repeated: it would fail because of its own success.
+
+use super::failure::Failure;
+use super::xml::Element;
+use crate::http;
+use buckets_admin_api::RemoteLocation;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use object_store::client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
+use object_store::{ClientOptions, RetryConfig};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::Method;
+use reqwest::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, RANGE};
+use std::error::Error;
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Of a request without long bodies.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// A request gets a second more for so many bytes.
+const WRITTEN_BYTES_PER_SECOND: u64 = 64 << 10;
+const READ_BYTES_PER_SECOND: u64 = 256 << 10;
+/// S3 may take minutes to join the parts of an upload.
+const COMPLETE_TIMEOUT: Duration = Duration::from_secs(600);
+/// S3 closes a connection after about 20 seconds without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause before each repetition. Google takes one write to a key in a second.
+const PAUSES: [Duration; 3] = [Duration::from_millis(50), Duration::from_millis(250), Duration::from_secs(1)];
+/// A listing of 1000 long keys has 4 MiB.
+const DOCUMENT_BYTES_MAX: u64 = 16 << 20;
+const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
+
+/// What signatures encode in a query.
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
+
+#[derive(Clone, Debug)]
+pub(super) struct Transport(HttpClient);
+
+/// A successful response.
+pub(super) struct Response {
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+}
+
+impl Response {
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    pub(super) fn token(&self) -> Result<String, Failure> {
+        self.header("etag").map(token_of).ok_or_else(Failure::malformed)
+    }
+}
+
+/// An ETag without its quotes.
+pub(super) fn token_of(etag: &str) -> String {
+    etag.trim_matches('"').to_owned()
+}
+
+/// The reverse.
+pub(super) fn etag_of(token: &str) -> String {
+    format!("\"{token}\"")
+}
+
+pub(super) fn in_path(text: &str) -> String {
+    utf8_percent_encode(text, IN_PATH).to_string()
+}
+
+/// The names and the values as in the query of a URL.
+pub(super) fn query_of(pairs: &[(&str, &str)]) -> String {
+    let pair = |(name, value): &(&str, &str)| format!("{}={}", utf8_percent_encode(name, IN_QUERY), utf8_percent_encode(value, IN_QUERY));
+    pairs.iter().map(pair).collect::<Vec<_>>().join("&")
+}
+
+/// The endpoint of a store, without a slash at its end.
+pub(super) fn endpoint(location: &RemoteLocation, of_cloud: String) -> Result<String, Failure> {
+    let url = http::parse_url("", location.endpoint.as_ref().unwrap_or(&of_cloud)).ok();
+    let is_plain = |url: &reqwest::Url| url.username().is_empty() && url.password().is_none() && url.query().is_none() && url.fragment().is_none();
+    let url = url.filter(is_plain).ok_or(Failure::unavailable("its endpoint is not of the form https://HOST[:PORT][/PATH]"))?;
+    Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
+/// A request that is not signed yet.
+pub(super) fn request(method: Method, url: &str, query: &[(&str, &str)], headers: &[(&str, &str)], body: Bytes) -> Result<HttpRequest, Failure> {
+    let length = body.len();
+    let mut request = HttpRequest::new(body.into());
+    let url = if query.is_empty() { url.to_owned() } else { format!("{url}?{}", query_of(query)) };
+    *request.uri_mut() = url.parse().map_err(|_| Failure::unsupported("a URL as long as that of this request"))?;
+    for (name, value) in headers {
+        let header = HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_str(value).ok());
+        let (name, value) = header.ok_or_else(|| Failure::unsupported(&format!("this value of {name}")))?;
+        request.headers_mut().append(name, value);
+    }
+    if method == Method::PUT || method == Method::POST {
+        request.headers_mut().insert(CONTENT_LENGTH, length.into());
+    }
+    *request.method_mut() = method;
+    Ok(request)
+}
+
+/// For the library: the transport repeats requests itself.
+pub(super) fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+impl Transport {
+    /// `headers`: those of all requests that lack them. They are not signed.
+    pub(super) fn new(headers: &[(&'static str, &'static str)]) -> Result<Transport, Failure> {
+        let headers = headers.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+        // With HTTP/2, all requests would share the bandwidth of one connection.
+        let builder = http::builder(COMPLETE_TIMEOUT).http1_only().connect_timeout(CONNECT_TIMEOUT).pool_idle_timeout(IDLE_TIMEOUT);
+        let client = builder.default_headers(headers.collect()).build();
+        let failed = |error| Failure::Unavailable(format!("this node has no HTTP client: {}", http::causes(&error)));
+        Ok(Transport(HttpClient::new(client.map_err(failed)?)))
+    }
+
+    pub(super) async fn send(&self, request: HttpRequest) -> Result<Response, Failure> {
+        let (head, body) = self.repeat(request).await?.into_parts();
+        Ok(Response { headers: head.headers, body: body.bytes().await.map_err(broken)? })
+    }
+
+    async fn repeat(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let is_conditional = !request.method().is_safe() && CONDITIONS.iter().any(|name| request.headers().contains_key(*name));
+        let range_bytes = range_bytes(&request);
+        let seconds = request.body().content_length() as u64 / WRITTEN_BYTES_PER_SECOND + range_bytes / READ_BYTES_PER_SECOND;
+        let timeout = if is_completion(&request) { COMPLETE_TIMEOUT } else { TIMEOUT + Duration::from_secs(seconds) };
+        let mut pauses = PAUSES.iter().filter(|_| !is_conditional);
+        loop {
+            let result = tokio::time::timeout(timeout, self.exchange(request.clone(), range_bytes)).await;
+            match (result.map_err(|_| Failure::unavailable("it does not answer in time"))?, pauses.next()) {
+                (Err(failure), Some(pause)) if failure.is_transient() => tokio::time::sleep(*pause).await,
+                (result, _) => return result,
+            }
+        }
+    }
+
+    async fn exchange(&self, request: HttpRequest, range_bytes: u64) -> Result<HttpResponse, Failure> {
+        let is_completion = is_completion(&request);
+        let (head, blocks) = self.0.execute(request).await.map_err(broken)?.into_parts();
+        let (mut blocks, mut body) = (blocks.bytes_stream(), Vec::new());
+        let is_range = head.status.is_success() && range_bytes > 0;
+        let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
+        if is_range {
+            body.reserve_exact(header("content-length").and_then(|length| length.parse().ok()).unwrap_or(0).min(range_bytes) as usize);
+        }
+        while let Some(block) = blocks.next().await {
+            body.extend_from_slice(&block.map_err(broken)?);
+            if body.len() as u64 > if is_range { range_bytes } else { DOCUMENT_BYTES_MAX } {
+                return Err(Failure::unavailable("it sends more than was asked for"));
+            }
+        }
+        let may_be_error = !head.status.is_success() || is_completion;
+        let error = may_be_error.then(|| Element::parse(&body)).flatten().filter(|root| root.name == "Error");
+        if head.status.is_success() && error.is_none() {
+            return Ok(HttpResponse::from_parts(head, body.into()));
+        }
+        let of_marker = header("x-amz-delete-marker").filter(|is_marker| *is_marker == "true").map(|_| "NoSuchKey");
+        let code = of_marker.or(error.as_ref().and_then(|error| error.text_of("Code")));
+        let code = code.or(header("x-ms-error-code")).or(header("x-minio-error-code")).unwrap_or_default();
+        // S3 sends the status of a completion before it knows the result.
+        Err(Failure::refused(if head.status.is_success() { 500 } else { head.status.as_u16() }, code))
+    }
+}
+
+/// Whether it is a CompleteMultipartUpload.
+fn is_completion(request: &HttpRequest) -> bool {
+    request.method() == Method::POST && request.uri().query().is_some_and(|query| query.starts_with("uploadId="))
+}
+
+/// The length of the range that is asked for; 0 without one.
+fn range_bytes(request: &HttpRequest) -> u64 {
+    let length = |range: &HeaderValue| {
+        let (first, last) = range.to_str().ok()?.strip_prefix("bytes=")?.split_once('-')?;
+        (last.parse::<u64>().ok()? + 1).checked_sub(first.parse().ok()?)
+    };
+    request.headers().get(RANGE).and_then(length).unwrap_or(0)
+}
+
+fn broken(error: HttpError) -> Failure {
+    let first: &(dyn Error + 'static) = &error;
+    let cause = std::iter::successors(Some(first), |error| (*error).source()).last().map(ToString::to_string).unwrap_or_default();
+    match error.kind() {
+        HttpErrorKind::Timeout => Failure::unavailable("it cannot be reached: it does not answer in time"),
+        // The text would name the hosts of the certificate.
+        _ if cause.contains("certificate") => Failure::unavailable("it cannot be reached: this node does not accept its certificate"),
+        HttpErrorKind::Connect => Failure::Connection(format!("it cannot be reached: {cause}")),
+        _ => Failure::Connection(format!("the connection to it broke: {cause}")),
+    }
+}
+
+impl HttpService for Transport {
+    fn call<'a, 'b>(&'a self, request: HttpRequest) -> BoxFuture<'b, Result<HttpResponse, HttpError>>
+    where
+        'a: 'b,
+        Self: 'b,
+    {
+        Box::pin(async move { self.repeat(request).await.map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure)) })
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}

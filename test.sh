@@ -154,11 +154,25 @@ install_from_conda_forge() {
     fi
 }
 
-install_openid_provider() {
-    mkdir -p "$target/openid"
-    cp tools/tests/e2e/openid/* "$target/openid"
-    if cmp -s "$target/openid/package-lock.json" "$target/openid/installed.json"; then return 0; fi
-    (cd "$target/openid" && npm ci --no-audit --no-fund --loglevel=error && cp package-lock.json installed.json)
+# What a folder of the end-to-end suite names.
+install_from_npm() {
+    mkdir -p "$target/$1"
+    cp tools/tests/e2e/"$1"/* "$target/$1"
+    if cmp -s "$target/$1/package-lock.json" "$target/$1/installed.json"; then return 0; fi
+    (cd "$target/$1" && npm ci --no-audit --no-fund --loglevel=error && cp package-lock.json installed.json)
+}
+
+# They stand in for Azure and Google. The second one takes minutes to build.
+install_clouds() {
+    install_from_npm azurite || return 1
+    if [ -x "$target/fake-gcs/fake-gcs-server" ]; then return 0; fi
+    if ! command -v go >/dev/null 2>&1; then
+        say "there is no Go to build fake-gcs-server: its tests are left out"
+        return 0
+    fi
+    built="$(realpath "$target")/fake-gcs"
+    GOBIN="$built" GOPATH="$built/sources" GOCACHE="$built/sources/cache" go install -modcacherw github.com/fsouza/fake-gcs-server@v1.56.1 &&
+        rm -rf "$built/sources"
 }
 
 install_clients() {
@@ -174,7 +188,7 @@ install_clients() {
     unpack haproxy haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1
     unpack nginx nginx
     install_from_conda_forge
-    install_openid_provider || return 1
+    install_from_npm openid || return 1
     if cmp -s tools/tests/e2e/requirements.txt "$venv/installed.txt"; then return 0; fi
     rm -rf "$venv"
     # The distribution's Python is built with profile-guided optimization. One that was built by hand mostly is not, and takes a third longer.
@@ -332,6 +346,7 @@ long)
     check "the web console" build_and_check_console
     build_programs || fail_build
     check "the installation of the S3 clients" install_clients
+    check "the installation of Azurite and fake-gcs-server" install_clouds
     check "the installation of the tools for releases" install_release_tools
     run_e2e_tests "long and not alone"
     run_timed_e2e_tests "long and alone"

@@ -101,6 +101,7 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         sets: vec![SetInfo {
             set: 0,
             erasure,
+            class: None,
             state: MemberState::Active,
             verdict: health.verdict,
             failures_tolerated: health.failures_tolerated,
@@ -137,6 +138,7 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         keeps_reserve: false,
         repairs: Some(RepairInfo::default()),
         unreadable: Vec::new(),
+        remotes: Vec::new(),
         key_service_failures: Vec::new(),
         events_dropped: 0,
         damage: Default::default(),

@@ -22,6 +22,8 @@
 //! GET    buckets/sharing                       -> SharingInfo: what copies and deduplication save, and what snapshots hold
 //! GET    buckets/default-encryption            -> bool: whether new objects of buckets without a default encryption are encrypted
 //! POST   buckets/default-encryption            -> 204: new objects of buckets without a default encryption are encrypted, too; DELETE ends that
+//! GET    remotes                               -> Remotes: tiers, gateway buckets, and the sources of live migrations
+//! POST   remotes                RemoteChange   -> 204; 409 if it is impossible, or the remote store does not work
 //! GET    permissions                           -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
 //! POST   identities             IdentityRequest -> see there
 //! POST   nodes/drain?node=NAME                 -> 204; 409 if there is no such node, 503 if it does not answer
@@ -37,6 +39,8 @@
 //! POST   partitions/lost        GiveUpPartitions -> PartitionsGivenUp: their objects are gone for good; 409 if one is not lost
 //! GET    batch-jobs                            -> [BatchJob]
 //! POST   batch-jobs     BatchRequest           -> BatchJob: starts, pauses, resumes or cancels a job
+//! GET    migrations                            -> [LiveMigration]
+//! POST   migrations     MigrationRequest       -> 204: begins or finishes the live migration of a bucket; 409 if that is impossible
 //! POST   scrub          ScrubChange            -> ScrubChanged: verifies all data of all disks now, pauses or resumes that
 //! POST   verify         VerifyRequest          -> a step of a verification: see there
 //! DELETE master-keys/former                    -> 204
@@ -56,8 +60,11 @@ mod batch;
 mod event_targets;
 mod identity;
 mod measurements;
+mod migration;
 mod partitions;
 mod placements;
+mod remote_location;
+mod remotes;
 mod requests;
 mod snapshots;
 mod verify;
@@ -80,11 +87,16 @@ pub use measurements::{
     NetworkSpeed, PROFILE_PATH, PROFILE_SECONDS, PROFILE_SECONDS_MAX, SECONDS_PARAMETER, ThreadTime,
     WARNINGS_PATH,
 };
+pub use migration::{FormerServer, LeftToMigrate, LiveMigration, MIGRATIONS_PATH, MigrationRequest};
 pub use partitions::{
     GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH,
     LostObject, LostObjects, PartitionsGivenUp, PartitionsInfo,
 };
 pub use placements::{FormerCode, PlaceInfo, Placements};
+pub use remote_location::{RemoteKeys, RemoteLocation, RemoteService};
+pub use remotes::{
+    GatewayCache, IntelligentTiering, REMOTES_PATH, RemoteChange, RemoteInfo, RemoteKind, RemoteUsage, Remotes,
+};
 pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,
@@ -268,6 +280,9 @@ pub struct ServerInfo {
     pub failing_work: Vec<FailingWork>,
     /// What lifecycle rules have to do; `null` if nothing is due.
     pub expirations: Option<ExpirationInfo>,
+    /// Tiers, gateway buckets and the sources of live migrations, without their locations. They do not change the verdict.
+    #[serde(default)]
+    pub remotes: Vec<RemoteInfo>,
 }
 
 impl ServerInfo {
@@ -425,6 +440,9 @@ pub struct BucketUsage {
     /// A fork counts only what was written to it.
     #[serde(default)]
     pub fork_of: Option<ForkSource>,
+    /// Whether it stands for a bucket of another store. Then only its cache is counted.
+    #[serde(default)]
+    pub is_gateway: bool,
 }
 
 /// What a bucket, or all of them, held at one time: every hour of the last week, and the start of each day of the last 400.
@@ -640,6 +658,9 @@ pub struct SetInfo {
     pub set: u16,
     /// Its erasure code, K+M.
     pub erasure: Coding,
+    /// The storage class of the objects that it takes; `null` if it takes all others.
+    #[serde(default)]
+    pub class: Option<String>,
     /// Active or draining.
     pub state: MemberState,
     pub verdict: Verdict,
@@ -927,6 +948,14 @@ pub struct ScrubChanged {
 pub enum TopologyChange {
     /// Adds a set of at least K+M disks.
     AddSet { disks: Vec<AddedDisk> },
+    /// Adds a set that only takes the bodies of objects with a storage class.
+    AddClassSet {
+        disks: Vec<AddedDisk>,
+        class: String,
+        /// By default, that of the newest set of the class, or else of the newest one without a class.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        erasure: Option<Coding>,
+    },
     /// Adds disks to a set.
     AddDisks { set: u16, disks: Vec<AddedDisk> },
     /// Removes disks, after their data was moved to other disks.
@@ -941,7 +970,7 @@ pub enum TopologyChange {
     RemoveSet { set: u16 },
     /// Gives new objects another erasure code, and writes existing ones again.
     Recode {
-        /// The set; all active ones if it is left out.
+        /// The set; all active ones without a storage class if it is left out.
         #[serde(skip_serializing_if = "Option::is_none")]
         set: Option<u16>,
         erasure: Coding,

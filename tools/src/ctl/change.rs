@@ -53,7 +53,7 @@ impl ChangeArgs {
         moves: &TopologyMoves,
         next: &str,
     ) -> Result<Exit, CtlError> {
-        let is_adding = matches!(change, TopologyChange::AddSet { .. } | TopologyChange::AddDisks { .. });
+        let is_adding = matches!(change, TopologyChange::AddSet { .. } | TopologyChange::AddClassSet { .. } | TopologyChange::AddDisks { .. });
         if !out.is_json {
             if let Some(partitions) = moves.partitions_after_splits {
                 writeln!(
@@ -65,6 +65,10 @@ impl ChangeArgs {
                 TopologyChange::AddSet { .. } if moves.moves.is_empty() => writeln!(
                     out,
                     "the new set takes over data that is not moving, and gets the rest of its share as other moves end"
+                )?,
+                TopologyChange::AddClassSet { class, .. } if moves.moves.is_empty() => writeln!(
+                    out,
+                    "the new set takes objects of the storage class {class}, which uploads and lifecycle rules can name"
                 )?,
                 TopologyChange::AddDisks { .. } if moves.moves.is_empty() => writeln!(
                     out,
@@ -132,7 +136,7 @@ fn is_reverted(change: &TopologyChange, info: &ServerInfo) -> bool {
     match change {
         TopologyChange::RemoveDisks { disks, .. } => staying().any(|disk| disks.contains(&disk.number)),
         TopologyChange::RemoveSet { set } => active.any(|known| known.set == *set),
-        TopologyChange::AddSet { disks } | TopologyChange::AddDisks { disks, .. } => {
+        TopologyChange::AddSet { disks } | TopologyChange::AddClassSet { disks, .. } | TopologyChange::AddDisks { disks, .. } => {
             disks.iter().any(|added| staying().all(|disk| disk.uuid != added.uuid))
         }
         TopologyChange::Recode { set: Some(set), erasure } => {

@@ -43,6 +43,10 @@ pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError
     };
     args.view.show(out, &client, with_sharing, |out, Info { server, sharing }, rate| {
         write_text(out, server, rate)?;
+        if !server.remotes.is_empty() {
+            writeln!(out)?;
+            super::remote::overview(&server.remotes).write(out)?;
+        }
         sharing.iter().try_for_each(|sharing| write_sharing(out, sharing))
     })
 }
@@ -154,7 +158,12 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
             state => format!(", {state}"),
         };
         let disks = if set.disks.len() == 1 { "1 disk" } else { &format!("{} disks", set.disks.len()) };
-        writeln!(out, "set {} ({}, {disks}{state}): {}", set.set, set.erasure, set_line(set))?;
+        let class = set.class.as_ref().map_or(String::new(), |class| format!("class {class}, "));
+        writeln!(out, "set {} ({class}{}, {disks}{state}): {}", set.set, set.erasure, set_line(set))?;
+        if set.class.is_some() {
+            let (stored, free) = (ByteSize(set.space.stored_bytes), ByteSize(set.space.free_bytes));
+            writeln!(out, "  objects of its class take {stored} with their parity, and {free} more of them fit")?;
+        }
         if let Some(tolerated) = set.tolerates {
             writeln!(out, "  with all disks in service, {}", describe::domain_tolerance(tolerated))?;
         }
@@ -200,9 +209,9 @@ fn place_of<'a>(info: &'a ServerInfo, concern: &'a Concern) -> Option<&'a str> {
     concern.node.as_deref().or_else(|| disk?.node.as_deref())
 }
 
-/// What is stored, and what still fits.
+/// What is stored, and what still fits. Sets with a storage class have lines of their own.
 fn stored_line(info: &ServerInfo) -> String {
-    let spaces = || info.sets.iter().map(|set| set.space);
+    let spaces = || info.sets.iter().filter(|set| set.class.is_none()).map(|set| set.space);
     let stored = ByteSize(spaces().map(|space| space.stored_bytes).sum());
     let free = ByteSize(spaces().map(|space| space.free_bytes).sum());
     let without = match spaces().map(|space| space.unknown_disks).sum::<u32>() {

@@ -12,6 +12,7 @@ mod describe;
 mod diag;
 mod disk;
 mod format;
+mod gateway;
 mod identity;
 mod info;
 mod job;
@@ -30,6 +31,7 @@ mod profile;
 mod progress;
 mod rebalance;
 mod recover;
+mod remote;
 mod scrub;
 mod secret;
 mod set;
@@ -38,6 +40,7 @@ mod speedtest;
 mod table;
 mod target;
 mod terminal;
+mod tier;
 mod tls;
 mod top;
 mod topology;
@@ -168,6 +171,12 @@ enum Command {
     /// Take, compare and restore snapshots of buckets
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// Manage remote tiers: storage classes in S3, Azure or Google
+    #[command(subcommand)]
+    Tier(tier::TierCommand),
+    /// Manage buckets that stand for a bucket of S3, Azure or Google
+    #[command(subcommand)]
+    Gateway(gateway::GatewayCommand),
     /// Manage the master keys and the deployment's key for encryption
     #[command(subcommand)]
     MasterKey(master_key::MasterKeyCommand),
@@ -339,6 +348,8 @@ impl Cli {
             Command::MasterKey(command) => master_key::run(command, out),
             Command::Secret(command) => secret::run(command, out),
             Command::Snapshot(command) => snapshot::run(command, out),
+            Command::Tier(command) => tier::run(command, out),
+            Command::Gateway(command) => gateway::run(command, out),
             Command::Version(command) => version::run(command, out),
             Command::Batch(command) => batch::run(command, out),
             Command::Completions(args) => completions::run(args, out),

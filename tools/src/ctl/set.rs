@@ -10,8 +10,8 @@ use std::io::{self, Write};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum SetCommand {
-    /// Add a set of at least K+M disks; it receives its share of all stored data
-    Add(AddArgs),
+    /// Add a set of at least K+M disks; it receives its share of all stored data, unless it has a storage class
+    Add(SetArgs),
     /// Remove a set after moving its data to the other sets
     Remove(RemoveArgs),
     /// Change the erasure code: new objects use it immediately, existing ones are rewritten in the background
@@ -24,6 +24,18 @@ pub(super) enum SetCommand {
     /// A set keeps nothing free if it has too few disks to be rebuilt, if that would take half of its space or more, or if its disks share a file system.
     /// Repairs, moves and deletions may use the space that is kept free.
     Reserve(ReserveArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SetArgs {
+    /// The set only takes objects of this storage class, such as STANDARD_IA or HDD
+    #[arg(long, value_name = "NAME")]
+    class: Option<String>,
+    /// The numbers of data and parity chunks of a set with a class [default: as the other sets]
+    #[arg(long, value_name = "K+M", requires = "class")]
+    erasure: Option<Coding>,
+    #[command(flatten)]
+    disks: AddArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -40,7 +52,7 @@ pub(super) struct RecodeArgs {
     /// The numbers of data and parity chunks, for example 4+2
     #[arg(value_name = "K+M")]
     erasure: Coding,
-    /// Only this set, as shown by `bucketsctl info` [default: all sets]
+    /// Only this set, as shown by `bucketsctl info` [default: all sets without a storage class]
     #[arg(long, value_name = "SET")]
     set: Option<u16>,
     #[command(flatten)]
@@ -62,7 +74,12 @@ pub(super) struct RemoveArgs {
 
 pub(super) fn run(command: SetCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     match command {
-        SetCommand::Add(args) => new_disks::add(args, out, |_, disks| Ok(TopologyChange::AddSet { disks })),
+        SetCommand::Add(SetArgs { class, erasure, disks }) => new_disks::add(disks, out, |_, disks| {
+            Ok(match class {
+                Some(class) => TopologyChange::AddClassSet { disks, class, erasure },
+                None => TopologyChange::AddSet { disks },
+            })
+        }),
         SetCommand::Recode(RecodeArgs { erasure, set, server, change }) => {
             change.make(out, &server.connect()?, &TopologyChange::Recode { set, erasure }, "")
         }

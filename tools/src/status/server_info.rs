@@ -107,6 +107,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         late_targets: late_targets(status),
         failing_work: failing_work(status),
         expirations: expirations(status),
+        remotes: Vec::new(),
     }
 }
 
@@ -359,6 +360,18 @@ pub(crate) fn disk_usages<'a>(
 
 /// How many more bytes of objects fit in each set. Disks out of service are expected back, or will be replaced. `reserves`: by set.
 fn free_for_objects(topology: &TopologyJson, sets: &[SetInfo], reserves: &[Option<Reserve>]) -> Vec<u64> {
+    // Storage classes fill up independently of each other.
+    let classes: BTreeSet<&Option<String>> = topology.sets.iter().map(|set| &set.class).collect();
+    let free_in = |class: &Option<String>| {
+        let of_class: Vec<&SetInfo> = sets.iter().filter(|set| set.class == *class).collect();
+        free_in_class(topology, &of_class, reserves)
+    };
+    let free: BTreeMap<_, _> = classes.into_iter().map(|class| (class, free_in(class))).collect();
+    topology.sets.iter().enumerate().map(|(number, set)| free[&set.class][number]).collect()
+}
+
+/// The same if `sets` are those of one storage class. The numbers of other sets mean nothing.
+fn free_in_class(topology: &TopologyJson, sets: &[&SetInfo], reserves: &[Option<Reserve>]) -> Vec<u64> {
     let disks = sets.iter().flat_map(|set| &set.disks);
     let known = disks.filter(takes_chunks).filter_map(|disk| Some((disk.number, disk.free_bytes?)));
     let mut free = topology.fitting_bytes(&known.collect());
@@ -370,7 +383,7 @@ fn free_for_objects(topology: &TopologyJson, sets: &[SetInfo], reserves: &[Optio
         let free_bytes = if set.full { 0 } else { reserve.free_bytes() };
         free_bytes.checked_div(partitions[number] as u64)
     };
-    if let Some(in_partition) = sets.iter().filter_map(in_partition).min() {
+    if let Some(in_partition) = sets.iter().copied().filter_map(in_partition).min() {
         let limited = free.iter_mut().zip(partitions);
         limited.for_each(|(free, partitions)| *free = (*free).min(in_partition * partitions as u64));
     }
@@ -446,6 +459,7 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
         SetInfo {
             set: set.set,
             erasure: coding,
+            class: topology.sets[number].class.clone(),
             state: topology.sets[number].state,
             verdict: health.verdict,
             failures_tolerated: health.failures_tolerated,

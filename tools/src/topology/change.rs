@@ -20,6 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) fn planned(change: TopologyChange, throttle: Throttle) -> Result<Change, String> {
     Ok(match change {
         TopologyChange::AddSet { disks } => Change::AddSet { disks: new_disks(disks)? },
+        TopologyChange::AddClassSet { disks, class, erasure } => {
+            Change::AddClassSet { disks: new_disks(disks)?, class, coding: erasure }
+        }
         TopologyChange::AddDisks { set, disks } => Change::AddDisks { set, disks: new_disks(disks)? },
         TopologyChange::RemoveDisks { disks, accept_loss: _ } => Change::RemoveDisks { disks },
         TopologyChange::RemoveSet { set } => Change::RemoveSet { set },
@@ -83,7 +86,7 @@ fn nodes_may_fail(topology: &TopologyJson, missing: &BTreeSet<u16>) -> Option<No
 
 /// Whether a change gives disks another share of the data. The others have checks of their own, or only return what is still there.
 fn is_resizing(change: &Change) -> bool {
-    matches!(change, Change::AddSet { .. } | Change::AddDisks { .. }) || is_taking_away(change)
+    matches!(change, Change::AddSet { .. } | Change::AddClassSet { .. } | Change::AddDisks { .. }) || is_taking_away(change)
 }
 
 /// Whether data moves from disks that work.
@@ -113,10 +116,15 @@ pub(crate) fn outcome(change: &Change, before: &TopologyJson, after: &TopologyJs
 
 /// How many bytes of objects fit on the disks if nothing else is there. `None` if the size of a disk is not known.
 fn capacity(topology: &TopologyJson) -> Option<u64> {
-    let sizes: BTreeMap<u16, u64> =
-        topology.disks().map(|(.., disk)| (disk.number, disk.capacity_bytes)).collect();
-    let are_known = sizes.values().all(|bytes| *bytes > 0);
-    are_known.then(|| topology.fitting_bytes(&sizes).into_iter().sum())
+    let are_known = topology.disks().all(|(.., disk)| disk.capacity_bytes > 0);
+    // Storage classes fill up independently of each other.
+    let classes: BTreeSet<&Option<String>> = topology.sets.iter().map(|set| &set.class).collect();
+    let of_class = |class: &Option<String>| -> u64 {
+        let disks = topology.disks().filter(|(set, ..)| topology.sets[*set].class == *class);
+        let fitting = topology.fitting_bytes(&disks.map(|(.., disk)| (disk.number, disk.capacity_bytes)).collect());
+        fitting.into_iter().zip(&topology.sets).filter(|(_, set)| set.class == *class).map(|(bytes, _)| bytes).sum()
+    };
+    are_known.then(|| classes.into_iter().map(of_class).sum())
 }
 
 /// Fails if the disks cannot take what moves to them. `spaces`: what chunks take and could take on each disk. `missing`: the disks out of service.

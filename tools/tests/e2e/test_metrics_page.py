@@ -20,6 +20,7 @@ SECTIONS = {
     "Requests of clients": ("s3_",),
     "Buckets": ("buckets_bucket_", "buckets_account_", "buckets_user_"),
     "Disks": ("buckets_disk_",),
+    "Remote stores": ("buckets_remote_", "buckets_gateway_"),
     "Nodes and data": ("buckets_",),
 }
 # These may have no samples in a new deployment; with their labels.
@@ -47,6 +48,10 @@ WITHOUT_SAMPLES = {
     "buckets_disk_flush_latency_seconds": ["disk", "path"],
     "buckets_disk_slow": ["disk", "path"],
     "buckets_work_failing_seconds": ["work"],
+    "buckets_remote_up": ["kind", "name"],
+    "buckets_remote_bodies": ["kind", "name"],
+    "buckets_remote_bytes": ["kind", "name"],
+    "buckets_remote_changes_waiting": ["kind", "name"],
 }
 
 

@@ -8,6 +8,7 @@ use crate::server::request_body::RequestBody;
 use buckets_admin_api::{
     DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, TopologyChange, TopologyMoves,
 };
+use buckets_engine::api::ObjectError;
 use buckets_policy::Action;
 use serde_json::json;
 
@@ -37,6 +38,11 @@ pub(super) async fn change_topology(
     let is_dry_run = call.query(DRY_RUN_PARAMETER) == Some("true");
     call.notes.only_reads.set(is_dry_run.then_some(true));
     call.note_details(|| json!({ "changeTopology": change }));
+    if let TopologyChange::AddClassSet { class, .. } = &change
+        && call.store.is_tier(class)
+    {
+        return Err(ObjectError::Conflict(format!("a tier has the storage class {class} already")).into());
+    }
     let moves = call.node_admin.change_topology(change, is_dry_run).await?;
     if !is_dry_run {
         tracing::info!(by = call.caller_name(), "sets and disks were changed");

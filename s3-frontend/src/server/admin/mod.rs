@@ -11,9 +11,11 @@ pub(super) mod identity_change;
 mod limits;
 mod lost_partitions;
 mod measurements;
+mod migrations;
 pub(super) mod minio;
 mod permissions;
 mod presign;
+mod remotes;
 mod requests;
 mod secrets;
 pub(super) mod session_key;
@@ -22,6 +24,7 @@ mod users;
 pub(super) mod verify;
 
 use super::call::Call;
+use super::remotes::{list_in_time, with_remotes};
 use super::request_body::RequestBody;
 use super::response::Response;
 use crate::protocol::http::head::{Framing, Method};
@@ -34,13 +37,15 @@ use buckets_admin_api::{
     BYTES_PARAMETER, COMPRESSION_PATH, DEDUPLICATION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH,
     DRAIN_PATH, DRY_RUN_PARAMETER, ETAGS_PATH, EVENT_TARGETS_PATH, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH,
     INFO_PATH, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
-    PRESIGN_PATH, PROFILE_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH, SCRUB_PATH,
+    PRESIGN_PATH, PROFILE_PATH, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH, SCRUB_PATH,
     SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, TOPOLOGY_FILE_PATH, TOPOLOGY_PATH,
     USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
+use buckets_admin_api::MIGRATIONS_PATH;
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
+use futures::future::join;
 use identity_change::ChangeError;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -161,9 +166,12 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             return snapshots::answer(&call.with_newest_caller()?, request).await;
         }
         (Method::Get, SHARING_PATH) => to_json(&snapshots::sharing(call).await?),
+        (Method::Get, REMOTES_PATH) => to_json(&remotes::list(call).await?),
+        (Method::Post, REMOTES_PATH) => return remotes::answer(call, body).await.map(|()| None),
         (Method::Get, INFO_PATH) => {
             check(Action::ServerInfo)?;
-            to_json(&call.node_admin.info(age_max(call)).await?)
+            let (info, remotes) = join(call.node_admin.info(age_max(call)), list_in_time(&call.store)).await;
+            to_json(&with_remotes(info?, remotes))
         }
         (Method::Get, ACTIVITY_PATH) => {
             check(Action::ServerInfo)?;
@@ -230,6 +238,8 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             to_json(&batch_jobs::list(call))
         }
         (Method::Post, BATCH_JOBS_PATH) => to_json(&batch_jobs::answer(call, body).await?),
+        (Method::Get, MIGRATIONS_PATH) => to_json(&migrations::list(call).await?),
+        (Method::Post, MIGRATIONS_PATH) => return migrations::answer(call, body).await.map(|()| None),
         (Method::Post, VERIFY_PATH) => {
             check(Action::Heal)?;
             call.notes.only_reads.set(Some(true));
@@ -264,6 +274,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | NETWORK_SPEED_PATH
             | PROFILE_PATH
             | BATCH_JOBS_PATH
+            | MIGRATIONS_PATH
             | BUCKETS_PATH
             | USAGE_HISTORY_PATH
             | COMPRESSION_PATH
@@ -271,6 +282,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | DEDUPLICATION_PATH
             | SNAPSHOTS_PATH
             | SHARING_PATH
+            | REMOTES_PATH
             | DEFAULT_ENCRYPTION_PATH
             | IDENTITIES_PATH
             | PERMISSIONS_PATH

@@ -22,6 +22,7 @@ pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets
     for keys in outdated.chunks(KEYS_PER_CHANGE) {
         change(call, |edit| keys.iter().try_for_each(|key| edit.renew_key(key, &renew))).await?;
     }
+    call.store.renew_remote_keys().await?;
     let renewed = RenewedSecrets { access_keys: outdated.len() };
     tracing::info!(by = call.caller_name(), keys = renewed.access_keys, "stored secrets were re-encrypted");
     Ok(renewed)

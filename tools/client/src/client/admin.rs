@@ -5,7 +5,7 @@ use crate::connection::Response;
 use crate::credentials::Credentials;
 use crate::error::AdminClientError;
 use crate::retry::retry;
-use buckets_admin_api::{
+use buckets_admin_api::{LiveMigration, MIGRATIONS_PATH, MigrationRequest, 
     ACTIVITY_PATH, AFTER_PARAMETER, Activity, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER, BatchJob,
     BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEDUPLICATION_PATH,
     DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags,
@@ -14,7 +14,7 @@ use buckets_admin_api::{
     LOST_PARTITIONS_PATH, LiveRequests, LogWarning, LostObjects, NETWORK_SPEED_PATH, NODE_PARAMETER,
     NetworkSpeed, PROFILE_PATH, PartitionsGivenUp, Quota, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
     REQUEST_PARAMETER, REQUESTS_PATH, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER,
-    SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, ScrubChange, ScrubChanged, ServerInfo,
+    REMOTES_PATH, RemoteChange, Remotes, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, ScrubChange, ScrubChanged, ServerInfo,
     SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, StopCheck, TOPOLOGY_FILE_PATH,
     TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH,
     VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
@@ -28,6 +28,9 @@ use std::time::Duration;
 /// Before each repetition of a request about identities.
 const SLOW_DOWN_PAUSES: [Duration; 3] =
     [Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(1)];
+
+/// The server tries the remote store first, or empties a cache.
+const REMOTE_CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl AdminClient {
     /// A client for the same server, whose requests are those of the root user of another account.
@@ -68,6 +71,16 @@ impl AdminClient {
     /// Starts, pauses, resumes or cancels a batch job.
     pub fn change_batch_job(&self, request: &BatchRequest) -> Result<BatchJob, AdminClientError> {
         self.ask("POST", BATCH_JOBS_PATH, &[], &to_json(request))
+    }
+
+    /// The buckets that are in a live migration, or were.
+    pub fn migrations(&self) -> Result<Vec<LiveMigration>, AdminClientError> {
+        self.ask("GET", MIGRATIONS_PATH, &[], b"")
+    }
+
+    /// Begins or finishes the live migration of a bucket.
+    pub fn change_migration(&self, request: &MigrationRequest) -> Result<(), AdminClientError> {
+        self.send("POST", MIGRATIONS_PATH, &[], &to_json(request)).map(drop)
     }
 
     /// Starts, pauses or resumes the scrubs of all disks.
@@ -175,6 +188,17 @@ impl AdminClient {
     /// One that has none.
     pub fn change_snapshots(&self, bucket: &str, request: &SnapshotRequest) -> Result<(), AdminClientError> {
         self.send("POST", SNAPSHOTS_PATH, &[("bucket", bucket)], &to_json(request)).map(drop)
+    }
+
+    /// Tiers, gateway buckets, and the sources of live migrations.
+    pub fn remotes(&self) -> Result<Remotes, AdminClientError> {
+        self.ask("GET", REMOTES_PATH, &[], b"")
+    }
+
+    /// Adds, changes or removes a tier or a gateway bucket.
+    pub fn change_remote(&self, change: &RemoteChange) -> Result<(), AdminClientError> {
+        let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
+        client.send("POST", REMOTES_PATH, &[], &to_json(change)).map(drop)
     }
 
     /// What copies and deduplication save, and what snapshots hold.

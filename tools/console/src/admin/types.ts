@@ -52,6 +52,30 @@ export interface ServerInfo {
   unreadable: string[];
   /** What lifecycle rules have to do; `null` if nothing is due. */
   expirations: ExpirationInfo | null;
+  remotes: RemoteInfo[];
+}
+
+export type RemoteKind = "tier" | "gateway" | "migration" | "unknown";
+
+/** A tier, the store of a gateway bucket, or the server that a bucket is migrated from. */
+export interface RemoteInfo {
+  name: string;
+  kind: RemoteKind;
+  isBeingEmptied: boolean;
+  /** Why it cannot be used. */
+  failure: string | null;
+  usage: RemoteUsage | null;
+  cache: GatewayCache | null;
+}
+
+export interface RemoteUsage {
+  bytes: number;
+  /** They wait to be mirrored. */
+  changes: number;
+}
+
+export interface GatewayCache {
+  bytes: number;
 }
 
 export interface PartitionsInfo {
@@ -188,6 +212,8 @@ export interface RepairInfo {
 export interface SetInfo {
   set: number;
   erasure: Coding;
+  /** The storage class of the objects that it takes; `null` if it takes all others. */
+  class: string | null;
   state: MemberState;
   verdict: Verdict;
   /** `null` if some data is not readable now. */

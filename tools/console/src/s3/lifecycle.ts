@@ -19,9 +19,27 @@ export interface LifecycleRule {
   expireVersionsAfterDays?: number;
   keptVersions?: number;
   abortUploadsAfterDays?: number;
+  transitions: Transition[];
 }
 
-export const NEW_RULE: LifecycleRule = { id: "", isEnabled: true, prefix: "", tags: [], removesDeleteMarkers: false };
+/** When objects, or their old versions, get another storage class. */
+export interface Transition {
+  isOfOldVersions: boolean;
+  storageClass: string;
+  afterDays?: number;
+  /** In place of `afterDays`. */
+  at?: string;
+  keptVersions?: number;
+}
+
+export const NEW_RULE: LifecycleRule = {
+  id: "",
+  isEnabled: true,
+  prefix: "",
+  tags: [],
+  removesDeleteMarkers: false,
+  transitions: [],
+};
 
 export async function getLifecycle(bucket: string): Promise<LifecycleRule[]> {
   return childrenOf(await getDocument(bucket, "lifecycle"), "Rule").map(ruleOf);
@@ -41,7 +59,33 @@ function ruleOf(rule: Element): LifecycleRule {
     expireVersionsAfterDays: numberAt(rule, "NoncurrentVersionExpiration/NoncurrentDays"),
     keptVersions: numberAt(rule, "NoncurrentVersionExpiration/NewerNoncurrentVersions"),
     abortUploadsAfterDays: numberAt(rule, "AbortIncompleteMultipartUpload/DaysAfterInitiation"),
+    transitions: [...childrenOf(rule, "Transition"), ...childrenOf(rule, "NoncurrentVersionTransition")].map(
+      transitionOf,
+    ),
   };
+}
+
+function transitionOf(step: Element): Transition {
+  return {
+    isOfOldVersions: step.localName !== "Transition",
+    storageClass: textAt(step, "StorageClass") ?? "",
+    afterDays: numberAt(step, "Days") ?? numberAt(step, "NoncurrentDays"),
+    at: textAt(step, "Date"),
+    keptVersions: numberAt(step, "NewerNoncurrentVersions"),
+  };
+}
+
+function transitionNode({ isOfOldVersions, storageClass, afterDays, at, keptVersions }: Transition): XmlNode {
+  const when: XmlNode[] = isOfOldVersions
+    ? [
+        ["NewerNoncurrentVersions", keptVersions],
+        ["NoncurrentDays", afterDays],
+      ]
+    : [
+        ["Date", at],
+        ["Days", afterDays],
+      ];
+  return [isOfOldVersions ? "NoncurrentVersionTransition" : "Transition", [...when, ["StorageClass", storageClass]]];
 }
 
 export function setLifecycle(bucket: string, rules: LifecycleRule[]): Promise<void> {
@@ -73,6 +117,7 @@ function nodeOf(rule: LifecycleRule): XmlNode {
       ["Expiration", unlessEmpty(expiration)],
       ["NoncurrentVersionExpiration", unlessEmpty(versions)],
       ["AbortIncompleteMultipartUpload", unlessEmpty(abort)],
+      ...rule.transitions.map(transitionNode),
     ],
   ];
 }
@@ -85,13 +130,25 @@ function unlessEmpty(nodes: XmlNode[]): XmlNode[] | undefined {
 export function hasAction(rule: LifecycleRule): boolean {
   const { expireAfterDays, expireAt, removesDeleteMarkers, expireVersionsAfterDays, abortUploadsAfterDays } = rule;
   const expiresVersions = expireVersionsAfterDays || rule.keptVersions;
-  return Boolean(expireAfterDays || expireAt || removesDeleteMarkers || expiresVersions || abortUploadsAfterDays);
+  return Boolean(
+    rule.transitions.length ||
+      expireAfterDays ||
+      expireAt ||
+      removesDeleteMarkers ||
+      expiresVersions ||
+      abortUploadsAfterDays,
+  );
 }
 
 /** The rule in words. */
 export function describeRule(rule: LifecycleRule): string {
   const days = (count: number) => (count === 1 ? "1 day" : `${count} days`);
   const actions = [
+    ...rule.transitions.map(({ isOfOldVersions, storageClass, afterDays = 0, at, keptVersions }) => {
+      const when = at ? `on ${at.slice(0, 10)}` : afterDays ? `after ${days(afterDays)}` : "at once";
+      const kept = keptVersions ? `, except the newest ${keptVersions}` : "";
+      return `moves ${isOfOldVersions ? "old versions" : "objects"} to ${storageClass || "…"} ${when}${kept}`;
+    }),
     rule.expireAfterDays && `deletes objects after ${days(rule.expireAfterDays)}`,
     rule.expireAt && `deletes objects on ${rule.expireAt.slice(0, 10)}`,
     rule.expireVersionsAfterDays &&

@@ -434,6 +434,11 @@ pub(super) fn bucket_differences(
     present: Option<&Bucket>,
     changes: &mut Vec<Change>,
 ) {
+    if present.is_none() && wanted.gateway {
+        return note(&format!(
+            "bucket {name} is skipped: it is a gateway bucket; create it with `bucketsctl gateway add`, then repeat this command"
+        ));
+    }
     if present.is_none() {
         let (name, location) = (name.to_owned(), wanted.location.clone());
         let what = format!("bucket {name}: create");

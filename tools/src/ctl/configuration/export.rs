@@ -4,7 +4,7 @@ use super::minio_policy::translate_bucket_policy;
 use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
 use crate::ctl::{CtlError, Output, ServerArgs, write_json};
 use crate::verdict::Exit;
-use buckets_admin_api::{AccountInfo, Identities, IdentityRequest, LimitHolder};
+use buckets_admin_api::{AccountInfo, Identities, IdentityRequest, LimitHolder, RemoteKind};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, retry};
 use serde_json::{Value, json};
@@ -47,6 +47,10 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
         match allowed(client.encrypts_by_default())? {
             Some(is_on) => configuration.default_encryption = is_on.then_some(true),
             None => note_denied("the default encryption of the deployment"),
+        }
+        // Older servers have no such request.
+        if client.remotes().is_ok_and(|all| all.remotes.iter().any(|remote| remote.kind != RemoteKind::Migration)) {
+            note("the locations and keys of tiers and gateway buckets are left out; in another deployment, add them before `bucketsctl apply`");
         }
         let accounts = accounts(&client)?;
         if accounts.is_empty() {
@@ -172,6 +176,7 @@ pub(super) fn with_identities(
 ) -> Result<Configuration, CtlError> {
     for usage in allowed(client.buckets())?.unwrap_or_default() {
         if let Some(bucket) = buckets.get_mut(&usage.name) {
+            bucket.gateway = usage.is_gateway;
             bucket.quota = Some(usage.quota);
             bucket.compression = Some(usage.compression);
             bucket.etags = Some(usage.etags);

@@ -84,6 +84,9 @@ struct Bucket {
     location: String,
     /// Whether it was created with object lock.
     object_lock: bool,
+    /// Whether it stands for a bucket of another store. The file has no keys for that, so `apply` does not create it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    gateway: bool,
     /// By the name in S3's API, such as `lifecycle`. Those that are not here are not set. `None`: whoever wrote the file does not care.
     #[serde(skip_serializing_if = "Option::is_none")]
     settings: Option<BTreeMap<String, Value>>,

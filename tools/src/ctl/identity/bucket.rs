@@ -253,6 +253,9 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
                         source.bucket
                     )?;
                 }
+                for gateway in buckets.iter().filter(|bucket| bucket.is_gateway) {
+                    writeln!(out, "{} is a gateway bucket; only its cache counts", gateway.name)?;
+                }
                 Ok(())
             })
         }

@@ -55,6 +55,7 @@ pub(super) const NO_SUCH_GROUP: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchGro
 pub(super) const NO_SUCH_POLICY: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchPolicy");
 pub(super) const NO_SUCH_SERVICE_ACCOUNT: ErrorCode = ErrorCode(404, "XMinioInvalidIAMCredentials");
 pub(super) const NO_SUCH_CONFIGURATION: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchConfigTarget");
+pub(super) const NO_SUCH_TIER: ErrorCode = ErrorCode(404, "XMinioAdminTierNotFound");
 pub(super) const GROUP_NOT_EMPTY: ErrorCode = ErrorCode(400, "XMinioAdminGroupNotEmpty");
 pub(super) const POLICY_IN_USE: ErrorCode = ErrorCode(400, "XMinioIAMPolicyInUse");
 pub(super) const POLICY_UNCHANGED: ErrorCode = ErrorCode(400, "XMinioAdminPolicyChangeAlreadyApplied");

@@ -17,7 +17,6 @@ const MIGRATE: &str =
     "`bucketsctl migrate` copies buckets, objects, users and policies from MinIO: see docs/minio.md.";
 const REPLICATION: &str = "Targets are named in the configuration of bucketsd, under [replication.targets], and `aws s3api put-bucket-replication` sets the rules: see docs/replication.md.";
 const STATE: &str = "`bucketsctl info` shows the state of the deployment, and /metrics its counters.";
-const TIERS: &str = "Tiers are not supported: objects stay on the disks of the deployment.";
 
 /// The beginnings of requests, and what to use instead.
 const INSTEAD: &[(&str, &str)] = &[
@@ -49,8 +48,6 @@ const INSTEAD: &[(&str, &str)] = &[
     ("profile", "Use `bucketsctl profile`."),
     ("profiling", "Use `bucketsctl profile`."),
     ("bandwidth", STATE),
-    ("tier", TIERS),
-    ("tier-stats", TIERS),
     ("generate-job", BATCH),
     ("start-job", BATCH),
     ("list-jobs", BATCH),

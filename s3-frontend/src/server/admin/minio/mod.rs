@@ -17,6 +17,7 @@ mod owner;
 mod policies;
 mod quota;
 mod service;
+mod tiers;
 mod trace;
 mod users;
 
@@ -73,6 +74,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         return Err(VERSION_MISMATCH.with_message(message));
     };
     audit::note(call, b"");
+    let tier = request.strip_prefix(tiers::PREFIX).unwrap_or_default();
     let answer = match (call.head.method(), request) {
         (Get, "info") => info::info(call).await,
         (Get, "storageinfo") => info::storage(call).await,
@@ -114,6 +116,13 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Put, "add-service-account") => access_keys::add(call, body).await,
         (Post, "update-service-account") => access_keys::update(call, body).await,
         (Delete, "delete-service-account") => access_keys::remove(call).await,
+
+        (Get, "tier") => tiers::list(call).await,
+        (Get, "tier-stats") => tiers::usage(call).await,
+        (Put, "tier") => tiers::add(call, body).await,
+        (Get, _) if !tier.is_empty() => tiers::check(call, tier).await,
+        (Post, _) if !tier.is_empty() => tiers::update(call, body, tier).await,
+        (Delete, _) if !tier.is_empty() => tiers::remove(call, tier).await,
 
         (Get, "get-config-kv") if call.query("key") == Some("subnet") => Err(instead::of_support()),
         _ => Err(instead::refusal(request)),

@@ -5,13 +5,14 @@ import { CountInput } from "../../ui/count_input";
 import { PairsEditor } from "../../ui/pairs_editor";
 import { RuleList } from "./rule_list";
 import { Setting } from "./setting";
+import { TransitionsEditor } from "./transitions_editor";
 
 export function LifecycleSettings({ bucket }: { bucket: string }) {
   return (
     <Setting
       bucket={bucket}
       title="Lifecycle rules"
-      about="Automatically delete objects, old versions and incomplete uploads after some time."
+      about="Automatically delete objects, old versions and incomplete uploads after some time, or change their storage class."
       what="the lifecycle rules"
       load={getLifecycle}
       save={setLifecycle}
@@ -116,6 +117,7 @@ function RuleForm({ rule, onChange }: { rule: LifecycleRule; onChange: (change: 
               disabled={Boolean(rule.expireAfterDays || rule.expireAt)}
               onChange={event => onChange({ removesDeleteMarkers: event.currentTarget.checked })}
             />
+            <TransitionsEditor steps={rule.transitions} onChange={transitions => onChange({ transitions })} />
             <Text size="sm" fw={500} mb={4}>
               Only objects with these tags
             </Text>

@@ -82,7 +82,7 @@ function Job({ job }: { job: BatchJob }) {
             {text}. Started {formatAge(new Date(startedUnixMs))}.
           </Text>
           {why && (
-            <Text size="sm" c="red">
+            <Text size="sm" c={state === "running" ? "dimmed" : "red"}>
               {why}
             </Text>
           )}

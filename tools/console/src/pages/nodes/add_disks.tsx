@@ -33,9 +33,9 @@ export function AddDisks({ info, onPlan, onClose }: AddDisksProps) {
       change: target === NEW_SET ? { addSet: { disks } } : { addDisks: { set: Number(target), disks } },
     });
   };
-  const sets = active.map(({ set, erasure }) => ({
+  const sets = active.map(({ set, erasure, class: name }) => ({
     value: String(set),
-    label: `Set ${set} (${erasure.data}+${erasure.parity})`,
+    label: `Set ${set} (${name ? `class ${name}, ` : ""}${erasure.data}+${erasure.parity})`,
   }));
   return (
     <Modal opened onClose={onClose} title="Add disks" size="lg">

@@ -33,6 +33,7 @@ export function SetList({ sets, canRemove, onOpenDisk, onPlan }: SetListProps) {
             <span className="set-name">
               <button type="button" className="text-link plain-button" onClick={() => setOpened(set.set)}>
                 Set {set.set}
+                {set.class && `, ${set.class}`}
               </button>
               {set.verdict !== "safe" && <VerdictBadge verdict={set.verdict} />}
             </span>

@@ -42,7 +42,7 @@ export function SetDetails(props: SetSectionProps) {
 export function SetTitle({ set }: { set: SetInfo }) {
   return (
     <Group gap="sm" fw={650}>
-      {`Set ${set.set}`}
+      {set.class ? `Set ${set.set}, class ${set.class}` : `Set ${set.set}`}
       <VerdictBadge verdict={set.verdict} noRedundancy={set.noRedundancy} />
     </Group>
   );

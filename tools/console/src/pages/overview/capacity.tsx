@@ -10,7 +10,8 @@ import { Section } from "../../ui/section";
 const UsageChart = lazy(() => import("../../ui/usage_chart"));
 
 export function Capacity({ info }: { info: ServerInfo }) {
-  const { storedBytes, freeBytes, unknownDisks } = capacityOf(info.sets);
+  const { storedBytes, freeBytes, unknownDisks } = capacityOf(info.sets.filter(set => !set.class));
+  const classes = [...new Set(info.sets.flatMap(set => set.class ?? []))];
   const share = (100 * storedBytes) / (storedBytes + freeBytes || 1);
   const color = share >= 95 ? "red" : share >= 85 ? "yellow" : "blue";
   const history = useUsageHistory().data;
@@ -35,6 +36,14 @@ export function Capacity({ info }: { info: ServerInfo }) {
             ? `Without ${plural(unknownDisks, "disk")} that did not report.`
             : history && growthText(growth && growth * taken, freeBytes)}
         </Text>
+        {classes.map(name => {
+          const ofClass = capacityOf(info.sets.filter(set => set.class === name));
+          return (
+            <Text key={name} size="sm" c="dimmed">
+              Storage class {name}: {formatBytes(ofClass.freeBytes)} free, {formatBytes(ofClass.storedBytes)} stored.
+            </Text>
+          );
+        })}
         {sharing && formatBytes(sharing.usedBytes) !== formatBytes(sharing.storedBytes) && (
           <Text size="sm" c="dimmed">
             Clients see {formatBytes(sharing.usedBytes)}. Counting copies and duplicates once, and with snapshots, that

@@ -11,6 +11,7 @@ import { Section } from "../../ui/section";
 import { Attention } from "./attention_list";
 import { Capacity } from "./capacity";
 import { LargestBuckets } from "./largest_buckets";
+import { Remotes } from "./remotes";
 
 const ActivityCharts = lazy(() => import("./activity_charts"));
 
@@ -63,6 +64,7 @@ function DeploymentOverview() {
         {info.data && <Capacity info={info.data} />}
         <LargestBuckets />
       </SimpleGrid>
+      {info.data?.remotes?.length ? <Remotes remotes={info.data.remotes} /> : null}
       {!isDenied(info.error) && (
         <Suspense fallback={<Skeleton h={420} />}>
           <ActivityCharts />

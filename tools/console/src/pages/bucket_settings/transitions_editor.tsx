@@ -1,0 +1,48 @@
+import { Button, Group, Stack, TextInput } from "@mantine/core";
+import type { Transition } from "../../s3/lifecycle";
+import { CountInput } from "../../ui/count_input";
+
+interface TransitionsEditorProps {
+  steps: Transition[];
+  onChange: (steps: Transition[]) => void;
+}
+
+/** The steps of a lifecycle rule that change the storage class. */
+export function TransitionsEditor({ steps, onChange }: TransitionsEditorProps) {
+  const add = (isOfOldVersions: boolean) => onChange([...steps, { isOfOldVersions, storageClass: "", afterDays: 30 }]);
+  const change = (step: Transition, fields: Partial<Transition>) =>
+    onChange(steps.map(other => (other === step ? { ...step, ...fields } : other)));
+  return (
+    <Stack gap="xs" mb="md">
+      {steps.map((step, index) => (
+        // biome-ignore lint/suspicious/noArrayIndexKey: steps have no names, and their fields keep no state
+        <Group key={index} align="flex-end">
+          <TextInput
+            label={`Move ${step.isOfOldVersions ? "old versions" : "objects"} to the storage class`}
+            value={step.storageClass}
+            onChange={event => change(step, { storageClass: event.currentTarget.value })}
+          />
+          <CountInput
+            label="After"
+            suffix=" days"
+            min={0}
+            placeholder={step.at && `on ${step.at.slice(0, 10)}`}
+            value={step.afterDays}
+            onChange={afterDays => change(step, { afterDays, at: undefined })}
+          />
+          <Button variant="subtle" color="red" onClick={() => onChange(steps.filter(other => other !== step))}>
+            Remove this step
+          </Button>
+        </Group>
+      ))}
+      <Group gap="xs">
+        <Button size="xs" variant="default" onClick={() => add(false)}>
+          Move objects
+        </Button>
+        <Button size="xs" variant="default" onClick={() => add(true)}>
+          Move old versions
+        </Button>
+      </Group>
+    </Stack>
+  );
+}

@@ -1,0 +1,49 @@
+import { Badge, Group, Stack, Text } from "@mantine/core";
+import type { RemoteInfo } from "../../admin/types";
+import { formatBytes, plural } from "../../ui/format";
+import { Section } from "../../ui/section";
+
+export function Remotes({ remotes }: { remotes: RemoteInfo[] }) {
+  return (
+    <Section title="Remote stores" about="Tiers, gateway buckets, and the servers that buckets are migrated from.">
+      <Stack component="ul" gap="sm" className="plain-list">
+        {remotes.map(remote => (
+          <li key={`${remote.kind} ${remote.name}`} style={{ overflowWrap: "anywhere" }}>
+            <Group justify="space-between" gap="sm">
+              <Group gap="sm">
+                <Text size="sm" fw={600}>
+                  {remote.name}
+                </Text>
+                <RemoteBadge remote={remote} />
+              </Group>
+              <Text size="sm" c="dimmed">
+                {aboutRemote(remote)}
+              </Text>
+            </Group>
+            {remote.failure && (
+              <Text size="sm" c="red">
+                {remote.failure}
+              </Text>
+            )}
+          </li>
+        ))}
+      </Stack>
+    </Section>
+  );
+}
+
+function RemoteBadge({ remote: { failure, isBeingEmptied } }: { remote: RemoteInfo }) {
+  const [color, text] = failure ? ["red", "failing"] : isBeingEmptied ? ["blue", "being emptied"] : ["green", "ok"];
+  return (
+    <Badge size="sm" variant="light" color={color}>
+      {text}
+    </Badge>
+  );
+}
+
+function aboutRemote({ kind, usage, cache }: RemoteInfo): string {
+  const size = usage ? formatBytes(usage.bytes) : "an unknown size";
+  if (kind === "gateway") return `Gateway bucket, ${size} of ${formatBytes(cache?.bytes ?? 0)} cached`;
+  if (kind !== "migration") return `Tier, ${size} stored`;
+  return `Being migrated, ${size} to fetch${usage?.changes ? `, ${plural(usage.changes, "change")} to mirror` : ""}`;
+}

@@ -22,6 +22,7 @@ pub(crate) mod op;
 mod options;
 mod quota;
 mod redirect_options;
+mod remotes;
 pub(crate) mod replication;
 mod request_body;
 mod response;

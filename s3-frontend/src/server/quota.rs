@@ -152,6 +152,7 @@ pub(super) async fn bucket_usage(
         quota,
         compression,
         etags,
+        is_gateway: bucket.settings.gateway().is_some(),
         deduplication: sharing.deduplication.is_some(),
         snapshots: sharing.complete_snapshots().count(),
         snapshot_schedule: sharing::schedule_of(bucket),

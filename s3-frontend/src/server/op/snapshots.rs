@@ -44,7 +44,7 @@ const READS: [Operation; 15] = [
 ];
 
 /// Fails if a new bucket would take the name of a snapshot of another account.
-pub(super) fn check_new_name(call: &Call<'_>) -> S3Result<()> {
+pub(crate) fn check_new_name(call: &Call<'_>) -> S3Result<()> {
     let of = call.bucket().rsplit_once(INFIX).and_then(|(bucket, _)| call.store.cached_bucket(bucket));
     match of.is_some_and(|bucket| bucket.owner != call.account())
         && call.store.cached_bucket(call.bucket()).is_none()

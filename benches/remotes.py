@@ -122,12 +122,13 @@ def measure(node: Any, minio: str, mib: int) -> None:
         opened.writelines(os.urandom(1 << 20) for _ in range(mib))
     rclone(environment, "copyto", "--s3-chunk-size", "64M", str(file), "node:local/body")
     file.unlink()
-    rclone(environment, "mkdir", "minio:there")
+    for bucket in ("there", "tier"):
+        rclone(environment, "mkdir", f"minio:{bucket}")
     secret = node.home / "secret"
     secret.write_text(SECRET_KEY)
-    there = ("--remote-endpoint", minio, "--bucket", "there", "--remote-access-key", ACCESS_KEY, "--remote-secret-file", secret)
-    node.control("tier", "add", "COLD", *there, "--prefix", "tier/")
-    node.control("gateway", "add", "gateway", *there, "--cache-size", "0", "--cache-age", "1d")
+    there = ("--remote-endpoint", minio, "--remote-access-key", ACCESS_KEY, "--remote-secret-file", secret)
+    node.control("tier", "add", "COLD", *there, "--bucket", "tier")
+    node.control("gateway", "add", "gateway", *there, "--bucket", "there", "--cache-size", "0", "--cache-age", "1d")
 
     def get(bucket: str) -> Callable[[], Cost]:
         return lambda: download(pid, f"{node.endpoint}/{bucket}/body", size)

@@ -111,6 +111,20 @@ def test_what_a_service_cannot_do_is_refused_by_name(s3, cloud, gateway):
     assert cloud.listed(f"{gateway}/") == []
 
 
+@pytest.mark.parametrize("cloud", ["s3"], indirect=True)
+def test_more_slashes_reach_no_other_key_of_minio(server, s3, cloud, bucket_name):
+    server.control("gateway", "add", bucket_name, *cloud.location, *cloud.keys, "--bucket", clouds.BUCKET, check=True)
+    cloud.write("folder/key", b"kept")
+    for key in ("/folder/key", "folder//key"):
+        with refused(404, "NoSuchKey"):
+            read(s3, bucket_name, key)
+        with refused(501, "NotImplemented"):
+            s3.put_object(Bucket=bucket_name, Key=key, Body=b"never")
+        s3.delete_object(Bucket=bucket_name, Key=key)
+    assert cloud.read("folder/key") == b"kept"
+    server.control("gateway", "remove", bucket_name, check=True)
+
+
 def test_a_missing_bucket_and_missing_keys_are_named(server, cloud, bucket_name):
     missing = server.control("gateway", "add", bucket_name, *cloud.location, *cloud.keys, "--bucket", "missing")
     assert missing.returncode != 0 and "its bucket does not exist" in missing.stderr, missing.stderr

@@ -30,7 +30,8 @@ def shared_server(remote):
     """With the keys of the remote in its environment."""
     with small_node("gateways") as server:
         root = {"BUCKETS_ROOT_ACCESS_KEY": server.access_key, "BUCKETS_ROOT_SECRET_KEY": server.secret_key}
-        server.spawn(environment=root | {"AWS_ACCESS_KEY_ID": remote.access_key, "AWS_SECRET_ACCESS_KEY": remote.secret_key})
+        own = {"AWS_ACCESS_KEY_ID": remote.access_key, "AWS_SECRET_ACCESS_KEY": remote.secret_key, "AWS_ENDPOINT_URL": remote.endpoint}
+        server.spawn(environment=root | own)
         server.wait_ready()
         yield server
 
@@ -92,7 +93,7 @@ def wait_cached(server, s3, gateway, key, data):
 
 def test_writes_reach_the_remote_in_their_native_form(s3, there, gateway):
     headers = {"ContentType": "text/x-test", "CacheControl": "no-cache", "Metadata": {"a-name": "a value"}, "StorageClass": "STANDARD_IA"}
-    for key, data in {"empty": b"", "/a b+c%20&ü?#//": b"short", "large": LARGE}.items():
+    for key, data in {"empty": b"", "a b+c%20&ü?#/": b"short", "large": LARGE}.items():
         assert s3.put_object(Bucket=gateway, Key=key, Body=data, **headers)["ETag"] == f'"{md5(data)}"'
         for client in (there, s3):
             got = client.get_object(Bucket=gateway, Key=key)
@@ -101,7 +102,7 @@ def test_writes_reach_the_remote_in_their_native_form(s3, there, gateway):
     assert_same(read(s3, gateway, "large", Range=f"bytes={4 * MIB - 5}-{8 * MIB + 4}"), LARGE[4 * MIB - 5 : 8 * MIB + 5])
     assert_same(read(s3, gateway, "large", Range="bytes=-7"), LARGE[-7:])
     s3.delete_objects(Bucket=gateway, Delete={"Objects": [{"Key": "large"}, {"Key": "empty"}, {"Key": "missing"}]})
-    assert listing(there, gateway) == ["/a b+c%20&ü?#//"]
+    assert listing(there, gateway) == ["a b+c%20&ü?#/"]
     with refused(404, "NoSuchKey"):
         read(s3, gateway, "large")
     with refused(404):
@@ -133,6 +134,7 @@ def test_listings_are_those_of_a_folder_of_the_remote(server, remote, s3, there,
     assert listing(s3, bucket_name, Prefix="dir/", Delimiter="/") == ["dir/", "dir//", "dir/one"]
     assert listing(s3, bucket_name, Prefix="name", StartAfter="name") == ["name2"]
     assert listing(s3, bucket_name, Prefix="dir/", StartAfter="name") == []
+    assert read(s3, bucket_name, "dir//two") == b"x"
     with refused(501, "NotImplemented"):
         read(s3, bucket_name, "../before")
     server.control("gateway", "remove", bucket_name, check=True)
@@ -207,6 +209,15 @@ def test_what_the_remote_cannot_hold_is_refused_by_name(s3, there, gateway):
     assert listing(there, gateway) == []
 
 
+def test_a_forced_removal_deletes_nothing_at_the_remote(server, there, gateway):
+    there.put_object(Bucket=gateway, Key="key", Body=b"kept")
+    client = server.client()
+    client.meta.events.register("before-sign.s3", lambda request, **_: request.headers.add_header("x-minio-force-delete", "true"))
+    with refused(501, "NotImplemented"):
+        client.delete_bucket(Bucket=gateway)
+    assert read(there, gateway, "key") == b"kept"
+
+
 def test_wrong_keys_are_refused_and_not_shown(server, remote, s3, gateway, keys):
     keys[-1].write_text("a-wrong-secret")
     changed = server.control("gateway", "keys", gateway, *keys)
@@ -273,6 +284,14 @@ def scripted(server, bucket_name):
 def test_the_cause_of_a_failure_is_named(server, s3, scripted, bucket_name, http_status, code, cause):
     scripted.answers["GET"] = [(http_status, error(code))]
     assert_unavailable(server, s3, bucket_name, cause)
+
+
+def test_the_keys_of_a_node_go_to_no_endpoint_that_it_does_not_name(server, bucket_name):
+    store = type("Store", (Scripted,), {"asked": threading.Event()})
+    with store.run() as url:
+        added = server.control("gateway", "add", bucket_name, "--remote-endpoint", url, "--bucket", "any")
+    assert added.returncode != 0 and "AWS_ENDPOINT_URL" in added.stderr, added.stderr
+    assert not store.asked.is_set()
 
 
 def test_only_writes_without_a_condition_are_repeated(s3, scripted, bucket_name):

@@ -51,7 +51,10 @@ impl Azure {
         let (transport, builder, is_anonymous) = (Transport::new(&[VERSION])?, MicrosoftAzureBuilder::new(), keys == RemoteKeys::Anonymous);
         let builder = match keys {
             RemoteKeys::Anonymous => builder.with_skip_signature(true),
-            RemoteKeys::Environment => MicrosoftAzureBuilder::from_env().with_use_emulator(false),
+            RemoteKeys::Environment => {
+                transport::check_own_keys(location, "AZURE_STORAGE_ENDPOINT")?;
+                MicrosoftAzureBuilder::from_env().with_use_emulator(false)
+            }
             RemoteKeys::AccountKey { key } => builder.with_access_key(key),
             RemoteKeys::Sas { token } => builder.with_sas_authorization(split_sas(&token).map_err(|_| Failure::unusable_keys())?),
             RemoteKeys::ServicePrincipal { tenant_id, client_id, client_secret } => {

@@ -67,6 +67,11 @@ impl Failure {
         matches!(self, Failure::Refused(400 | 404, code) if code.is_empty())
     }
 
+    /// Whether MinIO says that no key can have this name, or this prefix.
+    pub(super) fn is_invalid_name(&self) -> bool {
+        matches!(self, Failure::Refused(400, code) if matches!(&**code, "XMinioInvalidObjectName" | "XMinioInvalidResourceName"))
+    }
+
     /// Whether there is no such key, version or upload.
     pub(super) fn is_missing(&self) -> bool {
         matches!(self, Failure::Refused(_, code) if matches!(&**code, "NoSuchKey" | "NoSuchVersion" | "BlobNotFound" | "NoSuchUpload"))

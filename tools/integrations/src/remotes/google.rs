@@ -31,7 +31,10 @@ impl Google {
                 GoogleCloudStorageBuilder::new().with_skip_signature(true).with_credentials(Arc::new(none))
             }
             RemoteKeys::ServiceAccount { json } => GoogleCloudStorageBuilder::new().with_service_account_key(json),
-            RemoteKeys::Environment => GoogleCloudStorageBuilder::from_env(),
+            RemoteKeys::Environment => {
+                transport::check_own_keys(location, "GOOGLE_BASE_URL")?;
+                GoogleCloudStorageBuilder::from_env()
+            }
             _ => return Err(Failure::unusable_keys()),
         };
         let builder = builder.with_bucket_name(&location.bucket).with_base_url(&endpoint);

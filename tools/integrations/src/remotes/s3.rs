@@ -56,8 +56,12 @@ impl S3 {
     pub(super) fn new(location: &RemoteLocation, keys: RemoteKeys) -> Result<S3, Failure> {
         let (transport, bucket) = (Transport::new(&[])?, in_path(&location.bucket));
         let region = location.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
+        // It is part of the name of Amazon's host.
+        if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')) {
+            return Err(Failure::unavailable("its region has other characters than letters, digits, - and _"));
+        }
         let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
-        let domain = format!("s3.{}.amazonaws.com{}", in_path(&region), if region.starts_with("cn-") { ".cn" } else { "" });
+        let domain = format!("s3.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
         // Amazon's certificate does not cover a bucket with dots in the name of the host.
         let url = match location.endpoint.is_none() && bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
             true => transport::endpoint(location, format!("https://{bucket}.{domain}"))?,
@@ -65,10 +69,11 @@ impl S3 {
         };
         let keys: Option<AwsCredentialProvider> = match keys {
             RemoteKeys::Anonymous => None,
-            RemoteKeys::AccessKey { access_key, secret_key } if is_printable(&access_key) && is_printable(&region) => {
+            RemoteKeys::AccessKey { access_key, secret_key } if is_printable(&access_key) => {
                 Some(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id: access_key, secret_key, token: None })))
             }
             RemoteKeys::Environment => {
+                transport::check_own_keys(location, "AWS_ENDPOINT_URL")?;
                 let builder = AmazonS3Builder::from_env().with_bucket_name(&location.bucket).with_region(&region);
                 let store = builder.with_http_connector(transport.clone()).with_retry(transport::no_retries()).build();
                 Some(store.map_err(Failure::of_sign_in)?.credentials().clone())
@@ -79,6 +84,7 @@ impl S3 {
     }
 
     pub(super) async fn send(&self, request: RemoteRequest) -> Result<RemoteReply, Failure> {
+        self.check_slashes(&request).await?;
         Ok(match request {
             RemoteRequest::Describe { key, version, body_bytes_max, is_migrated } => {
                 let (mut object, has_tags) = self.describe(&key, version.as_deref(), body_bytes_max).await?;
@@ -110,6 +116,27 @@ impl S3 {
             RemoteRequest::Delete(key) => self.call(Method::DELETE, &key, &[], &[], Bytes::new()).await.map(|_| RemoteReply::Done)?,
             RemoteRequest::List(wanted) => listing::list(self, wanted).await?,
         })
+    }
+
+    /// MinIO reads the key `/a` as `a`, and `a//b` as `a/b`. So such a key is used only if the store lists exactly that.
+    async fn check_slashes(&self, request: &RemoteRequest) -> Result<(), Failure> {
+        let (key, versions) = match request {
+            RemoteRequest::Describe { key, version, .. } => (key, version.is_some()),
+            RemoteRequest::Write(write, _) | RemoteRequest::BeginUpload(write) => (&write.key, false),
+            RemoteRequest::Delete(key) => (key, false),
+            // The others follow one of these.
+            _ => return Ok(()),
+        };
+        if !key.starts_with('/') && !key.contains("//") {
+            return Ok(());
+        }
+        let wanted = RemoteListing { prefix: key.clone(), versions, max_keys: 1, ..RemoteListing::default() };
+        match listing::list(self, wanted).await {
+            Ok(RemoteReply::Page(entries, _)) if entries.first().is_some_and(|entry| entry.text == *key) => Ok(()),
+            Err(failure) if !failure.is_invalid_name() => Err(failure),
+            _ if matches!(request, RemoteRequest::Describe { .. } | RemoteRequest::Delete(_)) => Err(Failure::refused(404, "NoSuchKey")),
+            _ => Err(Failure::unsupported("new keys that begin with a slash or have two in a row")),
+        }
     }
 
     /// Without a key, the request is about the bucket.

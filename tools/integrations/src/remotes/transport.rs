@@ -86,6 +86,18 @@ pub(super) fn endpoint(location: &RemoteLocation, of_cloud: String) -> Result<St
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
+/// Fails unless the node's own keys may be sent to a store: to the public cloud, or to the endpoint that one of its variables names.
+pub(super) fn check_own_keys(location: &RemoteLocation, variable: &str) -> Result<(), Failure> {
+    let Some(endpoint) = &location.endpoint else { return Ok(()) };
+    match std::env::var(variable).is_ok_and(|named| named.trim_end_matches('/') == endpoint.trim_end_matches('/')) {
+        true => Ok(()),
+        false => Err(Failure::Unavailable(format!(
+            "a node sends its own keys to an endpoint only if its variable {variable} names it; \
+             give keys with --remote-secret-file, --sas-file or --credentials-file, or use --anonymous"
+        ))),
+    }
+}
+
 /// A request that is not signed yet.
 pub(super) fn request(method: Method, url: &str, query: &[(&str, &str)], headers: &[(&str, &str)], body: Bytes) -> Result<HttpRequest, Failure> {
     let length = body.len();

@@ -80,6 +80,8 @@ pub enum BatchAction {
         /// All new tags.
         tags: BTreeMap<String, String>,
     },
+    /// Takes it over from the former server of the bucket. Only [`MigrationRequest::Begin`](crate::MigrationRequest::Begin) starts such a job.
+    Migrate {},
 }
 
 impl BatchAction {
@@ -166,7 +168,7 @@ pub struct BatchJob {
     pub ended_unix_ms: Option<u64>,
     /// Whether it goes on.
     pub state: BatchState,
-    /// Why it cannot go on.
+    /// Why it cannot go on, or what a running one waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
     /// Objects.

@@ -249,6 +249,7 @@ fn summary(job: &BatchJob) -> String {
         BatchAction::Restore {} => "restored",
         BatchAction::Replicate {} => "replicated",
         BatchAction::Tag { .. } => "tagged",
+        BatchAction::Migrate {} => "migrated",
     };
     let mut text = match job.task.dry_run {
         true => format!("{} would be {past}", job.done),

@@ -195,6 +195,7 @@ fn task_of(job: &BatchJob) -> String {
         BatchAction::Restore {} => format!("restore {objects}"),
         BatchAction::Replicate {} => format!("replicate {objects}"),
         BatchAction::Tag { .. } => format!("tag {objects}"),
+        BatchAction::Migrate {} => format!("migrate {objects}"),
     };
     let named = keys.as_ref().map(|keys| format!(" named in {}/{}", keys.bucket, keys.key));
     what + &named.unwrap_or_default() + if *dry_run { " (dry run)" } else { "" }
@@ -208,10 +209,15 @@ pub(super) fn progress_of(job: &BatchJob) -> String {
         _ => String::new(),
     };
     let mut text = format!("{} done{of}{}", job.done, not_done(job));
+    let left = job.expected.filter(|_| job.state == BatchState::Running).map(|expected| expected.saturating_sub(tried));
     if per_second > 0 {
-        let expected = job.expected.filter(|_| job.state == BatchState::Running);
-        let left = expected.and_then(|expected| seconds_left(expected.saturating_sub(tried), per_second));
-        text += &format!(", {}", pace(format!("{per_second} objects"), left));
+        text += &format!(", {}", pace(format!("{per_second} objects"), left.and_then(|left| seconds_left(left, per_second))));
+    } else if job.task.action == (BatchAction::Migrate {}) {
+        // Large objects take longer than a second each.
+        text += &end(left.and_then(|left| left.saturating_mul(job.worked_ms / 1000).checked_div(tried)));
+    }
+    if let Some(why) = job.why.as_ref().filter(|_| job.state == BatchState::Running) {
+        text += &format!("; waits: {why}");
     }
     text
 }
@@ -229,7 +235,7 @@ pub(super) fn not_done(job: &BatchJob) -> String {
 fn write_batch_job(out: &mut dyn Write, job: &BatchJob) -> io::Result<()> {
     writeln!(out, "{}", task_of(job))?;
     writeln!(out, "{}: {}", job.state, progress_of(job))?;
-    if let Some(why) = &job.why {
+    if let Some(why) = job.why.as_ref().filter(|_| job.state != BatchState::Running) {
         writeln!(out, "{why}")?;
         writeln!(out, "to continue: bucketsctl job resume {}", job.id)?;
     }

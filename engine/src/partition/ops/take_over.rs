@@ -103,14 +103,19 @@ async fn versions_there(
     }
     let listing =
         RemoteListing { prefix: key.to_owned(), versions: true, max_keys: 1, ..RemoteListing::default() };
-    if let Some(entry) = remote.list(core, listing).await?.0.into_iter().find(|entry| entry.text == key) {
-        return Ok(entry.versions);
-    }
+    let refused = match remote.list(core, listing).await {
+        // MinIO refuses a prefix that no key of its own can have.
+        Err(refused @ ObjectError::Conflict(_)) => Some(refused),
+        listed => match listed?.0.into_iter().find(|entry| entry.text == key) {
+            Some(entry) => return Ok(entry.versions),
+            None => None,
+        },
+    };
     // Some servers leave objects out of their listings.
     let describe =
         RemoteRequest::Describe { key: key.to_owned(), version: None, body_bytes_max: 0, is_migrated: false };
     match remote.describe(core, describe).await {
-        Ok(object) => Ok(version(Some(object.version.unwrap_or_else(|| "null".to_owned())))),
+        Ok(object) => refused.map_or_else(|| Ok(version(Some(object.version.unwrap_or_else(|| "null".to_owned())))), Err),
         Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => Ok(Vec::new()),
         Err(error) => Err(error),
     }

@@ -13,7 +13,7 @@ use crate::server::op::bucket_notification::present_rules;
 use crate::server::op::encryption;
 use crate::server::request_body::RequestBody;
 use buckets_admin_api::{BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ObjectName};
-use buckets_engine::api::JOBS_MAX;
+use buckets_engine::api::{JOBS_MAX, ObjectError};
 use buckets_identity::{NewSession, SessionPolicies};
 use buckets_policy::Action;
 use serde_json::json;
@@ -90,22 +90,7 @@ async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
     let id = format!("{:08x}", random() as u32);
     let record = JobRecord {
         buckets: buckets_of(call, &task).await?,
-        shown: BatchJob {
-            id: id.clone(),
-            task,
-            started_by: caller.identity.arn.clone(),
-            started_unix_ms: call.env.unix_millis(),
-            ended_unix_ms: None,
-            state: BatchState::Running,
-            why: None,
-            done: 0,
-            skipped: 0,
-            failed: 0,
-            missing: 0,
-            expected: None,
-            worked_ms: 0,
-            problems: Vec::new(),
-        },
+        shown: new_job(call, id, task),
         access_key: session.access_key.clone(),
         token: seal_session(call, &session).await?,
         client: call.context.client,
@@ -123,6 +108,32 @@ async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
         );
         return Err(Code::InvalidRequest.with_message(why).into());
     }
+    add(call, &record).await?;
+    Ok(record.shown)
+}
+
+/// A running job of the caller that has done nothing yet.
+pub(super) fn new_job(call: &Call<'_>, id: String, task: BatchTask) -> BatchJob {
+    BatchJob {
+        id,
+        task,
+        started_by: call.caller.as_ref().map(|caller| caller.identity.arn.clone()).unwrap_or_default(),
+        started_unix_ms: call.env.unix_millis(),
+        ended_unix_ms: None,
+        state: BatchState::Running,
+        why: None,
+        done: 0,
+        skipped: 0,
+        failed: 0,
+        missing: 0,
+        expected: None,
+        worked_ms: 0,
+        problems: Vec::new(),
+    }
+}
+
+/// Records a new job. The oldest one that has ended makes room for it.
+pub(super) async fn add(call: &Call<'_>, record: &JobRecord) -> Result<(), ObjectError> {
     let jobs = list(call);
     if jobs.len() >= JOBS_MAX
         && let Some(oldest) = jobs.iter().find(|job| job.ended_unix_ms.is_some())
@@ -131,8 +142,7 @@ async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
         let present = call.store.jobs().get(&oldest.id).cloned();
         let _ = call.store.change_job(&oldest.id, present, None).await;
     }
-    call.store.change_job(&id, None, Some(encoded)).await?;
-    Ok(record.shown)
+    call.store.change_job(&record.shown.id, None, Some(record.encode())).await
 }
 
 /// Refuses what could only fail.
@@ -154,6 +164,9 @@ async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
                 return refuse(format!("The bucket {} has no replication rules.", objects.bucket));
             }
         }
+        BatchAction::Migrate {} => {
+            return refuse("Such a job is started by `bucketsctl migrate --live`.".to_owned());
+        }
         BatchAction::Tag { tags } => drop(Tags::from_pairs(tags.clone().into_iter().collect())?),
         _ => {}
     }
@@ -162,7 +175,13 @@ async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
     }
     let subject = Subject { bucket: &objects.bucket, key: "", version: None, is_new: false };
     let values = NewValues { listed_key: Some(objects.prefix.clone()), ..NewValues::default() };
-    call.with_values(&values).check(Action::ListBucket, subject).await
+    call.with_values(&values).check(Action::ListBucket, subject).await?;
+    let deletes = matches!(action, BatchAction::Delete { .. } | BatchAction::Move { .. });
+    if deletes && call.bucket_access(&objects.bucket).await?.info.settings.gateway().is_some() {
+        // A job only deletes what is unchanged, and not every remote store has that condition.
+        return refuse(format!("A batch job cannot delete or move objects of the gateway bucket {}.", objects.bucket));
+    }
+    Ok(())
 }
 
 /// The ids of all buckets that a job uses, by name.

@@ -6,9 +6,11 @@
 //! What must hold:
 //! - Each change has the condition that the object is still what the job has just looked at. So a request that is repeated or late, for example
 //!   one of a leader that was paused, changes nothing that the job has not seen.
-//! - A job may do at any time what whoever started it may do then, and nothing else ([`job::Job::request`]).
+//! - A job may do at any time what whoever started it may do then, and nothing else ([`job::Job::request`]). That of a live migration
+//!   changes nothing that clients see, and sends no such requests.
 
 pub(crate) mod job;
+pub(crate) mod migration;
 mod objects;
 mod progress;
 pub(crate) mod record;
@@ -163,10 +165,15 @@ async fn count(shared: Rc<Shared>, record: JobRecord) {
         is_running && shared.store.leads_root() && !shared.draining.get()
     };
     let job = Job { shared: &shared, record: &record, goes_on: &is_running };
-    let (mut position, mut count) = (record.position.clone(), record.shown.tried());
+    let tried = record.position.migration.map_or(record.shown.tried(), |migrated| migrated.keys + record.shown.failed);
+    let (mut position, mut count) = (record.position.clone(), tried);
     while is_running() {
         let found = match job.find(&position).await {
             Ok(found) => found,
+            Err(error) if job.is_migration() && is_temporary(&error) => {
+                shared.env.sleep(RETRY_PAUSE).await;
+                continue;
+            }
             Err(error) => {
                 tracing::debug!(id, ?error, "cannot count the objects of a batch job");
                 return;

@@ -40,6 +40,7 @@ impl Job<'_> {
     pub(super) async fn find(&self, position: &Position) -> S3Result<Found> {
         match (&self.task().keys, &self.record.keys) {
             (Some(name), Some(keys)) => self.read_keys(name, keys, position.offset).await,
+            _ if self.is_migration() => self.find_at_former_server(position).await,
             _ => self.list(position).await,
         }
     }
@@ -72,13 +73,13 @@ impl Job<'_> {
         }
         let items = objects.into_iter().map(|ObjectSummary { key, .. }| {
             let key = String::from(key);
-            let next = Position { after: Some(key.clone()), offset: 0 };
+            let next = Position { after: Some(key.clone()), ..Position::default() };
             Item { key, fault: None, next }
         });
         Ok(Found {
             items: items.collect(),
             is_last: page.next.is_none(),
-            end: Position { after: page.next, offset: 0 },
+            end: Position { after: page.next, ..Position::default() },
         })
     }
 
@@ -96,7 +97,7 @@ impl Job<'_> {
             let why = format!("Line after byte {end} of the object with the keys: it is too long for a key.");
             return Err(Code::InvalidRequest.with_message(why));
         }
-        Ok(Found { items, end: Position { after: None, offset: end }, is_last: end == keys.bytes })
+        Ok(Found { items, end: Position { offset: end, ..Position::default() }, is_last: end == keys.bytes })
     }
 
     /// Those bytes of a range that the object with the keys has.
@@ -147,7 +148,7 @@ fn items_in(layout: &Layout, text: &[u8], mut offset: u64, size: u64) -> (Vec<It
         while key.len() > KEY_BYTES_MAX {
             key.pop();
         }
-        items.push(Item { key, fault, next: Position { after: None, offset } });
+        items.push(Item { key, fault, next: Position { offset, ..Position::default() } });
     }
     (items, offset)
 }

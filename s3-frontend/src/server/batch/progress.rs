@@ -1,6 +1,6 @@
 //! What a step of a batch job has done, and how its record changes with it.
 
-use super::record::{ERROR_CHARS_MAX, JobRecord, PROBLEMS_BYTES_MAX, Position};
+use super::record::{ERROR_CHARS_MAX, JobRecord, Migrated, PROBLEMS_BYTES_MAX, Phase, Position};
 use crate::protocol::s3::error::S3Error;
 use buckets_admin_api::{BatchOutcome, BatchResult, BatchState};
 use std::time::Duration;
@@ -19,12 +19,17 @@ pub(super) struct Progress {
     pub(super) worked: Duration,
     /// Why the job cannot go on after this.
     pub(super) failure: Option<String>,
+    /// Why it got no further, although it goes on.
+    pub(super) waits_for: Option<String>,
 }
 
 impl Progress {
     pub(super) fn add_to(&self, record: &mut JobRecord, now_unix_ms: u64) {
         let JobRecord { shown, steps, position, keys, .. } = record;
         *steps += 1;
+        if position.migration.is_some_and(|before| before.phase == Phase::Again) {
+            (shown.done, shown.failed, shown.worked_ms, shown.problems) = (0, 0, 0, Vec::new());
+        }
         *position = self.position.clone();
         let count = |result| self.outcomes.iter().filter(|outcome| outcome.result == result).count() as u64;
         shown.done += count(BatchResult::Done);
@@ -42,6 +47,16 @@ impl Progress {
             // As many as in the bytes that were read.
             let share = (position.offset as f64 + 1.0) / (keys.bytes as f64 + 1.0);
             shown.expected = Some((shown.tried() as f64 / share) as u64);
+        }
+        if let Some(Migrated { phase, keys, bodies }) = position.migration {
+            // An object is done when its body is here.
+            shown.done = shown.done.max(keys.saturating_sub(bodies));
+            if phase != Phase::Everything {
+                shown.expected = Some(keys + shown.failed);
+            }
+        }
+        if shown.state == BatchState::Running {
+            shown.why = self.waits_for.clone();
         }
         if shown.state == BatchState::Cancelled {
             return;

@@ -78,6 +78,35 @@ pub(crate) struct Position {
     pub(crate) after: Option<String>,
     /// How many bytes of the object with the keys were processed.
     pub(crate) offset: u64,
+    /// Only for the job of a live migration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) migration: Option<Migrated>,
+}
+
+/// How far a live migration is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Migrated {
+    pub(crate) phase: Phase,
+    /// Keys that were taken over.
+    pub(crate) keys: u64,
+    /// Bodies that were still to be fetched at the end of the last step.
+    pub(crate) bodies: u64,
+}
+
+/// What the job of a live migration does next, in this order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Phase {
+    /// Takes over the keys in the listing of all versions.
+    #[default]
+    Everything,
+    /// The same for the listing of current objects.
+    Current,
+    /// Waits until all bodies are here.
+    Bodies,
+    /// Some keys have failed. If the job is resumed, it begins again.
+    Again,
 }
 
 impl JobRecord {

@@ -24,6 +24,9 @@ impl Job<'_> {
     pub(super) async fn step(&self) -> S3Result<Progress> {
         let env = &self.shared.env;
         let started = env.now();
+        if self.is_migration() {
+            return Box::pin(self.migrate()).await;
+        }
         self.check_buckets().await?;
         let Found { items, end, is_last } = self.find(&self.record.position).await?;
         let (found, step_time) = (env.now(), self.shared.options.limits.batch_step);
@@ -43,7 +46,7 @@ impl Job<'_> {
         };
         let worked = env.now().since(started);
         let mut progress =
-            Progress { position, is_last: is_last && is_complete, outcomes, worked, failure: None };
+            Progress { position, is_last: is_last && is_complete, outcomes, worked, failure: None, waits_for: None };
         let mut reported = self.report(&progress).await;
         for _ in 1..REPORTS_MAX {
             if !(self.goes_on)() || !reported.as_ref().is_err_and(is_temporary) {

@@ -97,6 +97,16 @@ impl SourceBucket {
         self.bucket.settings.as_ref()?.get("versioning")?["Status"].as_str()
     }
 
+    /// Whether the source has denied access to some of its settings.
+    pub(in crate::ctl) fn has_unread_settings(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Its region; empty if the source names none.
+    pub(in crate::ctl) fn location(&self) -> &str {
+        &self.bucket.location
+    }
+
     /// Whether its objects can have several versions.
     pub(in crate::ctl) fn has_versions(&self) -> bool {
         self.versioning().is_some()

@@ -1,4 +1,5 @@
-//! `bucketsctl migrate`: copies buckets with all their objects from another S3 server, and the users of MinIO.
+//! `bucketsctl migrate`: copies buckets with all their objects from another S3 server, and the users of MinIO. With `--live`, the
+//! deployment does the copying: see [`live`].
 //!
 //! What must hold:
 //! - There is no state but the objects on both sides. So a run can be interrupted at any time, and the next one copies what is left.
@@ -8,7 +9,9 @@
 
 mod compare;
 mod copy;
+mod finish;
 mod keys;
+mod live;
 mod survey;
 
 use super::configuration::{Outcome, SourceBucket, copy_users, source_buckets};
@@ -47,6 +50,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MigrateArgs {
+    #[command(flatten)]
+    task: TaskArgs,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("decisive").args(["finish", "live"]).multiple(true)))]
+struct TaskArgs {
     /// URL of the server that has the objects, such as http://minio:9000
     #[arg(value_name = "SOURCE")]
     source: String,
@@ -65,12 +77,22 @@ pub(super) struct MigrateArgs {
     /// Delete copies of objects that the source does not have any more
     #[arg(long)]
     delete: bool,
+    /// Let applications use this deployment at once: it reads what it lacks from the source, and a job copies everything in the background.
+    /// Nothing else may write to the source from then on
+    #[arg(long, conflicts_with = "delete")]
+    live: bool,
+    /// Also write the changes of applications to the source until --finish, so that they can go back to it
+    #[arg(long, requires = "live")]
+    mirror: bool,
+    /// Let the job wait, so that applications may write to the source until they are switched. Then run the command again without this
+    #[arg(long, requires = "live", conflicts_with = "finish")]
+    paused: bool,
     /// For the last run, when no application writes to the source any more: afterwards, buckets also get their lifecycle rules, default retention,
-    /// notifications, replication rules and access logs, unless problems were reported
+    /// notifications, replication rules and access logs, unless problems were reported. A live migration is waited for, and then ended
     #[arg(long)]
     finish: bool,
-    /// Finish even if problems were reported, for example with objects that you do not need
-    #[arg(long, requires = "finish")]
+    /// Finish, or begin with --live, even if problems were reported, for example with objects that you do not need
+    #[arg(long, requires = "decisive")]
     ignore_problems: bool,
     /// Change nothing, only say what would be done
     #[arg(long)]
@@ -78,8 +100,6 @@ pub(super) struct MigrateArgs {
     /// Objects that are copied at the same time
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=1000))]
     parallel: u16,
-    #[command(flatten)]
-    server: ServerArgs,
 }
 
 /// What a run shares among its threads.
@@ -133,15 +153,18 @@ struct Summary {
     is_dry_run: bool,
 }
 
-pub(super) fn run(args: MigrateArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+pub(super) fn run(MigrateArgs { task: args, server }: MigrateArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let (keys, token) = credentials::load_foreign(&args.source_credentials).map_err(|error| match error {
         CredentialsError::NotFound { path } => CtlError::Other(format!("{} does not exist", path.display())),
         error => error.into(),
     })?;
-    let ca = args.server.access.ca.as_deref();
+    let ca = server.access.ca.as_deref();
     let source = AdminClient::with_ca(&args.source, keys, &args.source_region, ca)?;
+    if args.live && token.is_some() {
+        return Err(CtlError::Other("a live migration needs keys that do not expire, without a session_token".to_owned()));
+    }
     let source = source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
-    let destination = args.server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
+    let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
     let migration = Migration {
         source: &source,
         destination: &destination,
@@ -152,12 +175,35 @@ pub(super) fn run(args: MigrateArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         reported: Mutex::default(),
     };
 
+    if args.live {
+        return migration.run_live(&args, out);
+    }
+    // Copying would bring back what applications have deleted in these buckets.
+    let live = migration.live_buckets(&args)?;
+    let others = match live.is_empty() {
+        true => None,
+        false => Some(migration.other_buckets(&args, &live)?),
+    };
+    match (others.as_ref().is_some_and(Vec::is_empty), args.finish) {
+        (true, true) => return migration.run_live(&args, out),
+        (true, false) => {
+            live.iter().for_each(live::leave_out);
+            return Err(CtlError::Other("no other bucket is to be copied".to_owned()));
+        }
+        (false, true) if !live.is_empty() => drop(migration.finish_all(&args, false)?),
+        (false, _) => live.iter().for_each(live::leave_out),
+    }
+
     let began = Instant::now();
     if args.users {
         migration.show(copy_users(&source, &destination, args.dry_run)?, out)?;
     }
+    let found = match others {
+        Some(others) => others,
+        None => source_buckets(&source, args.bucket, &|name, why| migration.report(name, why))?,
+    };
     let mut buckets = Vec::new();
-    for bucket in source_buckets(&source, args.bucket, &|name, why| migration.report(name, why))? {
+    for bucket in found {
         if migration.apply_settings(&bucket, false, out)? {
             buckets.push(bucket);
         }

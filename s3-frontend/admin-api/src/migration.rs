@@ -1,0 +1,73 @@
+//! Live migrations: a bucket serves the objects of its former server while a batch job takes them over.
+
+use crate::batch::BatchJob;
+use crate::remote_location::{RemoteKeys, RemoteLocation};
+use serde::{Deserialize, Serialize};
+
+/// GET: a list of [`LiveMigration`]. POST: [`MigrationRequest`].
+pub const MIGRATIONS_PATH: &str = "/buckets/admin/v1/migrations";
+
+/// What to do with the migration of a bucket, for example `{"finish":{"bucket":"photos"}}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
+pub enum MigrationRequest {
+    /// An empty bucket shows the objects of another server from now on. If it does so already, the keys are replaced, and its job goes on.
+    Begin {
+        bucket: String,
+        /// The bucket of the former server.
+        location: Box<RemoteLocation>,
+        keys: RemoteKeys,
+        /// Whether changes are written there, too. That cannot begin later, and only ends with the migration.
+        #[serde(default)]
+        mirror: bool,
+        /// Whether the job waits until it is resumed: applications may still write to the former server.
+        #[serde(default)]
+        paused: bool,
+    },
+    /// The bucket no longer uses its former server. Changes that were not mirrored yet never are.
+    Finish {
+        bucket: String,
+        /// Gives up the keys that were not taken over. Otherwise the request is refused while keys or bodies are left.
+        #[serde(default)]
+        ignore_problems: bool,
+    },
+}
+
+/// A bucket that is being migrated, or that was, as long as its job is remembered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LiveMigration {
+    pub bucket: String,
+    /// `null` after it was finished.
+    pub from: Option<FormerServer>,
+    /// `null` if it had to make room for other jobs.
+    pub job: Option<BatchJob>,
+}
+
+/// The server that a bucket is being migrated from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FormerServer {
+    pub location: RemoteLocation,
+    /// Whether changes are written there, too.
+    pub mirror: bool,
+    /// Whether all its keys were taken over.
+    pub has_all_keys: bool,
+    /// `null` if a partition does not answer.
+    pub left: Option<LeftToMigrate>,
+    /// Why it cannot be used at present.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}
+
+/// What is left to do for the keys that were taken over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LeftToMigrate {
+    /// Bodies that are still to be fetched.
+    pub bodies: u64,
+    /// Their length.
+    pub bytes: u64,
+    /// Changes that wait to be mirrored.
+    pub changes: u64,
+}

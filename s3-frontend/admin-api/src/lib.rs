@@ -95,7 +95,8 @@ pub use partitions::{
 pub use placements::{FormerCode, PlaceInfo, Placements};
 pub use remote_location::{RemoteKeys, RemoteLocation, RemoteService};
 pub use remotes::{
-    GatewayCache, IntelligentTiering, REMOTES_PATH, RemoteChange, RemoteInfo, RemoteKind, RemoteUsage, Remotes,
+    GatewayCache, IntelligentTiering, REMOTES_PATH, RemoteChange, RemoteInfo, RemoteKind, RemoteUsage,
+    Remotes,
 };
 pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,

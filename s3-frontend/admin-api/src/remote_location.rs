@@ -68,19 +68,24 @@ impl RemoteLocation {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         let RemoteLocation { service, bucket, .. } = self;
         let endpoint = given(self.endpoint).map(|endpoint| checked_endpoint(&endpoint)).transpose()?;
-        let (region, account, storage_class) = (given(self.region), given(self.account), given(self.storage_class));
+        let (region, account, storage_class) =
+            (given(self.region), given(self.account), given(self.storage_class));
         let ends = [bucket.bytes().next(), bucket.bytes().last()];
         if !is_name(&bucket, BUCKET_BYTES_MAX) || !ends.iter().flatten().all(u8::is_ascii_alphanumeric) {
             return Err("the name of the remote bucket may have letters and digits, and between them `-`, `_` and `.`".into());
         }
         for (what, name) in [("region", &region), ("account", &account), ("storage class", &storage_class)] {
             if name.as_ref().is_some_and(|name| !is_name(name, NAME_BYTES_MAX)) {
-                return Err(format!("the {what} may have up to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`"));
+                return Err(format!(
+                    "the {what} may have up to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`"
+                ));
             }
         }
         match (service, &account) {
             (RemoteService::Azure, None) => return Err("Azure needs the name of a storage account".into()),
-            (RemoteService::S3 | RemoteService::Gcs, Some(_)) => return Err("only Azure has storage accounts".into()),
+            (RemoteService::S3 | RemoteService::Gcs, Some(_)) => {
+                return Err("only Azure has storage accounts".into());
+            }
             _ => {}
         }
         let prefix = checked_prefix(&self.prefix)?;
@@ -105,7 +110,8 @@ impl RemoteLocation {
 }
 
 fn is_name(text: &str, bytes_max: usize) -> bool {
-    (1..=bytes_max).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    (1..=bytes_max).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
 /// Without a closing slash. It may have a path: that of Azurite names the account.
@@ -153,17 +159,24 @@ impl RemoteKeys {
     pub fn check(&self, service: RemoteService) -> Result<(), String> {
         let (of, texts): (_, &[&String]) = match self {
             RemoteKeys::Anonymous | RemoteKeys::Environment => return Ok(()),
-            RemoteKeys::AccessKey { access_key, secret_key } => (RemoteService::S3, &[access_key, secret_key]),
+            RemoteKeys::AccessKey { access_key, secret_key } => {
+                (RemoteService::S3, &[access_key, secret_key])
+            }
             RemoteKeys::AccountKey { key } => (RemoteService::Azure, &[key]),
             RemoteKeys::Sas { token } => (RemoteService::Azure, &[token]),
-            RemoteKeys::ServicePrincipal { tenant_id, client_id, client_secret } => (RemoteService::Azure, &[tenant_id, client_id, client_secret]),
+            RemoteKeys::ServicePrincipal { tenant_id, client_id, client_secret } => {
+                (RemoteService::Azure, &[tenant_id, client_id, client_secret])
+            }
             RemoteKeys::ServiceAccount { json } => (RemoteService::Gcs, &[json]),
         };
         if of != service {
             return Err(format!("these are keys for {of}, but the remote store is of the type {service}"));
         }
         // Some of them are sent in headers.
-        match texts.iter().any(|text| text.is_empty() || of != RemoteService::Gcs && text.contains(char::is_control)) {
+        match texts
+            .iter()
+            .any(|text| text.is_empty() || of != RemoteService::Gcs && text.contains(char::is_control))
+        {
             true => Err("a key is empty, or has a line break or another control character".into()),
             false => Ok(()),
         }
@@ -226,7 +239,16 @@ mod tests {
         ] {
             assert_eq!(checked_endpoint(given).as_deref(), Ok(stored));
         }
-        for wrong in ["host", "ftp://host", "http://", "http://a:hidden@host", "http://host?hidden", "http://host#a", "http://host:0", "http://a b"] {
+        for wrong in [
+            "host",
+            "ftp://host",
+            "http://",
+            "http://a:hidden@host",
+            "http://host?hidden",
+            "http://host#a",
+            "http://host:0",
+            "http://a b",
+        ] {
             assert!(!checked_endpoint(wrong).unwrap_err().contains("hidden"), "{wrong}");
         }
     }

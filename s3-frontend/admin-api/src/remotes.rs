@@ -90,21 +90,48 @@ pub struct IntelligentTiering {
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum RemoteChange {
     /// Its name is a storage class.
-    AddTier { name: String, location: RemoteLocation, keys: RemoteKeys },
-    SetTierKeys { name: String, keys: RemoteKeys },
+    AddTier {
+        name: String,
+        location: RemoteLocation,
+        keys: RemoteKeys,
+    },
+    SetTierKeys {
+        name: String,
+        keys: RemoteKeys,
+    },
     /// Begins to bring its data back to the disks.
-    EmptyTier { name: String },
+    EmptyTier {
+        name: String,
+    },
     /// It takes objects again.
-    StopEmptyingTier { name: String },
+    StopEmptyingTier {
+        name: String,
+    },
     /// Refused unless it is empty.
-    RemoveTier { name: String },
+    RemoveTier {
+        name: String,
+    },
     /// `null` turns it off.
     SetIntelligentTiering(Option<IntelligentTiering>),
     /// Creates the bucket.
-    AddGateway { bucket: String, location: RemoteLocation, keys: RemoteKeys, cache: GatewayCache },
-    SetGatewayKeys { bucket: String, keys: RemoteKeys },
+    AddGateway {
+        bucket: String,
+        location: RemoteLocation,
+        keys: RemoteKeys,
+        cache: GatewayCache,
+    },
+    SetGatewayKeys {
+        bucket: String,
+        keys: RemoteKeys,
+    },
     /// What is `null` stays as it is.
-    SetGatewayCache { bucket: String, bytes: Option<u64>, seconds: Option<u64> },
+    SetGatewayCache {
+        bucket: String,
+        bytes: Option<u64>,
+        seconds: Option<u64>,
+    },
     /// Removes the bucket and its cache. The remote store keeps its objects.
-    RemoveGateway { bucket: String },
+    RemoveGateway {
+        bucket: String,
+    },
 }

@@ -382,7 +382,8 @@ async fn authorize_and_perform(
 async fn metrics(shared: &Shared, with_buckets: bool) -> String {
     let audit = shared.options.audit.as_ref().map_or_else(String::new, AuditLog::metrics);
     let metrics = shared.metrics.to_text() + &audit + &shared.node_admin.metrics().await;
-    let metrics = if with_buckets { metrics + &super::remotes::metrics(&shared.store).await } else { metrics };
+    let metrics =
+        if with_buckets { metrics + &super::remotes::metrics(&shared.store).await } else { metrics };
     if with_buckets { metrics + &quota::metrics(&shared.store, &shared.access).await } else { metrics }
 }
 

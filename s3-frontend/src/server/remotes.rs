@@ -39,7 +39,11 @@ fn describe(status: RemoteStatus) -> RemoteInfo {
         location: RemoteLocation::from_address(&status.address),
         is_being_emptied: status.is_draining,
         failure: status.failure,
-        usage: status.usage.map(|api::RemoteUsage { bodies, bytes, changes }| RemoteUsage { bodies, bytes, changes }),
+        usage: status.usage.map(|api::RemoteUsage { bodies, bytes, changes }| RemoteUsage {
+            bodies,
+            bytes,
+            changes,
+        }),
         cache,
     }
 }
@@ -64,12 +68,16 @@ fn concern(RemoteInfo { name, kind, failure, usage, .. }: &RemoteInfo) -> Option
             (Severity::Warning, "the tier", "no objects move there")
         }
         RemoteKind::Tier => (Severity::Critical, "the tier", "objects that are there cannot be read"),
-        RemoteKind::Migration => {
-            (Severity::Critical, "the former server of the bucket", "what has not been copied yet cannot be read")
-        }
-        RemoteKind::Gateway | RemoteKind::Unknown => {
-            (Severity::Critical, "the remote store of the bucket", "requests that its cache cannot answer fail")
-        }
+        RemoteKind::Migration => (
+            Severity::Critical,
+            "the former server of the bucket",
+            "what has not been copied yet cannot be read",
+        ),
+        RemoteKind::Gateway | RemoteKind::Unknown => (
+            Severity::Critical,
+            "the remote store of the bucket",
+            "requests that its cache cannot answer fail",
+        ),
     };
     let (title, detail) = (format!("{what} {name} cannot be used"), format!("{effect}; the cause: {cause}"));
     Some(Concern { severity, title, detail, command: None, node: None, disk: None, is_job: false })
@@ -105,7 +113,8 @@ pub(super) async fn metrics(store: &Store) -> String {
     for (metric, help, value_of) in gauges {
         metric_header(&mut out, metric, help, "gauge");
         for (remote, value) in remotes.iter().filter_map(|remote| Some((remote, value_of(remote)?))) {
-            let _ = writeln!(out, "{metric}{{kind=\"{}\",name=\"{}\"}} {value}", remote.kind.name(), remote.name);
+            let _ =
+                writeln!(out, "{metric}{{kind=\"{}\",name=\"{}\"}} {value}", remote.kind.name(), remote.name);
         }
     }
     out

@@ -16,7 +16,9 @@ mod xml;
 use crate::{IntegrationsError, start_thread};
 use azure::Azure;
 use buckets_admin_api::{RemoteKeys, RemoteLocation, RemoteService};
-use buckets_engine::api::{ObjectError, RemoteAccess, RemoteAnswer, RemoteId, RemoteReply, RemoteRequest, RemoteWrite, Remotes};
+use buckets_engine::api::{
+    ObjectError, RemoteAccess, RemoteAnswer, RemoteId, RemoteReply, RemoteRequest, RemoteWrite, Remotes,
+};
 use failure::Failure;
 use google::Google;
 use s3::S3;
@@ -74,7 +76,10 @@ impl Remotes for RemoteClients {
                 Ok(reply) => reply.map_err(ObjectError::from),
                 Err(panic) => {
                     // The message of a library may quote a key.
-                    tracing::error!(location = panic.location, "a request to a remote store panicked: this is a bug");
+                    tracing::error!(
+                        location = panic.location,
+                        "a request to a remote store panicked: this is a bug"
+                    );
                     Err(ObjectError::Unavailable("the request has failed because of a bug".to_owned()))
                 }
             });
@@ -105,7 +110,8 @@ impl std::fmt::Debug for Client {
 impl Client {
     fn new(access: RemoteAccess) -> Result<Client, Failure> {
         let read = RemoteLocation::from_address(&access.address).zip(RemoteKeys::from_text(&access.keys));
-        let (location, keys) = read.ok_or(Failure::unavailable("this version cannot read its address or its keys"))?;
+        let (location, keys) =
+            read.ok_or(Failure::unavailable("this version cannot read its address or its keys"))?;
         let service = match location.service {
             RemoteService::S3 => Service::S3(S3::new(&location, keys)?),
             RemoteService::Azure => Service::Azure(Azure::new(&location, keys)?),

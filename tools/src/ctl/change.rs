@@ -53,7 +53,12 @@ impl ChangeArgs {
         moves: &TopologyMoves,
         next: &str,
     ) -> Result<Exit, CtlError> {
-        let is_adding = matches!(change, TopologyChange::AddSet { .. } | TopologyChange::AddClassSet { .. } | TopologyChange::AddDisks { .. });
+        let is_adding = matches!(
+            change,
+            TopologyChange::AddSet { .. }
+                | TopologyChange::AddClassSet { .. }
+                | TopologyChange::AddDisks { .. }
+        );
         if !out.is_json {
             if let Some(partitions) = moves.partitions_after_splits {
                 writeln!(
@@ -136,7 +141,9 @@ fn is_reverted(change: &TopologyChange, info: &ServerInfo) -> bool {
     match change {
         TopologyChange::RemoveDisks { disks, .. } => staying().any(|disk| disks.contains(&disk.number)),
         TopologyChange::RemoveSet { set } => active.any(|known| known.set == *set),
-        TopologyChange::AddSet { disks } | TopologyChange::AddClassSet { disks, .. } | TopologyChange::AddDisks { disks, .. } => {
+        TopologyChange::AddSet { disks }
+        | TopologyChange::AddClassSet { disks, .. }
+        | TopologyChange::AddDisks { disks, .. } => {
             disks.iter().any(|added| staying().all(|disk| disk.uuid != added.uuid))
         }
         TopologyChange::Recode { set: Some(set), erasure } => {

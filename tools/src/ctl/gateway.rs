@@ -69,10 +69,18 @@ fn seconds(text: &str) -> Result<u64, &'static str> {
 pub(super) fn run(command: GatewayCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     match command {
         GatewayCommand::Add { gateway: GatewayArgs { bucket, server }, cache_size, cache_age, remote } => {
-            let ((location, keys), cache) = (remote.read()?, GatewayCache { bytes: cache_size.0, seconds: cache_age });
+            let ((location, keys), cache) =
+                (remote.read()?, GatewayCache { bytes: cache_size.0, seconds: cache_age });
             let shown = location.to_string();
-            server.connect()?.change_remote(&RemoteChange::AddGateway { bucket: bucket.clone(), location, keys, cache })?;
-            out.show(&Confirmation::Created(&bucket), |out| writeln!(out, "{bucket} stands for {shown}; {}", describe(cache)))
+            server.connect()?.change_remote(&RemoteChange::AddGateway {
+                bucket: bucket.clone(),
+                location,
+                keys,
+                cache,
+            })?;
+            out.show(&Confirmation::Created(&bucket), |out| {
+                writeln!(out, "{bucket} stands for {shown}; {}", describe(cache))
+            })
         }
         GatewayCommand::List(server) => {
             let gateways = remote::list(&server.connect()?, RemoteKind::Gateway)?;
@@ -84,22 +92,38 @@ pub(super) fn run(command: GatewayCommand, out: &mut Output<'_>) -> Result<Exit,
         GatewayCommand::Cache { gateway: GatewayArgs { bucket, server }, cache_size, cache_age: seconds } => {
             let (client, bytes) = (server.connect()?, cache_size.map(|size| size.0));
             if bytes.is_some() || seconds.is_some() {
-                client.change_remote(&RemoteChange::SetGatewayCache { bucket: bucket.clone(), bytes, seconds })?;
+                client.change_remote(&RemoteChange::SetGatewayCache {
+                    bucket: bucket.clone(),
+                    bytes,
+                    seconds,
+                })?;
             }
-            let gateway = remote::list(&client, RemoteKind::Gateway)?.into_iter().find(|gateway| gateway.name == bucket);
+            let gateway = remote::list(&client, RemoteKind::Gateway)?
+                .into_iter()
+                .find(|gateway| gateway.name == bucket);
             let known = gateway.and_then(|gateway| gateway.cache);
             let known = known.ok_or_else(|| CtlError::Other(format!("{bucket} is no gateway bucket")))?;
             // Behind a load balancer, a node may have answered that does not know the change yet.
-            let cache = GatewayCache { bytes: bytes.unwrap_or(known.bytes), seconds: seconds.unwrap_or(known.seconds) };
+            let cache = GatewayCache {
+                bytes: bytes.unwrap_or(known.bytes),
+                seconds: seconds.unwrap_or(known.seconds),
+            };
             out.show(&cache, |out| writeln!(out, "{bucket}: {}", describe(cache)))
         }
         GatewayCommand::Keys { gateway: GatewayArgs { bucket, server }, keys } => {
-            server.connect()?.change_remote(&RemoteChange::SetGatewayKeys { bucket: bucket.clone(), keys: keys.read()? })?;
-            out.show(&Confirmation::Changed(&bucket), |out| writeln!(out, "{bucket}: the new keys work, and are used from now on"))
+            server.connect()?.change_remote(&RemoteChange::SetGatewayKeys {
+                bucket: bucket.clone(),
+                keys: keys.read()?,
+            })?;
+            out.show(&Confirmation::Changed(&bucket), |out| {
+                writeln!(out, "{bucket}: the new keys work, and are used from now on")
+            })
         }
         GatewayCommand::Remove(GatewayArgs { bucket, server }) => {
             server.connect()?.change_remote(&RemoteChange::RemoveGateway { bucket: bucket.clone() })?;
-            out.show(&Confirmation::Removed(&bucket), |out| writeln!(out, "{bucket} removed; the remote store keeps its objects"))
+            out.show(&Confirmation::Removed(&bucket), |out| {
+                writeln!(out, "{bucket} removed; the remote store keeps its objects")
+            })
         }
     }
 }
@@ -107,8 +131,14 @@ pub(super) fn run(command: GatewayCommand, out: &mut Output<'_>) -> Result<Exit,
 fn describe(GatewayCache { bytes, seconds }: GatewayCache) -> String {
     match (bytes, seconds) {
         (0, _) => "nothing is cached".to_owned(),
-        (_, 0) => format!("up to {} are cached, and each read asks whether the object has changed", ByteSize(bytes)),
-        _ => format!("up to {} are cached, and served for {} without asking", ByteSize(bytes), duration(seconds)),
+        (_, 0) => {
+            format!("up to {} are cached, and each read asks whether the object has changed", ByteSize(bytes))
+        }
+        _ => format!(
+            "up to {} are cached, and served for {} without asking",
+            ByteSize(bytes),
+            duration(seconds)
+        ),
     }
 }
 

@@ -162,7 +162,10 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
         writeln!(out, "set {} ({class}{}, {disks}{state}): {}", set.set, set.erasure, set_line(set))?;
         if set.class.is_some() {
             let (stored, free) = (ByteSize(set.space.stored_bytes), ByteSize(set.space.free_bytes));
-            writeln!(out, "  objects of its class take {stored} with their parity, and {free} more of them fit")?;
+            writeln!(
+                out,
+                "  objects of its class take {stored} with their parity, and {free} more of them fit"
+            )?;
         }
         if let Some(tolerated) = set.tolerates {
             writeln!(out, "  with all disks in service, {}", describe::domain_tolerance(tolerated))?;

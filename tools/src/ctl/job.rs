@@ -209,9 +209,15 @@ pub(super) fn progress_of(job: &BatchJob) -> String {
         _ => String::new(),
     };
     let mut text = format!("{} done{of}{}", job.done, not_done(job));
-    let left = job.expected.filter(|_| job.state == BatchState::Running).map(|expected| expected.saturating_sub(tried));
+    let left = job
+        .expected
+        .filter(|_| job.state == BatchState::Running)
+        .map(|expected| expected.saturating_sub(tried));
     if per_second > 0 {
-        text += &format!(", {}", pace(format!("{per_second} objects"), left.and_then(|left| seconds_left(left, per_second))));
+        text += &format!(
+            ", {}",
+            pace(format!("{per_second} objects"), left.and_then(|left| seconds_left(left, per_second)))
+        );
     } else if job.task.action == (BatchAction::Migrate {}) {
         // Large objects take longer than a second each.
         text += &end(left.and_then(|left| left.saturating_mul(job.worked_ms / 1000).checked_div(tried)));

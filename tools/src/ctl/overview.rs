@@ -11,8 +11,8 @@ const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Buckets and users",
         &[
-            "bucket", "version", "snapshot", "tier", "gateway", "batch", "user", "key", "group", "policy", "account", "export",
-            "apply", "migrate",
+            "bucket", "version", "snapshot", "tier", "gateway", "batch", "user", "key", "group", "policy",
+            "account", "export", "apply", "migrate",
         ],
     ),
     (

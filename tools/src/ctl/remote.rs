@@ -80,7 +80,10 @@ impl RemoteArgs {
                 "name the remote server with --remote-endpoint, or the region of Amazon S3 with --remote-region".to_owned(),
             ));
         }
-        if service == RemoteService::S3 && self.keys.remote_secret_file.is_some() && self.keys.remote_access_key.is_none() {
+        if service == RemoteService::S3
+            && self.keys.remote_secret_file.is_some()
+            && self.keys.remote_access_key.is_none()
+        {
             return Err(CtlError::Other("a secret key for S3 needs --remote-access-key".to_owned()));
         }
         let location = RemoteLocation {
@@ -133,7 +136,9 @@ pub(super) fn size(remote: &RemoteInfo) -> String {
 pub(super) fn state(remote: &RemoteInfo) -> String {
     match &remote.failure {
         Some(cause) => format!("failing: {cause}"),
-        None if remote.is_being_emptied && remote.usage.is_some_and(|usage| usage.bodies == 0) => "emptied".to_owned(),
+        None if remote.is_being_emptied && remote.usage.is_some_and(|usage| usage.bodies == 0) => {
+            "emptied".to_owned()
+        }
         None if remote.is_being_emptied => "being emptied".to_owned(),
         None => "ok".to_owned(),
     }
@@ -150,7 +155,12 @@ pub(super) fn overview(remotes: &[RemoteInfo]) -> Table {
             (RemoteKind::Migration, changes) => format!("to fetch, {changes} changes to mirror"),
             (RemoteKind::Tier | RemoteKind::Unknown, _) => "stored".to_owned(),
         };
-        table.row(vec![remote.name.clone(), remote.kind.name().to_owned(), state, format!("{} {data}", size(remote))]);
+        table.row(vec![
+            remote.name.clone(),
+            remote.kind.name().to_owned(),
+            state,
+            format!("{} {data}", size(remote)),
+        ]);
     }
     table
 }

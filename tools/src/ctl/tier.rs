@@ -89,8 +89,12 @@ pub(super) fn run(command: TierCommand, out: &mut Output<'_>) -> Result<Exit, Ct
             })
         }
         TierCommand::Keys { tier: TierArgs { name, server }, keys } => {
-            server.connect()?.change_remote(&RemoteChange::SetTierKeys { name: name.clone(), keys: keys.read()? })?;
-            out.show(&Confirmation::Changed(&name), |out| writeln!(out, "tier {name}: the new keys work, and are used from now on"))
+            server
+                .connect()?
+                .change_remote(&RemoteChange::SetTierKeys { name: name.clone(), keys: keys.read()? })?;
+            out.show(&Confirmation::Changed(&name), |out| {
+                writeln!(out, "tier {name}: the new keys work, and are used from now on")
+            })
         }
         TierCommand::Empty { tier: TierArgs { name, server }, stop: true } => {
             server.connect()?.change_remote(&RemoteChange::StopEmptyingTier { name: name.clone() })?;
@@ -101,7 +105,10 @@ pub(super) fn run(command: TierCommand, out: &mut Output<'_>) -> Result<Exit, Ct
             client.change_remote(&RemoteChange::EmptyTier { name: name.clone() })?;
             wait_until_empty(&client, &name)?;
             out.show(&Confirmation::Changed(&name), |out| {
-                writeln!(out, "tier {name} is empty, and takes no objects; to remove it: bucketsctl tier remove {name}")
+                writeln!(
+                    out,
+                    "tier {name} is empty, and takes no objects; to remove it: bucketsctl tier remove {name}"
+                )
             })
         }
         TierCommand::Remove(TierArgs { name, server }) => {
@@ -130,7 +137,13 @@ fn table(tiers: &[RemoteInfo]) -> Table {
     let mut table = Table::new(&["TIER", "LOCATION", ">BODIES", ">SIZE", "STATE"]);
     for tier in tiers {
         let bodies = or_unknown(tier.usage.map(|usage| usage.bodies));
-        table.row(vec![tier.name.clone(), remote::location(tier), bodies, remote::size(tier), remote::state(tier)]);
+        table.row(vec![
+            tier.name.clone(),
+            remote::location(tier),
+            bodies,
+            remote::size(tier),
+            remote::state(tier),
+        ]);
     }
     table
 }
@@ -140,7 +153,9 @@ fn wait_until_empty(client: &AdminClient, name: &str) -> Result<(), CtlError> {
     loop {
         let tier = remote::list(client, RemoteKind::Tier)?.into_iter().find(|tier| tier.name == name);
         let Some(tier) = tier.filter(|tier| tier.is_being_emptied || start.elapsed() < NEWS_DELAY_MAX) else {
-            return Err(CtlError::Other(format!("the tier {name} is no longer being emptied; see `bucketsctl tier list`")));
+            return Err(CtlError::Other(format!(
+                "the tier {name} is no longer being emptied; see `bucketsctl tier list`"
+            )));
         };
         if let Some(cause) = tier.failure.as_ref().filter(|_| tier.failure != told) {
             show_progress("");

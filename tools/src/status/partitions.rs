@@ -14,7 +14,8 @@ pub(crate) fn partitions_info(topology: &TopologyJson, missing: &BTreeSet<u16>) 
     let disks = partitions.flat_map(Partition::numbered_places).flat_map(|(_, place)| place.disks());
     let missing_disks: BTreeSet<u16> = disks.filter(|disk| gone.contains(disk)).collect();
     let uneven = topology.sets.iter().filter(|set| set.state == MemberState::Active && set.is_uneven);
-    let with_keys: Vec<u16> = unavailable.iter().filter_map(|partition| topology.index_of(*partition)).collect();
+    let with_keys: Vec<u16> =
+        unavailable.iter().filter_map(|partition| topology.index_of(*partition)).collect();
     PartitionsInfo {
         count: topology.partitions.len() as u64,
         splits_left: topology.splits.left.into(),

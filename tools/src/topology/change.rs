@@ -86,7 +86,8 @@ fn nodes_may_fail(topology: &TopologyJson, missing: &BTreeSet<u16>) -> Option<No
 
 /// Whether a change gives disks another share of the data. The others have checks of their own, or only return what is still there.
 fn is_resizing(change: &Change) -> bool {
-    matches!(change, Change::AddSet { .. } | Change::AddClassSet { .. } | Change::AddDisks { .. }) || is_taking_away(change)
+    matches!(change, Change::AddSet { .. } | Change::AddClassSet { .. } | Change::AddDisks { .. })
+        || is_taking_away(change)
 }
 
 /// Whether data moves from disks that work.
@@ -121,8 +122,14 @@ fn capacity(topology: &TopologyJson) -> Option<u64> {
     let classes: BTreeSet<&Option<String>> = topology.sets.iter().map(|set| &set.class).collect();
     let of_class = |class: &Option<String>| -> u64 {
         let disks = topology.disks().filter(|(set, ..)| topology.sets[*set].class == *class);
-        let fitting = topology.fitting_bytes(&disks.map(|(.., disk)| (disk.number, disk.capacity_bytes)).collect());
-        fitting.into_iter().zip(&topology.sets).filter(|(_, set)| set.class == *class).map(|(bytes, _)| bytes).sum()
+        let fitting =
+            topology.fitting_bytes(&disks.map(|(.., disk)| (disk.number, disk.capacity_bytes)).collect());
+        fitting
+            .into_iter()
+            .zip(&topology.sets)
+            .filter(|(_, set)| set.class == *class)
+            .map(|(bytes, _)| bytes)
+            .sum()
     };
     are_known.then(|| classes.into_iter().map(of_class).sum())
 }

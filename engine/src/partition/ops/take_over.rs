@@ -115,7 +115,8 @@ async fn versions_there(
     let describe =
         RemoteRequest::Describe { key: key.to_owned(), version: None, body_bytes_max: 0, is_migrated: false };
     match remote.describe(core, describe).await {
-        Ok(object) => refused.map_or_else(|| Ok(version(Some(object.version.unwrap_or_else(|| "null".to_owned())))), Err),
+        Ok(object) => refused
+            .map_or_else(|| Ok(version(Some(object.version.unwrap_or_else(|| "null".to_owned())))), Err),
         Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => Ok(Vec::new()),
         Err(error) => Err(error),
     }

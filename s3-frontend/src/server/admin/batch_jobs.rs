@@ -179,7 +179,10 @@ async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
     let deletes = matches!(action, BatchAction::Delete { .. } | BatchAction::Move { .. });
     if deletes && call.bucket_access(&objects.bucket).await?.info.settings.gateway().is_some() {
         // A job only deletes what is unchanged, and not every remote store has that condition.
-        return refuse(format!("A batch job cannot delete or move objects of the gateway bucket {}.", objects.bucket));
+        return refuse(format!(
+            "A batch job cannot delete or move objects of the gateway bucket {}.",
+            objects.bucket
+        ));
     }
     Ok(())
 }

@@ -11,8 +11,8 @@ use crate::server::batch::record::{JobRecord, Position, update};
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use buckets_admin_api::{
-    BatchAction, BatchState, BatchTask, FormerServer, LeftToMigrate, LiveMigration, MigrationRequest, Objects,
-    RemoteLocation, RemoteService,
+    BatchAction, BatchState, BatchTask, FormerServer, LeftToMigrate, LiveMigration, MigrationRequest,
+    Objects, RemoteLocation, RemoteService,
 };
 use buckets_engine::api::{BucketInfo, ObjectError, RemoteAccess, RemoteUsage};
 use buckets_policy::Action;
@@ -26,7 +26,8 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<LiveMigration>> {
     let buckets = call.store.buckets().await?;
     let has_any = buckets.iter().any(|bucket| bucket.settings.origin().is_some());
     let statuses = if has_any { call.store.remote_statuses(true).await } else { Vec::new() };
-    let mut jobs: Vec<JobRecord> = call.store.jobs().values().filter_map(|record| JobRecord::decode(record)).collect();
+    let mut jobs: Vec<JobRecord> =
+        call.store.jobs().values().filter_map(|record| JobRecord::decode(record)).collect();
     jobs.retain(|job| job.shown.task.action == BatchAction::Migrate {});
     let of = |bucket: &Arc<BucketInfo>| {
         let origin = bucket.settings.origin();
@@ -38,7 +39,9 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<LiveMigration>> {
             let status = statuses.iter().find(|status| status.id == origin.remote);
             let left = |RemoteUsage { bodies, bytes, changes }| LeftToMigrate { bodies, bytes, changes };
             FormerServer {
-                location: status.and_then(|status| RemoteLocation::from_address(&status.address)).unwrap_or_default(),
+                location: status
+                    .and_then(|status| RemoteLocation::from_address(&status.address))
+                    .unwrap_or_default(),
                 mirror: origin.mirrors,
                 has_all_keys: origin.has_all_keys,
                 left: status.and_then(|status| status.usage).map(left),
@@ -60,7 +63,8 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     // The text of the parser's error may quote a secret.
     let request = serde_json::from_slice(&document).map_err(|error| {
         let (line, column) = (error.line(), error.column());
-        Code::InvalidRequest.with_message(format!("The JSON is no MigrationRequest: see line {line}, column {column}."))
+        Code::InvalidRequest
+            .with_message(format!("The JSON is no MigrationRequest: see line {line}, column {column}."))
     })?;
     match request {
         MigrationRequest::Begin { bucket, location, keys, mirror, paused } => {
@@ -76,13 +80,24 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             let mirror = mirror || present.settings.origin().is_some_and(|origin| origin.mirrors);
             call.store.begin_migration(&present, access, mirror).await?;
             tracing::info!(by = call.caller_name(), client, bucket, %location, mirror, "a live migration has begun");
-            run_job(call, &*newest(call, &bucket).await?, if paused { BatchState::Paused } else { BatchState::Running }).await
+            run_job(
+                call,
+                &*newest(call, &bucket).await?,
+                if paused { BatchState::Paused } else { BatchState::Running },
+            )
+            .await
         }
         MigrationRequest::Finish { bucket, ignore_problems } => {
             call.note_details(|| json!({ "migration": { "finish": { "bucket": bucket, "ignoreProblems": ignore_problems } } }));
             let present = newest(call, &bucket).await?;
             call.store.end_migration(&present, ignore_problems).await?;
-            tracing::info!(by = call.caller_name(), client, bucket, ignore_problems, "a live migration was finished");
+            tracing::info!(
+                by = call.caller_name(),
+                client,
+                bucket,
+                ignore_problems,
+                "a live migration was finished"
+            );
             let cancel = |record: &mut JobRecord| {
                 let is_done = record.shown.state == BatchState::Done;
                 record.end(BatchState::Cancelled, None, call.context.unix_ms);
@@ -118,7 +133,14 @@ async fn run_job(call: &Call<'_>, bucket: &BucketInfo, state: BatchState) -> Adm
         return Ok(());
     }
     let objects = Objects { bucket: bucket.name.clone(), prefix: String::new() };
-    let task = BatchTask { action: BatchAction::Migrate {}, objects, keys: None, report: None, dry_run: false, parallel: 1 };
+    let task = BatchTask {
+        action: BatchAction::Migrate {},
+        objects,
+        keys: None,
+        report: None,
+        dry_run: false,
+        parallel: 1,
+    };
     let mut shown = new_job(call, id, task);
     shown.state = state;
     // It sends no requests in the name of a user, so it has no session.

@@ -14,7 +14,9 @@ use crate::server::call::Call;
 use crate::server::op::snapshots::check_new_name;
 use crate::server::remotes;
 use crate::server::request_body::RequestBody;
-use buckets_admin_api::{GatewayCache, IntelligentTiering, RemoteChange, RemoteKeys, RemoteKind, RemoteLocation, Remotes};
+use buckets_admin_api::{
+    GatewayCache, IntelligentTiering, RemoteChange, RemoteKeys, RemoteKind, RemoteLocation, Remotes,
+};
 use buckets_engine::api::{self, BucketDocument, BucketInfo, NewBucket, ObjectError, RemoteAccess};
 use buckets_identity::Caller;
 use buckets_policy::Action;
@@ -31,7 +33,8 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Remotes> {
     let setting = call.store.intelligent_tiering();
     Ok(Remotes {
         remotes: remotes::list(&call.store).await,
-        intelligent_tiering: setting.map(|api::IntelligentTiering { class, days }| IntelligentTiering { class, days }),
+        intelligent_tiering: setting
+            .map(|api::IntelligentTiering { class, days }| IntelligentTiering { class, days }),
     })
 }
 
@@ -44,7 +47,11 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
 /// The parser's own errors quote values.
 pub(super) fn parse_with_keys<T: DeserializeOwned>(json: &[u8]) -> S3Result<T> {
     serde_json::from_slice(json).map_err(|error| {
-        invalid(format!("The JSON is not valid, or not what is expected, at line {}, column {}.", error.line(), error.column()))
+        invalid(format!(
+            "The JSON is not valid, or not what is expected, at line {}, column {}.",
+            error.line(),
+            error.column()
+        ))
     })
 }
 
@@ -57,7 +64,9 @@ pub(super) async fn change(call: &Call<'_>, mut request: RemoteChange) -> AdminR
     // The sender may have lost the permission while the body arrived.
     let call = &call.with_newest_caller()?;
     check_deployment(call, Action::SetTier)?;
-    if let RemoteChange::AddTier { location, keys, .. } | RemoteChange::AddGateway { location, keys, .. } = &mut request {
+    if let RemoteChange::AddTier { location, keys, .. } | RemoteChange::AddGateway { location, keys, .. } =
+        &mut request
+    {
         *location = location.clone().checked_with(keys).map_err(invalid)?;
     }
     let shown = without_keys(&request);
@@ -91,23 +100,30 @@ async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
         RemoteChange::StopEmptyingTier { name } => store.drain_tier(&name, false).await?,
         RemoteChange::RemoveTier { name } => store.remove_tier(&name).await?,
         RemoteChange::SetIntelligentTiering(setting) => {
-            let setting = setting.map(|IntelligentTiering { class, days }| api::IntelligentTiering { class, days });
+            let setting =
+                setting.map(|IntelligentTiering { class, days }| api::IntelligentTiering { class, days });
             store.set_intelligent_tiering(setting).await?;
         }
         RemoteChange::AddGateway { bucket, location, keys, cache: GatewayCache { bytes, seconds } } => {
             check_cache_age(seconds)?;
             let new = new_bucket(&about(call, &bucket)?)?;
             check_apart(call, &location, RemoteKind::Tier).await?;
-            store.add_gateway(new, access(&location, &keys), bytes, seconds).await.map_err(|error| match error {
-                ObjectError::BucketExists => {
-                    Code::BucketAlreadyExists.with_message(format!("There is a bucket {bucket} already; a gateway bucket needs a new name.")).into()
+            store.add_gateway(new, access(&location, &keys), bytes, seconds).await.map_err(|error| {
+                match error {
+                    ObjectError::BucketExists => Code::BucketAlreadyExists
+                        .with_message(format!(
+                            "There is a bucket {bucket} already; a gateway bucket needs a new name."
+                        ))
+                        .into(),
+                    error => Refused::from(error),
                 }
-                error => Refused::from(error),
             })?;
         }
         RemoteChange::SetGatewayKeys { bucket, keys } => {
             let (_, gateway) = gateway(&about(call, &bucket)?).await?;
-            store.change_keys(gateway.remote, &keys_for(&store.address_of(gateway.remote).await?, &keys)?).await?;
+            store
+                .change_keys(gateway.remote, &keys_for(&store.address_of(gateway.remote).await?, &keys)?)
+                .await?;
         }
         RemoteChange::SetGatewayCache { bucket, bytes, seconds } => {
             seconds.map_or(Ok(()), check_cache_age)?;
@@ -116,7 +132,11 @@ async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
         RemoteChange::RemoveGateway { bucket } => {
             let call = &about(call, &bucket)?;
             let (info, _) = gateway(call).await?;
-            call.check(Action::DeleteBucket, Subject { bucket: &bucket, key: "", version: None, is_new: false }).await?;
+            call.check(
+                Action::DeleteBucket,
+                Subject { bucket: &bucket, key: "", version: None, is_new: false },
+            )
+            .await?;
             store.remove_gateway(&info).await?;
         }
     }
@@ -126,7 +146,8 @@ async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
 /// Refuses a tier and a gateway bucket in the same place. It catches mistakes: other names of the same server are not recognized.
 async fn check_apart(call: &Call<'_>, new: &RemoteLocation, from: RemoteKind) -> Result<(), ObjectError> {
     let overlaps = |known: &RemoteLocation| {
-        (known.service, &known.endpoint, &known.account, &known.bucket) == (new.service, &new.endpoint, &new.account, &new.bucket)
+        (known.service, &known.endpoint, &known.account, &known.bucket)
+            == (new.service, &new.endpoint, &new.account, &new.bucket)
             && (known.prefix.starts_with(&new.prefix) || new.prefix.starts_with(&known.prefix))
     };
     let mut known = remotes::list_known(&call.store).await.into_iter();
@@ -167,7 +188,10 @@ fn about<'a>(call: &Call<'a>, bucket: &'a str) -> S3Result<Call<'a>> {
 
 async fn gateway(call: &Call<'_>) -> AdminResult<(Arc<BucketInfo>, api::Gateway)> {
     let info = call.store.bucket(call.bucket()).await?;
-    let gateway = info.settings.gateway().ok_or_else(|| ObjectError::Conflict(format!("{} is no gateway bucket", info.name)))?;
+    let gateway = info
+        .settings
+        .gateway()
+        .ok_or_else(|| ObjectError::Conflict(format!("{} is no gateway bucket", info.name)))?;
     Ok((info, gateway))
 }
 

@@ -23,7 +23,8 @@ const COUNTED_KEYS: usize = 1000;
 /// No further keys are taken over while so many bodies wait.
 const WAITING_BODIES_MAX: u64 = 10_000;
 /// Pauses before keys that have failed are tried again.
-const KEY_PAUSES: [Duration; 3] = [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(3)];
+const KEY_PAUSES: [Duration; 3] =
+    [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(3)];
 /// How often a step looks whether bodies have arrived, and the pause in between.
 const LOOKS_MAX: u32 = 10;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -53,9 +54,14 @@ impl Job<'_> {
             return Ok(Found { items: Vec::new(), end: position.clone(), is_last: true });
         }
         let (bucket, after) = (self.migrated_bucket().await?, position.after.clone());
-        let page = self.shared.store.keys_to_migrate(&bucket, MigrationPass::Everything, after, COUNTED_KEYS).await?;
+        let page = self
+            .shared
+            .store
+            .keys_to_migrate(&bucket, MigrationPass::Everything, after, COUNTED_KEYS)
+            .await?;
         let end = Position { after: last_key(&page)?, ..Position::default() };
-        let items = page.keys().map(|key| Item { key: key.to_owned(), fault: None, next: Position::default() });
+        let items =
+            page.keys().map(|key| Item { key: key.to_owned(), fault: None, next: Position::default() });
         Ok(Found { items: items.collect(), end, is_last: !page.has_more })
     }
 
@@ -63,11 +69,20 @@ impl Job<'_> {
     pub(super) async fn migrate(&self) -> S3Result<Progress> {
         let (env, position) = (&self.shared.env, &self.record.position);
         let (started, worked) = (env.now(), Duration::ZERO);
-        let unchanged = || Progress { position: position.clone(), is_last: false, outcomes: Vec::new(), worked, failure: None, waits_for: None };
+        let unchanged = || Progress {
+            position: position.clone(),
+            is_last: false,
+            outcomes: Vec::new(),
+            worked,
+            failure: None,
+            waits_for: None,
+        };
         let mut progress = unchanged();
         match self.advance(&mut progress).await {
             // The job pauses after a step that got no further. Meanwhile the engine fetches bodies.
-            Ok(()) if progress.position == *position && !progress.is_last => progress.worked = env.now().since(started) + RETRY_PAUSE,
+            Ok(()) if progress.position == *position && !progress.is_last => {
+                progress.worked = env.now().since(started) + RETRY_PAUSE
+            }
             Ok(()) => progress.worked = env.now().since(started),
             Err(error) => {
                 let (why, error) = (reason(&error), S3Error::from(error));
@@ -101,7 +116,8 @@ impl Job<'_> {
                 progress.is_last = migrated.bodies == 0 && failed == 0;
                 if migrated.bodies == 0 && failed > 0 {
                     migrated.phase = Phase::Again;
-                    progress.failure = Some(format!("{failed} keys could not be taken over from the former server."));
+                    progress.failure =
+                        Some(format!("{failed} keys could not be taken over from the former server."));
                 }
             }
         }
@@ -110,10 +126,19 @@ impl Job<'_> {
     }
 
     /// Takes over the next keys of a listing.
-    async fn take_over_page(&self, bucket: &BucketInfo, migrated: &mut Migrated, progress: &mut Progress) -> Result<(), ObjectError> {
+    async fn take_over_page(
+        &self,
+        bucket: &BucketInfo,
+        migrated: &mut Migrated,
+        progress: &mut Progress,
+    ) -> Result<(), ObjectError> {
         let is_first = migrated.phase == Phase::Everything;
         let pass = if is_first { MigrationPass::Everything } else { MigrationPass::Current };
-        let page = self.shared.store.keys_to_migrate(bucket, pass, progress.position.after.take(), PAGE_KEYS).await?;
+        let page = self
+            .shared
+            .store
+            .keys_to_migrate(bucket, pass, progress.position.after.take(), PAGE_KEYS)
+            .await?;
         progress.position.after = last_key(&page)?;
         if !page.has_more {
             // Without versions, both listings are the same.
@@ -126,13 +151,19 @@ impl Job<'_> {
             migrated.keys += (keys - progress.outcomes.len()) as u64;
         } else {
             // Nearly all keys were counted in the first listing.
-            progress.outcomes.retain(|outcome| self.record.shown.problems.iter().all(|known| known.key != outcome.key));
+            progress
+                .outcomes
+                .retain(|outcome| self.record.shown.problems.iter().all(|known| known.key != outcome.key));
         }
         Ok(())
     }
 
     /// Returns the keys that have failed.
-    async fn take_over(&self, bucket: &BucketInfo, mut page: MigrationPage) -> Result<Vec<BatchOutcome>, ObjectError> {
+    async fn take_over(
+        &self,
+        bucket: &BucketInfo,
+        mut page: MigrationPage,
+    ) -> Result<Vec<BatchOutcome>, ObjectError> {
         let (store, mut pauses) = (&self.shared.store, KEY_PAUSES.into_iter());
         loop {
             let results = store.take_over_all(bucket.id, &page).await;
@@ -146,7 +177,9 @@ impl Job<'_> {
             }
             match pauses.next().filter(|_| may_pass) {
                 Some(pause) => self.shared.env.sleep(pause).await,
-                None if errors.iter().any(|error| matches!(error, ObjectError::SlowDown)) => return Err(ObjectError::SlowDown),
+                None if errors.iter().any(|error| matches!(error, ObjectError::SlowDown)) => {
+                    return Err(ObjectError::SlowDown);
+                }
                 None => {
                     let failed = |(key, error): (&str, &ObjectError)| BatchOutcome {
                         key: key.to_owned(),
@@ -161,7 +194,12 @@ impl Job<'_> {
     }
 
     /// Waits a while for the number of bodies that are left to be another one, and returns it.
-    async fn wait_for_bodies(&self, bucket: &BucketInfo, before: u64, progress: &mut Progress) -> Result<u64, ObjectError> {
+    async fn wait_for_bodies(
+        &self,
+        bucket: &BucketInfo,
+        before: u64,
+        progress: &mut Progress,
+    ) -> Result<u64, ObjectError> {
         let store = &self.shared.store;
         for _ in 0..LOOKS_MAX {
             if before > 0 {
@@ -174,7 +212,9 @@ impl Job<'_> {
         }
         // If the former server is away, the job says so.
         store.keys_to_migrate(bucket, MigrationPass::Current, None, 1).await?;
-        progress.waits_for = Some(format!("{before} bodies are left, and none has arrived lately; if that lasts, see `bucketsctl worker list`"));
+        progress.waits_for = Some(format!(
+            "{before} bodies are left, and none has arrived lately; if that lasts, see `bucketsctl worker list`"
+        ));
         Ok(before)
     }
 }
@@ -184,13 +224,17 @@ fn last_key(page: &MigrationPage) -> Result<Option<String>, ObjectError> {
     match page.keys().last() {
         _ if !page.has_more => Ok(None),
         Some(last) => Ok(Some(last.to_owned())),
-        None => Err(ObjectError::Unavailable("the former server has sent a page of a listing without keys".into())),
+        None => Err(ObjectError::Unavailable(
+            "the former server has sent a page of a listing without keys".into(),
+        )),
     }
 }
 
 fn reason(error: &ObjectError) -> String {
     let text = match error {
-        ObjectError::Unavailable(why) | ObjectError::Conflict(why) | ObjectError::Unsupported(why) => why.clone(),
+        ObjectError::Unavailable(why) | ObjectError::Conflict(why) | ObjectError::Unsupported(why) => {
+            why.clone()
+        }
         error => error.to_string(),
     };
     text.chars().take(ERROR_CHARS_MAX).collect()

@@ -165,7 +165,10 @@ async fn count(shared: Rc<Shared>, record: JobRecord) {
         is_running && shared.store.leads_root() && !shared.draining.get()
     };
     let job = Job { shared: &shared, record: &record, goes_on: &is_running };
-    let tried = record.position.migration.map_or(record.shown.tried(), |migrated| migrated.keys + record.shown.failed);
+    let tried = record
+        .position
+        .migration
+        .map_or(record.shown.tried(), |migrated| migrated.keys + record.shown.failed);
     let (mut position, mut count) = (record.position.clone(), tried);
     while is_running() {
         let found = match job.find(&position).await {

@@ -45,8 +45,14 @@ impl Job<'_> {
             None => self.record.position.clone(),
         };
         let worked = env.now().since(started);
-        let mut progress =
-            Progress { position, is_last: is_last && is_complete, outcomes, worked, failure: None, waits_for: None };
+        let mut progress = Progress {
+            position,
+            is_last: is_last && is_complete,
+            outcomes,
+            worked,
+            failure: None,
+            waits_for: None,
+        };
         let mut reported = self.report(&progress).await;
         for _ in 1..REPORTS_MAX {
             if !(self.goes_on)() || !reported.as_ref().is_err_and(is_temporary) {

@@ -98,7 +98,9 @@ impl Job<'_> {
             BatchAction::Restore {} => self.restore(key).await,
             BatchAction::Replicate {} => self.replicate(key).await,
             BatchAction::Tag { tags } => self.tag(key, tags).await,
-            BatchAction::Migrate {} => Err(Code::InternalError.with_message("A migration has steps of its own.")),
+            BatchAction::Migrate {} => {
+                Err(Code::InternalError.with_message("A migration has steps of its own."))
+            }
         }
     }
 

@@ -49,7 +49,8 @@ pub(crate) async fn put_bucket_lifecycle(call: &Call<'_>, body: &mut RequestBody
     let mut rules = read_lifecycle(&document, call.options.compatibility)?;
     let classes: Vec<&str> = rules.rules.iter().flat_map(classes_of).collect();
     if !classes.iter().all(|class| call.store.has_place_for(class)) {
-        let message = "The storage class of a transition must be that of a set or a tier: see `bucketsctl tier list`";
+        let message =
+            "The storage class of a transition must be that of a set or a tier: see `bucketsctl tier list`";
         return Err(Code::InvalidStorageClass.with_message(message));
     }
     // MinIO moves objects of any size.
@@ -363,7 +364,11 @@ impl RuleBuilder {
             refused("ExpiredObjectDeleteMarker cannot be specified with Tags.")
         } else if deletes_markers && has_size {
             refused("ExpiredObjectDeleteMarker cannot be specified with Object Size.")
-        } else if !aborts_uploads && rule.expiration.is_none() && rule.noncurrent.is_none() && classes_of(&rule).next().is_none() {
+        } else if !aborts_uploads
+            && rule.expiration.is_none()
+            && rule.noncurrent.is_none()
+            && classes_of(&rule).next().is_none()
+        {
             refused("At least one action needs to be specified in a rule.")
         } else {
             Ok(rule)
@@ -545,8 +550,16 @@ mod tests {
             (long_id, Code::InvalidArgument),
             (in_all(EXPIRES).replace("Enabled", "enabled"), Code::MalformedXML),
             (in_all("<Transition><Days>1</Days></Transition>"), Code::MalformedXML),
-            (in_all("<Transition><Days>1</Days><Date>2030-01-01</Date><StorageClass>A</StorageClass></Transition>"), Code::MalformedXML),
-            (in_all(&"<Transition><Days>1</Days><StorageClass>A</StorageClass></Transition>".repeat(2)), Code::InvalidRequest),
+            (
+                in_all(
+                    "<Transition><Days>1</Days><Date>2030-01-01</Date><StorageClass>A</StorageClass></Transition>",
+                ),
+                Code::MalformedXML,
+            ),
+            (
+                in_all(&"<Transition><Days>1</Days><StorageClass>A</StorageClass></Transition>".repeat(2)),
+                Code::InvalidRequest,
+            ),
             (in_all(&abort(0)), Code::InvalidArgument),
             (rule(&format!("{tagged}{}", abort(1))), Code::InvalidRequest),
             (rule(&format!("<Prefix>a</Prefix><Filter/>{EXPIRES}")), Code::MalformedXML),

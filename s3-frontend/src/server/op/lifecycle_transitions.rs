@@ -31,7 +31,8 @@ impl TransitionsBuilder {
         let path = path.trim_start_matches('/');
         let place = match path.split_once('/').unwrap_or((path, "")) {
             (name @ (CURRENT | NONCURRENT), "") => {
-                self.closed.push(Element { is_noncurrent: name == NONCURRENT, ..std::mem::take(&mut self.open) });
+                self.closed
+                    .push(Element { is_noncurrent: name == NONCURRENT, ..std::mem::take(&mut self.open) });
                 return Ok(());
             }
             (CURRENT | NONCURRENT, "StorageClass") => &mut self.open.class,
@@ -44,8 +45,14 @@ impl TransitionsBuilder {
     }
 
     /// Adds them to the rule. `read_date` makes Unix milliseconds of a date.
-    pub(super) fn build(self, rule: &mut LifecycleRule, read_date: fn(&str) -> S3Result<u64>) -> S3Result<()> {
-        let number = |text: Option<String>| text.map(|text| text.parse::<u32>()).transpose().map_err(|_| Code::MalformedXML);
+    pub(super) fn build(
+        self,
+        rule: &mut LifecycleRule,
+        read_date: fn(&str) -> S3Result<u64>,
+    ) -> S3Result<()> {
+        let number = |text: Option<String>| {
+            text.map(|text| text.parse::<u32>()).transpose().map_err(|_| Code::MalformedXML)
+        };
         for Element { is_noncurrent, class, days, date, newer_kept } in self.closed {
             let class = class.filter(|class| !class.is_empty()).ok_or(Code::MalformedXML)?;
             let (days, date) = (number(days)?, date.as_deref().map(read_date).transpose()?);
@@ -55,11 +62,22 @@ impl TransitionsBuilder {
                 (Some(_), Some(_)) => return Err(Code::MalformedXML.into()),
                 (days, None) => days.or(Some(0)),
             };
-            let (name, all) = if is_noncurrent { (NONCURRENT, &mut rule.noncurrent_transitions) } else { (CURRENT, &mut rule.transitions) };
+            let (name, all) = if is_noncurrent {
+                (NONCURRENT, &mut rule.noncurrent_transitions)
+            } else {
+                (CURRENT, &mut rule.transitions)
+            };
             if all.iter().any(|other| other.class == class) {
-                return Err(Code::InvalidRequest.with_message(format!("'StorageClass' must be different for '{name}' actions in same 'Rule'")));
+                return Err(Code::InvalidRequest.with_message(format!(
+                    "'StorageClass' must be different for '{name}' actions in same 'Rule'"
+                )));
             }
-            all.push(Transition { class, days, date, newer_kept: number(newer_kept)?.filter(|kept| *kept > 0) });
+            all.push(Transition {
+                class,
+                days,
+                date,
+                newer_kept: number(newer_kept)?.filter(|kept| *kept > 0),
+            });
         }
         Ok(())
     }
@@ -71,7 +89,9 @@ pub(super) fn classes_of(rule: &LifecycleRule) -> impl Iterator<Item = &str> {
 }
 
 pub(super) fn write_transitions(xml: &mut XmlWriter, rule: &LifecycleRule) {
-    for (name, of_days, all) in [(CURRENT, "Days", &rule.transitions), (NONCURRENT, "NoncurrentDays", &rule.noncurrent_transitions)] {
+    for (name, of_days, all) in
+        [(CURRENT, "Days", &rule.transitions), (NONCURRENT, "NoncurrentDays", &rule.noncurrent_transitions)]
+    {
         for Transition { class, days, date, newer_kept } in all {
             xml.open(name);
             days.iter().for_each(|days| xml.number(of_days, u64::from(*days)));

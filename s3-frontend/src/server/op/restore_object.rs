@@ -29,18 +29,24 @@ pub(crate) async fn restore_object(call: &Call<'_>, body: &mut RequestBody<'_>) 
     // The one that the permission was checked for.
     let version = info.version.or(call.version()?);
     let restored = call.allowed_store()?.restore_from_tier(call.bucket(), call.key(), version, days).await;
-    let is_here = restored.map_err(|error| error_of_object(call.key(), version, error))?.ok_or_else(not_in_tier)?;
+    let is_here =
+        restored.map_err(|error| error_of_object(call.key(), version, error))?.ok_or_else(not_in_tier)?;
     Ok(call.empty(if is_here { 200 } else { 202 }))
 }
 
 /// Adds `x-amz-restore` if the object is restored, or being restored.
 pub(crate) fn add_restore_state(call: &Call<'_>, head: &mut ResponseHead, info: &ObjectInfo) {
-    let is_restored = |warm: &Warm| warm.until_unix_ms >= call.context.unix_ms && call.store.is_tier(storage_class(&info.headers));
+    let is_restored = |warm: &Warm| {
+        warm.until_unix_ms >= call.context.unix_ms && call.store.is_tier(storage_class(&info.headers))
+    };
     match info.warm.filter(is_restored) {
         Some(Warm { is_on_its_way: true, .. }) => head.header("x-amz-restore", "ongoing-request=\"true\""),
         Some(Warm { until_unix_ms, .. }) => {
             let date = date::imf_fixdate(until_unix_ms / 1000);
-            head.header("x-amz-restore", &format!("ongoing-request=\"false\", expiry-date=\"{}\"", date.as_str()));
+            head.header(
+                "x-amz-restore",
+                &format!("ongoing-request=\"false\", expiry-date=\"{}\"", date.as_str()),
+            );
         }
         None => {}
     }
@@ -54,7 +60,9 @@ fn read_days(document: &[u8]) -> S3Result<u32> {
             // All restores are equally fast.
             "" | "/Tier" | "/GlacierJobParameters" | "/GlacierJobParameters/Tier" | "/Description" => {}
             "/Type" => is_query |= !text.trim().is_empty(),
-            other if other.starts_with("/SelectParameters") || other.starts_with("/OutputLocation") => is_query = true,
+            other if other.starts_with("/SelectParameters") || other.starts_with("/OutputLocation") => {
+                is_query = true
+            }
             _ => return Err(MalformedXml),
         }
         Ok(())
@@ -73,8 +81,14 @@ mod tests {
 
     #[test]
     fn a_restore_needs_days_and_no_query() {
-        let read = |inner: &str| read_days(format!("<RestoreRequest>{inner}</RestoreRequest>").as_bytes()).map_err(|error| error.code);
-        assert_eq!(read("<Days>3</Days><GlacierJobParameters><Tier>Bulk</Tier></GlacierJobParameters>"), Ok(3));
+        let read = |inner: &str| {
+            read_days(format!("<RestoreRequest>{inner}</RestoreRequest>").as_bytes())
+                .map_err(|error| error.code)
+        };
+        assert_eq!(
+            read("<Days>3</Days><GlacierJobParameters><Tier>Bulk</Tier></GlacierJobParameters>"),
+            Ok(3)
+        );
         assert_eq!(read("<Days>0</Days>"), Err(Code::InvalidArgument));
         assert_eq!(read("<Days>soon</Days>"), Err(Code::MalformedXML));
         assert_eq!(read(""), Err(Code::MalformedXML));

@@ -5,16 +5,17 @@ use crate::connection::Response;
 use crate::credentials::Credentials;
 use crate::error::AdminClientError;
 use crate::retry::retry;
-use buckets_admin_api::{LiveMigration, MIGRATIONS_PATH, MigrationRequest, 
+use buckets_admin_api::{
     ACTIVITY_PATH, AFTER_PARAMETER, Activity, BATCH_JOBS_PATH, BUCKETS_PATH, BYTES_PARAMETER, BatchJob,
     BatchRequest, BucketUsage, COMPRESSION_PATH, Compression, CpuProfile, DEDUPLICATION_PATH,
     DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH, DRAIN_PATH, DRY_RUN_PARAMETER, DiskSpeed, ETAGS_PATH, ETags,
     EVENT_TARGETS_PATH, EventTarget, FILTER_PARAMETER, FORMER_MASTER_KEYS_PATH, GROUP_PARAMETER,
     GiveUpPartitions, IDENTITIES_PATH, INFO_PATH, IdentityRequest, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH,
-    LOST_PARTITIONS_PATH, LiveRequests, LogWarning, LostObjects, NETWORK_SPEED_PATH, NODE_PARAMETER,
-    NetworkSpeed, PROFILE_PATH, PartitionsGivenUp, Quota, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
-    REQUEST_PARAMETER, REQUESTS_PATH, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER,
-    REMOTES_PATH, RemoteChange, Remotes, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, ScrubChange, ScrubChanged, ServerInfo,
+    LOST_PARTITIONS_PATH, LiveMigration, LiveRequests, LogWarning, LostObjects, MIGRATIONS_PATH,
+    MigrationRequest, NETWORK_SPEED_PATH, NODE_PARAMETER, NetworkSpeed, PROFILE_PATH, PartitionsGivenUp,
+    Quota, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUEST_PARAMETER, REQUESTS_PATH,
+    RemoteChange, Remotes, RenewedSecrets, ReplacedDeploymentKey, SCRUB_PATH, SECONDS_PARAMETER,
+    SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, ScrubChange, ScrubChanged, ServerInfo,
     SessionCredentials, SharingInfo, SlowRequest, SnapshotRequest, Snapshots, StopCheck, TOPOLOGY_FILE_PATH,
     TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH,
     VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,

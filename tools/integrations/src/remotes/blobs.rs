@@ -4,10 +4,15 @@
 
 use super::failure::Failure;
 use super::transport::{etag_of, token_of};
-use buckets_engine::api::{ObjectHeaders, RemoteCondition, RemoteObject, RemoteReply, RemoteRequest, RemoteWrite};
+use buckets_engine::api::{
+    ObjectHeaders, RemoteCondition, RemoteObject, RemoteReply, RemoteRequest, RemoteWrite,
+};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutResult, UpdateVersion};
+use object_store::{
+    Attribute, Attributes, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions,
+    PutOptions, PutResult, UpdateVersion,
+};
 
 const METADATA: &str = "x-amz-meta-";
 const HEADERS: [(&str, Attribute); 5] = [
@@ -27,7 +32,9 @@ pub(super) struct Blobs<S> {
 
 pub(super) fn path_of(key: &str) -> Result<Path, Failure> {
     let exact = Path::parse(key).ok().filter(|path| path.as_ref() == key);
-    exact.ok_or_else(|| Failure::unsupported("keys that begin or end with a slash, or have nothing, . or .. between slashes"))
+    exact.ok_or_else(|| {
+        Failure::unsupported("keys that begin or end with a slash, or have nothing, . or .. between slashes")
+    })
 }
 
 fn token(written: PutResult) -> Result<RemoteReply, Failure> {
@@ -37,12 +44,18 @@ fn token(written: PutResult) -> Result<RemoteReply, Failure> {
 impl<S: ObjectStore + MultipartStore> Blobs<S> {
     pub(super) async fn send(&self, request: RemoteRequest) -> Result<RemoteReply, Failure> {
         match request {
-            RemoteRequest::Describe { version: Some(_), .. } | RemoteRequest::Read { version: Some(_), .. } | RemoteRequest::List(_) => {
-                Err(Failure::unsupported("versions"))
+            RemoteRequest::Describe { version: Some(_), .. }
+            | RemoteRequest::Read { version: Some(_), .. }
+            | RemoteRequest::List(_) => Err(Failure::unsupported("versions")),
+            RemoteRequest::Describe { key, body_bytes_max, .. } => {
+                Ok(RemoteReply::Object(Box::new(self.describe(&path_of(&key)?, body_bytes_max).await?)))
             }
-            RemoteRequest::Describe { key, body_bytes_max, .. } => Ok(RemoteReply::Object(Box::new(self.describe(&path_of(&key)?, body_bytes_max).await?))),
             RemoteRequest::Read { key, token, range, .. } => {
-                let options = GetOptions { if_match: token.as_deref().map(etag_of), range: Some(range.into()), ..GetOptions::default() };
+                let options = GetOptions {
+                    if_match: token.as_deref().map(etag_of),
+                    range: Some(range.into()),
+                    ..GetOptions::default()
+                };
                 let read = self.store.get_opts(&path_of(&key)?, options).await?;
                 if token.is_some() && read.meta.e_tag.as_deref().map(token_of) != token {
                     return Err(Failure::Changed);
@@ -51,31 +64,46 @@ impl<S: ObjectStore + MultipartStore> Blobs<S> {
             }
             RemoteRequest::Write(write, body) => {
                 let (path, attributes) = (path_of(&write.key)?, self.attributes_of(&write)?);
-                let options = PutOptions { mode: self.mode_of(&path, &write.condition).await?, attributes, ..PutOptions::default() };
+                let options = PutOptions {
+                    mode: self.mode_of(&path, &write.condition).await?,
+                    attributes,
+                    ..PutOptions::default()
+                };
                 token(self.store.put_opts(&path, body.into(), options).await?)
             }
-            RemoteRequest::BeginUpload(write) if write.condition != RemoteCondition::Always => {
-                Err(Failure::unsupported("conditions for writes of more than 32 MiB, or of an unknown length"))
-            }
+            RemoteRequest::BeginUpload(write) if write.condition != RemoteCondition::Always => Err(
+                Failure::unsupported("conditions for writes of more than 32 MiB, or of an unknown length"),
+            ),
             RemoteRequest::BeginUpload(write) => {
-                let options = PutMultipartOptions { attributes: self.attributes_of(&write)?, ..PutMultipartOptions::default() };
+                let options = PutMultipartOptions {
+                    attributes: self.attributes_of(&write)?,
+                    ..PutMultipartOptions::default()
+                };
                 Ok(RemoteReply::Text(self.store.create_multipart_opts(&path_of(&write.key)?, options).await?))
             }
-            RemoteRequest::WritePart { key, upload, index, body } => {
-                Ok(RemoteReply::Text(self.store.put_part(&path_of(&key)?, &upload, index, body.into()).await?.content_id))
-            }
+            RemoteRequest::WritePart { key, upload, index, body } => Ok(RemoteReply::Text(
+                self.store.put_part(&path_of(&key)?, &upload, index, body.into()).await?.content_id,
+            )),
             RemoteRequest::CompleteUpload(write, upload, parts) => {
                 let parts = parts.into_iter().map(|content_id| PartId { content_id }).collect();
                 token(self.store.complete_multipart(&path_of(&write.key)?, &upload, parts).await?)
             }
-            RemoteRequest::AbortUpload { key, upload } => Ok(self.store.abort_multipart(&path_of(&key)?, &upload).await.map(|()| RemoteReply::Done)?),
-            RemoteRequest::Delete(key) => Ok(self.store.delete(&path_of(&key)?).await.map(|()| RemoteReply::Done)?),
+            RemoteRequest::AbortUpload { key, upload } => {
+                Ok(self.store.abort_multipart(&path_of(&key)?, &upload).await.map(|()| RemoteReply::Done)?)
+            }
+            RemoteRequest::Delete(key) => {
+                Ok(self.store.delete(&path_of(&key)?).await.map(|()| RemoteReply::Done)?)
+            }
         }
     }
 
     /// With at most so many bytes from its start.
     async fn get(&self, path: &Path, bytes: u64) -> Result<GetResult, Failure> {
-        let options = GetOptions { head: bytes == 0, range: (bytes > 0).then(|| (0..bytes).into()), ..GetOptions::default() };
+        let options = GetOptions {
+            head: bytes == 0,
+            range: (bytes > 0).then(|| (0..bytes).into()),
+            ..GetOptions::default()
+        };
         match self.store.get_opts(path, options).await {
             // The library's own finding: at Azure, the key is that of a directory.
             Err(object_store::Error::NotFound { .. }) => Err(Failure::refused(404, "NoSuchKey")),
@@ -90,7 +118,9 @@ impl<S: ObjectStore + MultipartStore> Blobs<S> {
         };
         let (got, has_body) = match got {
             // An empty object has no range.
-            Err(failure) if failure.has_status(416) || failure == Failure::malformed() => (self.get(path, 0).await?, false),
+            Err(failure) if failure.has_status(416) || failure == Failure::malformed() => {
+                (self.get(path, 0).await?, false)
+            }
             got => (got?, body_bytes_max > 0),
         };
         let mut object = RemoteObject {
@@ -117,15 +147,21 @@ impl<S: ObjectStore + MultipartStore> Blobs<S> {
                 Err(failure) if !failure.has_status(404) => return Err(failure),
                 _ => return Err(Failure::Changed),
             },
-            RemoteCondition::IfToken(token) => PutMode::Update(UpdateVersion { e_tag: Some(etag_of(token)), version: None }),
+            RemoteCondition::IfToken(token) => {
+                PutMode::Update(UpdateVersion { e_tag: Some(etag_of(token)), version: None })
+            }
         })
     }
 
     pub(super) fn attributes_of(&self, write: &RemoteWrite) -> Result<Attributes, Failure> {
-        let mut attributes: Attributes = self.storage_class.iter().map(|class| (Attribute::StorageClass, class.clone())).collect();
+        let mut attributes: Attributes =
+            self.storage_class.iter().map(|class| (Attribute::StorageClass, class.clone())).collect();
         for (name, value) in write.headers.iter().filter(|(name, _)| !name.starts_with("x-buckets-")) {
-            let metadata = name.strip_prefix(METADATA).map(|name| Attribute::Metadata(name.to_owned().into()));
-            let known = metadata.or_else(|| HEADERS.into_iter().find(|(known, _)| known == name).map(|(_, attribute)| attribute));
+            let metadata =
+                name.strip_prefix(METADATA).map(|name| Attribute::Metadata(name.to_owned().into()));
+            let known = metadata.or_else(|| {
+                HEADERS.into_iter().find(|(known, _)| known == name).map(|(_, attribute)| attribute)
+            });
             let attribute = known.ok_or_else(|| Failure::unsupported(&format!("the header {name}")))?;
             if !value.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
                 return Err(Failure::unsupported(&format!("other characters than those of ASCII in {name}")));
@@ -145,8 +181,11 @@ pub(super) fn name_of(attribute: &Attribute) -> Option<String> {
 }
 
 fn headers_of(attributes: &Attributes) -> ObjectHeaders {
-    let given = attributes.iter().filter(|(attribute, value)| matches!(attribute, Attribute::Metadata(_)) || !value.is_empty());
-    let mut headers: ObjectHeaders = given.filter_map(|(attribute, value)| Some((name_of(attribute)?, value.to_string()))).collect();
+    let given = attributes
+        .iter()
+        .filter(|(attribute, value)| matches!(attribute, Attribute::Metadata(_)) || !value.is_empty());
+    let mut headers: ObjectHeaders =
+        given.filter_map(|(attribute, value)| Some((name_of(attribute)?, value.to_string()))).collect();
     // The cache compares them.
     headers.sort();
     headers

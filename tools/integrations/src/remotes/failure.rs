@@ -55,7 +55,8 @@ impl Failure {
     }
 
     fn within(error: &(dyn Error + 'static)) -> Option<Failure> {
-        std::iter::successors(Some(error), |error| (*error).source()).find_map(|error| error.downcast_ref().cloned())
+        std::iter::successors(Some(error), |error| (*error).source())
+            .find_map(|error| error.downcast_ref().cloned())
     }
 
     pub(super) fn has_status(&self, wanted: u16) -> bool {
@@ -80,7 +81,9 @@ impl Failure {
     /// Whether the same request may succeed in a moment.
     pub(super) fn is_transient(&self) -> bool {
         match self {
-            Failure::Refused(status, code) => matches!(status, 408 | 429 | 500 | 502..=504) || code == "RequestTimeout",
+            Failure::Refused(status, code) => {
+                matches!(status, 408 | 429 | 500 | 502..=504) || code == "RequestTimeout"
+            }
             failure => matches!(failure, Failure::Connection(_)),
         }
     }
@@ -108,25 +111,40 @@ fn meaning(status: u16, code: &str) -> ObjectError {
     let why = match (status, code) {
         (_, "NoSuchKey" | "NoSuchVersion" | "BlobNotFound") => return ObjectError::NoSuchKey,
         // A range is always within the body that the object had.
-        (412 | 416, _) | (_, "BlobAlreadyExists" | "ConditionalRequestConflict") => return ObjectError::PreconditionFailed,
-        (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => {
-            return ObjectError::Conflict(format!("the remote store has archived the object; restore it there ({said})"));
+        (412 | 416, _) | (_, "BlobAlreadyExists" | "ConditionalRequestConflict") => {
+            return ObjectError::PreconditionFailed;
         }
-        (501, _) => return ObjectError::Unsupported(format!("The remote store does not support this request ({said}).")),
-        (_, "NoSuchBucket" | "ContainerNotFound" | "ContainerBeingDeleted" | "ContainerDisabled") => "its bucket does not exist",
+        (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => {
+            return ObjectError::Conflict(format!(
+                "the remote store has archived the object; restore it there ({said})"
+            ));
+        }
+        (501, _) => {
+            return ObjectError::Unsupported(format!(
+                "The remote store does not support this request ({said})."
+            ));
+        }
+        (_, "NoSuchBucket" | "ContainerNotFound" | "ContainerBeingDeleted" | "ContainerDisabled") => {
+            "its bucket does not exist"
+        }
         (507, _) => "it is full",
         _ if code.contains("Quota") || code.contains("StorageFull") => "it is full",
-        (429, _) | (_, "SlowDown" | "SlowDownRead" | "SlowDownWrite" | "ServerBusy") => "it throttles requests",
+        (429, _) | (_, "SlowDown" | "SlowDownRead" | "SlowDownWrite" | "ServerBusy") => {
+            "it throttles requests"
+        }
         (_, "RequestTimeTooSkewed") => "its clock and that of this node differ",
         (300..=399, _) | (_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
             "its bucket is in another region or at another endpoint"
         }
-        (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" | "InvalidAuthenticationInfo") => {
+        (401 | 403, _)
+        | (_, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" | "InvalidAuthenticationInfo") => {
             "it refuses the keys"
         }
         // Azure drops the blocks of an upload when another write to the key ends.
         (_, "NoSuchUpload" | "InvalidBlockList" | "InvalidPart") => "it has lost the parts of the upload",
-        (_, "BadDigest" | "IncompleteBody" | "RequestTimeout" | "OperationAborted") => "the request did not arrive whole and in time",
+        (_, "BadDigest" | "IncompleteBody" | "RequestTimeout" | "OperationAborted") => {
+            "the request did not arrive whole and in time"
+        }
         (400 | 405 | 409 | 411 | 413, _) if !code.is_empty() => {
             return ObjectError::Conflict(format!("the remote store refuses the request ({said})"));
         }

@@ -30,7 +30,9 @@ impl Google {
                 let none = StaticCredentialProvider::new(GcpCredential { bearer: String::new() });
                 GoogleCloudStorageBuilder::new().with_skip_signature(true).with_credentials(Arc::new(none))
             }
-            RemoteKeys::ServiceAccount { json } => GoogleCloudStorageBuilder::new().with_service_account_key(json),
+            RemoteKeys::ServiceAccount { json } => {
+                GoogleCloudStorageBuilder::new().with_service_account_key(json)
+            }
             RemoteKeys::Environment => {
                 transport::check_own_keys(location, "GOOGLE_BASE_URL")?;
                 GoogleCloudStorageBuilder::from_env()
@@ -38,7 +40,8 @@ impl Google {
             _ => return Err(Failure::unusable_keys()),
         };
         let builder = builder.with_bucket_name(&location.bucket).with_base_url(&endpoint);
-        let store = builder.with_http_connector(transport.clone()).with_retry(transport::no_retries()).build();
+        let store =
+            builder.with_http_connector(transport.clone()).with_retry(transport::no_retries()).build();
         let store = store.map_err(|_| Failure::unusable_keys())?;
         let blobs = Blobs { store, storage_class: location.storage_class.clone(), has_generations: true };
         Ok(Google { blobs, transport, url: format!("{endpoint}/{}", in_path(&location.bucket)) })

@@ -8,7 +8,9 @@
 use super::failure::Failure;
 use super::transport::token_of;
 use super::xml::Element;
-use buckets_engine::api::{RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteVersion, STORAGE_CLASS};
+use buckets_engine::api::{
+    RemoteEntry, RemoteListing, RemoteObject, RemoteReply, RemoteVersion, STORAGE_CLASS,
+};
 use percent_encoding::percent_decode_str;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -36,7 +38,11 @@ pub(super) struct Page {
 /// A store that can be listed.
 pub(super) trait Pages {
     /// `from`: [`Page::next`] of the page before.
-    fn page(&self, listing: &RemoteListing, from: Option<Query>) -> impl Future<Output = Result<Page, Failure>> + Send;
+    fn page(
+        &self,
+        listing: &RemoteListing,
+        from: Option<Query>,
+    ) -> impl Future<Output = Result<Page, Failure>> + Send;
 }
 
 pub(super) async fn list(store: &impl Pages, mut listing: RemoteListing) -> Result<RemoteReply, Failure> {
@@ -47,7 +53,8 @@ pub(super) async fn list(store: &impl Pages, mut listing: RemoteListing) -> Resu
     }
     let wanted = listing.max_keys.max(1);
     // The first entry may be `after` itself.
-    listing.max_keys = wanted.saturating_add(1).clamp(if listing.versions { PAGE_VERSIONS_MIN } else { 1 }, PAGE_KEYS_MAX);
+    listing.max_keys =
+        wanted.saturating_add(1).clamp(if listing.versions { PAGE_VERSIONS_MIN } else { 1 }, PAGE_KEYS_MAX);
     let (mut found, mut from) = (BTreeMap::<String, RemoteEntry>::new(), None);
     for _ in 0..PAGES_MAX {
         let page = store.page(&listing, from.clone()).await?;
@@ -55,10 +62,18 @@ pub(super) async fn list(store: &impl Pages, mut listing: RemoteListing) -> Resu
             break;
         }
         // Versions and delete markers may come as two lists.
-        if !listing.versions && !page.entries.iter().filter(|entry| entry.object.is_some()).is_sorted_by_key(|entry| &entry.text) {
+        if !listing.versions
+            && !page
+                .entries
+                .iter()
+                .filter(|entry| entry.object.is_some())
+                .is_sorted_by_key(|entry| &entry.text)
+        {
             return Err(Failure::unsupported("listings in the order of their keys"));
         }
-        let is_wanted = |entry: &RemoteEntry| entry.text.starts_with(&listing.prefix) && Some(&entry.text) > listing.after.as_ref();
+        let is_wanted = |entry: &RemoteEntry| {
+            entry.text.starts_with(&listing.prefix) && Some(&entry.text) > listing.after.as_ref()
+        };
         for mut entry in page.entries.into_iter().filter(is_wanted) {
             let versions = std::mem::take(&mut entry.versions);
             found.entry(entry.text.clone()).or_insert(entry).versions.extend(versions);
@@ -86,8 +101,13 @@ fn with_markers_in_place(mut entry: RemoteEntry) -> RemoteEntry {
 
 /// The parameters of ListObjectsV2 or ListObjectVersions.
 pub(super) fn s3_query(listing: &RemoteListing, from: Option<Query>) -> Query {
-    let (kind, after) = if listing.versions { (("versions", ""), "key-marker") } else { (("list-type", "2"), "start-after") };
-    let mut query = vec![(kind.0, kind.1.to_owned()), ("encoding-type", "url".to_owned()), ("max-keys", listing.max_keys.to_string())];
+    let (kind, after) =
+        if listing.versions { (("versions", ""), "key-marker") } else { (("list-type", "2"), "start-after") };
+    let mut query = vec![
+        (kind.0, kind.1.to_owned()),
+        ("encoding-type", "url".to_owned()),
+        ("max-keys", listing.max_keys.to_string()),
+    ];
     query.extend(Some(("prefix", listing.prefix.clone())).filter(|(_, prefix)| !prefix.is_empty()));
     query.extend(listing.delimiter.clone().map(|delimiter| ("delimiter", delimiter)));
     query.extend(from.unwrap_or_else(|| listing.after.iter().map(|key| (after, key.clone())).collect()));
@@ -98,14 +118,20 @@ pub(super) fn s3_query(listing: &RemoteListing, from: Option<Query>) -> Query {
 pub(super) fn s3_page(document: &[u8], has_versions: bool) -> Result<Page, Failure> {
     let root = Element::of(document)?;
     if root.name != if has_versions { "ListVersionsResult" } else { "ListBucketResult" } {
-        return Err(if has_versions { Failure::unsupported("listings of versions") } else { Failure::malformed() });
+        return Err(if has_versions {
+            Failure::unsupported("listings of versions")
+        } else {
+            Failure::malformed()
+        });
     }
     let is_encoded = root.text_of("EncodingType") == Some("url");
     let key = |text: &str| if is_encoded { decoded(&text.replace('+', " ")) } else { Ok(text.to_owned()) };
     let (mut entries, mut older) = (Vec::new(), Vec::new());
     for child in &root.children {
         let entry = match &*child.name {
-            "CommonPrefixes" => RemoteEntry { text: key(child.required("Prefix")?)?, ..RemoteEntry::default() },
+            "CommonPrefixes" => {
+                RemoteEntry { text: key(child.required("Prefix")?)?, ..RemoteEntry::default() }
+            }
             "Contents" | "Version" | "DeleteMarker" => s3_entry(key(child.required("Key")?)?, child)?,
             _ => continue,
         };
@@ -114,7 +140,9 @@ pub(super) fn s3_page(document: &[u8], has_versions: bool) -> Result<Page, Failu
     entries.append(&mut older);
     let next = match (root.text_of("IsTruncated") == Some("true"), has_versions) {
         (false, _) => None,
-        (true, false) => Some(vec![("continuation-token", root.required("NextContinuationToken")?.to_owned())]),
+        (true, false) => {
+            Some(vec![("continuation-token", root.required("NextContinuationToken")?.to_owned())])
+        }
         (true, true) => {
             let version = root.text_of("NextVersionIdMarker").map(|id| ("version-id-marker", id.to_owned()));
             Some([("key-marker", key(root.required("NextKeyMarker")?)?)].into_iter().chain(version).collect())
@@ -128,24 +156,34 @@ fn s3_entry(text: String, listed: &Element) -> Result<RemoteEntry, Failure> {
     let modified_unix_ms = unix_ms_of(listed.required("LastModified")?)?;
     let class = listed.text_of("StorageClass").filter(|class| *class != "STANDARD");
     let object = RemoteObject {
-        size: if is_delete_marker { 0 } else { listed.required("Size")?.parse().map_err(|_| Failure::malformed())? },
+        size: if is_delete_marker {
+            0
+        } else {
+            listed.required("Size")?.parse().map_err(|_| Failure::malformed())?
+        },
         token: token_of(listed.text_of("ETag").unwrap_or_default()),
         modified_unix_ms,
         headers: class.iter().map(|class| (STORAGE_CLASS.to_owned(), (*class).to_owned())).collect(),
         ..RemoteObject::default()
     };
     let id = Some(listed.text_of("VersionId").unwrap_or("null").to_owned());
-    let version = (listed.name != "Contents").then_some(RemoteVersion { id, is_delete_marker, modified_unix_ms });
+    let version =
+        (listed.name != "Contents").then_some(RemoteVersion { id, is_delete_marker, modified_unix_ms });
     Ok(RemoteEntry { text, object: Some(object), versions: version.into_iter().collect() })
 }
 
 pub(super) fn decoded(text: &str) -> Result<String, Failure> {
-    Ok(percent_decode_str(text).decode_utf8().map_err(|_| Failure::unsupported("keys that are not UTF-8"))?.into_owned())
+    Ok(percent_decode_str(text)
+        .decode_utf8()
+        .map_err(|_| Failure::unsupported("keys that are not UTF-8"))?
+        .into_owned())
 }
 
 /// Of a time as XML or as HTTP has it.
 pub(super) fn unix_ms_of(text: &str) -> Result<u64, Failure> {
-    let time = OffsetDateTime::parse(text, &Rfc3339).ok().or_else(|| httpdate::parse_http_date(text).ok().map(OffsetDateTime::from));
+    let time = OffsetDateTime::parse(text, &Rfc3339)
+        .ok()
+        .or_else(|| httpdate::parse_http_date(text).ok().map(OffsetDateTime::from));
     Ok(u64::try_from(time.ok_or_else(Failure::malformed)?.unix_timestamp_nanos() / 1_000_000).unwrap_or(0))
 }
 
@@ -162,26 +200,37 @@ mod tests {
             let index: usize = from.map_or(0, |from| from[0].1.parse().unwrap());
             let root = if listing.versions { "ListVersionsResult" } else { "ListBucketResult" };
             let (next, has_more) = (index + 1, index + 1 < self.0.len());
-            let end = format!("<NextKeyMarker>{next}</NextKeyMarker><NextContinuationToken>{next}</NextContinuationToken>");
-            let document = format!("<{root}>{}<IsTruncated>{has_more}</IsTruncated>{end}</{root}>", self.0[index]);
+            let end = format!(
+                "<NextKeyMarker>{next}</NextKeyMarker><NextContinuationToken>{next}</NextContinuationToken>"
+            );
+            let document =
+                format!("<{root}>{}<IsTruncated>{has_more}</IsTruncated>{end}</{root}>", self.0[index]);
             s3_page(document.as_bytes(), listing.versions)
         }
     }
 
     fn entry(kind: &str, key: &str, second: u8, is_latest: bool) -> String {
-        let facts = format!("<Size>1</Size><LastModified>2020-01-01T00:00:0{second}Z</LastModified><IsLatest>{is_latest}</IsLatest>");
+        let facts = format!(
+            "<Size>1</Size><LastModified>2020-01-01T00:00:0{second}Z</LastModified><IsLatest>{is_latest}</IsLatest>"
+        );
         format!("<{kind}><Key>{key}</Key><VersionId>{second}</VersionId>{facts}</{kind}>")
     }
 
     fn listed(documents: &[&[String]], listing: RemoteListing) -> Result<(Vec<RemoteEntry>, bool), Failure> {
         let store = Documents(documents.iter().map(|entries| entries.concat()).collect());
-        let RemoteReply::Page(entries, has_more) = list(&store, listing).now_or_never().unwrap()? else { panic!() };
+        let RemoteReply::Page(entries, has_more) = list(&store, listing).now_or_never().unwrap()? else {
+            panic!()
+        };
         Ok((entries, has_more))
     }
 
     #[test]
     fn a_key_has_all_its_versions_in_order() {
-        let first = [entry("Version", "a", 4, false), entry("Version", "a", 2, false), entry("DeleteMarker", "a", 5, true)];
+        let first = [
+            entry("Version", "a", 4, false),
+            entry("Version", "a", 2, false),
+            entry("DeleteMarker", "a", 5, true),
+        ];
         let second = [entry("DeleteMarker", "a", 3, false), entry("Version", "b", 1, true)];
         let listing = RemoteListing { versions: true, max_keys: 10, ..RemoteListing::default() };
         let (entries, has_more) = listed(&[&first, &second, &[]], listing).unwrap();
@@ -200,7 +249,8 @@ mod tests {
     #[test]
     fn another_order_is_refused() {
         let entries = ["a/b", "a-b"].map(|key| entry("Contents", key, 1, true));
-        let failure = listed(&[&entries], RemoteListing { max_keys: 5, ..RemoteListing::default() }).unwrap_err();
+        let failure =
+            listed(&[&entries], RemoteListing { max_keys: 5, ..RemoteListing::default() }).unwrap_err();
         assert_eq!(failure, Failure::unsupported("listings in the order of their keys"));
     }
 }

@@ -10,8 +10,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_engine::api::{
-    ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteWrite, Retention, RetentionMode,
-    STORAGE_CLASS, TAGGING,
+    ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
+    RemoteWrite, Retention, RetentionMode, STORAGE_CLASS, TAGGING,
 };
 use bytes::Bytes;
 use md5::{Digest, Md5};
@@ -58,24 +58,37 @@ impl S3 {
         let region = location.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
         // It is part of the name of Amazon's host.
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')) {
-            return Err(Failure::unavailable("its region has other characters than letters, digits, - and _"));
+            return Err(Failure::unavailable(
+                "its region has other characters than letters, digits, - and _",
+            ));
         }
         let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
-        let domain = format!("s3.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
+        let domain =
+            format!("s3.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
         // Amazon's certificate does not cover a bucket with dots in the name of the host.
-        let url = match location.endpoint.is_none() && bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
+        let url = match location.endpoint.is_none()
+            && bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        {
             true => transport::endpoint(location, format!("https://{bucket}.{domain}"))?,
             false => format!("{}/{bucket}", transport::endpoint(location, format!("https://{domain}"))?),
         };
         let keys: Option<AwsCredentialProvider> = match keys {
             RemoteKeys::Anonymous => None,
             RemoteKeys::AccessKey { access_key, secret_key } if is_printable(&access_key) => {
-                Some(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id: access_key, secret_key, token: None })))
+                Some(Arc::new(StaticCredentialProvider::new(AwsCredential {
+                    key_id: access_key,
+                    secret_key,
+                    token: None,
+                })))
             }
             RemoteKeys::Environment => {
                 transport::check_own_keys(location, "AWS_ENDPOINT_URL")?;
-                let builder = AmazonS3Builder::from_env().with_bucket_name(&location.bucket).with_region(&region);
-                let store = builder.with_http_connector(transport.clone()).with_retry(transport::no_retries()).build();
+                let builder =
+                    AmazonS3Builder::from_env().with_bucket_name(&location.bucket).with_region(&region);
+                let store = builder
+                    .with_http_connector(transport.clone())
+                    .with_retry(transport::no_retries())
+                    .build();
                 Some(store.map_err(Failure::of_sign_in)?.credentials().clone())
             }
             _ => return Err(Failure::unusable_keys()),
@@ -93,27 +106,36 @@ impl S3 {
                 }
                 RemoteReply::Object(Box::new(object))
             }
-            RemoteRequest::Read { key, version, token, range } => RemoteReply::Bytes(self.read(&key, version.as_deref(), token, range).await?),
+            RemoteRequest::Read { key, version, token, range } => {
+                RemoteReply::Bytes(self.read(&key, version.as_deref(), token, range).await?)
+            }
             RemoteRequest::Write(write, body) => {
                 let condition = condition_of(&write.condition);
-                let headers = self.headers_of(&write).chain(condition.iter().map(|(name, value)| (*name, &**value)));
+                let headers =
+                    self.headers_of(&write).chain(condition.iter().map(|(name, value)| (*name, &**value)));
                 let headers: Vec<_> = headers.collect();
                 RemoteReply::Text(self.call(Method::PUT, &write.key, &[], &headers, body).await?.token()?)
             }
             RemoteRequest::BeginUpload(write) => {
                 let headers: Vec<_> = self.headers_of(&write).collect();
-                let begun = self.call(Method::POST, &write.key, &[("uploads", "")], &headers, Bytes::new()).await?;
+                let begun =
+                    self.call(Method::POST, &write.key, &[("uploads", "")], &headers, Bytes::new()).await?;
                 RemoteReply::Text(Element::of(&begun.body)?.required("UploadId")?.to_owned())
             }
             RemoteRequest::WritePart { key, upload, index, body } => {
                 let query = [("partNumber", &*(index + 1).to_string()), ("uploadId", &upload)];
                 RemoteReply::Text(self.call(Method::PUT, &key, &query, &[], body).await?.token()?)
             }
-            RemoteRequest::CompleteUpload(write, upload, parts) => RemoteReply::Text(self.complete(&write, &upload, &parts).await?),
-            RemoteRequest::AbortUpload { key, upload } => {
-                self.call(Method::DELETE, &key, &[("uploadId", &upload)], &[], Bytes::new()).await.map(|_| RemoteReply::Done)?
+            RemoteRequest::CompleteUpload(write, upload, parts) => {
+                RemoteReply::Text(self.complete(&write, &upload, &parts).await?)
             }
-            RemoteRequest::Delete(key) => self.call(Method::DELETE, &key, &[], &[], Bytes::new()).await.map(|_| RemoteReply::Done)?,
+            RemoteRequest::AbortUpload { key, upload } => self
+                .call(Method::DELETE, &key, &[("uploadId", &upload)], &[], Bytes::new())
+                .await
+                .map(|_| RemoteReply::Done)?,
+            RemoteRequest::Delete(key) => {
+                self.call(Method::DELETE, &key, &[], &[], Bytes::new()).await.map(|_| RemoteReply::Done)?
+            }
             RemoteRequest::List(wanted) => listing::list(self, wanted).await?,
         })
     }
@@ -132,38 +154,65 @@ impl S3 {
         }
         let wanted = RemoteListing { prefix: key.clone(), versions, max_keys: 1, ..RemoteListing::default() };
         match listing::list(self, wanted).await {
-            Ok(RemoteReply::Page(entries, _)) if entries.first().is_some_and(|entry| entry.text == *key) => Ok(()),
+            Ok(RemoteReply::Page(entries, _)) if entries.first().is_some_and(|entry| entry.text == *key) => {
+                Ok(())
+            }
             Err(failure) if !failure.is_invalid_name() => Err(failure),
-            _ if matches!(request, RemoteRequest::Describe { .. } | RemoteRequest::Delete(_)) => Err(Failure::refused(404, "NoSuchKey")),
+            _ if matches!(request, RemoteRequest::Describe { .. } | RemoteRequest::Delete(_)) => {
+                Err(Failure::refused(404, "NoSuchKey"))
+            }
             _ => Err(Failure::unsupported("new keys that begin with a slash or have two in a row")),
         }
     }
 
     /// Without a key, the request is about the bucket.
-    async fn call(&self, method: Method, key: &str, query: &Pairs<'_>, headers: &Pairs<'_>, body: Bytes) -> Result<Response, Failure> {
+    async fn call(
+        &self,
+        method: Method,
+        key: &str,
+        query: &Pairs<'_>,
+        headers: &Pairs<'_>,
+        body: Bytes,
+    ) -> Result<Response, Failure> {
         // The HTTP client would resolve them, and reach another key.
         if key.split('/').any(|segment| segment == "." || segment == "..") {
             return Err(Failure::unsupported("keys with . or .. between slashes"));
         }
         let md5 = if method == Method::PUT { Some(content_md5(body.clone()).await?) } else { None };
-        let headers: Vec<_> = headers.iter().copied().chain(md5.as_deref().map(|md5| ("content-md5", md5))).collect();
-        let mut request = transport::request(method, &format!("{}/{}", self.url, in_path(key)), query, &headers, body)?;
+        let headers: Vec<_> =
+            headers.iter().copied().chain(md5.as_deref().map(|md5| ("content-md5", md5))).collect();
+        let mut request =
+            transport::request(method, &format!("{}/{}", self.url, in_path(key)), query, &headers, body)?;
         if let Some(keys) = &self.keys {
             let keys = keys.get_credential().await.map_err(Failure::of_sign_in)?;
-            let signed = AwsAuthorizer::new(&keys, "s3", &self.region).with_sign_payload(false).try_authorize(&mut request, None);
+            let signed = AwsAuthorizer::new(&keys, "s3", &self.region)
+                .with_sign_payload(false)
+                .try_authorize(&mut request, None);
             signed.map_err(|_| Failure::unusable_keys())?;
         }
         self.transport.send(request).await
     }
 
     /// A request without a body about a version, or about the current one.
-    async fn ask(&self, method: Method, (key, version): (&str, Option<&str>), query: &Pairs<'_>, headers: &Pairs<'_>) -> Result<Response, Failure> {
-        let query: Vec<_> = query.iter().copied().chain(version.map(|version| ("versionId", version))).collect();
+    async fn ask(
+        &self,
+        method: Method,
+        (key, version): (&str, Option<&str>),
+        query: &Pairs<'_>,
+        headers: &Pairs<'_>,
+    ) -> Result<Response, Failure> {
+        let query: Vec<_> =
+            query.iter().copied().chain(version.map(|version| ("versionId", version))).collect();
         self.call(method, key, &query, headers, Bytes::new()).await
     }
 
     /// Also returns whether it has tags.
-    async fn describe(&self, key: &str, version: Option<&str>, body_bytes_max: u64) -> Result<(RemoteObject, bool), Failure> {
+    async fn describe(
+        &self,
+        key: &str,
+        version: Option<&str>,
+        body_bytes_max: u64,
+    ) -> Result<(RemoteObject, bool), Failure> {
         let range = format!("bytes=0-{}", body_bytes_max.saturating_sub(1));
         let range = [("range", &*range)];
         let head = || self.ask(Method::HEAD, (key, version), &[], &[]);
@@ -181,40 +230,62 @@ impl S3 {
         let mut object = object_of(&response)?;
         object.version = object.version.or(version.map(str::to_owned));
         let has_tags = response.header("x-amz-tagging-count").is_some_and(|count| count != "0");
-        object.body = Some(response.body).filter(|body| body.len() as u64 == object.size && object.size <= body_bytes_max);
+        object.body = Some(response.body)
+            .filter(|body| body.len() as u64 == object.size && object.size <= body_bytes_max);
         Ok((object, has_tags))
     }
 
-    async fn add_tags_and_parts(&self, key: &str, object: &mut RemoteObject, has_tags: bool) -> Result<(), Failure> {
+    async fn add_tags_and_parts(
+        &self,
+        key: &str,
+        object: &mut RemoteObject,
+        has_tags: bool,
+    ) -> Result<(), Failure> {
         let of = (key, object.version.as_deref());
         if has_tags {
             let tagging = Element::of(&self.ask(Method::GET, of, &[("tagging", "")], &[]).await?.body)?;
             let tags = tagging.child("TagSet").ok_or_else(Failure::malformed)?.children.iter();
             let tags = tags.map(|tag| Ok((tag.required("Key")?, tag.text_of("Value").unwrap_or_default())));
             let tags = tags.collect::<Result<Vec<_>, Failure>>()?;
-            object.headers.extend((!tags.is_empty()).then(|| (TAGGING.to_owned(), transport::query_of(&tags))));
+            object
+                .headers
+                .extend((!tags.is_empty()).then(|| (TAGGING.to_owned(), transport::query_of(&tags))));
         }
         if object.token.split_once('-').is_some_and(|(_, parts)| parts != "1") {
             object.first_part_bytes = match self.ask(Method::HEAD, of, &[("partNumber", "1")], &[]).await {
                 Ok(part) => part.header("content-length").and_then(|length| length.parse().ok()),
                 // Not every store knows the parts.
-                Err(failure) if failure.has_status(400) || !matches!(ObjectError::from(failure.clone()), ObjectError::Unavailable(_)) => None,
+                Err(failure)
+                    if failure.has_status(400)
+                        || !matches!(ObjectError::from(failure.clone()), ObjectError::Unavailable(_)) =>
+                {
+                    None
+                }
                 Err(failure) => return Err(failure),
             };
         }
         Ok(())
     }
 
-    async fn read(&self, key: &str, version: Option<&str>, token: Option<String>, range: Range<u64>) -> Result<Bytes, Failure> {
+    async fn read(
+        &self,
+        key: &str,
+        version: Option<&str>,
+        token: Option<String>,
+        range: Range<u64>,
+    ) -> Result<Bytes, Failure> {
         let (wanted, etag) = (format!("{}-{}", range.start, range.end - 1), token.as_deref().map(etag_of));
         let bytes = format!("bytes={wanted}");
-        let headers: Vec<_> = [("range", &*bytes)].into_iter().chain(etag.as_deref().map(|etag| ("if-match", etag))).collect();
+        let headers: Vec<_> =
+            [("range", &*bytes)].into_iter().chain(etag.as_deref().map(|etag| ("if-match", etag))).collect();
         let response = self.ask(Method::GET, (key, version), &[], &headers).await?;
         // Not every store heeds the condition.
         if token.is_some() && response.token().ok() != token {
             return Err(Failure::Changed);
         }
-        let is_wanted = response.header("content-range").map_or(range.start == 0, |sent| sent.starts_with(&format!("bytes {wanted}/")));
+        let is_wanted = response
+            .header("content-range")
+            .map_or(range.start == 0, |sent| sent.starts_with(&format!("bytes {wanted}/")));
         if !is_wanted || response.body.len() as u64 != range.end - range.start {
             return Err(Failure::unavailable("it has sent another range than was asked for"));
         }
@@ -225,19 +296,30 @@ impl S3 {
         let has_class = write.headers.iter().any(|(name, _)| name == STORAGE_CLASS);
         let class = self.storage_class.as_deref().filter(|_| !has_class).map(|class| (STORAGE_CLASS, class));
         let is_sent = |name: &str| is_of_object(name) || name == TAGGING || name == ENCRYPTION;
-        let own: Vec<_> = write.headers.iter().filter(|(name, _)| is_sent(name)).map(|(name, value)| (&**name, &**value)).collect();
+        let own: Vec<_> = write
+            .headers
+            .iter()
+            .filter(|(name, _)| is_sent(name))
+            .map(|(name, value)| (&**name, &**value))
+            .collect();
         own.into_iter().chain(class)
     }
 
     async fn complete(&self, write: &RemoteWrite, upload: &str, parts: &[String]) -> Result<String, Failure> {
         let part = |(number, token): (usize, &String)| {
-            format!("<Part><PartNumber>{number}</PartNumber><ETag>\"{}\"</ETag></Part>", quick_xml::escape::escape(token))
+            format!(
+                "<Part><PartNumber>{number}</PartNumber><ETag>\"{}\"</ETag></Part>",
+                quick_xml::escape::escape(token)
+            )
         };
         let parts: String = (1..).zip(parts).map(part).collect();
-        let body = format!("<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{parts}</CompleteMultipartUpload>");
+        let body = format!(
+            "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{parts}</CompleteMultipartUpload>"
+        );
         let condition = condition_of(&write.condition);
         let headers: Vec<_> = condition.iter().map(|(name, value)| (*name, &**value)).collect();
-        let completed = self.call(Method::POST, &write.key, &[("uploadId", upload)], &headers, body.into()).await?;
+        let completed =
+            self.call(Method::POST, &write.key, &[("uploadId", upload)], &headers, body.into()).await?;
         Ok(token_of(Element::of(&completed.body)?.required("ETag")?))
     }
 }
@@ -262,14 +344,24 @@ pub(super) fn condition_of(condition: &RemoteCondition) -> Option<(&'static str,
 async fn content_md5(body: Bytes) -> Result<String, Failure> {
     let is_short = body.len() <= HASHED_HERE_BYTES_MAX;
     let hash = move || BASE64_STANDARD.encode(Md5::digest(&body));
-    if is_short { Ok(hash()) } else { tokio::task::spawn_blocking(hash).await.map_err(|_| Failure::unavailable("this node is stopping")) }
+    if is_short {
+        Ok(hash())
+    } else {
+        tokio::task::spawn_blocking(hash).await.map_err(|_| Failure::unavailable("this node is stopping"))
+    }
 }
 
 /// What the headers of a response say of its object.
 fn object_of(response: &Response) -> Result<RemoteObject, Failure> {
-    let size = response.header("content-range").map_or(response.header("content-length"), |range| range.rsplit('/').next());
-    let kept = response.headers.iter().filter(|(name, value)| is_of_object(name.as_str()) && (*name != STORAGE_CLASS || *value != "STANDARD"));
-    let mut headers: Vec<_> = kept.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())).collect();
+    let size = response
+        .header("content-range")
+        .map_or(response.header("content-length"), |range| range.rsplit('/').next());
+    let kept = response.headers.iter().filter(|(name, value)| {
+        is_of_object(name.as_str()) && (*name != STORAGE_CLASS || *value != "STANDARD")
+    });
+    let mut headers: Vec<_> = kept
+        .map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
+        .collect();
     // The cache compares them.
     headers.sort();
     let mode = response.header("x-amz-object-lock-mode").map(|mode| match mode {
@@ -284,7 +376,10 @@ fn object_of(response: &Response) -> Result<RemoteObject, Failure> {
         modified_unix_ms: unix_ms_of(response.header("last-modified").unwrap_or_default())?,
         headers,
         version: response.header("x-amz-version-id").map(str::to_owned),
-        lock: ObjectLock { retention, legal_hold: response.header("x-amz-object-lock-legal-hold").map(|hold| hold == "ON") },
+        lock: ObjectLock {
+            retention,
+            legal_hold: response.header("x-amz-object-lock-legal-hold").map(|hold| hold == "ON"),
+        },
         is_encrypted: response.header(ENCRYPTION).is_some(),
         ..RemoteObject::default()
     })

@@ -11,7 +11,9 @@ use buckets_admin_api::RemoteLocation;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use object_store::client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
 use object_store::{ClientOptions, RetryConfig};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
@@ -74,22 +76,33 @@ pub(super) fn in_path(text: &str) -> String {
 
 /// The names and the values as in the query of a URL.
 pub(super) fn query_of(pairs: &[(&str, &str)]) -> String {
-    let pair = |(name, value): &(&str, &str)| format!("{}={}", utf8_percent_encode(name, IN_QUERY), utf8_percent_encode(value, IN_QUERY));
+    let pair = |(name, value): &(&str, &str)| {
+        format!("{}={}", utf8_percent_encode(name, IN_QUERY), utf8_percent_encode(value, IN_QUERY))
+    };
     pairs.iter().map(pair).collect::<Vec<_>>().join("&")
 }
 
 /// The endpoint of a store, without a slash at its end.
 pub(super) fn endpoint(location: &RemoteLocation, of_cloud: String) -> Result<String, Failure> {
     let url = http::parse_url("", location.endpoint.as_ref().unwrap_or(&of_cloud)).ok();
-    let is_plain = |url: &reqwest::Url| url.username().is_empty() && url.password().is_none() && url.query().is_none() && url.fragment().is_none();
-    let url = url.filter(is_plain).ok_or(Failure::unavailable("its endpoint is not of the form https://HOST[:PORT][/PATH]"))?;
+    let is_plain = |url: &reqwest::Url| {
+        url.username().is_empty()
+            && url.password().is_none()
+            && url.query().is_none()
+            && url.fragment().is_none()
+    };
+    let url = url
+        .filter(is_plain)
+        .ok_or(Failure::unavailable("its endpoint is not of the form https://HOST[:PORT][/PATH]"))?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
 /// Fails unless the node's own keys may be sent to a store: to the public cloud, or to the endpoint that one of its variables names.
 pub(super) fn check_own_keys(location: &RemoteLocation, variable: &str) -> Result<(), Failure> {
     let Some(endpoint) = &location.endpoint else { return Ok(()) };
-    match std::env::var(variable).is_ok_and(|named| named.trim_end_matches('/') == endpoint.trim_end_matches('/')) {
+    match std::env::var(variable)
+        .is_ok_and(|named| named.trim_end_matches('/') == endpoint.trim_end_matches('/'))
+    {
         true => Ok(()),
         false => Err(Failure::Unavailable(format!(
             "a node sends its own keys to an endpoint only if its variable {variable} names it; \
@@ -99,11 +112,18 @@ pub(super) fn check_own_keys(location: &RemoteLocation, variable: &str) -> Resul
 }
 
 /// A request that is not signed yet.
-pub(super) fn request(method: Method, url: &str, query: &[(&str, &str)], headers: &[(&str, &str)], body: Bytes) -> Result<HttpRequest, Failure> {
+pub(super) fn request(
+    method: Method,
+    url: &str,
+    query: &[(&str, &str)],
+    headers: &[(&str, &str)],
+    body: Bytes,
+) -> Result<HttpRequest, Failure> {
     let length = body.len();
     let mut request = HttpRequest::new(body.into());
     let url = if query.is_empty() { url.to_owned() } else { format!("{url}?{}", query_of(query)) };
-    *request.uri_mut() = url.parse().map_err(|_| Failure::unsupported("a URL as long as that of this request"))?;
+    *request.uri_mut() =
+        url.parse().map_err(|_| Failure::unsupported("a URL as long as that of this request"))?;
     for (name, value) in headers {
         let header = HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_str(value).ok());
         let (name, value) = header.ok_or_else(|| Failure::unsupported(&format!("this value of {name}")))?;
@@ -124,11 +144,17 @@ pub(super) fn no_retries() -> RetryConfig {
 impl Transport {
     /// `headers`: those of all requests that lack them. They are not signed.
     pub(super) fn new(headers: &[(&'static str, &'static str)]) -> Result<Transport, Failure> {
-        let headers = headers.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
         // With HTTP/2, all requests would share the bandwidth of one connection.
-        let builder = http::builder(COMPLETE_TIMEOUT).http1_only().connect_timeout(CONNECT_TIMEOUT).pool_idle_timeout(IDLE_TIMEOUT);
+        let builder = http::builder(COMPLETE_TIMEOUT)
+            .http1_only()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT);
         let client = builder.default_headers(headers.collect()).build();
-        let failed = |error| Failure::Unavailable(format!("this node has no HTTP client: {}", http::causes(&error)));
+        let failed =
+            |error| Failure::Unavailable(format!("this node has no HTTP client: {}", http::causes(&error)));
         Ok(Transport(HttpClient::new(client.map_err(failed)?)))
     }
 
@@ -138,10 +164,13 @@ impl Transport {
     }
 
     async fn repeat(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
-        let is_conditional = !request.method().is_safe() && CONDITIONS.iter().any(|name| request.headers().contains_key(*name));
+        let is_conditional = !request.method().is_safe()
+            && CONDITIONS.iter().any(|name| request.headers().contains_key(*name));
         let range_bytes = range_bytes(&request);
-        let seconds = request.body().content_length() as u64 / WRITTEN_BYTES_PER_SECOND + range_bytes / READ_BYTES_PER_SECOND;
-        let timeout = if is_completion(&request) { COMPLETE_TIMEOUT } else { TIMEOUT + Duration::from_secs(seconds) };
+        let seconds = request.body().content_length() as u64 / WRITTEN_BYTES_PER_SECOND
+            + range_bytes / READ_BYTES_PER_SECOND;
+        let timeout =
+            if is_completion(&request) { COMPLETE_TIMEOUT } else { TIMEOUT + Duration::from_secs(seconds) };
         let mut pauses = PAUSES.iter().filter(|_| !is_conditional);
         loop {
             let result = tokio::time::timeout(timeout, self.exchange(request.clone(), range_bytes)).await;
@@ -159,7 +188,10 @@ impl Transport {
         let is_range = head.status.is_success() && range_bytes > 0;
         let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
         if is_range {
-            body.reserve_exact(header("content-length").and_then(|length| length.parse().ok()).unwrap_or(0).min(range_bytes) as usize);
+            body.reserve_exact(
+                header("content-length").and_then(|length| length.parse().ok()).unwrap_or(0).min(range_bytes)
+                    as usize,
+            );
         }
         while let Some(block) = blocks.next().await {
             body.extend_from_slice(&block.map_err(broken)?);
@@ -172,7 +204,8 @@ impl Transport {
         if head.status.is_success() && error.is_none() {
             return Ok(HttpResponse::from_parts(head, body.into()));
         }
-        let of_marker = header("x-amz-delete-marker").filter(|is_marker| *is_marker == "true").map(|_| "NoSuchKey");
+        let of_marker =
+            header("x-amz-delete-marker").filter(|is_marker| *is_marker == "true").map(|_| "NoSuchKey");
         let code = of_marker.or(error.as_ref().and_then(|error| error.text_of("Code")));
         let code = code.or(header("x-ms-error-code")).or(header("x-minio-error-code")).unwrap_or_default();
         // S3 sends the status of a completion before it knows the result.
@@ -182,7 +215,8 @@ impl Transport {
 
 /// Whether it is a CompleteMultipartUpload.
 fn is_completion(request: &HttpRequest) -> bool {
-    request.method() == Method::POST && request.uri().query().is_some_and(|query| query.starts_with("uploadId="))
+    request.method() == Method::POST
+        && request.uri().query().is_some_and(|query| query.starts_with("uploadId="))
 }
 
 /// The length of the range that is asked for; 0 without one.
@@ -196,11 +230,16 @@ fn range_bytes(request: &HttpRequest) -> u64 {
 
 fn broken(error: HttpError) -> Failure {
     let first: &(dyn Error + 'static) = &error;
-    let cause = std::iter::successors(Some(first), |error| (*error).source()).last().map(ToString::to_string).unwrap_or_default();
+    let cause = std::iter::successors(Some(first), |error| (*error).source())
+        .last()
+        .map(ToString::to_string)
+        .unwrap_or_default();
     match error.kind() {
         HttpErrorKind::Timeout => Failure::unavailable("it cannot be reached: it does not answer in time"),
         // The text would name the hosts of the certificate.
-        _ if cause.contains("certificate") => Failure::unavailable("it cannot be reached: this node does not accept its certificate"),
+        _ if cause.contains("certificate") => {
+            Failure::unavailable("it cannot be reached: this node does not accept its certificate")
+        }
         HttpErrorKind::Connect => Failure::Connection(format!("it cannot be reached: {cause}")),
         _ => Failure::Connection(format!("the connection to it broke: {cause}")),
     }
@@ -212,7 +251,9 @@ impl HttpService for Transport {
         'a: 'b,
         Self: 'b,
     {
-        Box::pin(async move { self.repeat(request).await.map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure)) })
+        Box::pin(async move {
+            self.repeat(request).await.map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure))
+        })
     }
 }
 

@@ -26,7 +26,8 @@ impl Element {
             match (reader.read_event().ok()?, open.last_mut()) {
                 (Event::Start(start), _) => {
                     let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
-                    let is_encoded = start.try_get_attribute("Encoded").ok()?.is_some_and(|flag| *flag.value == *b"true");
+                    let is_encoded =
+                        start.try_get_attribute("Encoded").ok()?.is_some_and(|flag| *flag.value == *b"true");
                     open.push(Element { name, is_encoded, ..Element::default() });
                 }
                 (Event::Text(text), Some(element)) => element.text.push_str(&text.unescape().ok()?),

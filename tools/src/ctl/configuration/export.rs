@@ -49,8 +49,13 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
             None => note_denied("the default encryption of the deployment"),
         }
         // Older servers have no such request.
-        if client.remotes().is_ok_and(|all| all.remotes.iter().any(|remote| remote.kind != RemoteKind::Migration)) {
-            note("the locations and keys of tiers and gateway buckets are left out; in another deployment, add them before `bucketsctl apply`");
+        if client
+            .remotes()
+            .is_ok_and(|all| all.remotes.iter().any(|remote| remote.kind != RemoteKind::Migration))
+        {
+            note(
+                "the locations and keys of tiers and gateway buckets are left out; in another deployment, add them before `bucketsctl apply`",
+            );
         }
         let accounts = accounts(&client)?;
         if accounts.is_empty() {

@@ -34,17 +34,23 @@ impl Migration<'_> {
     /// Returns the buckets whose migration it has ended. `is_all`: the command does nothing else.
     pub(super) fn finish_all(&self, args: &TaskArgs, is_all: bool) -> Result<Vec<String>, CtlError> {
         let (all, mut finished) = (self.live_buckets(args)?, Vec::new());
-        for name in args.bucket.iter().filter(|name| args.live && all.iter().all(|live| live.bucket != **name)) {
+        for name in
+            args.bucket.iter().filter(|name| args.live && all.iter().all(|live| live.bucket != **name))
+        {
             self.report(name, "it is not in a live migration");
         }
         // Otherwise its URL may be spelled in another way.
-        let is_source_known = all.iter().filter_map(|live| live.from.as_ref()).any(|from| is_source(args, from));
+        let is_source_known =
+            all.iter().filter_map(|live| live.from.as_ref()).any(|from| is_source(args, from));
         for LiveMigration { bucket, from, .. } in all {
             let ended = match from {
                 None => continue,
                 Some(from) if is_source(args, &from) => self.finish(args, &bucket),
                 Some(from) if args.bucket.is_empty() && (is_source_known || !is_all) => {
-                    tell(format_args!("bucketsctl: {bucket}: left out, because it is being migrated from {}", from.location));
+                    tell(format_args!(
+                        "bucketsctl: {bucket}: left out, because it is being migrated from {}",
+                        from.location
+                    ));
                     continue;
                 }
                 Some(from) => Err(format!("it is being migrated from {}", from.location)),
@@ -68,7 +74,11 @@ impl Migration<'_> {
         while !self.is_stopped() {
             let all = self.retry(|| self.destination.migrations()).map_err(|error| error.to_string())?;
             // Otherwise somebody else has ended it.
-            let Some(LiveMigration { from: Some(from), job, .. }) = all.into_iter().find(|live| live.bucket == bucket) else { return Ok(()) };
+            let Some(LiveMigration { from: Some(from), job, .. }) =
+                all.into_iter().find(|live| live.bucket == bucket)
+            else {
+                return Ok(());
+            };
             let job = job.as_ref();
             show_progress(&format!("{bucket}: {}", progress(&from, job)));
             if let Some(left) = from.left {
@@ -79,7 +89,13 @@ impl Migration<'_> {
                 if self.is_fetched(args, bucket, (&from, job), left, is_stalled)? {
                     let backlog = backlog.get_or_insert_with(|| Backlog::new(left.changes));
                     if backlog.is_over(left.changes) {
-                        return self.end(args, bucket, (&from, job), left, backlog.is_moving() && from.failure.is_none());
+                        return self.end(
+                            args,
+                            bucket,
+                            (&from, job),
+                            left,
+                            backlog.is_moving() && from.failure.is_none(),
+                        );
                     }
                 }
             }
@@ -100,17 +116,25 @@ impl Migration<'_> {
         let (id, state) = (job.map_or("", |job| job.id.as_str()), job.map(|job| job.state));
         let stalled = || {
             let (seconds, bodies) = (BODIES_PATIENCE.as_secs(), left.bodies);
-            format!("none of {bodies} bodies has arrived for {seconds} seconds: {}; run the command again to wait longer", cause(from))
+            format!(
+                "none of {bodies} bodies has arrived for {seconds} seconds: {}; run the command again to wait longer",
+                cause(from)
+            )
         };
         match state {
-            Some(BatchState::Paused) => Err(format!("its job is paused; to go on: bucketsctl job resume {id}")),
+            Some(BatchState::Paused) => {
+                Err(format!("its job is paused; to go on: bucketsctl job resume {id}"))
+            }
             Some(BatchState::Running) if is_stalled && !from.has_all_keys => {
                 Err(format!("{}, or with --ignore-problems after `bucketsctl job cancel {id}`", stalled()))
             }
             Some(BatchState::Running) if !is_stalled => Ok(false),
             None | Some(BatchState::Cancelled) if args.ignore_problems => Ok(true),
-            None | Some(BatchState::Cancelled | BatchState::Failed | BatchState::Unknown) if !from.has_all_keys && !args.ignore_problems => {
-                Err(self.lacking_keys(bucket, job) + "; run the command with --live instead of --finish to try again, or add --ignore-problems")
+            None | Some(BatchState::Cancelled | BatchState::Failed | BatchState::Unknown)
+                if !from.has_all_keys && !args.ignore_problems =>
+            {
+                Err(self.lacking_keys(bucket, job)
+                    + "; run the command with --live instead of --finish to try again, or add --ignore-problems")
             }
             _ if is_stalled && !args.ignore_problems => Err(stalled() + ", or add --ignore-problems"),
             _ => Ok(left.bodies == 0 || is_stalled),
@@ -126,19 +150,26 @@ impl Migration<'_> {
         left: LeftToMigrate,
         is_written: bool,
     ) -> Result<(), String> {
-        let unmirrored = (left.changes > 0 && !is_written).then(|| format!("{} changes were not mirrored: {}", left.changes, cause(from)));
+        let unmirrored = (left.changes > 0 && !is_written)
+            .then(|| format!("{} changes were not mirrored: {}", left.changes, cause(from)));
         if let Some(why) = unmirrored.as_ref().filter(|_| !args.ignore_problems) {
             return Err(format!("{why}; run the command again, or add --ignore-problems"));
         }
-        let finish = MigrationRequest::Finish { bucket: bucket.to_owned(), ignore_problems: args.ignore_problems };
+        let finish =
+            MigrationRequest::Finish { bucket: bucket.to_owned(), ignore_problems: args.ignore_problems };
         self.change(&finish).map_err(|error| error.to_string())?;
         if left.changes > 0 && is_written {
             show_progress("");
-            tell(format_args!("bucketsctl: {bucket}: {} changes were not mirrored, because applications keep writing", left.changes));
+            tell(format_args!(
+                "bucketsctl: {bucket}: {} changes were not mirrored, because applications keep writing",
+                left.changes
+            ));
         }
         let is_complete = from.has_all_keys || job.is_some_and(|job| job.state == BatchState::Done);
         let keys = (!is_complete).then(|| self.lacking_keys(bucket, job));
-        let bodies = (left.bodies > 0).then(|| format!("{} bodies ({}) are still fetched from the source", left.bodies, ByteSize(left.bytes)));
+        let bodies = (left.bodies > 0).then(|| {
+            format!("{} bodies ({}) are still fetched from the source", left.bodies, ByteSize(left.bytes))
+        });
         [keys, bodies, unmirrored].into_iter().flatten().for_each(|why| self.report(bucket, why));
         Ok(())
     }
@@ -158,7 +189,13 @@ impl Migration<'_> {
 
 impl Backlog {
     fn new(changes: u64) -> Backlog {
-        Backlog { last: changes, fewest: changes, fewest_since: Instant::now(), has_grown: false, has_shrunk: false }
+        Backlog {
+            last: changes,
+            fewest: changes,
+            fewest_since: Instant::now(),
+            has_grown: false,
+            has_shrunk: false,
+        }
     }
 
     /// Whether none are left, or further waiting is of no use.
@@ -167,7 +204,8 @@ impl Backlog {
         self.has_shrunk |= changes < self.last;
         self.last = changes;
         if changes < self.fewest {
-            (self.fewest, self.fewest_since, self.has_grown, self.has_shrunk) = (changes, Instant::now(), false, false);
+            (self.fewest, self.fewest_since, self.has_grown, self.has_shrunk) =
+                (changes, Instant::now(), false, false);
         }
         changes == 0 || self.fewest_since.elapsed() > MIRROR_PATIENCE
     }

@@ -4,15 +4,13 @@
 //! - A bucket has all its settings before it shows an object, and no setting of a bucket with other objects is changed.
 //! - This command copies no object to a bucket that is or was migrated live: that would bring back what applications have deleted.
 
-use super::{TaskArgs, Migration, Summary};
+use super::{Migration, Summary, TaskArgs};
 use crate::ctl::configuration::{SourceBucket, copy_users, source_buckets};
 use crate::ctl::listing::{Listing, Page};
 use crate::ctl::{CtlError, Output};
 use crate::text::escape::tell;
 use crate::verdict::Exit;
-use buckets_admin_api::{
-    FormerServer, LiveMigration, MigrationRequest, RemoteKeys, RemoteLocation,
-};
+use buckets_admin_api::{FormerServer, LiveMigration, MigrationRequest, RemoteKeys, RemoteLocation};
 use buckets_client::{AdminClient, AdminClientError};
 use serde::Serialize;
 
@@ -39,7 +37,9 @@ impl Migration<'_> {
                 "there were problems, see the messages; applications may use the buckets that are named above",
                 "nothing else may write to these at the source when their jobs run; next: --finish",
             ],
-            1.. if args.ignore_problems => &["there were problems, see the messages; keep the source if you need what they name"],
+            1.. if args.ignore_problems => {
+                &["there were problems, see the messages; keep the source if you need what they name"]
+            }
             1.. => &["there were problems, see the messages; solve them, then run the same command again"],
             0 if buckets.is_empty() => &["nothing is left to do"],
             0 if args.finish => &["done; these buckets do not use the source any more"],
@@ -73,7 +73,9 @@ impl Migration<'_> {
     pub(super) fn live_buckets(&self, args: &TaskArgs) -> Result<Vec<LiveMigration>, CtlError> {
         let mut all = match self.destination.migrations() {
             // Copying needs no administrator.
-            Err(AdminClientError::Refused { status: 403, code, .. }) if !args.live && code == "AccessDenied" => {
+            Err(AdminClientError::Refused { status: 403, code, .. })
+                if !args.live && code == "AccessDenied" =>
+            {
                 tell(format_args!(
                     "bucketsctl: without admin:ListTier, buckets of a live migration are not recognized; copying to one brings back deleted objects"
                 ));
@@ -81,7 +83,9 @@ impl Migration<'_> {
             }
             // An older version has none.
             Err(AdminClientError::Refused { status: 400..500, .. }) if !args.live => Vec::new(),
-            Err(AdminClientError::Refused { status: 500.., .. }) => self.retry(|| self.destination.migrations())?,
+            Err(AdminClientError::Refused { status: 500.., .. }) => {
+                self.retry(|| self.destination.migrations())?
+            }
             all => all?,
         };
         all.retain(|live| args.bucket.is_empty() || args.bucket.contains(&live.bucket));
@@ -89,7 +93,11 @@ impl Migration<'_> {
     }
 
     /// The buckets of the source that the command concerns, without these.
-    pub(super) fn other_buckets(&self, args: &TaskArgs, live: &[LiveMigration]) -> Result<Vec<SourceBucket>, CtlError> {
+    pub(super) fn other_buckets(
+        &self,
+        args: &TaskArgs,
+        live: &[LiveMigration],
+    ) -> Result<Vec<SourceBucket>, CtlError> {
         let is_other = |name: &String| live.iter().all(|live| live.bucket != *name);
         let named: Vec<String> = args.bucket.iter().filter(|name| is_other(name)).cloned().collect();
         if named.is_empty() && !args.bucket.is_empty() {
@@ -102,14 +110,16 @@ impl Migration<'_> {
 
     /// Returns the buckets that show the objects of the source now.
     fn begin_all(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Vec<String>, CtlError> {
-        let (running, finished): (Vec<_>, Vec<_>) = self.live_buckets(args)?.into_iter().partition(|live| live.from.is_some());
+        let (running, finished): (Vec<_>, Vec<_>) =
+            self.live_buckets(args)?.into_iter().partition(|live| live.from.is_some());
         if args.users {
             self.show(copy_users(self.source, self.destination, self.is_dry_run)?, out)?;
         }
         finished.iter().for_each(leave_out);
         let mut begun = Vec::new();
         for bucket in self.other_buckets(args, &finished)?.iter().take_while(|_| !self.is_stopped()) {
-            let from = running.iter().find(|live| live.bucket == bucket.name).and_then(|live| live.from.as_ref());
+            let from =
+                running.iter().find(|live| live.bucket == bucket.name).and_then(|live| live.from.as_ref());
             if let Err(why) = self.check_destination(args, &bucket.name, from) {
                 self.report(&bucket.name, why);
                 continue;
@@ -119,7 +129,10 @@ impl Migration<'_> {
                 continue;
             }
             // Without its policy or its encryption, it could show or store objects as it must not.
-            if from.is_none() && !args.ignore_problems && (self.summary().problems > problems || bucket.has_unread_settings()) {
+            if from.is_none()
+                && !args.ignore_problems
+                && (self.summary().problems > problems || bucket.has_unread_settings())
+            {
                 self.report(&bucket.name, "its migration has not begun, because it lacks settings; solve that, or add --ignore-problems");
                 continue;
             }
@@ -132,9 +145,18 @@ impl Migration<'_> {
     }
 
     /// Fails unless the bucket is new, empty, or being migrated from this source.
-    fn check_destination(&self, args: &TaskArgs, bucket: &str, from: Option<&FormerServer>) -> Result<(), String> {
+    fn check_destination(
+        &self,
+        args: &TaskArgs,
+        bucket: &str,
+        from: Option<&FormerServer>,
+    ) -> Result<(), String> {
         if let Some(from) = from {
-            return if is_source(args, from) { Ok(()) } else { Err(format!("it is being migrated from {}", from.location)) };
+            return if is_source(args, from) {
+                Ok(())
+            } else {
+                Err(format!("it is being migrated from {}", from.location))
+            };
         }
         let listing = Listing { bucket, has_versions: true, ..Listing::default() };
         match self.retry(|| Page::fetch(self.destination, &listing, None)) {
@@ -152,7 +174,8 @@ impl Migration<'_> {
         if self.is_dry_run {
             return Ok(());
         }
-        let region = Some(bucket.location()).filter(|location| !location.is_empty()).unwrap_or(&args.source_region);
+        let region =
+            Some(bucket.location()).filter(|location| !location.is_empty()).unwrap_or(&args.source_region);
         let location = RemoteLocation {
             endpoint: Some(endpoint(args)),
             region: Some(region.to_owned()),
@@ -160,9 +183,18 @@ impl Migration<'_> {
             ..RemoteLocation::default()
         };
         let keys = self.source.credentials();
-        let keys = RemoteKeys::AccessKey { access_key: keys.access_key.clone(), secret_key: keys.secret_key.clone() };
+        let keys = RemoteKeys::AccessKey {
+            access_key: keys.access_key.clone(),
+            secret_key: keys.secret_key.clone(),
+        };
         let (bucket, location) = (bucket.name.clone(), Box::new(location));
-        self.change(&MigrationRequest::Begin { bucket, location, keys, mirror: args.mirror, paused: args.paused })
+        self.change(&MigrationRequest::Begin {
+            bucket,
+            location,
+            keys,
+            mirror: args.mirror,
+            paused: args.paused,
+        })
     }
 
     /// Status 409 is final here, so only other failures are tried again.
@@ -191,5 +223,8 @@ fn endpoint(args: &TaskArgs) -> String {
 
 /// Whether the command names this server.
 pub(super) fn is_source(args: &TaskArgs, from: &FormerServer) -> bool {
-    from.location.endpoint.as_ref().is_some_and(|known| known.trim_end_matches('/').eq_ignore_ascii_case(&endpoint(args)))
+    from.location
+        .endpoint
+        .as_ref()
+        .is_some_and(|known| known.trim_end_matches('/').eq_ignore_ascii_case(&endpoint(args)))
 }

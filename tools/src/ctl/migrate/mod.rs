@@ -153,7 +153,10 @@ struct Summary {
     is_dry_run: bool,
 }
 
-pub(super) fn run(MigrateArgs { task: args, server }: MigrateArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+pub(super) fn run(
+    MigrateArgs { task: args, server }: MigrateArgs,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
     let (keys, token) = credentials::load_foreign(&args.source_credentials).map_err(|error| match error {
         CredentialsError::NotFound { path } => CtlError::Other(format!("{} does not exist", path.display())),
         error => error.into(),
@@ -161,7 +164,9 @@ pub(super) fn run(MigrateArgs { task: args, server }: MigrateArgs, out: &mut Out
     let ca = server.access.ca.as_deref();
     let source = AdminClient::with_ca(&args.source, keys, &args.source_region, ca)?;
     if args.live && token.is_some() {
-        return Err(CtlError::Other("a live migration needs keys that do not expire, without a session_token".to_owned()));
+        return Err(CtlError::Other(
+            "a live migration needs keys that do not expire, without a session_token".to_owned(),
+        ));
     }
     let source = source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
     let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);

@@ -20,7 +20,8 @@ use serde_json::{Value, json};
 pub(super) const PREFIX: &str = "tier/";
 
 /// What `mc` sends if no endpoint is given.
-const PUBLIC_ENDPOINTS: [&str; 3] = ["https://s3.amazonaws.com", "http://blob.core.windows.net", "https://storage.googleapis.com"];
+const PUBLIC_ENDPOINTS: [&str; 3] =
+    ["https://s3.amazonaws.com", "http://blob.core.windows.net", "https://storage.googleapis.com"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -86,7 +87,9 @@ impl TierKeys {
             }
             RemoteService::S3 if uses_role => RemoteKeys::Environment,
             RemoteService::S3 => RemoteKeys::AccessKey { access_key, secret_key },
-            RemoteService::Azure if principal.client_id.is_empty() => RemoteKeys::AccountKey { key: secret_key },
+            RemoteService::Azure if principal.client_id.is_empty() => {
+                RemoteKeys::AccountKey { key: secret_key }
+            }
             RemoteService::Azure => {
                 let ServicePrincipal { tenant_id, client_id, client_secret } = principal;
                 RemoteKeys::ServicePrincipal { tenant_id, client_id, client_secret }
@@ -94,7 +97,11 @@ impl TierKeys {
             RemoteService::Gcs => {
                 let bytes = URL_SAFE.decode(&key_file).or_else(|_| STANDARD.decode(&key_file)).ok();
                 let json = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-                RemoteKeys::ServiceAccount { json: json.ok_or_else(|| INVALID_ARGUMENT.with_message("The credentials are not text in Base64."))? }
+                RemoteKeys::ServiceAccount {
+                    json: json.ok_or_else(|| {
+                        INVALID_ARGUMENT.with_message("The credentials are not text in Base64.")
+                    })?,
+                }
             }
         })
     }
@@ -110,7 +117,8 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
     };
     let location = RemoteLocation {
         service,
-        endpoint: Some(store.endpoint).filter(|endpoint| !PUBLIC_ENDPOINTS.contains(&endpoint.trim_end_matches('/'))),
+        endpoint: Some(store.endpoint)
+            .filter(|endpoint| !PUBLIC_ENDPOINTS.contains(&endpoint.trim_end_matches('/'))),
         region: Some(store.region),
         account: Some(store.account_name),
         bucket: store.bucket,
@@ -151,8 +159,10 @@ pub(super) async fn list(call: &Call<'_>) -> MinioResult {
 /// A pack counts as one object.
 pub(super) async fn usage(call: &Call<'_>) -> MinioResult {
     let describe = |RemoteInfo { name, location, usage, .. }| {
-        let usage = usage.ok_or_else(|| Code::ServiceUnavailable.with_message("Some partitions do not answer."))?;
-        let stats = json!({ "totalSize": usage.bytes, "numVersions": usage.bodies, "numObjects": usage.bodies });
+        let usage =
+            usage.ok_or_else(|| Code::ServiceUnavailable.with_message("Some partitions do not answer."))?;
+        let stats =
+            json!({ "totalSize": usage.bytes, "numVersions": usage.bodies, "numObjects": usage.bodies });
         Ok(json!({ "Name": name, "Type": location.unwrap_or_default().service, "Stats": stats }))
     };
     Ok(Answer::json(&tiers(call).await?.into_iter().map(describe).collect::<Result<Vec<Value>, S3Error>>()?))
@@ -161,14 +171,20 @@ pub(super) async fn usage(call: &Call<'_>) -> MinioResult {
 pub(super) async fn check(call: &Call<'_>, name: &str) -> MinioResult {
     match tiers(call).await?.into_iter().find(|tier| tier.name == name) {
         None => Err(NO_SUCH_TIER.with_message(format!("There is no tier {name}."))),
-        Some(RemoteInfo { failure: Some(cause), .. }) => Err(CONFLICT.with_message(format!("The tier {name} cannot be used: {cause}"))),
+        Some(RemoteInfo { failure: Some(cause), .. }) => {
+            Err(CONFLICT.with_message(format!("The tier {name} cannot be used: {cause}")))
+        }
         Some(_) => Ok(Answer::NoContent),
     }
 }
 
 async fn tiers(call: &Call<'_>) -> MinioResult<Vec<RemoteInfo>> {
     check_deployment(call, Action::ListTier)?;
-    Ok(remotes::list(&call.store).await.into_iter().filter(|remote| remote.kind == RemoteKind::Tier).collect())
+    Ok(remotes::list(&call.store)
+        .await
+        .into_iter()
+        .filter(|remote| remote.kind == RemoteKind::Tier)
+        .collect())
 }
 
 async fn read<T: DeserializeOwned>(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult<T> {
@@ -200,7 +216,10 @@ mod tests {
         let new: NewTier = serde_json::from_value(new).unwrap();
         let update: TierKeys = serde_json::from_value(json!({ "creds": STANDARD.encode(&json) })).unwrap();
         for keys in [new.store.keys, update] {
-            assert_eq!(keys.of(RemoteService::Gcs).unwrap(), RemoteKeys::ServiceAccount { json: json.clone() });
+            assert_eq!(
+                keys.of(RemoteService::Gcs).unwrap(),
+                RemoteKeys::ServiceAccount { json: json.clone() }
+            );
         }
     }
 }

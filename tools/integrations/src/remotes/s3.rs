@@ -13,8 +13,8 @@ use buckets_engine::api::{
     ObjectError, ObjectLock, RemoteCondition, RemoteListing, RemoteObject, RemoteReply, RemoteRequest,
     RemoteWrite, Retention, RetentionMode, STORAGE_CLASS, TAGGING,
 };
+use buckets_md5::Md5;
 use bytes::Bytes;
-use md5::{Digest, Md5};
 use object_store::StaticCredentialProvider;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use reqwest::Method;
@@ -343,7 +343,11 @@ pub(super) fn condition_of(condition: &RemoteCondition) -> Option<(&'static str,
 
 async fn content_md5(body: Bytes) -> Result<String, Failure> {
     let is_short = body.len() <= HASHED_HERE_BYTES_MAX;
-    let hash = move || BASE64_STANDARD.encode(Md5::digest(&body));
+    let hash = move || {
+        let mut md5 = Md5::new();
+        md5.update(&body);
+        BASE64_STANDARD.encode(md5.finish())
+    };
     if is_short {
         Ok(hash())
     } else {

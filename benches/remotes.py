@@ -91,13 +91,15 @@ def compare(size: int, measures: dict[str, Callable[[], Cost]], rounds: int = RO
 def transition(node: Any, size: int) -> Cost:
     """From the first request to the tier until the last part refers to it."""
 
-    def wait_for(metric: str, least: float) -> None:
-        wait_until(lambda: node.metric(f"buckets_{metric}_total") >= least, 24 * 3600)
+    def wait_for(metric: str, least: float, pause: float) -> None:
+        while node.metric(f"buckets_{metric}_total") < least:
+            time.sleep(pause)
 
     written = node.metric("buckets_remote_bytes_written_total")
     node.send("PUT", "/local?lifecycle=", f"<LifecycleConfiguration>{RULE}</LifecycleConfiguration>")
-    wait_for("remote_bytes_written", written + 1)
-    return cost_for(node.server.pid, lambda: wait_for("bytes_moved_to_tiers", size))
+    wait_for("remote_bytes_written", written + 1, 0.02)
+    # Each look costs the node CPU time.
+    return cost_for(node.server.pid, lambda: wait_for("bytes_moved_to_tiers", size, 0.5))
 
 
 def fill_cache(node: Any, size: int) -> bool:

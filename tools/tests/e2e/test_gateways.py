@@ -74,7 +74,7 @@ def upload(s3, bucket, key, parts, **headers):
 
 
 def status(server, gateway):
-    (found,) = [one for one in server.info()["remotes"] if one["name"] == gateway]
+    (found,) = wait_until(lambda: [one for one in server.info()["remotes"] if one["name"] == gateway])
     return found
 
 
@@ -232,7 +232,8 @@ def assert_unavailable(server, s3, gateway, cause):
         read(s3, gateway, "key")
     message = seen.answer["Error"]["Message"]
     assert cause in message and "127.0.0.1" not in message
-    assert cause in status(server, gateway)["failure"]
+    # Another core may answer, which has yet to ask the remote.
+    wait_until(lambda: cause in (status(server, gateway)["failure"] or ""), tell=lambda: status(server, gateway))
 
 
 def test_a_missing_bucket_is_no_missing_key(server, s3, there, gateway):
@@ -339,4 +340,4 @@ def test_a_remote_that_is_gone_fails_only_its_bucket_until_it_is_back(server, re
     finally:
         remote.start()
     wait_until(lambda: status(server, gateway)["failure"] is None)
-    assert read(s3, gateway, "key") == b"kept"
+    assert read(server.client(retries=5), gateway, "key") == b"kept"

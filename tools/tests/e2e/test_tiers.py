@@ -165,7 +165,7 @@ def test_a_rule_moves_objects_that_stay_readable(tier):
     after = tier.head("large")
     assert after["StorageClass"] == tier.name
     assert all(after[field] == before[field] for field in ("ETag", "LastModified", "Metadata", "ContentLength"))
-    assert tier.state()["usage"]["bytes"] >= len(LARGE) + len(text)
+    assert wait_until(lambda: tier.state()["usage"])["bytes"] >= len(LARGE) + len(text)
     for key in tier.pieces():
         assert key.startswith("folder/")
         assert PLAIN not in tier.theirs.get_object(Bucket=tier.their_bucket, Key=key)["Body"].read()
@@ -209,6 +209,7 @@ def test_what_is_damaged_in_the_tier_is_never_returned(tier, damage):
     assert failure.type is not ClientError or failure.value.response["ResponseMetadata"]["HTTPStatusCode"] >= 500
     tier.theirs.put_object(**there, Body=stored)
     wait_until(lambda: tier.state()["failure"] is None)
+    tier.s3 = tier.node.client(retries=5)
     assert_same(tier.read("object"), LARGE[: 200 * KIB])
 
 
@@ -241,7 +242,7 @@ def test_local_bytes_are_freed_and_deletions_reach_the_tier(remote):
         assert len(tier.pieces()) >= 2
         tier.s3.delete_object(Bucket=tier.bucket, Key="deleted")
         tier.s3.put_object(Bucket=tier.bucket, Key="replaced", Body=b"local")
-        wait_until(lambda: not tier.pieces() and tier.state()["usage"]["bodies"] == 0, 120, tier.state)
+        wait_until(lambda: not tier.pieces() and (tier.state()["usage"] or {}).get("bodies") == 0, 120, tier.state)
         tier.node.control("tier", "remove", tier.name, check=True)
 
 
@@ -372,7 +373,7 @@ def test_only_administrators_of_the_deployment_name_and_see_locations(tier):
             done = run("bucketsctl", *line, "--endpoint", node.endpoint, environment=environment)
             assert done.returncode == 1 and "AccessDenied" in done.stderr, done
     assert tier.state()["location"]["endpoint"] == tier.remote.endpoint
-    assert [remote["location"] for remote in node.info()["remotes"] if remote["name"] == tier.name] == [None]
+    assert wait_until(lambda: [remote["location"] for remote in node.info()["remotes"] if remote["name"] == tier.name]) == [None]
 
 
 def test_keys_are_replaced_and_show_nowhere(remote):

@@ -328,7 +328,7 @@ impl RuleBuilder {
             ));
         }
         filter.tags = Tags::from_pairs(self.tags)?.to_stored_tags();
-        self.transitions.build(&mut rule, midnight)?;
+        self.transitions.build(&mut rule, midnight, is_as_minio)?;
         if let Some(expiration) = &mut rule.expiration {
             expiration.date = self.date.as_deref().map(midnight).transpose()?;
             match expiration {
@@ -550,6 +550,7 @@ mod tests {
             (long_id, Code::InvalidArgument),
             (in_all(EXPIRES).replace("Enabled", "enabled"), Code::MalformedXML),
             (in_all("<Transition><Days>1</Days></Transition>"), Code::MalformedXML),
+            (in_all("<Transition><StorageClass>A</StorageClass></Transition>"), Code::MalformedXML),
             (
                 in_all(
                     "<Transition><Days>1</Days><Date>2030-01-01</Date><StorageClass>A</StorageClass></Transition>",

@@ -49,6 +49,7 @@ impl TransitionsBuilder {
         self,
         rule: &mut LifecycleRule,
         read_date: fn(&str) -> S3Result<u64>,
+        is_as_minio: bool,
     ) -> S3Result<()> {
         let number = |text: Option<String>| {
             text.map(|text| text.parse::<u32>()).transpose().map_err(|_| Code::MalformedXML)
@@ -58,9 +59,10 @@ impl TransitionsBuilder {
             let (days, date) = (number(days)?, date.as_deref().map(read_date).transpose()?);
             // MinIO's SDK for Go leaves out 0 days, or writes them beside a date.
             let days = match (days, date) {
-                (None | Some(0), Some(_)) => None,
-                (Some(_), Some(_)) => return Err(Code::MalformedXML.into()),
-                (days, None) => days.or(Some(0)),
+                (None, Some(_)) | (Some(_), None) => days,
+                (Some(0), Some(_)) if is_as_minio => None,
+                (None, None) if is_as_minio => Some(0),
+                _ => return Err(Code::MalformedXML.into()),
             };
             let (name, all) = if is_noncurrent {
                 (NONCURRENT, &mut rule.noncurrent_transitions)

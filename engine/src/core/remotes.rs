@@ -209,6 +209,12 @@ impl Remote {
         })
     }
 
+    /// Both of the last two.
+    pub(crate) fn reserve_ahead_for_body(&self, core: &Core, bytes: u64) -> Option<Held> {
+        let for_body = self.state.for_bodies.try_take(bytes.max(REQUEST_BYTES_MIN) as usize)?;
+        Some(Held { _for_body: Some(for_body), ..self.reserve_ahead(core, bytes)? })
+    }
+
     /// Whether [`Remote::reserve_ahead`] may succeed.
     pub(crate) fn has_room(&self, core: &Core, bytes: usize) -> bool {
         let left_for_others = bytes + core.remotes.bytes_max / 4;

@@ -184,9 +184,11 @@ impl Store {
 /// Whether an append adds a part. Not to the copy of a whole object, which is one borrowed part: a chain of copies and appends would make reads
 /// ever slower.
 fn takes_parts(found: &Found) -> bool {
+    // A longer body of a former server becomes several parts, which only works while its ETag counts none.
+    let is_one_piece = found.manifest.etag.parts() > 0 || found.manifest.size <= 5 << 30;
     let is_copy = |part: &Part| {
         part.borrowed.as_ref().is_some_and(|borrowed| !borrowed.lender.is_single_part())
-            && part.remote().is_none()
+            && !(part.remote().is_some() && is_one_piece)
     };
     matches!(&found.manifest.body, Body::Chunked(parts) if !matches!(&parts[..], [only] if is_copy(only)))
         && found.kept_for.is_none()

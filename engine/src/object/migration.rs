@@ -215,11 +215,16 @@ impl Store {
                             entries: entries.iter().filter(|entry| entry.object.is_some()).cloned().collect(),
                             has_more,
                         };
-                        // Those that never can be are listed as they are there.
+                        // Those that never can be are listed with their current objects.
                         let mut left = BTreeSet::new();
-                        for (key, taken) in keys.keys().zip(self.take_over_all(bucket, &keys).await) {
+                        for (entry, taken) in keys.entries.iter().zip(self.take_over_all(bucket, &keys).await)
+                        {
+                            let is_deleted =
+                                entry.versions.first().is_some_and(|newest| newest.is_delete_marker);
                             match taken {
-                                Err(ObjectError::Unsupported(_)) => drop(left.insert(key)),
+                                Err(ObjectError::Unsupported(_)) => {
+                                    left.extend((!is_deleted).then_some(&*entry.text))
+                                }
                                 taken => taken?,
                             }
                         }

@@ -93,12 +93,12 @@ async fn write_parts(
         )
     };
     let mut size = first.len() as u64;
-    let held = remote.reserve(core, size, true).await?;
+    let held = remote.reserve_for_body(core, size, true).await?;
     let (mut under_way, mut parts): (VecDeque<Sent>, _) = ([send(0, first, held)].into(), Vec::new());
     for bytes in sizes {
         let held = loop {
             match (
-                remote.reserve_ahead(core, bytes).filter(|_| under_way.len() < WRITES_MAX),
+                remote.reserve_ahead_for_body(core, bytes).filter(|_| under_way.len() < WRITES_MAX),
                 under_way.is_empty(),
             ) {
                 (Some(held), _) => break held,

@@ -549,7 +549,7 @@ impl Key<'_> {
         };
         let Some(mut version) = version.filter(is_same) else { return Ok(false) };
         self.free_small_body(change, &version.manifest);
-        change.add_garbage(version.manifest.object, version.manifest.parts());
+        change.add_garbage_of(&version.manifest);
         version.manifest.move_to_pack(to);
         self.rewrite(change, &version);
         Ok(true)

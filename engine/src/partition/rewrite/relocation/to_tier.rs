@@ -9,7 +9,7 @@
 use super::erasing;
 use super::examine::Misplaced;
 use super::pieces::{self, Piece, Pieces, PiecesStream};
-use crate::api::{BodySource, ObjectError, RemoteId, RemoteRequest, RemoteWrite};
+use crate::api::{BodyError, BodySource, ObjectError, RemoteId, RemoteRequest, RemoteWrite};
 use crate::body::block_reader::BlockReader;
 use crate::body::encryption::{EncryptingBody, PartKey};
 use crate::core::Core;
@@ -83,7 +83,7 @@ pub(super) async fn move_readable(
     for body in bodies {
         let moved = move_all(core, group, tier, std::slice::from_ref(body)).await;
         if !is_unreadable(&moved) {
-            moved?;
+            result = result.and(moved);
             continue;
         }
         let mut change = Change::default();
@@ -112,7 +112,13 @@ async fn move_all(
         for part in &body.parts {
             let mut offset = 0;
             while offset < part.as_ref().map_or(body.manifest.size, Part::body_len) {
-                let piece = pieces.at(part.as_ref(), offset).await?;
+                let piece = match pieces.at(part.as_ref(), offset).await {
+                    // Its pack may be lost.
+                    Err(Refusal::Object(error)) if bodies.len() > 1 => {
+                        return Err(ObjectError::Body(BodyError::Source(Box::new(error))).into());
+                    }
+                    piece => piece?,
+                };
                 (offset, bytes) = (offset + piece.extent.body_len(), bytes + piece.extent.size);
                 next.push((&body.owner, piece));
                 if next.len() == PARTS_MAX || bytes >= BODY_BYTES {
@@ -217,7 +223,7 @@ async fn upload(
     let mut result = sent.await;
     // Also after a failure: a piece must not arrive after it was erased.
     for write in under_way {
-        result = result.and(write.await.map(drop));
+        result = write.await.map(drop).and(result);
     }
     result
 }

@@ -6,8 +6,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from bodies import MIB, assert_same, body, md5
-from bucketsd import Deployment, wait_until
+from bucketsd import wait_until
 from conftest import empty_bucket
+from deployment import Deployment
 from errors import refused
 
 LARGE = body(3 * MIB, "snapshots")

@@ -41,6 +41,12 @@ impl Store {
         }
     }
 
+    /// Fetches the newest records, and fails with `Conflict` unless the format level allows targets of replication among them.
+    pub async fn check_stored_targets(&self) -> Result<(), ObjectError> {
+        self.core.refresh_root().await?;
+        crate::records::format_level::STORED_TARGETS.check(&self.core.map.topology())
+    }
+
     /// What to add to each attempt of [`Store::change_identities`], so that later changes of the same records wait for it. Urgent ones come
     /// before all others.
     pub fn identity_turn(&self, is_urgent: bool) -> IdentityChange {

@@ -8,6 +8,9 @@ use buckets_ring::id::BucketId;
 
 use std::rc::Rc;
 
+/// Changes of a bucket's settings that may overtake one before it gives up. Terraform makes ten at a time.
+const LATER_CHANGES_MAX: usize = 20;
+
 impl Core {
     /// Begins an attempt to remove a bucket; ends an earlier one.
     pub(crate) async fn begin_removal(
@@ -56,10 +59,25 @@ impl Core {
         id: BucketId,
         change: SettingsChange,
     ) -> Result<(), ObjectError> {
-        match self.ask_root(RootOp::BeginSettings { name: name.to_owned(), id, change }).await? {
-            Reply::Begun(number, settings) => self.spread_settings(name, id, number, settings).await,
-            _ => Err(ObjectError::Internal("unexpected reply to BeginSettings".into())),
+        let begin = RootOp::BeginSettings { name: name.to_owned(), id, change };
+        let Reply::Begun(mut number, mut settings) = self.ask_root(begin).await? else {
+            return Err(ObjectError::Internal("unexpected reply to BeginSettings".into()));
+        };
+        for _ in 0..LATER_CHANGES_MAX {
+            match self.spread_settings(name, id, number, settings).await {
+                Err(ObjectError::OperationAborted) => self.refresh_root().await?,
+                finished => return finished,
+            }
+            // A later change has begun. It includes this one, which is finished with it.
+            let record = self.root.state.load().buckets.get(name).cloned();
+            let record = record.filter(|record| record.info.id == id).ok_or(ObjectError::NoSuchBucket)?;
+            match record.changing.clone() {
+                Some(later) if later.0 > number => (number, settings) = later,
+                Some(_) => break,
+                None => return Ok(()),
+            }
         }
+        Err(ObjectError::OperationAborted)
     }
 
     async fn spread_settings(

@@ -24,6 +24,8 @@
 //! POST   buckets/default-encryption            -> 204: new objects of buckets without a default encryption are encrypted, too; DELETE ends that
 //! GET    remotes                               -> Remotes: tiers, gateway buckets, and the sources of live migrations
 //! POST   remotes                RemoteChange   -> 204; 409 if it is impossible, or the remote store does not work
+//! GET    replication/targets                   -> [ReplicationTargetInfo]
+//! POST   replication/targets ReplicationTargetChange -> 204; 409 if it is impossible, or the target does not work
 //! GET    permissions                           -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
 //! POST   identities             IdentityRequest -> see there
 //! POST   nodes/drain?node=NAME                 -> 204; 409 if there is no such node, 503 if it does not answer
@@ -65,6 +67,7 @@ mod partitions;
 mod placements;
 mod remote_location;
 mod remotes;
+mod replication_targets;
 mod requests;
 mod snapshots;
 mod verify;
@@ -98,6 +101,7 @@ pub use remotes::{
     GatewayCache, IntelligentTiering, REMOTES_PATH, RemoteChange, RemoteInfo, RemoteKind, RemoteUsage,
     Remotes,
 };
+pub use replication_targets::{REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo};
 pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,

@@ -350,7 +350,12 @@ async fn authorize_and_perform(
     }
     quota::check_quota(call, body.length()).await?;
     body.set_throttle(permit.throttle());
-    let mut result = op::perform(call, body).await;
+    let mut result = match operation {
+        Operation::PutBucketReplication | Operation::DeleteBucketReplication => {
+            Box::pin(minio::change_replication_rules(call, body)).await
+        }
+        _ => op::perform(call, body).await,
+    };
     if may_compress_answer(call)
         && let Ok(response) = result
     {

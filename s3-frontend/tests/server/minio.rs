@@ -542,8 +542,10 @@ fn the_node_that_answers_restarts_while_the_data_is_safe() {
 fn refusals_are_json_and_say_what_to_use_instead() {
     with_server(|fixture| async move {
         let mut root = Admin::root(&fixture).await;
-        let newer = root.client.get("/minio/admin/v4/info").await;
-        expect_error(newer, 426, "XMinioAdminVersionMismatch");
+        root.client.get("/minio/admin/v4/groups").await.expect(200);
+        for other in ["/minio/admin/v4/shuffle", "/minio/admin/v5/groups"] {
+            expect_error(root.client.get(other).await, 426, "XMinioAdminVersionMismatch");
+        }
         for (method, request, instead) in [
             ("POST", "service?action=stop&type=2", "systemctl stop"),
             ("POST", "heal/bucket", "repaired automatically"),

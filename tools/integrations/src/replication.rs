@@ -23,8 +23,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The documents in answers are short.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Of an answer, whatever the request asks for.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -35,23 +35,13 @@ pub struct ReplicationSection {
 }
 
 impl ReplicationSection {
-    /// The targets; `None` if none are configured.
+    /// The targets, and a client for them and for those that are added while running. It is never `None`.
     pub fn start(&self) -> Result<Option<Replication>, IntegrationsError> {
-        if self.targets.is_empty() {
-            return Ok(None);
-        }
         let target = |(name, url): (&String, &String)| {
             Ok((name.clone(), parse_target(&format!("replication.targets.{name}"), url)?))
         };
         let targets = self.targets.iter().map(target).collect::<Result<_, IntegrationsError>>()?;
-        // Fails if the process has one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = Client::builder().connect_timeout(CONNECT_TIMEOUT).redirect(Policy::none()).build();
-        let http = http.map_err(|error| IntegrationsError(format!("replication: {}", causes(&error))))?;
-        Ok(Some(Replication {
-            targets,
-            http: Arc::new(S3Client { runtime: start_thread("replication")?, http }),
-        }))
+        Ok(Some(Replication { targets, http: Arc::new(S3Client::default()) }))
     }
 }
 
@@ -76,17 +66,35 @@ fn parse_target(setting: &str, url: &str) -> Result<ReplicationTarget, Integrati
     })
 }
 
-/// Sends requests from a thread of its own.
-#[derive(Debug)]
+/// Sends requests from a thread of its own, which starts with the first one.
+#[derive(Debug, Default)]
 struct S3Client {
-    runtime: Handle,
-    http: Client,
+    started: Mutex<Option<(Handle, Client)>>,
+}
+
+impl S3Client {
+    /// After a failure, the next request tries again.
+    fn start(&self) -> Result<(Handle, Client), String> {
+        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(started) = &*started {
+            return Ok(started.clone());
+        }
+        // Fails if the process has one already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let http = Client::builder().connect_timeout(CONNECT_TIMEOUT).redirect(Policy::none()).build();
+        let http = http.map_err(|error| causes(&error))?;
+        let runtime = start_thread("replication").map_err(|IntegrationsError(why)| why)?;
+        Ok(started.insert((runtime, http)).clone())
+    }
 }
 
 impl HttpClient for S3Client {
     fn send(&self, mut request: HttpRequest, answer: Box<dyn FnOnce(Result<HttpResponse, String>) + Send>) {
-        let http = self.http.clone();
-        self.runtime.spawn(async move {
+        let (runtime, http) = match self.start() {
+            Ok(started) => started,
+            Err(why) => return answer(Err(why)),
+        };
+        runtime.spawn(async move {
             let (_, never) = oneshot::channel();
             let is_awaited = std::mem::replace(&mut request.is_awaited, never);
             if let Either::Left((answered, _)) = select(Box::pin(exchange(http, request)), is_awaited).await {
@@ -97,7 +105,7 @@ impl HttpClient for S3Client {
 }
 
 async fn exchange(http: Client, request: HttpRequest) -> Result<HttpResponse, String> {
-    let HttpRequest { method, url, headers, length, body, taken, .. } = request;
+    let HttpRequest { method, url, headers, length, body, taken, answer_bytes_max, .. } = request;
     let method = Method::from_bytes(method.as_bytes()).map_err(|error| error.to_string())?;
     let has_body = method == Method::PUT || method == Method::POST;
     let mut request = http.request(method, url);
@@ -117,7 +125,7 @@ async fn exchange(http: Client, request: HttpRequest) -> Result<HttpResponse, St
     let headers = response.headers().iter().map(text).collect();
     let status = response.status().as_u16();
     let mut body = Vec::new();
-    while body.len() < ANSWER_BYTES_MAX
+    while body.len() < answer_bytes_max.min(ANSWER_BYTES_MAX)
         && let Some(block) = response.chunk().await.map_err(failed)?
     {
         body.extend_from_slice(&block);

@@ -49,7 +49,7 @@ const TIPS: [(&[&str], &str); 18] = [
     ),
     (&["versioning"], "`bucketsctl bucket versioning` shows or sets whether a bucket keeps old versions"),
     (
-        &["encryption", "lifecycle", "ilm", "replicate", "replication", "retention"],
+        &["encryption", "lifecycle", "ilm", "replicate", "retention"],
         "S3 clients change this, for example with `aws s3api put-bucket-encryption`, and so does the web console",
     ),
     (&["config"], "the settings of a node are in its node.toml, which docs/configuration.md describes"),

@@ -32,6 +32,7 @@ mod progress;
 mod rebalance;
 mod recover;
 mod remote;
+mod replication;
 mod scrub;
 mod secret;
 mod set;
@@ -174,6 +175,9 @@ enum Command {
     /// Manage remote tiers: storage classes in S3, Azure or Google
     #[command(subcommand)]
     Tier(tier::TierCommand),
+    /// Manage the targets that buckets are replicated to
+    #[command(subcommand)]
+    Replication(replication::ReplicationCommand),
     /// Manage buckets that stand for a bucket of S3, Azure or Google
     #[command(subcommand)]
     Gateway(gateway::GatewayCommand),
@@ -348,6 +352,7 @@ impl Cli {
             Command::MasterKey(command) => master_key::run(command, out),
             Command::Secret(command) => secret::run(command, out),
             Command::Snapshot(command) => snapshot::run(command, out),
+            Command::Replication(command) => replication::run(command, out),
             Command::Tier(command) => tier::run(command, out),
             Command::Gateway(command) => gateway::run(command, out),
             Command::Version(command) => version::run(command, out),

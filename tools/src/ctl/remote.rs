@@ -115,7 +115,7 @@ impl KeyArgs {
     }
 }
 
-fn read_secret(path: &Path) -> Result<String, CtlError> {
+pub(super) fn read_secret(path: &Path) -> Result<String, CtlError> {
     let text = read_text(path).map_err(|error| CtlError::Other(format!("{}: {error}", path.display())))?;
     Ok(text.trim().to_owned())
 }

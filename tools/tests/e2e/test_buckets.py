@@ -1,5 +1,7 @@
 """Creation, listing, location and removal of buckets."""
 
+import concurrent.futures
+
 import pytest
 
 from errors import refused
@@ -126,3 +128,21 @@ def test_reports_and_tiering_answer_as_in_a_bucket_that_has_none(s3, bucket, kin
         for name, code in [(bucket, "NoSuchConfiguration"), (f"{bucket}-none", "NoSuchBucket")]:
             with refused(404, code):
                 getattr(s3, f"{verb}_bucket_{kind}_configuration")(Bucket=name, Id="daily")
+
+
+def test_settings_of_a_bucket_are_changed_at_the_same_time(s3, bucket):
+    """As Terraform does it. MinIO's SDKs do not repeat a request after `OperationAborted`."""
+    for days in range(1, 5):
+        status, feed = ("Enabled", {"EventBridgeConfiguration": {}}) if days % 2 else ("Suspended", {})
+        lifecycle = {"Rules": [{"ID": "all", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": days}}]}
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            changes = [
+                pool.submit(s3.put_bucket_notification_configuration, Bucket=bucket, NotificationConfiguration=feed),
+                pool.submit(s3.put_bucket_versioning, Bucket=bucket, VersioningConfiguration={"Status": status}),
+                pool.submit(s3.put_bucket_lifecycle_configuration, Bucket=bucket, LifecycleConfiguration=lifecycle),
+                pool.submit(s3.delete_bucket_encryption, Bucket=bucket),
+            ]
+        assert [change.exception() for change in changes] == [None] * 4
+        assert s3.get_bucket_versioning(Bucket=bucket)["Status"] == status
+        assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == lifecycle["Rules"]
+        assert ("EventBridgeConfiguration" in s3.get_bucket_notification_configuration(Bucket=bucket)) == bool(feed)

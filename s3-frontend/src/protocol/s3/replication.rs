@@ -1,16 +1,35 @@
 //! Replication rules of a bucket: which objects are copied to which other deployments.
 //! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/replication-add-config.html>
 //!
-//! What must hold: a configuration that asks for something that does not happen here is refused.
+//! What must hold: a configuration that asks for something that does not happen here is refused. The exception are the rules of `mc`,
+//! which ask for more by default: they are returned with `Disabled` for what does not happen.
 
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::tags::Tags;
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// What comes before the name of a target, which stands where AWS names a bucket.
 const ARN_BEGIN: &str = "arn:aws:s3:::";
+/// A region, the name of a target and its bucket follow, with colons between them.
+const MINIO_ARN_BEGIN: &str = "arn:minio:replication:";
+
+const EXISTING_OBJECTS: &str = "ExistingObjectReplication";
+/// Deletions of versions, and changes of copies.
+const NOT_COPIED: [&str; 2] = ["DeleteReplication", "SourceSelectionCriteria/ReplicaModifications"];
+
+/// How MinIO's clients name a target.
+pub(crate) fn minio_arn(target: &str, bucket: &str) -> String {
+    format!("{MINIO_ARN_BEGIN}:{target}:{bucket}")
+}
+
+/// The name of the target in an ARN of either form.
+pub(crate) fn target_of_arn(arn: &str) -> &str {
+    let of_minio = || arn.strip_prefix(MINIO_ARN_BEGIN)?.split(':').nth(1);
+    arn.strip_prefix(ARN_BEGIN).or_else(of_minio).unwrap_or(arn)
+}
 
 /// The replication rules of a bucket, in the order in which they came.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +53,11 @@ pub(crate) struct ReplicationRule {
     has_and: bool,
     /// Whether an object that is deleted here is deleted there, too.
     pub(crate) copies_delete_markers: bool,
-    /// The name of the target in the configuration of the nodes.
+    /// The name of the target.
     pub(crate) target: String,
+    /// How the rule names it, if that is in MinIO's form. Clients get it back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    minio_arn: Option<String>,
     /// Clients get it back.
     storage_class: Option<String>,
     /// Elements with a status, as they were sent: Terraform expects them back, also where they change nothing.
@@ -44,7 +66,47 @@ pub(crate) struct ReplicationRule {
     is_first_version: bool,
 }
 
+impl ReplicationRule {
+    fn arn(&self) -> String {
+        self.minio_arn.clone().unwrap_or_else(|| format!("{ARN_BEGIN}{}", self.target))
+    }
+
+    fn asks_for_existing_objects(&self) -> bool {
+        self.is_enabled && self.statuses.iter().any(|(element, is_on)| element == EXISTING_OBJECTS && *is_on)
+    }
+
+    /// Finds the name of the target in MinIO's ARN, and decides about the statuses that only MinIO's rules may enable.
+    fn settle(&mut self, has_target: impl Fn(&str) -> bool) -> S3Result<()> {
+        if self.target.starts_with(MINIO_ARN_BEGIN) && !has_target(&self.target) {
+            let name = target_of_arn(&self.target).to_owned();
+            self.minio_arn = Some(std::mem::replace(&mut self.target, name));
+        }
+        for (element, is_enabled) in self.statuses.iter_mut().filter(|(_, is_enabled)| *is_enabled) {
+            let is_not_copied = NOT_COPIED.contains(&element.as_str());
+            if self.minio_arn.is_none() && (is_not_copied || element == EXISTING_OBJECTS) {
+                return Err(S3Error::not_implemented(&format!("ReplicationConfiguration/Rule/{element}/Status")));
+            }
+            *is_enabled = !is_not_copied;
+        }
+        Ok(())
+    }
+}
+
 impl ReplicationRules {
+    /// How the rules name a target; `None` if none of them does.
+    pub(crate) fn arn_of(&self, target: &str) -> Option<String> {
+        self.rules.iter().find(|rule| rule.target == target).map(ReplicationRule::arn)
+    }
+
+    /// Whether a rule asks to copy existing objects that no earlier rule asked for.
+    pub(crate) fn asks_for_more_existing_objects(&self, earlier: &ReplicationRules) -> bool {
+        fn asked(rules: &ReplicationRules) -> BTreeSet<(&str, &str, &[String])> {
+            let asking = rules.rules.iter().filter(|rule| rule.asks_for_existing_objects());
+            asking.map(|rule| (rule.target.as_str(), rule.prefix.as_str(), rule.tags.as_slice())).collect()
+        }
+        !asked(self).is_subset(&asked(earlier))
+    }
+
     /// From the body of PutBucketReplication. `has_target`: whether there is a target of this name.
     pub(crate) fn from_xml(document: &[u8], has_target: impl Fn(&str) -> bool) -> S3Result<ReplicationRules> {
         let (mut found, mut rule, mut unsupported) =
@@ -134,8 +196,7 @@ impl ReplicationRules {
                 }
                 "SourceSelectionCriteria/ReplicaModifications/Status"
                 | "ExistingObjectReplication/Status"
-                | "DeleteReplication/Status"
-                    if !is_enabled()? => {}
+                | "DeleteReplication/Status" => {}
                 other => unsupported = unsupported.take().or(Some(other.to_owned())),
             }
             Ok(())
@@ -147,6 +208,7 @@ impl ReplicationRules {
             return Err(Code::MalformedXML.into());
         }
         for ((number, rule), tags) in (1..).zip(&mut found.rules).zip(tags_of_rules) {
+            rule.settle(&has_target)?;
             if rule.id.is_empty() {
                 rule.id = format!("rule-{number}");
             }
@@ -159,8 +221,8 @@ impl ReplicationRules {
             }
             if !has_target(&rule.target) {
                 let message = format!(
-                    "Destination bucket must exist. Here it is the name of a target in the section [replication] of the nodes' \
-                     configuration, such as arn:aws:s3:::backup (found {:?}).",
+                    "Destination bucket must exist. Here it is the name of a target that `bucketsctl replication target list` \
+                     shows, such as arn:aws:s3:::backup (found {:?}).",
                     rule.target
                 );
                 return Err(Code::InvalidRequest.with_message(message));
@@ -240,7 +302,7 @@ impl ReplicationRules {
             }
             xml.text("Status", status(rule.is_enabled));
             xml.open("Destination");
-            xml.text("Bucket", &format!("{ARN_BEGIN}{}", rule.target));
+            xml.text("Bucket", &rule.arn());
             rule.storage_class.iter().for_each(|class| xml.text("StorageClass", class));
             xml.close("Destination");
             xml.close("Rule");

@@ -164,6 +164,9 @@ pub(crate) const BUCKET_SETTINGS: &[&str] = &[
     "requestPayment",
 ];
 
+/// With this parameter, MinIO's clients ask to copy the existing objects of a bucket again.
+pub(crate) const RESYNC: &str = "replication-reset";
+
 /// All other sub-resources of S3, and those of MinIO.
 const OTHER_SUBRESOURCES: &[&str] = &[
     "annotation",
@@ -179,7 +182,7 @@ const OTHER_SUBRESOURCES: &[&str] = &[
     "qos-metrics",
     "replication-check",
     "replication-metrics",
-    "replication-reset",
+    RESYNC,
     "replication-reset-cancel",
     "replication-reset-status",
     "select",
@@ -311,6 +314,13 @@ fn subresource(level: Level, method: Method, target: &Target) -> S3Result<Option
         };
     }
     match subresources().find(|name| target.has_query(name)) {
+        Some(RESYNC) if level == Bucket && method == Put => Ok(Some(Operation::PutBucketReplication)),
+        Some("replication-metrics") => {
+            Err(S3Error::not_implemented("replication-metrics; `bucketsctl info` shows the changes that wait"))
+        }
+        Some("replication-reset-status") => {
+            Err(S3Error::not_implemented("replication-reset-status; use `bucketsctl job list`"))
+        }
         Some(name) => Err(S3Error::not_implemented(name)),
         None => Ok(None),
     }

@@ -72,7 +72,7 @@ async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJob>
     }
 }
 
-async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
+pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
     check(call, &task).await?;
     let Some(caller) = &call.caller else { return Err(S3Error::from(Code::AccessDenied).into()) };
     let random = || call.env.random_u64();

@@ -16,6 +16,7 @@ pub(super) mod minio;
 mod permissions;
 mod presign;
 mod remotes;
+mod replication_targets;
 mod requests;
 mod secrets;
 pub(super) mod session_key;
@@ -33,6 +34,7 @@ use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::names::RESERVED_BUCKET;
 use buckets_admin_api::MIGRATIONS_PATH;
+use buckets_admin_api::REPLICATION_TARGETS_PATH;
 use buckets_admin_api::{
     ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
     BYTES_PARAMETER, COMPRESSION_PATH, DEDUPLICATION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH,
@@ -168,6 +170,10 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         (Method::Get, SHARING_PATH) => to_json(&snapshots::sharing(call).await?),
         (Method::Get, REMOTES_PATH) => to_json(&remotes::list(call).await?),
         (Method::Post, REMOTES_PATH) => return remotes::answer(call, body).await.map(|()| None),
+        (Method::Get, REPLICATION_TARGETS_PATH) => to_json(&replication_targets::list(call, |_| true).await?),
+        (Method::Post, REPLICATION_TARGETS_PATH) => {
+            return replication_targets::answer(call, body).await.map(|()| None);
+        }
         (Method::Get, INFO_PATH) => {
             check(Action::ServerInfo)?;
             let (info, remotes) = join(call.node_admin.info(age_max(call)), list_in_time(&call.store)).await;
@@ -283,6 +289,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | SNAPSHOTS_PATH
             | SHARING_PATH
             | REMOTES_PATH
+            | REPLICATION_TARGETS_PATH
             | DEFAULT_ENCRYPTION_PATH
             | IDENTITIES_PATH
             | PERMISSIONS_PATH

@@ -3,6 +3,7 @@
 use super::{AdminResult, check_deployment};
 use crate::server::admin::identity_change::change;
 use crate::server::call::Call;
+use crate::server::replication::stored_targets::StoredTarget;
 use buckets_admin_api::{DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey};
 use buckets_engine::api::{DeploymentKeyStatus, ReplacedKey};
 use buckets_identity::keys_to_renew;
@@ -23,6 +24,7 @@ pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets
         change(call, |edit| keys.iter().try_for_each(|key| edit.renew_key(key, &renew))).await?;
     }
     call.store.renew_remote_keys().await?;
+    StoredTarget::renew_all(call).await?;
     let renewed = RenewedSecrets { access_keys: outdated.len() };
     tracing::info!(by = call.caller_name(), keys = renewed.access_keys, "stored secrets were re-encrypted");
     Ok(renewed)

@@ -8,6 +8,11 @@ use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{BucketDocument, DocumentId, SettingsChange};
+use std::time::Duration;
+
+/// How often a change is tried while others change the rules of the bucket.
+const ATTEMPTS_MAX: usize = 10;
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) async fn get_bucket_notification(call: &Call<'_>) -> S3Result<Response> {
     let is_as_minio = call.options.is_as_minio() || is_sdk_of_minio(call);
@@ -15,7 +20,7 @@ pub(crate) async fn get_bucket_notification(call: &Call<'_>) -> S3Result<Respons
 }
 
 /// Whether the client is `mc`, or another program with one of MinIO's SDKs.
-fn is_sdk_of_minio(call: &Call<'_>) -> bool {
+pub(super) fn is_sdk_of_minio(call: &Call<'_>) -> bool {
     call.header("user-agent").is_some_and(|agent| agent.starts_with("MinIO ("))
 }
 
@@ -41,7 +46,7 @@ pub(crate) async fn put_bucket_notification(
     change_rules(call, |rules| {
         let replication = rules.replication.take();
         let has_feed = new.has_feed || rules.has_feed && keeps_feed(call, rules, &new);
-        *rules = NotificationRules { replication, has_feed, ..new };
+        *rules = NotificationRules { replication, has_feed, ..new.clone() };
     })
     .await?;
     Ok(call.empty(200))
@@ -58,18 +63,32 @@ pub(crate) async fn present_rules(call: &Call<'_>) -> S3Result<(NotificationRule
     Ok((rules, Some(DocumentId::of(&text))))
 }
 
-/// Replaces some of the rules. Fails with `OperationAborted` if somebody else changes them at the same time.
-pub(super) async fn change_rules(
+/// Replaces some of the rules.
+pub(super) async fn change_rules(call: &Call<'_>, change: impl Fn(&mut NotificationRules)) -> S3Result<()> {
+    change_by_rules(call, |mut new, replaces| {
+        change(&mut new);
+        let rules = (!new.is_empty()).then(|| to_json(&new).into());
+        let has_feed = new.has_feed;
+        Ok(match new.replication {
+            Some(_) => SettingsChange::Replication { rules, has_feed, replaces },
+            None => SettingsChange::Notification { rules, has_feed, replaces },
+        })
+    })
+    .await
+}
+
+/// Makes a change that depends on the present rules and their id. Fails with `OperationAborted` if others keep changing them meanwhile.
+pub(super) async fn change_by_rules(
     call: &Call<'_>,
-    change: impl FnOnce(&mut NotificationRules),
+    decide: impl Fn(NotificationRules, Option<DocumentId>) -> S3Result<SettingsChange>,
 ) -> S3Result<()> {
-    let (mut new, replaces) = present_rules(call).await?;
-    change(&mut new);
-    let rules = (!new.is_empty()).then(|| to_json(&new).into());
-    let has_feed = new.has_feed;
-    let change = match new.replication {
-        Some(_) => SettingsChange::Replication { rules, has_feed, replaces },
-        None => SettingsChange::Notification { rules, has_feed, replaces },
-    };
-    call.change_settings(change).await
+    let mut attempts = 1;
+    loop {
+        let (rules, id) = present_rules(call).await?;
+        match call.change_settings(decide(rules, id)?).await {
+            Err(error) if error.code == Code::OperationAborted && attempts < ATTEMPTS_MAX => attempts += 1,
+            changed => return changed,
+        }
+        call.env.sleep(ATTEMPT_PAUSE).await;
+    }
 }

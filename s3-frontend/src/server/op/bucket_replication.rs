@@ -5,10 +5,12 @@ use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::object_headers::{PENDING, header_of, is_replica};
 use crate::protocol::s3::replication::ReplicationRules;
 use crate::server::call::Call;
-use crate::server::op::bucket_notification::{change_rules, present_rules};
+use crate::server::op::bucket_notification::{change_rules, is_sdk_of_minio, present_rules};
+use crate::server::replication::target::ReplicationTarget;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{ObjectHeaders, REPLICATION_TO, TAGGING, Versioning};
+use buckets_policy::Action;
 use std::time::Duration;
 
 /// How long a write waits for the rules of its bucket. They are known, unless they have changed.
@@ -27,22 +29,24 @@ pub(crate) async fn put_bucket_replication(
     // The targets belong to the deployment: other accounts could overwrite there what is not theirs.
     call.check_deployment_admin()?;
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
-    let targets = call.options.replication.as_ref().map(|replication| &replication.targets);
-    let rules = ReplicationRules::from_xml(&document, |name| {
-        targets.is_some_and(|targets| targets.contains_key(name))
-    })?;
+    let rules = ReplicationRules::from_xml(&document, |name| ReplicationTarget::find(call, name).is_some())?;
+    if rules.asks_for_more_existing_objects(&present_rules(call).await?.0.replication.unwrap_or_default()) {
+        // A batch job copies them.
+        call.check_admin(Action::StartBatchJob)?;
+    }
     if call.allowed_bucket()?.info.settings.versioning != Versioning::Enabled {
         return Err(Code::InvalidRequest.with_message(
             "Versioning must be 'Enabled' on the bucket to apply a replication configuration",
         ));
     }
-    change_rules(call, |present| present.replication = Some(rules)).await?;
+    change_rules(call, |present| present.replication = Some(rules.clone())).await?;
     Ok(call.empty(200))
 }
 
 pub(crate) async fn delete_bucket_replication(call: &Call<'_>) -> S3Result<Response> {
     change_rules(call, |present| present.replication = None).await?;
-    Ok(call.empty(204))
+    // MinIO's SDK for Go takes AWS's status for an error.
+    Ok(call.empty(if is_sdk_of_minio(call) { 200 } else { 204 }))
 }
 
 /// Adds to a new object that its copies are pending.

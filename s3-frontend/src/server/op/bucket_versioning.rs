@@ -5,7 +5,7 @@ use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::Call;
-use crate::server::op::bucket_notification::present_rules;
+use crate::server::op::bucket_notification::change_by_rules;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{BucketDocument, SettingsChange, Versioning};
@@ -38,15 +38,14 @@ pub(crate) async fn put_bucket_versioning(call: &Call<'_>, body: &mut RequestBod
     Ok(call.empty(200))
 }
 
-/// Fails with `OperationAborted` if somebody changes the notification or replication rules at the same time.
 async fn suspend(call: &Call<'_>) -> S3Result<()> {
-    let (rules, checked_rules) = present_rules(call).await?;
-    if rules.replication.is_some() {
-        let message = "A replication configuration is present on this bucket, so the versioning state cannot be changed. \
-                       To change the versioning state, first delete the replication configuration.";
-        return Err(Code::InvalidBucketState.with_message(message));
-    }
-    call.change_settings(SettingsChange::SuspendVersioning { checked_rules }).await
+    let message = "A replication configuration is present on this bucket, so the versioning state cannot be changed. \
+                   To change the versioning state, first delete the replication configuration.";
+    change_by_rules(call, |rules, checked_rules| match rules.replication {
+        Some(_) => Err(Code::InvalidBucketState.with_message(message)),
+        None => Ok(SettingsChange::SuspendVersioning { checked_rules }),
+    })
+    .await
 }
 
 /// The status, and whether the document disables MFA delete.
@@ -80,7 +79,7 @@ pub(super) fn read_versioning(document: &[u8]) -> S3Result<(Versioning, bool)> {
         Ok(())
     })?;
     if let Some(element) = extension {
-        return Err(S3Error::not_implemented(element));
+        return Err(S3Error::not_implemented(&format!("{element}; a lifecycle rule can remove old versions")));
     }
     match status {
         _ if mfa_delete == Some(false) => Err(S3Error::not_implemented("MfaDelete")),

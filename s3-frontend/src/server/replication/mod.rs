@@ -18,6 +18,7 @@
 
 pub(super) mod failure;
 pub(super) mod response;
+pub(super) mod stored_targets;
 pub(super) mod target;
 
 use super::Shared;

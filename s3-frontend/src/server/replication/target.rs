@@ -2,18 +2,21 @@
 
 use super::failure::{Failure, FailureKind};
 use super::response::HttpResponse;
+use super::stored_targets::StoredTarget;
 use crate::protocol::s3::auth::outgoing::{
     SignedParts, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path,
 };
 use crate::protocol::s3::object_headers::{REPLICA, REPLICATION_STATUS};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::Shared;
+use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_engine::object::get::BodyStream;
 use buckets_env::{CoreReceiver, Env};
 use bytes::Bytes;
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use futures::channel::oneshot;
 use futures::future::{Either, select};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Formatter};
 use std::pin::pin;
@@ -24,6 +27,8 @@ use std::time::Duration;
 const BLOCKS_AHEAD: usize = 4;
 /// Parts that are listed at the same time. The response must not be longer than what [`HttpClient`] returns of it.
 const LISTED_PARTS_MAX: &str = "100";
+/// Of an answer, unless more is asked for: the documents in answers are short.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// For the other server to take the next block.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 /// For its answer after the last one. Completing an upload can take long.
@@ -46,6 +51,46 @@ pub struct ReplicationTarget {
     pub secret_key: String,
     /// The region that signatures name.
     pub region: String,
+}
+
+impl ReplicationTarget {
+    /// `None` unless the location has an endpoint without a path, and the keys are those of S3.
+    pub(in crate::server) fn new(location: &RemoteLocation, keys: RemoteKeys) -> Option<ReplicationTarget> {
+        let RemoteKeys::AccessKey { access_key, secret_key } = keys else { return None };
+        let (scheme, host) = location.endpoint.as_ref()?.split_once("://")?;
+        // The signature covers the host as the client sends it.
+        let host = host.strip_suffix(if scheme == "https" { ":443" } else { ":80" }).unwrap_or(host);
+        (!host.contains('/')).then(|| ReplicationTarget {
+            scheme: format!("{scheme}://"),
+            host: host.to_ascii_lowercase(),
+            bucket: location.bucket.clone(),
+            access_key,
+            secret_key,
+            region: location.region.clone().unwrap_or_else(|| "us-east-1".to_owned()),
+        })
+    }
+
+    pub(in crate::server) fn location(&self) -> RemoteLocation {
+        RemoteLocation {
+            endpoint: Some(format!("{}{}", self.scheme, self.host)),
+            region: Some(self.region.clone()),
+            bucket: self.bucket.clone(),
+            ..RemoteLocation::default()
+        }
+    }
+
+    /// The target of this name in the configuration of this node.
+    pub(in crate::server) fn configured<'a>(shared: &'a Shared, name: &str) -> Option<&'a ReplicationTarget> {
+        shared.options.replication.as_ref()?.targets.get(name)
+    }
+
+    /// The same, or else the one that the deployment has stored.
+    pub(in crate::server) fn find<'a>(shared: &'a Shared, name: &str) -> Option<Cow<'a, ReplicationTarget>> {
+        ReplicationTarget::configured(shared, name).map(Cow::Borrowed).or_else(|| {
+            let stored = StoredTarget::find(shared, name)?;
+            ReplicationTarget::new(&stored.location, stored.keys(shared)?).map(Cow::Owned)
+        })
+    }
 }
 
 impl Debug for ReplicationTarget {
@@ -85,6 +130,8 @@ pub struct HttpRequest {
     pub taken: Box<dyn Fn() + Send + Sync>,
     /// Ends when nobody waits for the answer any more: the request is to be given up.
     pub is_awaited: oneshot::Receiver<()>,
+    /// The body of the answer is not read further once it has so many bytes. At most 16 MiB.
+    pub answer_bytes_max: usize,
 }
 
 /// Size and ETag of each part that an upload has.
@@ -100,16 +147,34 @@ pub(in crate::server) enum Body {
 /// What has a key in the bucket of a target.
 pub(in crate::server) struct RemoteObject<'a> {
     env: &'a Env,
-    target: &'a ReplicationTarget,
+    target: Cow<'a, ReplicationTarget>,
     http: &'a dyn HttpClient,
     key: &'a str,
+    answer_bytes_max: usize,
 }
 
 impl<'a> RemoteObject<'a> {
-    /// `None` if the configuration of this node does not name the target.
+    /// `None` if this node does not know the target.
     pub(in crate::server) fn of(shared: &'a Shared, target: &str, key: &'a str) -> Option<RemoteObject<'a>> {
-        let Replication { targets, http } = shared.options.replication.as_ref()?;
-        Some(RemoteObject { env: &shared.env, target: targets.get(target)?, http: &**http, key })
+        RemoteObject::new(shared, ReplicationTarget::find(shared, target)?, key)
+    }
+
+    /// `None` if this node cannot send requests.
+    pub(in crate::server) fn at(
+        shared: &'a Shared,
+        target: &'a ReplicationTarget,
+        key: &'a str,
+    ) -> Option<RemoteObject<'a>> {
+        RemoteObject::new(shared, Cow::Borrowed(target), key)
+    }
+
+    fn new(shared: &'a Shared, target: Cow<'a, ReplicationTarget>, key: &'a str) -> Option<RemoteObject<'a>> {
+        let http = &*shared.options.replication.as_ref()?.http;
+        Some(RemoteObject { env: &shared.env, target, http, key, answer_bytes_max: ANSWER_BYTES_MAX })
+    }
+
+    fn bucket(&self) -> RemoteObject<'_> {
+        RemoteObject { key: "", target: Cow::Borrowed(&*self.target), ..*self }
     }
 
     /// Removes the parts of an upload that nobody continues. If that fails, they stay as long as the other server keeps them.
@@ -166,15 +231,19 @@ impl<'a> RemoteObject<'a> {
         }
     }
 
-    /// Fails unless versioning is enabled for the bucket, so that a deletion destroys nothing.
-    pub(in crate::server) async fn confirm_versioning(&self) -> Result<(), Failure> {
-        let bucket = RemoteObject { key: "", ..*self };
-        let response = bucket.request("GET", vec![("versioning", "")], vec![], Body::Empty).await;
+    /// Whether versioning is enabled for the bucket.
+    pub(in crate::server) async fn has_versioning(&self) -> Result<bool, Failure> {
+        let response = self.bucket().request("GET", vec![("versioning", "")], vec![], Body::Empty).await;
         let response =
             response.map_err(|Failure { kind, why }| kind.because(format!("GetBucketVersioning: {why}")))?;
-        match response.element("VersioningConfiguration/Status").as_deref() {
-            Some("Enabled") => Ok(()),
-            _ => Err(FailureKind::Lasting
+        Ok(response.element("VersioningConfiguration/Status").as_deref() == Some("Enabled"))
+    }
+
+    /// Fails unless it is, so that a deletion destroys nothing.
+    pub(in crate::server) async fn confirm_versioning(&self) -> Result<(), Failure> {
+        match self.has_versioning().await? {
+            true => Ok(()),
+            false => Err(FailureKind::Lasting
                 .because("the deletion could destroy a copy; enable versioning for the bucket there")),
         }
     }
@@ -206,7 +275,7 @@ impl<'a> RemoteObject<'a> {
 
     /// Whether the server answers, accepts the keys and has the bucket.
     pub(in crate::server) async fn is_bucket_usable(&self) -> bool {
-        let bucket = RemoteObject { key: "", ..*self };
+        let bucket = self.bucket();
         bucket.exchange("HEAD", vec![], vec![], Body::Empty).await.is_ok_and(|answer| answer.status == 200)
     }
 
@@ -251,6 +320,7 @@ impl<'a> RemoteObject<'a> {
             },
             body: received,
             is_awaited: awaited,
+            answer_bytes_max: self.answer_bytes_max,
             taken: Box::new(move || {
                 // The queue has space for all blocks on their way.
                 let _ = takes.send(());
@@ -270,7 +340,7 @@ impl<'a> RemoteObject<'a> {
 
     /// Adds the signature to the headers of a request, and returns its URL.
     fn sign(&self, method: &str, parameters: &[(&str, &str)], headers: &mut Vec<(String, String)>) -> String {
-        let ReplicationTarget { scheme, host, bucket, access_key, secret_key, region } = self.target;
+        let ReplicationTarget { scheme, host, bucket, access_key, secret_key, region } = &*self.target;
         let request = SignedParts {
             method,
             host,

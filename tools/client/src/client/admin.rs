@@ -20,6 +20,7 @@ use buckets_admin_api::{
     TOPOLOGY_PATH, TopologyChange, TopologyMoves, TraceFilter, USAGE_HISTORY_PATH, UsageSample, VERIFY_PATH,
     VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
+use buckets_admin_api::{REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo};
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
 use serde::Serialize;
@@ -200,6 +201,17 @@ impl AdminClient {
     pub fn change_remote(&self, change: &RemoteChange) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", REMOTES_PATH, &[], &to_json(change)).map(drop)
+    }
+
+    /// The targets that replication rules can name.
+    pub fn replication_targets(&self) -> Result<Vec<ReplicationTargetInfo>, AdminClientError> {
+        self.ask("GET", REPLICATION_TARGETS_PATH, &[], b"")
+    }
+
+    /// Adds or removes a target of replication.
+    pub fn change_replication_target(&self, change: &ReplicationTargetChange) -> Result<(), AdminClientError> {
+        let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
+        client.send("POST", REPLICATION_TARGETS_PATH, &[], &to_json(change)).map(drop)
     }
 
     /// What copies and deduplication save, and what snapshots hold.

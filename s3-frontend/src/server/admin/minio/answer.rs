@@ -2,7 +2,8 @@
 
 use super::encryption::BodyKey;
 use crate::protocol::json::to_json;
-use crate::protocol::s3::error::S3Error;
+use crate::protocol::s3::error::{Code, S3Error};
+use crate::server::admin::Refused;
 use crate::server::admin::identity_change::ChangeError;
 use crate::server::response::{RequestContext, Response};
 use crate::server::streams::live_requests::RequestStream;
@@ -56,6 +57,7 @@ pub(super) const NO_SUCH_POLICY: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchPo
 pub(super) const NO_SUCH_SERVICE_ACCOUNT: ErrorCode = ErrorCode(404, "XMinioInvalidIAMCredentials");
 pub(super) const NO_SUCH_CONFIGURATION: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchConfigTarget");
 pub(super) const NO_SUCH_TIER: ErrorCode = ErrorCode(404, "XMinioAdminTierNotFound");
+pub(super) const NO_SUCH_TARGET: ErrorCode = ErrorCode(404, "XMinioAdminRemoteTargetNotFoundError");
 pub(super) const GROUP_NOT_EMPTY: ErrorCode = ErrorCode(400, "XMinioAdminGroupNotEmpty");
 pub(super) const POLICY_IN_USE: ErrorCode = ErrorCode(400, "XMinioIAMPolicyInUse");
 pub(super) const POLICY_UNCHANGED: ErrorCode = ErrorCode(400, "XMinioAdminPolicyChangeAlreadyApplied");
@@ -98,6 +100,17 @@ impl From<S3Error> for Refusal {
 impl From<ObjectError> for Refusal {
     fn from(error: ObjectError) -> Refusal {
         S3Error::from(error).into()
+    }
+}
+
+impl From<Refused> for Refusal {
+    fn from(Refused { status, error }: Refused) -> Refusal {
+        match status {
+            400 | 404 => INVALID_ARGUMENT.with_message(error.message),
+            403 => Code::AccessDenied.with_message(error.message).into(),
+            409 => CONFLICT.with_message(error.message),
+            _ => Code::ServiceUnavailable.with_message(error.message).into(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! What must hold: no secret gets there. Only the parameters and fields that are named here are copied.
 
-use super::VERSION_PREFIX;
+use super::request_of;
 use crate::server::call::Call;
 use serde_json::{Map, Value, json};
 
@@ -38,7 +38,7 @@ const SHOWN: &[&str] = &[
 /// Notes the parameters of a request, and the fields of its body once that was read.
 pub(super) fn note(call: &Call<'_>, body: &[u8]) {
     call.note_details(|| {
-        let request = call.key().strip_prefix(VERSION_PREFIX).unwrap_or_default();
+        let request = request_of(call).unwrap_or_default();
         let parameters = call.target.query_pairs().map(|(name, value)| (name.to_owned(), value.into()));
         let body: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
         let all = parameters.chain(body);

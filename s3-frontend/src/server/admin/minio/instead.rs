@@ -15,7 +15,7 @@ const KEYS: &str = "The master keys are in the configuration of bucketsd: see \"
 const LOGS: &str = "Each node writes its log to its standard error: read it with `journalctl -u bucketsd`.";
 const MIGRATE: &str =
     "`bucketsctl migrate` copies buckets, objects, users and policies from MinIO: see docs/minio.md.";
-const REPLICATION: &str = "Targets are named in the configuration of bucketsd, under [replication.targets], and `aws s3api put-bucket-replication` sets the rules: see docs/replication.md.";
+const REPLICATION: &str = "`bucketsctl info` shows the changes that wait to be replicated: see docs/replication.md.";
 const STATE: &str = "`bucketsctl info` shows the state of the deployment, and /metrics its counters.";
 
 /// The beginnings of requests, and what to use instead.
@@ -39,9 +39,6 @@ const INSTEAD: &[(&str, &str)] = &[
     ("log", LOGS),
     ("replication", REPLICATION),
     ("site-replication", REPLICATION),
-    ("list-remote-targets", REPLICATION),
-    ("set-remote-target", REPLICATION),
-    ("remove-remote-target", REPLICATION),
     ("top", STATE),
     ("metrics", STATE),
     ("healthinfo", "Use `bucketsctl diag`."),

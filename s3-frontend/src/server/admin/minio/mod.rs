@@ -1,4 +1,4 @@
-//! MinIO's admin protocol, version 3, so that `mc admin` and MinIO's admin SDKs work.
+//! MinIO's admin protocol, versions 3 and 4, so that `mc admin` and MinIO's admin SDKs work.
 //!
 //! What must hold: requests are signed like those of S3, their bodies included. The policies of the sender must allow them by the names that
 //! MinIO gives the actions. Everything is about the account of the sender.
@@ -16,6 +16,7 @@ mod instead;
 mod owner;
 mod policies;
 mod quota;
+mod replication;
 mod service;
 mod tiers;
 mod trace;
@@ -28,11 +29,21 @@ use crate::server::request_body::RequestBody;
 use crate::server::response::{RequestContext, Response, ResponseBody, StreamedBody};
 use answer::{Answer, MinioResult, Refusal, VERSION_MISMATCH};
 
+pub(crate) use replication::change_rules as change_replication_rules;
+
 /// Where the protocol begins, inside the bucket name that is kept for MinIO's paths.
 pub(crate) const KEY_PREFIX: &str = "admin/";
 
 /// The requests of version 3.
 const VERSION_PREFIX: &str = "admin/v3/";
+
+/// Those of version 4. Its clients fall back to version 3 with the same request, so what is served has one form in both.
+const NEWER_VERSION_PREFIX: &str = "admin/v4/";
+
+/// The path of a request after its version; `None` for a version that is not served.
+fn request_of<'a>(call: &Call<'a>) -> Option<&'a str> {
+    call.key().strip_prefix(VERSION_PREFIX).or_else(|| call.key().strip_prefix(NEWER_VERSION_PREFIX))
+}
 
 /// Where the requests about encryption keys begin.
 pub(crate) const KMS_PREFIX: &str = "kms/v1/";
@@ -69,8 +80,8 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
     if call.key().starts_with(KMS_PREFIX) {
         return Err(instead::of_keys());
     }
-    let Some(request) = call.key().strip_prefix(VERSION_PREFIX) else {
-        let message = "Buckets supports version 3 of the admin protocol: /minio/admin/v3/.";
+    let Some(request) = request_of(call) else {
+        let message = "Buckets supports the versions 3 and 4 of the admin protocol: /minio/admin/v3/ and /minio/admin/v4/.";
         return Err(VERSION_MISMATCH.with_message(message));
     };
     audit::note(call, b"");
@@ -124,7 +135,14 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Post, _) if !tier.is_empty() => tiers::update(call, body, tier).await,
         (Delete, _) if !tier.is_empty() => tiers::remove(call, tier).await,
 
+        (Get, "list-remote-targets") => replication::list_targets(call).await,
+        (Put, "set-remote-target") => replication::set_target(call, body).await,
+        (Delete, "remove-remote-target") => replication::remove_target(call).await,
+
         (Get, "get-config-kv") if call.query("key") == Some("subnet") => Err(instead::of_support()),
+        _ if call.key().starts_with(NEWER_VERSION_PREFIX) => {
+            Err(VERSION_MISMATCH.with_message("Buckets does not have this request in version 4 of the admin protocol."))
+        }
         _ => Err(instead::refusal(request)),
     };
     if answer.is_ok() && call.head.method() != Get {

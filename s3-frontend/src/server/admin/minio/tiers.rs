@@ -1,10 +1,10 @@
 //! `mc ilm tier`: remote tiers. The type `minio` is stored, and listed, as `s3`.
 
-use super::answer::{Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NO_SUCH_TIER, Refusal};
+use super::answer::{Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NO_SUCH_TIER};
 use super::encrypted_body;
 use crate::protocol::s3::error::{Code, S3Error};
 use crate::server::admin::remotes::{change, parse_with_keys};
-use crate::server::admin::{Refused, check_deployment};
+use crate::server::admin::check_deployment;
 use crate::server::call::Call;
 use crate::server::remotes;
 use crate::server::request_body::RequestBody;
@@ -193,16 +193,8 @@ async fn read<T: DeserializeOwned>(call: &Call<'_>, body: &mut RequestBody<'_>) 
 }
 
 async fn make(call: &Call<'_>, request: RemoteChange) -> MinioResult {
-    change(call, request).await.map(|()| Answer::NoContent).map_err(refusal)
-}
-
-fn refusal(Refused { status, error }: Refused) -> Refusal {
-    match status {
-        400 => INVALID_ARGUMENT.with_message(error.message),
-        403 => Code::AccessDenied.with_message(error.message).into(),
-        409 => CONFLICT.with_message(error.message),
-        _ => Code::ServiceUnavailable.with_message(error.message).into(),
-    }
+    change(call, request).await?;
+    Ok(Answer::NoContent)
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ export function ReplicationSettings({ bucket }: { bucket: string }) {
     <Setting
       bucket={bucket}
       title="Replication"
-      about="New objects are copied to buckets of other deployments. Their names and addresses are in the configuration of the nodes."
+      about="New objects are copied to buckets of other deployments. bucketsctl replication target list shows their names."
       what="the replication rules"
       load={getReplication}
       save={setReplication}

@@ -1,0 +1,29 @@
+//! The buckets of other servers that replication rules can name.
+
+use crate::remote_location::{RemoteKeys, RemoteLocation};
+use serde::{Deserialize, Serialize};
+
+/// GET: a list of [`ReplicationTargetInfo`], by name. POST: a [`ReplicationTargetChange`].
+pub const REPLICATION_TARGETS_PATH: &str = "/buckets/admin/v1/replication/targets";
+
+/// A target, as the node that answers sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplicationTargetInfo {
+    /// Rules name it as `arn:aws:s3:::NAME`.
+    pub name: String,
+    pub location: RemoteLocation,
+    /// Whether it comes from the configuration of the node.
+    pub is_configured: bool,
+    /// Why it cannot be used; `null` if it answers.
+    pub failure: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
+pub enum ReplicationTargetChange {
+    /// The bucket is tried first, and must have versioning. A target with this name and location gets the new keys.
+    Add { name: String, location: RemoteLocation, keys: RemoteKeys },
+    /// Refused while a rule names it.
+    Remove { name: String },
+}

@@ -26,4 +26,4 @@ pub use connection::{Connection, Response};
 pub use credentials::Credentials;
 pub use error::{AdminClientError, element};
 pub use retry::retry;
-pub use s3_connection::S3Connection;
+pub use s3_connection::{BodyBlocks, S3Connection};

@@ -15,6 +15,15 @@ use std::io;
 const SHORT_BODY_BYTES_MAX: usize = 256 << 10;
 const ERROR_BYTES_MAX: usize = 1 << 20;
 
+/// A body that is being read.
+pub trait BodyBlocks {
+    /// The next bytes; none at the end.
+    fn next_block(&mut self) -> Result<&[u8], AdminClientError>;
+
+    /// The error for a body that is not as expected.
+    fn invalid(&self, what: String) -> AdminClientError;
+}
+
 pub struct S3Connection<'a> {
     client: &'a AdminClient,
     /// With the address that it leads to.
@@ -62,11 +71,11 @@ impl<'a> S3Connection<'a> {
     pub fn forward(
         &mut self,
         request: &S3Request<'_>,
-        source: &mut S3Connection<'_>,
+        source: &mut impl BodyBlocks,
         length: u64,
         pass: impl Fn(usize) -> io::Result<()>,
     ) -> Result<Response, AdminClientError> {
-        let (client, reader) = (self.client, source.client);
+        let client = self.client;
         self.with_connection(client, |connection| {
             // The end of the request waits for the end of the source's body.
             let mut end = client.head(request, Payload::Unsigned(length));
@@ -79,8 +88,11 @@ impl<'a> S3Connection<'a> {
                     break;
                 }
                 let rest = left.checked_sub(block.len() as u64).filter(|_| !block.is_empty());
-                left = rest.ok_or_else(|| reader.answer(format!("its body does not have {length} bytes")))?;
-                pass(block.len()).map_err(|error| reader.broken(error))?;
+                let Some(rest) = rest else {
+                    return Err(source.invalid(format!("its body does not have {length} bytes")));
+                };
+                left = rest;
+                pass(block.len()).map_err(|error| client.broken(error))?;
                 match left {
                     0 => end = block.to_vec(),
                     _ => sent = connection.send(block),
@@ -117,11 +129,17 @@ impl<'a> S3Connection<'a> {
         let Some((_, connection)) = &mut self.open else { unreachable!("a body is read after its head") };
         connection
     }
+}
 
-    /// The next bytes of a body; none at its end.
+/// The body of the response that [`S3Connection::begin`] has returned.
+impl BodyBlocks for S3Connection<'_> {
     fn next_block(&mut self) -> Result<&[u8], AdminClientError> {
         let client = self.client;
         self.reading().block().map_err(|error| client.broken(error))
+    }
+
+    fn invalid(&self, what: String) -> AdminClientError {
+        self.client.answer(what)
     }
 }
 

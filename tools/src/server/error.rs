@@ -40,9 +40,9 @@ pub enum ServerError {
     #[error("{0} folders cannot be divided into sets of one size from 2 to 16; add or remove a folder")]
     NoSetSize(String),
     #[error(
-        "{0} contains the data of MinIO (.minio.sys), which Buckets cannot read. Nothing was changed. Start MinIO on it again, start Buckets \
-         with an empty folder and another port, and copy everything: bucketsctl migrate http://MINIO:9000 --source-credentials minio.toml \
-         --users (see \"Copy the data\" in docs/minio.md)"
+        "{0} contains the data of MinIO (.minio.sys), which has another format. Nothing was changed. Start Buckets on empty folders, such as \
+         {0}/_buckets on the same disk, and copy everything while MinIO is stopped: bucketsctl migrate --from-disks 'DRIVES' --users \
+         (see \"Read the drives\" in docs/minio.md)"
     )]
     MinioData(String),
     #[error(

@@ -42,10 +42,11 @@ def serving(command: list[str], directory: pathlib.Path, ready_url: str, environ
 
 
 @contextlib.contextmanager
-def run_minio(program: str, directory: pathlib.Path, disks: str = "minio", **settings: str) -> Iterator[Store]:
-    """`disks` is a folder or a pattern of folders. `settings` are further variables of its environment."""
+def run_minio(program: str, directory: pathlib.Path, disks: str = "minio", *pools: str, **settings: str) -> Iterator[Store]:
+    """`disks` is a folder or a pattern of folders, like each further pool. `settings` are further variables of its environment."""
     address = f"127.0.0.1:{free_port()}"
-    command = [program, "server", str(directory / disks), "--address", address, "--console-address", f"127.0.0.1:{free_port()}"]
+    folders = [str(directory / pattern) for pattern in (disks, *pools)]
+    command = [program, "server", *folders, "--address", address, "--console-address", f"127.0.0.1:{free_port()}"]
     # Without MINIO_CI_CD it refuses the disk of the system.
     environment = {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY, "MINIO_CI_CD": "1", "MINIO_UPDATE": "off"}
     with serving(command, directory, f"http://{address}/minio/health/cluster", environment | settings) as pid:

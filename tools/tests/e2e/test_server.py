@@ -122,7 +122,7 @@ def test_a_folder_of_minio_is_refused_before_anything_is_written():
         node.disks[0].mkdir()
         (node.disks[2] / ".minio.sys").mkdir(parents=True)
         before = {path: path.stat().st_mtime_ns for path in node.directory.rglob("*")}
-        assert "bucketsctl migrate" in node.refusal()
+        assert "bucketsctl migrate --from-disks" in node.refusal()
         assert {path: path.stat().st_mtime_ns for path in node.directory.rglob("*")} == before
 
 

@@ -2,17 +2,18 @@
 //!
 //! What must hold: while objects are copied, no setting removes or locks the copies, or sends notifications about them.
 
-use super::Bucket;
 use super::apply::{Action, BLOCK, Change, IGNORING, bucket_differences, differences, perform};
 use super::export::{
     bucket_names, is_of_minio, list_buckets, note, read_bucket, read_bucket_with, translate_from_minio,
     with_identities,
 };
-use super::minio_users::Export;
+use super::minio_users::{Export, file_name};
 use super::notification_targets::{SourceTargets, arns};
+use super::{Bucket, xml};
 use crate::ctl::CtlError;
 use buckets_admin_api::{IdentityRequest, KeyInfo};
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_minio_drives::Drives;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -68,15 +69,70 @@ pub(in crate::ctl) fn source_buckets(
             Err(error) => return Err(error),
         }
     }
-    let mut targets = SourceTargets::default();
-    match list_buckets(client) {
-        Ok(listed) if is_of_minio(&listed) => {
-            targets.is_minio = true;
-            translate_from_minio(&mut buckets);
-        }
+    let is_minio = match list_buckets(client) {
+        Ok(listed) => is_of_minio(&listed),
         Err(CtlError::Client(error)) if error.is_temporary() => return Err(error.into()),
         // Whoever may not list the buckets has named one.
-        _ => {}
+        Err(_) => false,
+    };
+    Ok(translated(buckets, unread, is_minio))
+}
+
+/// The same for the drives of MinIO.
+pub(in crate::ctl) fn stored_buckets(
+    drives: &Drives,
+    named: Vec<String>,
+    report: &dyn Fn(&str, &dyn Display),
+) -> Result<Vec<SourceBucket>, CtlError> {
+    let (all, others) = drives.buckets().map_err(|error| CtlError::Other(error.to_string()))?;
+    if named.is_empty() {
+        others.iter().for_each(|name| {
+            note(&format!("{name}: left out, because too few drives have this folder for a bucket"))
+        });
+    }
+    let mut buckets = BTreeMap::new();
+    for name in if named.is_empty() { all.clone() } else { named } {
+        match all.contains(&name).then(|| stored_bucket(drives, &name)) {
+            Some(Ok(bucket)) => drop(buckets.insert(name, bucket)),
+            Some(Err(why)) => report(&name, &why),
+            None => report(&name, &"the drives have no such bucket"),
+        }
+    }
+    Ok(translated(buckets, BTreeMap::new(), true))
+}
+
+fn stored_bucket(drives: &Drives, name: &str) -> Result<Bucket, String> {
+    let mut settings = BTreeMap::new();
+    for (setting, document) in drives.settings(name).map_err(|error| error.to_string())? {
+        let value = match setting {
+            "policy" => serde_json::from_slice(&document).ok(),
+            _ => xml::to_json(&document).map(|(_, value)| value),
+        };
+        // An empty document says that nothing is set.
+        if let Value::Object(mut fields) =
+            value.ok_or_else(|| format!("its setting {setting} cannot be read"))?
+        {
+            // MinIO keeps this in lifecycle rules, and does not show it.
+            fields.remove("ExpiryUpdatedAt");
+            settings.extend((!fields.is_empty()).then(|| (setting.to_owned(), Value::Object(fields))));
+        }
+    }
+    Ok(Bucket {
+        object_lock: settings.contains_key("object-lock"),
+        settings: Some(settings),
+        ..Bucket::default()
+    })
+}
+
+/// The buckets with settings that have the same effect here. `unread`: by the name of the bucket.
+fn translated(
+    mut buckets: BTreeMap<String, Bucket>,
+    mut unread: BTreeMap<String, Vec<&'static str>>,
+    is_minio: bool,
+) -> Vec<SourceBucket> {
+    let mut targets = SourceTargets { is_minio, ..SourceTargets::default() };
+    if is_minio {
+        translate_from_minio(&mut buckets);
     }
     for rules in buckets.values_mut().filter_map(|bucket| bucket.settings.as_mut()?.get_mut("notification")) {
         targets.arns.extend(arns(rules).into_iter().map(|arn| arn.clone()));
@@ -88,7 +144,7 @@ pub(in crate::ctl) fn source_buckets(
         bucket,
         targets: targets.clone(),
     };
-    Ok(buckets.into_iter().map(of).collect())
+    buckets.into_iter().map(of).collect()
 }
 
 impl SourceBucket {
@@ -205,9 +261,36 @@ pub(in crate::ctl) fn copy_users(
     client: &AdminClient,
     is_dry_run: bool,
 ) -> Result<Vec<Outcome>, CtlError> {
-    let export = Export::fetch(source)?;
+    copy_export(&Export::fetch(source)?, &source.credentials().access_key, client, is_dry_run)
+}
+
+/// The same from the drives of MinIO, which do not have the name of its `root` user.
+pub(in crate::ctl) fn copy_stored_users(
+    drives: &Drives,
+    root: &str,
+    client: &AdminClient,
+    is_dry_run: bool,
+) -> Result<Vec<Outcome>, CtlError> {
+    let export = drives.identities().map_err(|error| error.to_string()).and_then(|files| {
+        Export::of(
+            &files
+                .iter()
+                .map(|(name, entries)| (file_name(name), entries.to_string().into_bytes()))
+                .collect(),
+        )
+    });
+    let export = export.map_err(|why| CtlError::Other(format!("the users cannot be read: {why}")))?;
+    copy_export(&export, root, client, is_dry_run)
+}
+
+/// `caller`: as for [`Export::new_keys`].
+fn copy_export(
+    export: &Export,
+    caller: &str,
+    client: &AdminClient,
+    is_dry_run: bool,
+) -> Result<Vec<Outcome>, CtlError> {
     let keys: Vec<KeyInfo> = client.identities(&IdentityRequest::ListKeys { account: None, user: None })?;
-    let caller = &source.credentials().access_key;
     // An outdated key is removed, and then counts as a new one.
     let (outdated, keys): (Vec<_>, Vec<_>) =
         keys.into_iter().partition(|key| export.is_outdated(caller, key));

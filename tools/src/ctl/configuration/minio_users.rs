@@ -75,14 +75,18 @@ impl Export {
     }
 
     fn read(archive: &[u8]) -> Result<Export, String> {
-        let files = unzip(archive).ok_or("it is not a complete zip file")?;
+        Export::of(&unzip(archive).ok_or("it is not a complete zip file")?)
+    }
+
+    /// From the files of an archive.
+    pub(super) fn of(files: &BTreeMap<String, Vec<u8>>) -> Result<Export, String> {
         Ok(Export {
-            policies: entries(&files, "policies")?,
-            users: entries(&files, "users")?,
-            groups: entries(&files, "groups")?,
-            service_accounts: entries(&files, "svcaccts")?,
-            policies_of_users: entries(&files, "user_mappings")?,
-            policies_of_groups: entries(&files, "group_mappings")?,
+            policies: entries(files, "policies")?,
+            users: entries(files, "users")?,
+            groups: entries(files, "groups")?,
+            service_accounts: entries(files, "svcaccts")?,
+            policies_of_users: entries(files, "user_mappings")?,
+            policies_of_groups: entries(files, "group_mappings")?,
         })
     }
 
@@ -264,11 +268,16 @@ fn names(attached: Option<&AttachedPolicies>) -> BTreeSet<String> {
     names.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
+/// The path in the archive of the file with these entries.
+pub(super) fn file_name(entries: &str) -> String {
+    format!("iam-assets/{entries}.json")
+}
+
 fn entries<T: DeserializeOwned>(
     files: &BTreeMap<String, Vec<u8>>,
     name: &str,
 ) -> Result<BTreeMap<String, T>, String> {
-    let name = format!("iam-assets/{name}.json");
+    let name = file_name(name);
     let text = files.get(&name).ok_or_else(|| format!("{name} is missing"))?;
     // The message of the parser may quote a secret key.
     serde_json::from_slice(text)

@@ -89,6 +89,19 @@ impl Key {
         })
     }
 
+    /// Each object with a copy of its own, the newest that there is. An error is an object without one.
+    pub(super) fn copies_in<'k>(
+        &'k self,
+        here: &'k Key,
+    ) -> Result<Vec<(&'k Version, &'k Version)>, &'k Version> {
+        let mut unused: Vec<&Version> = here.objects.iter().collect();
+        let pair = |original: &'k Version| {
+            let at = unused.iter().rposition(|copy| copy.is_copy_of(original)).ok_or(original)?;
+            Ok((original, unused.remove(at)))
+        };
+        self.objects.iter().rev().map(pair).collect()
+    }
+
     /// The object that clients see.
     pub(super) fn current(&self) -> Option<&Version> {
         self.objects.last().filter(|_| !self.is_deleted)

@@ -6,11 +6,12 @@
 //! - No body is held in memory.
 
 use super::Migration;
-use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until, tagging};
+use super::source::Reader;
+use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until};
 use crate::ctl::listing::Version;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_client::{AdminClientError, Response, S3Connection, S3Request, element};
+use buckets_client::{AdminClientError, BodyBlocks, Response, S3Connection, S3Request, element};
 use buckets_engine::api::ChecksumAlgorithm;
 use buckets_engine::digest::ChecksumHasher;
 use time::OffsetDateTime;
@@ -29,17 +30,18 @@ const KEPT_HEADERS: [&str; 6] = [
     RETENTION[0],
     RETENTION[1],
     ENCRYPTION,
-    "x-amz-server-side-encryption-aws-kms-key-id",
+    KMS_KEY,
     "x-amz-website-redirect-location",
 ];
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
+pub(super) const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 /// The name of the original. Every copy has it.
 const MIGRATED_FROM: &str = "x-buckets-migrated-from";
 
 /// The connections of one thread.
 pub(super) struct Links<'a> {
-    source: S3Connection<'a>,
-    destination: S3Connection<'a>,
+    pub(super) source: Reader<'a>,
+    pub(super) destination: S3Connection<'a>,
 }
 
 /// A version to copy. Its key is the same on both sides.
@@ -54,7 +56,7 @@ pub(super) struct Original<'o> {
 impl<'a> Migration<'a> {
     /// Connections that open with their first request.
     pub(super) fn links(&self) -> Links<'a> {
-        Links { source: S3Connection::new(self.source), destination: S3Connection::new(self.destination) }
+        Links { source: self.source.reader(), destination: S3Connection::new(self.destination) }
     }
 
     /// Deletes the object with this ETag, if the source really does not have it. In a bucket with versions, this adds a delete marker.
@@ -65,7 +67,7 @@ impl<'a> Migration<'a> {
         etag: &str,
     ) -> Result<(), AdminClientError> {
         if self.is_at_source(links, path)? {
-            return Err(self.source.answer("it has an object that it did not list".to_owned()));
+            return Err(links.source.invalid("it has an object that it did not list".to_owned()));
         }
         let etag = format!("\"{etag}\"");
         let headers = [("if-match", etag.as_str())];
@@ -77,33 +79,23 @@ impl<'a> Migration<'a> {
         }
     }
 
-    /// Whether the source has a current object with this key. Only `NoSuchKey` says that it has none: a missing bucket, or a proxy, also
-    /// answers with status 404.
+    /// Whether the source has a current object with this key.
     pub(super) fn is_at_source(&self, links: &mut Links<'a>, path: &str) -> Result<bool, AdminClientError> {
-        let ask = |links: &mut Links<'a>, method| match links.source.begin(&S3Request {
-            method,
-            path,
-            ..S3Request::default()
-        }) {
-            // SeaweedFS answers like this for a folder.
-            Ok(found) => Ok(found.header("etag") != Some("\"\"")),
-            Err(AdminClientError::Refused { status: 404, code, .. })
-                if method == "HEAD" || code == "NoSuchKey" =>
-            {
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        };
-        self.attempt(links, |links| Ok(ask(links, "HEAD")? || ask(links, "GET")?))
+        self.attempt(links, |links| links.source.has_object(path))
     }
 
     /// Does something with the connections until it succeeds, or fails for good. After an error, they are opened again.
-    fn attempt<T>(
+    pub(super) fn attempt<T>(
         &self,
         links: &mut Links<'a>,
         request: impl Fn(&mut Links<'a>) -> Result<T, AdminClientError>,
     ) -> Result<T, AdminClientError> {
-        self.retry(|| request(links).inspect_err(|_| *links = self.links()))
+        self.retry(|| {
+            request(links).inspect_err(|_| {
+                links.source.close();
+                links.destination.close();
+            })
+        })
     }
 
     /// Copies a version if the destination still has the same object, or none. Returns the ETag of the copy.
@@ -135,11 +127,9 @@ impl<'a> Migration<'a> {
 
     /// Copies a body in one request.
     fn copy_whole(&self, links: &mut Links<'a>, original: &Original<'_>) -> Result<String, AdminClientError> {
-        let (path, query) = (original.path, original.query());
-        let headers = [("x-amz-checksum-mode", "ENABLED")];
-        let get = S3Request { method: "GET", path, query: &query, headers: &headers, ..S3Request::default() };
-        let found = links.source.begin(&get)?;
-        let mut headers = self.describe(original, &found)?;
+        let path = original.path;
+        let found = links.source.begin(path, original.version)?;
+        let mut headers = original.describe(&links.source, &found)?;
         headers.push(original.condition());
         headers.extend(checksums(&found));
         let headers = borrowed(&headers);
@@ -155,9 +145,7 @@ impl<'a> Migration<'a> {
         links: &mut Links<'a>,
         original: &Original<'_>,
     ) -> Result<String, AdminClientError> {
-        let query = original.query();
-        let head = S3Request { method: "HEAD", path: original.path, query: &query, ..S3Request::default() };
-        let found = self.attempt(links, |links| links.source.exchange(&head))?;
+        let found = self.attempt(links, |links| links.source.head(original.path, original.version))?;
         let parts = self.parts(links, original, &found)?;
         let mut expected = etag_of(&found).to_owned();
         for _ in 0..2 {
@@ -167,7 +155,7 @@ impl<'a> Migration<'a> {
                 Err(computed) => expected = computed,
             }
         }
-        Err(self.source.answer("an object had other bytes when it was read again".to_owned()))
+        Err(links.source.invalid("an object had other bytes when it was read again".to_owned()))
     }
 
     /// The sizes of the parts that an object was uploaded in, or of new ones if the source does not know them, or if no upload can have them.
@@ -181,15 +169,11 @@ impl<'a> Migration<'a> {
         let count = count.filter(|count| *count <= PARTS_MAX).unwrap_or(0);
         let mut parts = Vec::new();
         for number in 1..=count {
-            let number = number.to_string();
-            let mut query = original.query();
-            query.push(("partNumber", number.as_str()));
-            let head =
-                S3Request { method: "HEAD", path: original.path, query: &query, ..S3Request::default() };
-            match self.attempt(links, |links| links.source.exchange(&head)) {
-                Ok(part) => parts.push(part.length),
-                Err(AdminClientError::Refused { status: 400 | 416 | 501, .. }) => break,
-                Err(error) => return Err(error),
+            match self
+                .attempt(links, |links| links.source.part_bytes(original.path, original.version, number))?
+            {
+                Some(bytes) => parts.push(bytes),
+                None => break,
             }
         }
         let can_be_uploaded = parts.split_last().is_some_and(|(last, others)| {
@@ -211,7 +195,7 @@ impl<'a> Migration<'a> {
         expected: &str,
     ) -> Result<Result<String, String>, AdminClientError> {
         let path = original.path;
-        let headers = self.retry(|| self.describe(original, found))?;
+        let headers = self.retry(|| original.describe(&links.source, found))?;
         let (query, headers) = ([("uploads", "")], borrowed(&headers));
         let create =
             S3Request { method: "POST", path, query: &query, headers: &headers, ..S3Request::default() };
@@ -241,23 +225,16 @@ impl<'a> Migration<'a> {
         parts: &[u64],
         id: &str,
     ) -> Result<Vec<String>, AdminClientError> {
-        let (path, query) = (original.path, original.query());
-        let original_etag = format!("\"{}\"", etag_of(found));
+        let path = original.path;
         let (mut etags, mut start) = (Vec::new(), 0_u64);
         for (at, &bytes) in parts.iter().enumerate() {
-            let range = format!("bytes={start}-{}", start + bytes - 1);
+            let range = start..start + bytes;
             start += bytes;
-            let headers = [("if-match", original_etag.as_str()), ("range", range.as_str())];
-            let get =
-                S3Request { method: "GET", path, query: &query, headers: &headers, ..S3Request::default() };
             let number = (at + 1).to_string();
             let query = [("partNumber", number.as_str()), ("uploadId", id)];
             let put = S3Request { method: "PUT", path, query: &query, ..S3Request::default() };
             let written = self.attempt(links, |links| {
-                let part = links.source.begin(&get)?;
-                if part.stated_length().is_some_and(|length| length != bytes) {
-                    return Err(self.source.answer(format!("{} bytes instead of {bytes}", part.length)));
-                }
+                links.source.begin_range(path, original.version, etag_of(found), range.clone())?;
                 links.destination.forward(&put, &mut links.source, bytes, |bytes| self.pass(bytes))
             });
             etags.push(etag_of(&written?).to_owned());
@@ -287,27 +264,15 @@ impl<'a> Migration<'a> {
             Ok(etag.replace("&quot;", ""))
         })
     }
-
-    /// The headers of a copy: those of the original, its tags and locks, and its name.
-    fn describe(&self, original: &Original<'_>, found: &Response) -> Result<Headers, AdminClientError> {
-        let is_kept =
-            |(name, _): &&(String, String)| KEPT_HEADERS.contains(&name.as_str()) || is_metadata(name);
-        let mut headers: Headers = found.headers.iter().filter(is_kept).cloned().collect();
-        if retained_until(found).is_some_and(|until| until <= OffsetDateTime::now_utc()) {
-            // A retention that has ended would be refused.
-            headers.retain(|(name, _)| !RETENTION.contains(&name.as_str()));
-        }
-        headers.push((MIGRATED_FROM.to_owned(), original.name_for_copy(found)));
-        headers.extend(tagging(self.source, original.path, &original.query(), found)?);
-        Ok(headers)
-    }
 }
 
 impl Original<'_> {
-    /// The parameter that names the version, if its bucket has versions.
-    fn query(&self) -> Vec<(&str, &str)> {
-        let id = self.version.version_id.as_str();
-        if id.is_empty() { Vec::new() } else { vec![("versionId", id)] }
+    /// The headers of a copy: those of the original, its tags and locks, and its name.
+    fn describe(&self, source: &Reader<'_>, found: &Response) -> Result<Headers, AdminClientError> {
+        let mut headers = kept_headers(found);
+        headers.push((MIGRATED_FROM.to_owned(), self.name_for_copy(found)));
+        headers.extend(source.tagging(self.path, self.version, found)?);
+        Ok(headers)
     }
 
     /// The size of the body that was found. An answer in chunks does not say it.
@@ -328,6 +293,17 @@ impl Original<'_> {
             None => ("if-none-match".to_owned(), "*".to_owned()),
         }
     }
+}
+
+/// The headers of an original that its copy gets.
+pub(super) fn kept_headers(found: &Response) -> Headers {
+    let is_kept = |(name, _): &&(String, String)| KEPT_HEADERS.contains(&name.as_str()) || is_metadata(name);
+    let mut headers: Headers = found.headers.iter().filter(is_kept).cloned().collect();
+    if retained_until(found).is_some_and(|until| until <= OffsetDateTime::now_utc()) {
+        // A retention that has ended would be refused.
+        headers.retain(|(name, _)| !RETENTION.contains(&name.as_str()));
+    }
+    headers
 }
 
 fn new_parts(bytes: u64) -> Vec<u64> {

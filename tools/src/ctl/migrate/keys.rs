@@ -56,6 +56,14 @@ impl<'f> Keys<'f> {
         self.listed.drain(..count).collect()
     }
 
+    /// What a sorted listing has of this key. Smaller keys are skipped.
+    pub(super) fn skip_to(&mut self, key: &str) -> Result<Key, String> {
+        while self.peek()?.is_some_and(|next| next < key) {
+            self.listed.pop_front();
+        }
+        Ok(Key::of(self.take(key)))
+    }
+
     /// What there is of one key. `is_sorted`: it cannot follow a greater one.
     pub(super) fn find(mut self, key: &str, is_sorted: bool) -> Result<Key, String> {
         while let Some(next) = self.peek()?.map(str::to_owned) {

@@ -5,7 +5,7 @@
 //! - This command copies no object to a bucket that is or was migrated live: that would bring back what applications have deleted.
 
 use super::{Migration, Summary, TaskArgs};
-use crate::ctl::configuration::{SourceBucket, copy_users, source_buckets};
+use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::{Listing, Page};
 use crate::ctl::{CtlError, Output};
 use crate::text::escape::tell;
@@ -103,7 +103,7 @@ impl Migration<'_> {
         if named.is_empty() && !args.bucket.is_empty() {
             return Ok(Vec::new());
         }
-        let mut buckets = source_buckets(self.source, named, &|name, why| self.report(name, why))?;
+        let mut buckets = self.source.buckets(named, &|name, why| self.report(name, why))?;
         buckets.retain(|bucket| is_other(&bucket.name));
         Ok(buckets)
     }
@@ -113,7 +113,7 @@ impl Migration<'_> {
         let (running, finished): (Vec<_>, Vec<_>) =
             self.live_buckets(args)?.into_iter().partition(|live| live.from.is_some());
         if args.users {
-            self.show(copy_users(self.source, self.destination, self.is_dry_run)?, out)?;
+            self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
         }
         finished.iter().for_each(leave_out);
         let mut begun = Vec::new();
@@ -160,7 +160,7 @@ impl Migration<'_> {
         }
         let listing = Listing { bucket, has_versions: true, ..Listing::default() };
         match self.retry(|| Page::fetch(self.destination, &listing, None)) {
-            Ok(page) if page.versions.is_empty() => match [self.source, self.destination].map(AdminClient::info) {
+            Ok(page) if page.versions.is_empty() => match [self.source.server().and_then(AdminClient::info), self.destination.info()] {
                 [Ok(there), Ok(here)] if there.deployment_id == here.deployment_id => Err("the source is this deployment itself".to_owned()),
                 _ => Ok(()),
             },
@@ -182,7 +182,7 @@ impl Migration<'_> {
             bucket: bucket.name.clone(),
             ..RemoteLocation::default()
         };
-        let keys = self.source.credentials();
+        let keys = self.source.server()?.credentials();
         let keys = RemoteKeys::AccessKey {
             access_key: keys.access_key.clone(),
             secret_key: keys.secret_key.clone(),
@@ -218,7 +218,7 @@ pub(super) fn leave_out(live: &LiveMigration) {
 
 /// The URL of the source, as the deployment stores it.
 fn endpoint(args: &TaskArgs) -> String {
-    args.source.trim_end_matches('/').to_owned()
+    args.source.as_deref().unwrap_or_default().trim_end_matches('/').to_owned()
 }
 
 /// Whether the command names this server.

@@ -1,5 +1,5 @@
-//! `bucketsctl migrate`: copies buckets with all their objects from another S3 server, and the users of MinIO. With `--live`, the
-//! deployment does the copying: see [`live`].
+//! `bucketsctl migrate`: copies buckets with all their objects from another S3 server or from the drives of MinIO, and the users of
+//! MinIO. With `--live`, the deployment does the copying: see [`live`].
 //!
 //! What must hold:
 //! - There is no state but the objects on both sides. So a run can be interrupted at any time, and the next one copies what is left.
@@ -9,12 +9,17 @@
 
 mod compare;
 mod copy;
+mod drive_reader;
 mod finish;
+mod free;
+mod from_disks;
 mod keys;
 mod live;
+mod source;
 mod survey;
 
-use super::configuration::{Outcome, SourceBucket, copy_users, source_buckets};
+use super::configuration::{Outcome, SourceBucket};
+use super::output::Consent;
 use super::progress::{interruption, pace, show_progress};
 use super::{CtlError, Output, ServerArgs, bucket_name};
 use crate::keys::credentials::{self, CredentialsError};
@@ -27,10 +32,11 @@ use compare::Key;
 use copy::{Links, Original};
 use serde::Serialize;
 use signal_hook::consts::{SIGINT, SIGTERM};
+use source::{Reader, Source};
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -57,14 +63,25 @@ pub(super) struct MigrateArgs {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(group(clap::ArgGroup::new("decisive").args(["finish", "live"]).multiple(true)))]
+#[command(group(clap::ArgGroup::new("decisive").args(["finish", "live", "from_disks"]).multiple(true)))]
 struct TaskArgs {
     /// URL of the server that has the objects, such as http://minio:9000
-    #[arg(value_name = "SOURCE")]
-    source: String,
+    #[arg(value_name = "SOURCE", required_unless_present = "from_disks", requires = "source_credentials")]
+    source: Option<String>,
     /// File with the keys for the source, in two lines: `access_key = "..."` and `secret_key = "..."`. Temporary keys have a third one, `session_token = "..."`
     #[arg(long, value_name = "FILE")]
-    source_credentials: PathBuf,
+    source_credentials: Option<PathBuf>,
+    /// Instead of a server, read the drives of a MinIO that is stopped, such as '/mnt/disk{1...16}'. Name those of all its pools
+    #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials", "live", "mirror", "paused", "delete"])]
+    from_disks: Vec<String>,
+    /// File with MinIO's static key for what is encrypted on its drives, as NAME:KEY [default: MINIO_KMS_SECRET_KEY]
+    #[arg(long, value_name = "FILE", conflicts_with = "source")]
+    source_kms_key: Option<PathBuf>,
+    /// Remove each key from MinIO's drives when all its versions are copied and were read back, so that the same disks can take the copies
+    #[arg(long, conflicts_with_all = ["source", "dry_run"])]
+    free_source: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Region in the first signatures for the source, which may name another one for each bucket
     #[arg(long, value_name = "NAME", default_value = "us-east-1")]
     source_region: String,
@@ -91,7 +108,8 @@ struct TaskArgs {
     /// notifications, replication rules and access logs, unless problems were reported. A live migration is waited for, and then ended
     #[arg(long)]
     finish: bool,
-    /// Finish, or begin with --live, even if problems were reported, for example with objects that you do not need
+    /// Finish, or begin with --live, even if problems were reported, for example with objects that you do not need. With --from-disks, also go on
+    /// without a whole set or pool
     #[arg(long, requires = "decisive")]
     ignore_problems: bool,
     /// Change nothing, only say what would be done
@@ -104,10 +122,11 @@ struct TaskArgs {
 
 /// What a run shares among its threads.
 struct Migration<'a> {
-    source: &'a AdminClient,
+    source: &'a Source,
     destination: &'a AdminClient,
     is_dry_run: bool,
     may_delete: bool,
+    frees_source: bool,
     /// Somebody has interrupted the command.
     is_stopped: Arc<AtomicBool>,
     tally: Tally,
@@ -124,6 +143,9 @@ struct Tally {
     versions: AtomicU64,
     bytes: AtomicU64,
     deleted: AtomicU64,
+    /// Removed from the drives of MinIO, and the bytes of their files.
+    freed_keys: AtomicU64,
+    freed_bytes: AtomicU64,
     problems: AtomicU64,
 }
 
@@ -147,34 +169,67 @@ struct Summary {
     versions: u64,
     bytes: u64,
     deleted: u64,
+    /// Only with `--free-source`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    freed: Option<Freed>,
     /// Standard error names them.
     problems: u64,
     is_interrupted: bool,
     is_dry_run: bool,
 }
 
+/// What was removed from the drives of MinIO.
+#[derive(Clone, Copy, Serialize)]
+struct Freed {
+    keys: u64,
+    bytes: u64,
+}
+
+impl TaskArgs {
+    fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
+        let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
+            let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
+            if self.free_source || !self.ignore_problems {
+                from_disks::check_complete(&drives, self.free_source)?;
+            }
+            return Ok(Source::Drives(drives));
+        };
+        let (keys, token) = credentials::load_foreign(file).map_err(|error| match error {
+            CredentialsError::NotFound { path } => {
+                CtlError::Other(format!("{} does not exist", path.display()))
+            }
+            error => error.into(),
+        })?;
+        let source = AdminClient::with_ca(url, keys, &self.source_region, ca)?;
+        if self.live && token.is_some() {
+            return Err(CtlError::Other(
+                "a live migration needs keys that do not expire, without a session_token".to_owned(),
+            ));
+        }
+        let source =
+            source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
+        Ok(Source::Server(Box::new(source)))
+    }
+}
+
 pub(super) fn run(
     MigrateArgs { task: args, server }: MigrateArgs,
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
-    let (keys, token) = credentials::load_foreign(&args.source_credentials).map_err(|error| match error {
-        CredentialsError::NotFound { path } => CtlError::Other(format!("{} does not exist", path.display())),
-        error => error.into(),
-    })?;
-    let ca = server.access.ca.as_deref();
-    let source = AdminClient::with_ca(&args.source, keys, &args.source_region, ca)?;
-    if args.live && token.is_some() {
-        return Err(CtlError::Other(
-            "a live migration needs keys that do not expire, without a session_token".to_owned(),
-        ));
-    }
-    let source = source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
+    let source = args.open_source(server.access.ca.as_deref())?;
     let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
+    if args.free_source {
+        args.consent.ask(&format!(
+            "Each object that is copied is removed from {}, so MinIO will not have it any more.",
+            args.from_disks.join(" ")
+        ))?;
+    }
     let migration = Migration {
         source: &source,
         destination: &destination,
         is_dry_run: args.dry_run,
         may_delete: args.delete,
+        frees_source: args.free_source,
         is_stopped: interruption(&[SIGINT, SIGTERM])?,
         tally: Tally::default(),
         reported: Mutex::default(),
@@ -189,7 +244,7 @@ pub(super) fn run(
         true => None,
         false => Some(migration.other_buckets(&args, &live)?),
     };
-    match (others.as_ref().is_some_and(Vec::is_empty), args.finish) {
+    match (others.as_ref().is_some_and(Vec::is_empty), args.finish && args.source.is_some()) {
         (true, true) => return migration.run_live(&args, out),
         (true, false) => {
             live.iter().for_each(live::leave_out);
@@ -201,11 +256,11 @@ pub(super) fn run(
 
     let began = Instant::now();
     if args.users {
-        migration.show(copy_users(&source, &destination, args.dry_run)?, out)?;
+        migration.show(source.copy_users(&destination, args.dry_run)?, out)?;
     }
     let found = match others {
         Some(others) => others,
-        None => source_buckets(&source, args.bucket, &|name, why| migration.report(name, why))?,
+        None => source.buckets(args.bucket, &|name, why| migration.report(name, why))?,
     };
     let mut buckets = Vec::new();
     for bucket in found {
@@ -229,7 +284,7 @@ pub(super) fn run(
             migration.report("--finish", why);
         }
     }
-    migration.summarize(args.finish, args.ignore_problems, began.elapsed(), out)
+    migration.summarize(args.finish, args.finish && args.ignore_problems, began.elapsed(), out)
 }
 
 impl<'a> Migration<'a> {
@@ -312,9 +367,14 @@ impl<'a> Migration<'a> {
     /// Does what has to be done with a key, or reports why not.
     fn work(&self, links: &mut Links<'a>, job: Job<'_>) {
         let (bucket, name) = (job.bucket, format!("{}/{}", job.bucket.name, job.key));
-        let Err((version, why)) = self.bring_up_to_date(links, job, &escape_path(&format!("/{name}"))) else {
-            return;
-        };
+        let (key, path) = (job.key.clone(), escape_path(&format!("/{name}")));
+        let mut done = self.bring_up_to_date(links, job, &path);
+        if done.is_ok() && self.frees_source && !self.is_stopped() {
+            done = self
+                .free(links, bucket, &key, &path)
+                .map_err(|why| (String::new(), format!("not freed: {why}")));
+        }
+        let Err((version, why)) = done else { return };
         if self.is_stopped() {
             return;
         }
@@ -340,6 +400,13 @@ impl<'a> Migration<'a> {
         let examined = self.examine(links, job, path).map_err(|why| (String::new(), why))?;
         let Some((step, mut current)) = examined else { return Ok(()) };
         if self.is_dry_run {
+            if let Reader::Drives(reader) = &links.source {
+                for version in &step.missing {
+                    reader
+                        .object(version)
+                        .map_err(|error| (version.version_id.clone(), error.to_string()))?;
+                }
+            }
             let bytes: u64 = step.missing.iter().filter_map(|version| version.size).sum();
             self.tally.bytes.fetch_add(bytes, Ordering::Relaxed);
             self.tally.versions.fetch_add(step.missing.len() as u64, Ordering::Relaxed);
@@ -372,7 +439,10 @@ impl<'a> Migration<'a> {
     fn retry<T>(&self, request: impl FnMut() -> Result<T, AdminClientError>) -> Result<T, AdminClientError> {
         let longer = |pause: &Duration| Some((2 * *pause).max(PAUSE_MIN)).filter(|pause| *pause <= PAUSE_MAX);
         let pauses = std::iter::successors(Some(Duration::ZERO), longer);
-        retry(pauses, |error| error.is_temporary() && !self.is_stopped(), request)
+        let may_pass = |error: &AdminClientError| {
+            error.is_temporary() && !matches!(error, AdminClientError::Unsuitable(_))
+        };
+        retry(pauses, |error| may_pass(error) && !self.is_stopped(), request)
     }
 
     /// Counts bytes that are copied. Fails if the command was interrupted.
@@ -382,11 +452,13 @@ impl<'a> Migration<'a> {
     }
 
     fn summary(&self) -> Summary {
-        let Tally { keys, versions, bytes, deleted, problems } = &self.tally;
-        let [keys, versions, bytes, deleted, problems] =
-            [keys, versions, bytes, deleted, problems].map(|count| count.load(Ordering::Relaxed));
+        let Tally { keys, versions, bytes, deleted, freed_keys, freed_bytes, problems } = &self.tally;
+        let [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems] =
+            [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems]
+                .map(|count| count.load(Ordering::Relaxed));
+        let freed = self.frees_source.then_some(Freed { keys: freed_keys, bytes: freed_bytes });
         let (is_interrupted, is_dry_run) = (self.is_stopped(), self.is_dry_run);
-        Summary { keys, versions, bytes, deleted, problems, is_interrupted, is_dry_run }
+        Summary { keys, versions, bytes, deleted, freed, problems, is_interrupted, is_dry_run }
     }
 
     /// Says what was done, and what comes next.
@@ -411,6 +483,7 @@ impl<'a> Migration<'a> {
             ),
             0 if is_dry_run => "nothing was changed".to_owned(),
             0 if is_finish => "done; now let the applications use this deployment".to_owned(),
+            0 if matches!(self.source, Source::Drives(_)) => "next: run the same command with --finish".to_owned(),
             0 => "next: run the same command again, until it has little left to copy; then stop the applications that write, and add --finish"
                 .to_owned(),
         };
@@ -420,6 +493,9 @@ impl<'a> Migration<'a> {
                 out,
                 "{would}copied {versions} versions ({bytes}) and deleted {deleted} objects, of {keys} keys, in {time}"
             )?;
+            if let Some(Freed { keys, bytes }) = summary.freed {
+                writeln!(out, "removed {keys} keys ({}) from MinIO's drives", ByteSize(bytes))?;
+            }
             writeln!(out, "{next}")
         })?;
         Ok(if is_interrupted || problems > 0 { Exit::Error } else { Exit::Ok })

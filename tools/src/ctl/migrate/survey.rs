@@ -5,13 +5,19 @@
 use super::compare::{Key, Step, plan};
 use super::copy::Links;
 use super::keys::{Keys, Pair, Pairs};
+use super::source::{Reader, Source};
 use super::{Job, Migration};
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::{Listing, Page};
+use crate::ctl::progress::show_progress;
+use crate::text::escape::tell;
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_minio_drives::Drives;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
+
+const LEFTOVERS: &str = "some drives have a version that was deleted or never completed; it is not copied, and the files of this key stay";
 
 /// Which listings are compared.
 #[derive(Clone, Copy, PartialEq)]
@@ -33,7 +39,11 @@ impl<'a> Migration<'a> {
         let has_versions = bucket.has_versions() && pass == Pass::Everything;
         let listing = Listing { bucket: &bucket.name, has_versions, ..Listing::default() };
         let here = Listing { has_metadata: true, ..listing };
-        let mut pairs = Pairs::new(self.keys(self.source, listing), self.keys(self.destination, here));
+        let here = self.keys(self.destination, here);
+        let mut pairs = match self.source {
+            Source::Server(client) => Pairs::new(self.keys(client, listing), here),
+            Source::Drives(drives) => return self.walk(drives, bucket, here, jobs),
+        };
         while !self.is_stopped() {
             let Some(Pair { key, there, here }) = pairs.next()? else { break };
             // The newest version may be listed elsewhere.
@@ -66,7 +76,27 @@ impl<'a> Migration<'a> {
                     here,
                 },
             };
-            jobs.send(job).map_err(|_| "no thread copies objects any more".to_owned())?;
+            send(jobs, job)?;
+        }
+        Ok(())
+    }
+
+    /// Makes a job of each key on the drives; the threads read what it has. Keys that are only here stay, because they may have been freed there.
+    fn walk<'b>(
+        &self,
+        drives: &Drives,
+        bucket: &'b SourceBucket,
+        mut here: Keys<'_>,
+        jobs: &SyncSender<Job<'b>>,
+    ) -> Result<(), String> {
+        for key in drives.keys(&bucket.name, "").take_while(|_| !self.is_stopped()) {
+            match key {
+                Ok(key) => {
+                    let (there, here) = (Key::default(), Some(here.skip_to(&key)?));
+                    send(jobs, Job { bucket, pass: Pass::Everything, key, there, is_whole: false, here })?;
+                }
+                Err((prefix, why)) => self.report(&format!("{}/{prefix}", bucket.name), why),
+            }
         }
         Ok(())
     }
@@ -78,33 +108,40 @@ impl<'a> Migration<'a> {
         Job { bucket, pass, key, mut there, is_whole, here }: Job<'_>,
         path: &str,
     ) -> Result<Option<(Step, Option<String>)>, String> {
-        // If the source has it, it lists it later, and the key gets another job.
-        if there.is_empty() && self.is_at_source(links, path).map_err(|error| error.to_string())? {
-            return Ok(None);
-        }
-        let has_versions = bucket.has_versions();
-        let listing = Listing {
-            bucket: &bucket.name,
-            prefix: &key,
-            has_versions,
-            is_shallow: true,
-            has_metadata: false,
-        };
-        if !is_whole {
-            // SeaweedFS lists no versions of an object that stands for a folder.
-            there = Some(self.keys(self.source, listing).find(&key, false)?)
-                .filter(|found| !found.is_empty())
-                .unwrap_or(there);
-        }
-        let here = match here {
-            Some(here) => here,
-            None => {
-                self.keys(self.destination, Listing { has_metadata: true, ..listing }).find(&key, true)?
+        match &mut links.source {
+            Reader::Drives(reader) => {
+                reader.load(bucket, &key)?;
+                if reader.key.leftovers > 0 {
+                    show_progress("");
+                    tell(format_args!("bucketsctl: {}/{key}: {LEFTOVERS}", bucket.name));
+                }
+                there = reader.listed();
+                if there.is_empty() {
+                    return Ok(None);
+                }
             }
-        };
+            &mut Reader::Server(client, _) => {
+                // If the source has it, it lists it later, and the key gets another job.
+                if there.is_empty() && self.is_at_source(links, path).map_err(|error| error.to_string())? {
+                    return Ok(None);
+                }
+                if !is_whole {
+                    // SeaweedFS lists no versions of an object that stands for a folder.
+                    there = Some(self.keys(client, listing_of(bucket, &key)).find(&key, false)?)
+                        .filter(|found| !found.is_empty())
+                        .unwrap_or(there);
+                }
+            }
+        }
+        let here = here.map_or_else(|| self.find_here(bucket, &key), Ok)?;
         let step = plan(&there, &here, self.may_delete);
         self.tally.keys.fetch_add(u64::from(pass == Pass::Everything || step != Ok(None)), Ordering::Relaxed);
         Ok(step?.map(|step| (step, here.current().map(|current| current.etag.clone()))))
+    }
+
+    /// What the destination has of a key now.
+    pub(super) fn find_here(&self, bucket: &SourceBucket, key: &str) -> Result<Key, String> {
+        self.keys(self.destination, Listing { has_metadata: true, ..listing_of(bucket, key) }).find(key, true)
     }
 
     fn keys<'k>(&'k self, client: &'k AdminClient, listing: Listing<'k>) -> Keys<'k> {
@@ -116,4 +153,14 @@ impl<'a> Migration<'a> {
             fetched => fetched.map_err(|error| error.to_string()),
         })
     }
+}
+
+/// The shortest listing that has this key.
+fn listing_of<'l>(bucket: &'l SourceBucket, key: &'l str) -> Listing<'l> {
+    let has_versions = bucket.has_versions();
+    Listing { bucket: &bucket.name, prefix: key, has_versions, is_shallow: true, has_metadata: false }
+}
+
+fn send<'b>(jobs: &SyncSender<Job<'b>>, job: Job<'b>) -> Result<(), String> {
+    jobs.send(job).map_err(|_| "no thread copies objects any more".to_owned())
 }

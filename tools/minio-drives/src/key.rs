@@ -1,0 +1,244 @@
+//! Which versions a key has, from what the drives say about it.
+//!
+//! What must hold:
+//! - A version exists if as many drives of a set agree on it as it has data shards; a delete marker, if half of them do.
+//! - A version with fewer is an error if the drives that cannot be asked may have completed its write. Otherwise it is a leftover of a deletion or
+//!   of a failed write, which [`Key::leftovers`] counts.
+//! - A key may be in several pools. Of versions with the same ID, the newest one counts.
+
+use crate::drives::{Drives, Set};
+use crate::erasure::{Place, Shard};
+use crate::object::Object;
+use crate::xl_meta::{self, Record};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use uuid::Uuid;
+use xxhash_rust::xxh3::xxh3_128;
+
+pub(crate) const META: &str = "xl.meta";
+/// The name of `xl.meta` while its key is removed.
+pub(crate) const FREED_META: &str = "xl.meta.buckets-freed";
+/// What MinIO wrote instead until 2020.
+pub(crate) const OLD_META: &str = "xl.json";
+/// Replaces the slash at the end of a key.
+pub(crate) const FOLDER_SUFFIX: &str = "__XLDIR__";
+
+/// What the drives have of a key.
+#[derive(Default)]
+pub struct Key {
+    /// The newest first.
+    pub versions: Vec<Version>,
+    /// Versions that some drives have, but MinIO would not show.
+    pub leftovers: usize,
+    pub(crate) bucket: String,
+    pub(crate) name: String,
+    pub(crate) files: Vec<MetaFile>,
+    /// The folders of all bodies that any drive names.
+    pub(crate) body_folders: BTreeSet<Uuid>,
+}
+
+/// An object or a delete marker.
+pub struct Version {
+    /// A UUID, or `null`.
+    pub id: String,
+    /// When it was written.
+    pub modified_unix_ns: i64,
+    /// `None` for a delete marker.
+    pub object: Option<Arc<Object>>,
+}
+
+/// The `xl.meta` of one drive.
+#[derive(PartialEq)]
+pub(crate) struct MetaFile {
+    /// The folder of the key.
+    pub(crate) folder: PathBuf,
+    /// It has the name [`FREED_META`].
+    pub(crate) is_freed: bool,
+    /// Of its content; `None` if that cannot be read.
+    digest: Option<u128>,
+}
+
+/// An upload or a deletion, and the drives of one set that have it.
+struct Write {
+    /// Each with the folder of the key. Not empty.
+    holders: Vec<(Record, PathBuf)>,
+    /// Its position in the first file, which orders versions with the same time.
+    position: usize,
+    set_size: usize,
+    /// Drives of the set that may have it, but cannot tell.
+    unknown: usize,
+}
+
+impl Drives {
+    /// Reads what all drives have of a key. It has no versions if they have nothing.
+    pub fn key(&self, bucket: &str, name: &str) -> io::Result<Key> {
+        let mut key = Key { bucket: bucket.to_owned(), name: name.to_owned(), ..Key::default() };
+        let (mut writes, mut failure) = (Vec::new(), None);
+        for set in &self.sets {
+            writes.extend(key.read_set(set, &mut failure)?);
+        }
+        let layouts = writes.iter().filter_map(|write| write.record().layout.as_ref());
+        key.body_folders = layouts.map(|layout| layout.folder).collect();
+        if key.is_partly_removed() {
+            return Ok(key);
+        }
+        writes.sort_by_key(|write| {
+            (
+                Reverse(write.record().modified_unix_ns),
+                write.agreed().is_none(),
+                write.position,
+                Reverse(write.holders.len()),
+            )
+        });
+        let mut ids = BTreeSet::new();
+        for write in writes {
+            if ids.contains(&write.record().id) {
+                continue;
+            }
+            match write.agreed() {
+                Some(record) => {
+                    ids.insert(record.id);
+                    match record.is_purged() {
+                        true => key.leftovers += 1,
+                        false => key.versions.push(self.version(&key, record, &write)),
+                    }
+                }
+                None if write.may_be_acknowledged() => return Err(write.too_few(failure)),
+                None => key.leftovers += 1,
+            }
+        }
+        match failure {
+            Some(error) if key.versions.is_empty() => Err(error),
+            _ => Ok(key),
+        }
+    }
+
+    fn version(&self, key: &Key, record: &Record, write: &Write) -> Version {
+        let object = record.layout.as_ref().map(|layout| {
+            let shard = |(held, folder): &(Record, PathBuf)| Shard {
+                index: held.shard,
+                place: held
+                    .inline
+                    .clone()
+                    .map_or_else(|| Place::Folder(folder.join(layout.folder.to_string())), Place::Inline),
+            };
+            // A few drives that contradict the others may have the wrong shard.
+            let confirmed = write.holders.iter().filter(|(held, _)| held.is_shard_confirmed);
+            let shards = match confirmed.clone().count() >= layout.data_shards {
+                true => confirmed.map(shard).collect(),
+                false => write.holders.iter().map(shard).collect(),
+            };
+            Arc::new(Object::new((&key.bucket, &key.name), record, layout, shards, self.static_key.as_ref()))
+        });
+        Version { id: record.name(), modified_unix_ns: record.modified_unix_ns, object }
+    }
+}
+
+impl Key {
+    /// Whether [`Drives::remove`] was interrupted when it had begun to remove files. Then it has no versions.
+    pub fn is_partly_removed(&self) -> bool {
+        !self.files.is_empty() && self.files.iter().all(|file| file.is_freed)
+    }
+
+    /// Its folder on a drive.
+    pub(crate) fn folder(&self, root: &Path) -> PathBuf {
+        let name = self
+            .name
+            .strip_suffix('/')
+            .map_or_else(|| self.name.clone(), |name| format!("{name}{FOLDER_SUFFIX}"));
+        root.join(format!("{}/{name}", self.bucket))
+    }
+
+    /// `failure` gets the reason why a file cannot be used.
+    fn read_set(&mut self, set: &Set, failure: &mut Option<io::Error>) -> io::Result<Vec<Write>> {
+        let mut writes = BTreeMap::<(Uuid, i64), Vec<Write>>::new();
+        let (mut unknown, mut failed) = (set.size - set.drives.len(), 0);
+        for drive in &set.drives {
+            let folder = self.folder(&drive.root);
+            let Some((is_freed, content)) = read_meta(&folder) else {
+                unknown += usize::from(drive.is_healing);
+                continue;
+            };
+            let digest = content.as_deref().ok().map(xxh3_128);
+            self.files.push(MetaFile { folder: folder.clone(), is_freed, digest });
+            let records = content
+                .and_then(|content| xl_meta::parse(&content, drive.position))
+                .unwrap_or_else(|error| {
+                    (*failure, failed) = (Some(error), failed + usize::from(!is_freed));
+                    unknown += 1;
+                    Vec::new()
+                });
+            for (position, record) in records.into_iter().enumerate() {
+                let similar = writes.entry((record.id, record.modified_unix_ns)).or_default();
+                match similar.iter_mut().find(|write| write.record().is_same_write(&record)) {
+                    Some(write) => write.holders.push((record, folder.clone())),
+                    None => similar.push(Write {
+                        holders: vec![(record, folder.clone())],
+                        position,
+                        set_size: set.size,
+                        unknown: 0,
+                    }),
+                }
+            }
+        }
+        // A version may be on none of the other drives.
+        if failed > 0 && !set.is_covered_by(set.size - unknown) {
+            return Err(failure.take().unwrap_or_else(|| ErrorKind::InvalidData.into()));
+        }
+        Ok(writes.into_values().flatten().map(|write| Write { unknown, ..write }).collect())
+    }
+}
+
+/// Whether the file has the name [`FREED_META`], and its content. `None` if the drive does not have the key.
+fn read_meta(folder: &Path) -> Option<(bool, io::Result<Vec<u8>>)> {
+    let read = |name| match fs::read(folder.join(name)) {
+        // A folder with this name belongs to another key.
+        Err(error) if is_absence(&error) || error.kind() == ErrorKind::IsADirectory => None,
+        content => Some(content),
+    };
+    let old = || folder.join(OLD_META).is_file().then(|| (false, Err(xl_meta::too_old())));
+    read(META).map(|content| (false, content)).or_else(|| Some((true, read(FREED_META)?))).or_else(old)
+}
+
+/// Whether the error says that there is no such file.
+pub(crate) fn is_absence(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
+impl Write {
+    fn record(&self) -> &Record {
+        &self.holders[0].0
+    }
+
+    fn needed(&self) -> usize {
+        self.record().layout.as_ref().map_or(self.set_size.div_ceil(2), |layout| layout.data_shards)
+    }
+
+    /// The record of enough drives. The others have missed a change of tags or locks, but their shards are good.
+    fn agreed(&self) -> Option<&Record> {
+        let records = || self.holders.iter().map(|(record, _)| record);
+        let agree = |one: &Record, other: &Record| {
+            one.headers == other.headers
+                && (one.is_tiered(), one.is_purged()) == (other.is_tiered(), other.is_purged())
+        };
+        records().find(|one| records().filter(|other| agree(one, other)).count() >= self.needed())
+    }
+
+    fn may_be_acknowledged(&self) -> bool {
+        self.holders.len() >= self.needed()
+            || self.holders.len() + self.unknown >= self.needed().max(self.set_size / 2 + 1)
+    }
+
+    fn too_few(&self, failure: Option<io::Error>) -> io::Error {
+        let (id, count, needed) = (self.record().name(), self.holders.len(), self.needed());
+        let cause = failure.map(|error| format!(" ({error})")).unwrap_or_default();
+        io::Error::other(match count < needed {
+            true => format!("{count} drives have its version {id}, and {needed} are needed{cause}"),
+            false => format!("fewer than {needed} drives agree on the metadata of its version {id}{cause}"),
+        })
+    }
+}

@@ -1,0 +1,33 @@
+//! Reads the drives of a MinIO that is not running, for `bucketsctl migrate --from-disks`.
+//!
+//! ```text
+//! DRIVE/.minio.sys/format.json          the drive's place in a set of a pool
+//! DRIVE/.minio.sys/...                  settings and users, stored as objects
+//! DRIVE/BUCKET/KEY/xl.meta              all versions of the key, and the shards of small bodies
+//! DRIVE/BUCKET/KEY/UUID/part.NUMBER     a shard of each block of a part
+//! ```
+//!
+//! Each part of a body was compressed, encrypted and erasure coded, in this order.
+//!
+//! What must hold:
+//! - Only [`Drives::remove`] changes the drives.
+//! - Every byte that is returned has passed a checksum. What cannot be read is an error, never a guess.
+//! - No error contains a secret.
+
+mod blocks;
+mod drives;
+mod encryption;
+mod erasure;
+mod key;
+mod object;
+mod removal;
+mod s2;
+mod system;
+mod walk;
+mod xl_meta;
+
+pub use drives::Drives;
+pub use encryption::StaticKey;
+pub use key::{Key, Version};
+pub use object::{Body, Object};
+pub use walk::Keys;

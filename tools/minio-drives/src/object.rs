@@ -1,0 +1,182 @@
+//! A version that is no delete marker, as a client of MinIO would see it.
+//!
+//! What must hold: the last byte of a part is only returned if the part has exactly the size that was uploaded.
+
+use crate::encryption::{self, Method, Sealed, Secret, StaticKey};
+use crate::erasure::{self, Shard};
+use crate::s2;
+use crate::xl_meta::{Layout, Record};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::Arc;
+
+/// The digits of an MD5. A sealed one has more.
+const ETAG_DIGITS: usize = 32;
+/// The bit of each kind of checksum, its name, and its bytes.
+const CHECKSUMS: [(usize, &str, usize); 5] =
+    [(2, "sha256", 32), (4, "sha1", 20), (8, "crc32", 4), (16, "crc32c", 4), (256, "crc64nvme", 8)];
+
+/// What is known about an object, and where its body is.
+pub struct Object {
+    /// Without quotes.
+    pub etag: String,
+    /// The sizes of its parts, as they were uploaded.
+    pub parts: Vec<u64>,
+    /// Metadata, tags, locks, encryption and checksum, by the names of S3's headers in lower case.
+    pub headers: BTreeMap<String, String>,
+    /// Why the body cannot be read, if that is known before trying.
+    pub obstacle: Option<String>,
+    layout: Layout,
+    shards: Vec<Shard>,
+    key: Option<Secret>,
+    has_key_per_part: bool,
+    is_compressed: bool,
+}
+
+/// The bytes of an object.
+pub struct Body {
+    object: Arc<Object>,
+    next_part: usize,
+    part: Box<dyn Read>,
+    left_in_part: u64,
+}
+
+impl Object {
+    pub(crate) fn new(
+        (bucket, name): (&str, &str),
+        record: &Record,
+        layout: &Layout,
+        shards: Vec<Shard>,
+        static_key: Option<&StaticKey>,
+    ) -> Object {
+        let sealed = Sealed(&record.internal);
+        let method = sealed.method();
+        let (key, mut obstacle) =
+            match method.map(|_| sealed.object_key(static_key, bucket, name)).transpose() {
+                Ok(key) => (key, None),
+                Err(error) => (None, Some(error.to_string())),
+            };
+        let compression = record.internal.get("compression").map(Vec::as_slice);
+        if !matches!(compression, None | Some(b"klauspost/compress/s2" | b"golang/snappy/LZ77")) {
+            obstacle = Some("it is compressed in an unknown way".to_owned());
+        }
+        let parts = part_sizes(record, layout, compression.is_some(), method.is_some());
+        if parts.is_none() {
+            obstacle = Some("the sizes of its parts are not known".to_owned());
+        }
+        if record.is_tiered() {
+            obstacle = Some("its body is in a remote tier; start MinIO, and migrate from its URL".to_owned());
+        }
+        let mut headers = record.headers.clone();
+        let etag =
+            etag(headers.remove("etag").unwrap_or_default(), key.filter(|_| method == Some(Method::S3)));
+        if let Some(method) = method {
+            let name = if method == Method::Kms { "aws:kms" } else { "AES256" };
+            headers.insert("x-amz-server-side-encryption".to_owned(), name.to_owned());
+        }
+        if method == Some(Method::Kms) {
+            let name = format!("arn:aws:kms:{}", sealed.key_name().trim_start_matches("arn:aws:kms:"));
+            headers.insert("x-amz-server-side-encryption-aws-kms-key-id".to_owned(), name);
+        }
+        headers.extend(checksum(record, key).filter(|_| !etag.contains('-')));
+        Object {
+            etag,
+            parts: parts.unwrap_or_default(),
+            headers,
+            obstacle,
+            layout: layout.clone(),
+            shards,
+            key,
+            has_key_per_part: record.internal.contains_key("encrypted-multipart"),
+            is_compressed: compression.is_some(),
+        }
+    }
+
+    /// The size of the body.
+    pub fn bytes(&self) -> u64 {
+        self.parts.iter().fold(0, |sum, bytes| sum.saturating_add(*bytes))
+    }
+
+    /// The body from this byte on. What its part has before that byte is decoded, too.
+    pub fn read_from(self: &Arc<Object>, mut start: u64) -> io::Result<Body> {
+        if let Some(obstacle) = &self.obstacle {
+            return Err(io::Error::other(obstacle.clone()));
+        }
+        let mut next_part = 0;
+        while let Some(rest) = self.parts.get(next_part).and_then(|bytes| start.checked_sub(*bytes)) {
+            (start, next_part) = (rest, next_part + 1);
+        }
+        let mut body = Body { object: self.clone(), next_part, part: Box::new(io::empty()), left_in_part: 0 };
+        io::copy(&mut (&mut body).take(start), &mut io::sink())?;
+        Ok(body)
+    }
+
+    fn read_part(&self, at: usize) -> Box<dyn Read> {
+        let part = self.layout.parts[at];
+        let mut stream: Box<dyn Read> = Box::new(erasure::read(&self.layout, part, &self.shards));
+        if let Some(key) = self.key {
+            let key = if self.has_key_per_part {
+                encryption::derive(&key, &part.number.to_le_bytes())
+            } else {
+                key
+            };
+            stream = Box::new(encryption::decrypt(key, stream));
+        }
+        if self.is_compressed { Box::new(s2::decompress(stream)) } else { stream }
+    }
+}
+
+impl Read for Body {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.left_in_part == 0 {
+            let Some(bytes) = self.object.parts.get(self.next_part) else { return Ok(0) };
+            (self.part, self.left_in_part) = (self.object.read_part(self.next_part), *bytes);
+            self.next_part += 1;
+        }
+        let count = (&mut self.part).take(self.left_in_part).read(buffer)?;
+        self.left_in_part -= count as u64;
+        if (count == 0 && !buffer.is_empty()) || (self.left_in_part == 0 && self.part.read(&mut [0])? > 0) {
+            return Err(io::Error::other("a part does not have the size that was uploaded"));
+        }
+        Ok(count)
+    }
+}
+
+fn part_sizes(record: &Record, layout: &Layout, is_compressed: bool, is_encrypted: bool) -> Option<Vec<u64>> {
+    if is_compressed
+        && layout.parts.len() == 1
+        && let Some(bytes) =
+            record.internal.get("actual-size").and_then(|text| str::from_utf8(text).ok()?.parse().ok())
+    {
+        return Some(vec![bytes]);
+    }
+    let sizes = layout.parts.iter().map(|part| match (is_compressed, is_encrypted) {
+        (true, _) => part.uploaded_bytes,
+        (false, true) => encryption::decrypted_bytes(part.stored_bytes),
+        (false, false) => Some(part.stored_bytes),
+    });
+    sizes.collect()
+}
+
+/// Of a sealed ETag, clients see the MD5 with SSE-S3, and otherwise its last digits.
+fn etag(stored: String, key: Option<Secret>) -> String {
+    match hex::decode(&stored) {
+        Ok(sealed) if stored.len() > ETAG_DIGITS => key
+            .and_then(|key| encryption::unseal(&key, b"SSE-etag", &sealed))
+            .map_or_else(|| stored[stored.len() - ETAG_DIGITS..].to_owned(), hex::encode),
+        _ => stored,
+    }
+}
+
+/// The header with the checksum that the client has sent.
+fn checksum(record: &Record, key: Option<Secret>) -> Option<(String, String)> {
+    let stored = record.internal.get("crc")?;
+    let stored =
+        key.map_or_else(|| Some(stored.clone()), |key| encryption::unseal(&key, b"object-checksum", stored))?;
+    let mut value = stored.as_slice();
+    let kind = s2::varint(&mut value)?;
+    let (_, name, _) = CHECKSUMS.iter().find(|(bit, _, bytes)| kind & bit != 0 && value.len() == *bytes)?;
+    Some((format!("x-amz-checksum-{name}"), STANDARD.encode(value)))
+}

@@ -1,0 +1,144 @@
+//! Shows a key on the drives of MinIO as its listings and answers would.
+//!
+//! What must hold: versions have the same names as in MinIO's listings, so a run from the drives continues one from the server.
+
+use super::compare;
+use crate::ctl::configuration::SourceBucket;
+use crate::ctl::listing::Version;
+use buckets_client::sigv4::escape;
+use buckets_client::{AdminClientError, Response};
+use buckets_minio_drives::{Body, Drives, Key, Object};
+use percent_encoding::percent_decode_str;
+use std::fmt::Display;
+use std::io::Read;
+use std::ops::Range;
+use std::sync::Arc;
+use time::OffsetDateTime;
+use time::macros::format_description;
+
+const BLOCK_BYTES: usize = 256 << 10;
+pub(super) const TAGGING: &str = "x-amz-tagging";
+
+pub(super) struct DriveReader<'a> {
+    pub(super) drives: &'a Drives,
+    /// The one that was loaded last.
+    pub(super) key: Key,
+    reading: Option<Reading>,
+    block: Vec<u8>,
+}
+
+struct Reading {
+    object: Arc<Object>,
+    body: Body,
+    /// What is left of the bytes that were asked for.
+    range: Range<u64>,
+}
+
+/// An error of the drives. Trying again does not help.
+pub(super) fn unreadable(why: impl Display) -> AdminClientError {
+    AdminClientError::Unsuitable(why.to_string())
+}
+
+impl<'a> DriveReader<'a> {
+    pub(super) fn new(drives: &'a Drives) -> DriveReader<'a> {
+        DriveReader { drives, key: Key::default(), reading: None, block: vec![0; BLOCK_BYTES] }
+    }
+
+    /// Reads what the drives have of a key. The other methods are about this key.
+    pub(super) fn load(&mut self, bucket: &SourceBucket, key: &str) -> Result<(), String> {
+        (self.key, self.reading) = (Key::default(), None);
+        let key = self.drives.key(&bucket.name, key).map_err(|error| error.to_string())?;
+        if !bucket.has_versions() && key.versions.len() > 1 {
+            return Err(
+                "it has several versions, but the settings of its bucket have no versioning".to_owned()
+            );
+        }
+        self.key = key;
+        Ok(())
+    }
+
+    pub(super) fn listed(&self) -> compare::Key {
+        let listed = |(at, version): (usize, &buckets_minio_drives::Version)| {
+            let time = OffsetDateTime::from_unix_timestamp_nanos(version.modified_unix_ns.into()).ok();
+            let format =
+                format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
+            Version {
+                version_id: version.id.clone(),
+                is_latest: at == 0,
+                last_modified: time.and_then(|time| time.format(format).ok()).unwrap_or_default(),
+                size: version.object.as_deref().map(Object::bytes),
+                etag: version.object.as_ref().map(|object| object.etag.clone()).unwrap_or_default(),
+                ..Version::default()
+            }
+        };
+        compare::Key::of(self.key.versions.iter().enumerate().map(listed).collect())
+    }
+
+    pub(super) fn has_object(&self) -> bool {
+        self.key.versions.first().is_some_and(|version| version.object.is_some())
+    }
+
+    /// Fails if it is known that its body cannot be read.
+    pub(super) fn object(&self, version: &Version) -> Result<&Arc<Object>, AdminClientError> {
+        let found = self.key.versions.iter().find(|found| found.id == version.version_id);
+        let object = found
+            .and_then(|found| found.object.as_ref())
+            .ok_or_else(|| unreadable("the drives do not have it"))?;
+        object.obstacle.as_ref().map_or(Ok(object), |why| Err(unreadable(why)))
+    }
+
+    pub(super) fn head(&self, version: &Version) -> Result<Response, AdminClientError> {
+        let object = self.object(version)?;
+        let shown = |(name, value): (&String, &String)| {
+            let value = match name.as_str() {
+                // It only says how the upload was sent.
+                "content-encoding" => {
+                    value.split(',').filter(|one| one.trim() != "aws-chunked").collect::<Vec<_>>().join(",")
+                }
+                _ => value.clone(),
+            };
+            // MinIO empties a retention to remove it.
+            (!value.is_empty() || name.starts_with("x-amz-meta-")).then(|| (name.clone(), value))
+        };
+        let mut headers: Vec<_> = object.headers.iter().filter_map(shown).collect();
+        headers.push(("etag".to_owned(), format!("\"{}\"", object.etag)));
+        Ok(Response { status: 200, length: object.bytes(), headers, body: Vec::new() })
+    }
+
+    /// MinIO stores tags as the client has written them.
+    pub(super) fn tagging(&self, version: &Version) -> Result<Option<(String, String)>, AdminClientError> {
+        let text = |text: &str| escape(&percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy());
+        let tag = |tag: &str| {
+            let (name, value) = tag.split_once('=').unwrap_or((tag, ""));
+            format!("{}={}", text(name), text(value))
+        };
+        let stored = self.object(version)?.headers.get(TAGGING).map_or("", String::as_str);
+        let tags: Vec<_> = stored.split('&').filter(|tag| !tag.is_empty()).map(tag).collect();
+        Ok((!tags.is_empty()).then(|| (TAGGING.to_owned(), tags.join("&"))))
+    }
+
+    pub(super) fn begin(&mut self, version: &Version, range: Range<u64>) -> Result<(), AdminClientError> {
+        let object = self.object(version)?.clone();
+        let body = match self.reading.take() {
+            // Otherwise a large part would be decoded from its beginning for each range.
+            Some(last) if Arc::ptr_eq(&last.object, &object) && last.range.start == range.start => last.body,
+            _ => object.read_from(range.start).map_err(unreadable)?,
+        };
+        self.reading = Some(Reading { object, body, range });
+        Ok(())
+    }
+
+    /// The next bytes of the range; none at its end.
+    pub(super) fn next_block(&mut self) -> Result<&[u8], AdminClientError> {
+        let Some(Reading { body, range, .. }) = &mut self.reading else {
+            unreachable!("a body is read after it was begun")
+        };
+        let count = body.take(range.end - range.start).read(&mut self.block).map_err(unreadable)?;
+        range.start += count as u64;
+        Ok(&self.block[..count])
+    }
+
+    pub(super) fn close(&mut self) {
+        self.reading = None;
+    }
+}

@@ -1,0 +1,152 @@
+//! `bucketsctl migrate --free-source`: removes a key from the drives of MinIO when the deployment has it.
+//!
+//! What must hold:
+//! - A key is only removed if each of its versions has a copy of its own, and that was read back in this run with the same bytes, metadata, tags and
+//!   locks. The deployment only shows what it has flushed.
+//! - The deployment also shows the same current version, or the key as deleted.
+//! - A key stays whole if anything of it is unreadable, or on too few drives to be a version.
+
+use super::Migration;
+use super::compare::plan;
+use super::copy::{KMS_KEY, Links, kept_headers};
+use super::drive_reader::{TAGGING, unreadable};
+use super::source::Reader;
+use crate::ctl::configuration::SourceBucket;
+use crate::ctl::copy_headers::{RETENTION, retained_until, tagging};
+use crate::ctl::listing::Version;
+use buckets_client::{AdminClientError, BodyBlocks, Response, S3Request};
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+impl<'a> Migration<'a> {
+    /// Removes the key that was just brought up to date. An error says why it stays.
+    pub(super) fn free(
+        &self,
+        links: &mut Links<'a>,
+        bucket: &SourceBucket,
+        key: &str,
+        path: &str,
+    ) -> Result<(), String> {
+        let Reader::Drives(reader) = &links.source else { return Ok(()) };
+        if !reader.key.is_partly_removed() {
+            if reader.key.versions.is_empty() || reader.key.leftovers > 0 {
+                return Ok(());
+            }
+            let (there, here) = (reader.listed(), self.find_here(bucket, key)?);
+            if plan(&there, &here, false)?.is_some() {
+                return Err("it was changed here after it was copied".to_owned());
+            }
+            let copies = there
+                .copies_in(&here)
+                .map_err(|lacking| format!("version {} has no copy here", lacking.version_id))?;
+            for (original, copy) in copies {
+                let compared = self.attempt(links, |links| self.read_back(links, path, original, copy));
+                compared.map_err(|error| format!("version {}: {error}", original.version_id))?;
+            }
+        }
+        let Reader::Drives(reader) = &links.source else { return Ok(()) };
+        let bytes = reader.drives.remove(&reader.key).map_err(|error| error.to_string())?;
+        self.tally.freed_keys.fetch_add(1, Ordering::Relaxed);
+        self.tally.freed_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Fails unless the copy has all that the original has.
+    fn read_back(
+        &self,
+        links: &mut Links<'a>,
+        path: &str,
+        original: &Version,
+        copy: &Version,
+    ) -> Result<(), AdminClientError> {
+        let (expected, query) = (links.source.begin(path, original)?, copy.query());
+        let found = links.destination.begin(&S3Request {
+            method: "GET",
+            path,
+            query: &query,
+            ..S3Request::default()
+        })?;
+        if let Some(name) = differing_header(&expected, &found) {
+            return Err(unreadable(format!("its copy has another {name}")));
+        }
+        let tags = |header: Option<(String, String)>| -> BTreeSet<String> {
+            header.iter().flat_map(|(_, tags)| tags.split('&')).map(str::to_owned).collect()
+        };
+        if tags(links.source.tagging(path, original, &expected)?)
+            != tags(tagging(self.destination, path, &query, &found)?)
+        {
+            return Err(unreadable(format!("its copy has another {TAGGING}")));
+        }
+        match have_same_bytes(&mut links.source, &mut links.destination, || self.is_stopped())? {
+            true => Ok(()),
+            false => Err(unreadable("its copy has other bytes")),
+        }
+    }
+}
+
+/// The name of a header that a copy should have got from its original, and does not have.
+fn differing_header(original: &Response, copy: &Response) -> Option<String> {
+    let differs = |(name, value): &(String, String)| match name.as_str() {
+        // Servers spell it in their own ways.
+        KMS_KEY => false,
+        "x-amz-object-lock-legal-hold" if value == "OFF" => false,
+        name if name == RETENTION[1] => {
+            let until = |found| retained_until(found).map(|time| time.unix_timestamp());
+            until(original).is_none() || until(copy) < until(original)
+        }
+        name => copy.header(name).map(str::trim) != Some(value.trim()),
+    };
+    kept_headers(original).into_iter().find(differs).map(|(name, _)| name)
+}
+
+/// Reads both bodies to their ends, unless they differ.
+fn have_same_bytes(
+    one: &mut impl BodyBlocks,
+    other: &mut impl BodyBlocks,
+    is_stopped: impl Fn() -> bool,
+) -> Result<bool, AdminClientError> {
+    let mut unmatched: &[u8] = &[];
+    while !is_stopped() {
+        let mut block = one.next_block()?;
+        if block.is_empty() {
+            return Ok(unmatched.is_empty() && other.next_block()?.is_empty());
+        }
+        while !block.is_empty() {
+            if unmatched.is_empty() {
+                unmatched = other.next_block()?;
+            }
+            let count = block.len().min(unmatched.len());
+            if count == 0 || block[..count] != unmatched[..count] {
+                return Ok(false);
+            }
+            (block, unmatched) = (&block[count..], &unmatched[count..]);
+        }
+    }
+    Err(unreadable("interrupted"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Text(std::str::Split<'static, char>);
+
+    impl BodyBlocks for Text {
+        fn next_block(&mut self) -> Result<&[u8], AdminClientError> {
+            Ok(self.0.next().unwrap_or_default().as_bytes())
+        }
+
+        fn invalid(&self, what: String) -> AdminClientError {
+            unreadable(what)
+        }
+    }
+
+    #[test]
+    fn bodies_are_compared_whatever_their_blocks_are() {
+        let bodies = ["", "a", "abc", "a|bc", "ab|c", "ab|d", "abc|d", "a|bcd", "xbc"];
+        for (one, other) in bodies.into_iter().flat_map(|one| bodies.map(|other| (one, other))) {
+            let found = have_same_bytes(&mut Text(one.split('|')), &mut Text(other.split('|')), || false);
+            assert_eq!(found.unwrap(), one.replace('|', "") == other.replace('|', ""), "{one} {other}");
+        }
+    }
+}

@@ -18,7 +18,7 @@ from . import TARGET
 
 INSTALLED = TARGET / "compared-servers"
 # The package of conda-forge that has each program.
-PACKAGES = {"minio": "minio-server", "weed": "seaweedfs", "garage": "garage"}
+PACKAGES = {"minio": "minio-server", "mc": "minio-client", "weed": "seaweedfs", "garage": "garage"}
 SEAWEEDFS_VOLUME_MB_DEFAULT = 30_000
 # For three heartbeats of 5 s after its election, the master holds up PUTs.
 SEAWEEDFS_WARM_UP_SECONDS = 16

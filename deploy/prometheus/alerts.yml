@@ -251,6 +251,29 @@ groups:
           runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#objects-are-not-replicated"
           summary: "{{ $labels.instance }} did not replicate some objects"
           description: "The other deployment will never accept them as they are. The log of bucketsd names each object and the reason."
+      - alert: BucketsSiteAway
+        expr: min by (site) (buckets_site_up) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#a-site-is-away-or-behind"
+          summary: "the site {{ $labels.site }} does not answer"
+          description: "Writes continue here, and it catches up when it is back. Until then, new data is not there."
+      - alert: BucketsSiteBehind
+        expr: max by (site) (buckets_site_behind_seconds) > 15 * 60
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#a-site-is-away-or-behind"
+          summary: "the site {{ $labels.site }} is {{ $value | humanizeDuration }} behind"
+          description: "It may lack what has changed here since then. Writes continue here. `bucketsctl site status` shows what waits."
+      - alert: BucketsSiteProblems
+        expr: max by (site) (buckets_site_problems and buckets_site_up == 1) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#a-site-is-away-or-behind"
+          summary: "something cannot be copied to or from the site {{ $labels.site }}"
+          description: "`bucketsctl site status` says what, and why."
       - alert: BucketsAuditLinesDropped
         expr: increase(buckets_audit_dropped_total[1h]) > 0
         labels: { severity: warning }

@@ -373,3 +373,40 @@ tests:
               runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#clients-get-errors"
               summary: "50% of the requests to a:9000 fail"
               description: "503 ServiceUnavailable means that there is no quorum; `bucketsctl info` shows why. s3_errors_total has the error codes."
+
+  # West has been away for ten minutes, north is twenty minutes behind, and south has a problem that lasts. East restarts just now.
+  - interval: 1m
+    input_series:
+      - { series: 'buckets_site_up{job="buckets",instance="a:9000",site="west"}', values: '1x19 0x10' }
+      - { series: 'buckets_site_up{job="buckets",instance="a:9000",site="east"}', values: '1x28 0x1' }
+      - { series: 'buckets_site_behind_seconds{job="buckets",instance="a:9000",site="west"}', values: '0x19 0+60x10' }
+      - { series: 'buckets_site_behind_seconds{job="buckets",instance="a:9000",site="north"}', values: '0x9 0+60x20' }
+      - { series: 'buckets_site_up{job="buckets",instance="a:9000",site="south"}', values: '1x30' }
+      - { series: 'buckets_site_problems{job="buckets",instance="a:9000",site="south"}', values: '1x30' }
+      - { series: 'buckets_site_problems{job="buckets",instance="a:9000",site="west"}', values: '1x30' }
+      - { series: 'buckets_site_problems{job="buckets",instance="a:9000",site="east"}', values: '0x28 1x1' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: BucketsSiteAway
+        exp_alerts:
+          - exp_labels: { severity: "warning", site: "west" }
+            exp_annotations:
+              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#a-site-is-away-or-behind"
+              summary: "the site west does not answer"
+              description: "Writes continue here, and it catches up when it is back. Until then, new data is not there."
+      - eval_time: 30m
+        alertname: BucketsSiteBehind
+        exp_alerts:
+          - exp_labels: { severity: "warning", site: "north" }
+            exp_annotations:
+              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#a-site-is-away-or-behind"
+              summary: "the site north is 20m 0s behind"
+              description: "It may lack what has changed here since then. Writes continue here. `bucketsctl site status` shows what waits."
+      - eval_time: 30m
+        alertname: BucketsSiteProblems
+        exp_alerts:
+          - exp_labels: { severity: "warning", site: "south" }
+            exp_annotations:
+              runbook_url: "https://github.com/buckets/buckets/blob/main/docs/runbooks.md#a-site-is-away-or-behind"
+              summary: "something cannot be copied to or from the site south"
+              description: "`bucketsctl site status` says what, and why."

@@ -139,6 +139,7 @@ pub(crate) fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         repairs: Some(RepairInfo::default()),
         unreadable: Vec::new(),
         remotes: Vec::new(),
+        sites: Vec::new(),
         key_service_failures: Vec::new(),
         events_dropped: 0,
         damage: Default::default(),

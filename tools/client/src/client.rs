@@ -109,6 +109,11 @@ impl AdminClient {
         })
     }
 
+    /// The URL of the server, such as `http://127.0.0.1:9000`.
+    pub fn url(&self) -> String {
+        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.authority)
+    }
+
     /// The credentials that sign the requests.
     pub fn credentials(&self) -> &Credentials {
         &self.credentials

@@ -147,6 +147,9 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
     for line in describe::recoded(&info.recoded, info.repairs.as_ref(), rate) {
         writeln!(out, "{line}")?;
     }
+    for site in &info.sites {
+        writeln!(out, "{}", super::site::summary(site))?;
+    }
     if !info.nodes.is_empty() {
         writeln!(out)?;
         describe::node_table(&info.nodes).write(out)?;

@@ -36,6 +36,7 @@ mod replication;
 mod scrub;
 mod secret;
 mod set;
+mod site;
 mod snapshot;
 mod speedtest;
 mod table;
@@ -178,6 +179,9 @@ enum Command {
     /// Manage the targets that buckets are replicated to
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
+    /// Keep deployments equal, so that each can stand in for the others
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     /// Manage buckets that stand for a bucket of S3, Azure or Google
     #[command(subcommand)]
     Gateway(gateway::GatewayCommand),
@@ -202,7 +206,7 @@ enum Command {
     /// Buckets in the file get exactly the settings in the file: all others are removed, unless a bucket has no `settings` at all.
     /// Accounts, buckets, policies, groups, roles and users that are not in the file do not change.
     Apply(configuration::ApplyArgs),
-    /// Copy buckets and users from MinIO, or buckets from any S3 server
+    /// Copy buckets and users from MinIO or its drives, or buckets from any S3 server
     ///
     /// Run it again until it has little left to copy: each time, it only copies what is missing. Then stop the applications that write to the
     /// source, and run it a last time with --finish. "Migrating from MinIO" in docs/minio.md has all steps.
@@ -353,6 +357,7 @@ impl Cli {
             Command::Secret(command) => secret::run(command, out),
             Command::Snapshot(command) => snapshot::run(command, out),
             Command::Replication(command) => replication::run(command, out),
+            Command::Site(command) => site::run(command, out),
             Command::Tier(command) => tier::run(command, out),
             Command::Gateway(command) => gateway::run(command, out),
             Command::Version(command) => version::run(command, out),

@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Buckets and users",
         &[
-            "bucket", "version", "snapshot", "tier", "gateway", "replication", "batch", "user", "key", "group", "policy",
+            "bucket", "version", "snapshot", "tier", "gateway", "replication", "site", "batch", "user", "key", "group", "policy",
             "account", "export", "apply", "migrate",
         ],
     ),

@@ -2,7 +2,7 @@
 //!
 //! Invariant: counters are those of this node only, so that they can be summed over all nodes.
 
-use crate::status::server_info::{round_trip, server_info};
+use crate::status::server_info::{events_of_targets, round_trip, server_info};
 use buckets_disk::CounterValues;
 use buckets_engine::counters::CoreCounters;
 use buckets_engine::map::NodeState;
@@ -287,9 +287,9 @@ fn write_events(text: &mut Text, events: &BTreeMap<String, WaitingEvents>) {
     text.gauges(
         "buckets_events_waiting",
         "Events waiting for this target. Without a target: events whose targets are not known yet.",
-        events.iter().map(|(target, waiting)| (label(target), waiting.count)),
+        events_of_targets(events).map(|(target, waiting)| (label(target), waiting.count)),
     );
-    let ages = events.iter().filter_map(|(target, waiting)| {
+    let ages = events_of_targets(events).filter_map(|(target, waiting)| {
         let oldest_ms = if waiting.count == 0 { 0 } else { waiting.oldest_ms? };
         Some((label(target), oldest_ms as f64 / 1000.0))
     });

@@ -12,6 +12,7 @@ use buckets_admin_api::{
     MachineInfo, NodeCondition, NodeInfo, PartitionsInfo, Placements, RepairInfo, ScrubInfo, ScrubState,
     ServerInfo, SetInfo, SpaceInfo, Verdict,
 };
+use buckets_engine::api::SITE_QUEUE;
 use buckets_engine::counters::{CoreCounters, RefusedConnections};
 use buckets_engine::map::{DiskState, NodeState};
 use buckets_engine::object::status::{DiskStatus, NodeStatus, PeerStatus, SetStatus};
@@ -108,6 +109,7 @@ pub(crate) fn server_info(status: &NodeStatus) -> ServerInfo {
         failing_work: failing_work(status),
         expirations: expirations(status),
         remotes: Vec::new(),
+        sites: Vec::new(),
     }
 }
 
@@ -131,10 +133,17 @@ fn key_service_failures(status: &NodeStatus) -> Vec<KeyServiceFailure> {
     status.nodes.iter().filter_map(of_node).collect()
 }
 
+/// The events that wait for webhooks, brokers and targets of replication. The queues of sites stop no write, and are reported by site.
+pub(crate) fn events_of_targets(
+    events: &BTreeMap<String, WaitingEvents>,
+) -> impl Iterator<Item = (&String, &WaitingEvents)> {
+    events.iter().filter(|(queue, _)| !queue.starts_with(SITE_QUEUE))
+}
+
 fn late_targets(status: &NodeStatus) -> Vec<LateTarget> {
     let mut of_targets: BTreeMap<String, WaitingEvents> = BTreeMap::new();
-    for (target, waiting) in reports(status).flat_map(|report| report.events.clone()) {
-        of_targets.entry(target).or_default().add(waiting);
+    for (target, waiting) in reports(status).flat_map(|report| events_of_targets(&report.events)) {
+        of_targets.entry(target.clone()).or_default().add(waiting.clone());
     }
     let late = |(name, waiting): (String, WaitingEvents)| {
         let oldest_ms = waiting.oldest_ms.filter(|age| *age >= NORMAL_WAIT_MS)?;

@@ -23,6 +23,7 @@ from bucketsd import REPOSITORY
 from conftest import empty_bucket
 from large_deployment import LargeDeployment
 from programs import launch_browser
+from site_deployments import deployments
 
 CONSOLE = "/buckets/console/"
 DIST = os.environ.get("BUCKETS_CONSOLE_DIST")
@@ -584,7 +585,7 @@ def pages(page, bucket, key):
     """Opens one page after the other, and yields its name when everything on it is there."""
     objects = f"buckets/{bucket}"
     details = f"{objects}?prefix=folder/&object={key}"
-    for name in ("", "buckets", objects, details, f"{objects}/settings", f"{objects}/settings/access", "nodes", "jobs", "requests/slow", "requests", "logs", "access/policies", "access"):
+    for name in ("", "buckets", objects, details, f"{objects}/settings", f"{objects}/settings/access", "nodes", "jobs", "sites", "requests/slow", "requests", "logs", "access/policies", "access"):
         page.evaluate("name => location.hash = `#/${name}`", name)
         # Until then the former page is shown.
         page.evaluate("() => new Promise(requestAnimationFrame)")
@@ -1198,3 +1199,36 @@ def test_a_deployment_of_1000_disks_stays_smooth(page, server):
     expect(page.get_by_role("button", name="node042")).to_have_count(11)
     page.get_by_role("button", name="node042.storage.example:9100", exact=True).click()
     expect(page.get_by_role("dialog", name="node042")).to_contain_text("10 of 10")
+
+
+@pytest.mark.long
+def test_a_site_is_added_limited_and_removed(page):
+    with deployments("east", "west") as (east, west):
+        page.goto(f"{east.endpoint}{CONSOLE}")
+        page.get_by_label("Access key").fill(east.access_key)
+        page.get_by_role("textbox", name="Secret key").fill(east.secret_key)
+        page.get_by_role("button", name="Sign in").click()
+        go(page, "Sites")
+        expect(page.get_by_text("No other sites")).to_be_visible()
+
+        def act(button, fields, confirm):
+            page.get_by_role("button", name=button).click()
+            dialog = page.get_by_role("dialog")
+            for label, text in fields.items():
+                dialog.get_by_role("textbox", name=label).fill(text)
+            dialog.get_by_role("button", name=confirm).click()
+            expect(dialog).to_be_hidden()
+
+        other = {"Name of the other": "west", "URL of the other": west.endpoint, "Access key": west.access_key}
+        act("Add a site", other | {"Secret key": west.secret_key}, "Add")
+        expect(page.get_by_text("up to date")).to_be_visible()
+        assert west.others()["main"]["address"]["url"] == east.endpoint
+        act("Change", {"Limit per second": "50 MiB"}, "Save")
+        expect(page.get_by_text("/s from each node")).to_be_visible()
+        assert east.others()["west"]["bytesPerSecondMax"] == 50 * MIB
+        page.evaluate(AXE.read_text())
+        assert barriers(page, "light", WCAG) == []
+        west.kill()
+        expect(page.get_by_text("away for")).to_be_visible()
+        act("Remove", {"to confirm": "west"}, "Remove")
+        expect(page.get_by_text("No other sites")).to_be_visible()

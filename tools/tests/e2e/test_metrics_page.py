@@ -21,6 +21,7 @@ SECTIONS = {
     "Buckets": ("buckets_bucket_", "buckets_account_", "buckets_user_"),
     "Disks": ("buckets_disk_",),
     "Remote stores": ("buckets_remote_", "buckets_gateway_"),
+    "Sites": ("buckets_site_",),
     "Nodes and data": ("buckets_",),
 }
 # These may have no samples in a new deployment; with their labels.
@@ -52,6 +53,12 @@ WITHOUT_SAMPLES = {
     "buckets_remote_bodies": ["kind", "name"],
     "buckets_remote_bytes": ["kind", "name"],
     "buckets_remote_changes_waiting": ["kind", "name"],
+    "buckets_site_up": ["site"],
+    "buckets_site_behind_seconds": ["site"],
+    "buckets_site_behind_changes": ["site"],
+    "buckets_site_behind_bytes": ["site"],
+    "buckets_site_comparing": ["site"],
+    "buckets_site_problems": ["site"],
 }
 
 

@@ -20,6 +20,7 @@ mod replication_targets;
 mod requests;
 mod secrets;
 pub(super) mod session_key;
+mod sites;
 mod snapshots;
 mod users;
 pub(super) mod verify;
@@ -28,12 +29,12 @@ use super::call::Call;
 use super::remotes::{list_in_time, with_remotes};
 use super::request_body::RequestBody;
 use super::response::Response;
+use super::site_reports::{other_sites, with_sites};
 use crate::protocol::http::head::{Framing, Method};
 use crate::protocol::json::to_json;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::names::RESERVED_BUCKET;
-use buckets_admin_api::MIGRATIONS_PATH;
 use buckets_admin_api::REPLICATION_TARGETS_PATH;
 use buckets_admin_api::{
     ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
@@ -44,10 +45,11 @@ use buckets_admin_api::{
     SCRUB_PATH, SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, TOPOLOGY_FILE_PATH,
     TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
+use buckets_admin_api::{MIGRATIONS_PATH, SITES_PATH};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
-use futures::future::join;
+use futures::future::join3;
 use identity_change::ChangeError;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -174,10 +176,13 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         (Method::Post, REPLICATION_TARGETS_PATH) => {
             return replication_targets::answer(call, body).await.map(|()| None);
         }
+        (Method::Get, SITES_PATH) => to_json(&sites::status(call).await?),
+        (Method::Post, SITES_PATH) => return sites::answer(call, body).await.map(|()| None),
         (Method::Get, INFO_PATH) => {
             check(Action::ServerInfo)?;
-            let (info, remotes) = join(call.node_admin.info(age_max(call)), list_in_time(&call.store)).await;
-            to_json(&with_remotes(info?, remotes))
+            let info = call.node_admin.info(age_max(call));
+            let (info, remotes, sites) = join3(info, list_in_time(&call.store), other_sites(call)).await;
+            to_json(&with_sites(with_remotes(info?, remotes), sites))
         }
         (Method::Get, ACTIVITY_PATH) => {
             check(Action::ServerInfo)?;
@@ -289,6 +294,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | SNAPSHOTS_PATH
             | SHARING_PATH
             | REMOTES_PATH
+            | SITES_PATH
             | REPLICATION_TARGETS_PATH
             | DEFAULT_ENCRYPTION_PATH
             | IDENTITIES_PATH

@@ -21,6 +21,7 @@ use buckets_admin_api::{
     VerifyRequest, WARNINGS_PATH, WORKERS_PATH, Workers,
 };
 use buckets_admin_api::{REPLICATION_TARGETS_PATH, ReplicationTargetChange, ReplicationTargetInfo};
+use buckets_admin_api::{SITES_PATH, SiteRequest, Sites};
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
 use serde::Serialize;
@@ -212,6 +213,17 @@ impl AdminClient {
     pub fn change_replication_target(&self, change: &ReplicationTargetChange) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", REPLICATION_TARGETS_PATH, &[], &to_json(change)).map(drop)
+    }
+
+    /// This site and the others, and how far they are behind.
+    pub fn sites(&self) -> Result<Sites, AdminClientError> {
+        self.ask("GET", SITES_PATH, &[], b"")
+    }
+
+    /// Adds, changes, compares or removes sites.
+    pub fn change_sites(&self, request: &SiteRequest) -> Result<(), AdminClientError> {
+        let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
+        client.send("POST", SITES_PATH, &[], &to_json(request)).map(drop)
     }
 
     /// What copies and deduplication save, and what snapshots hold.

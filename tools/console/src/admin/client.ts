@@ -15,6 +15,8 @@ import type {
   Quota,
   ServerInfo,
   SharingInfo,
+  SiteRequest,
+  Sites,
   SlowRequest,
   SnapshotChanges,
   SnapshotSchedule,
@@ -92,6 +94,12 @@ export function drainNode(node: string, isDraining: boolean): Promise<void> {
 
 export function changeScrubs(change: "start" | "pause" | "resume"): Promise<{ unreached: string[] }> {
   return call("scrub", { method: "POST", body: JSON.stringify(change) });
+}
+
+export const getSites = () => call<Sites>("sites");
+
+export function changeSites(change: SiteRequest): Promise<void> {
+  return call("sites", { method: "POST", body: JSON.stringify(change) });
 }
 
 export function startBatchJob(start: BatchTask): Promise<BatchJob> {

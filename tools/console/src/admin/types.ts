@@ -771,3 +771,52 @@ export interface WorkerError {
   seconds: number;
   text: string;
 }
+
+export interface Sites {
+  /** `null` unless this deployment is a site. */
+  own: SiteAddress | null;
+  others: OtherSite[];
+  /** Buckets that are not copied. */
+  localBuckets: string[];
+}
+
+export interface SiteAddress {
+  name: string;
+  url: string;
+}
+
+export interface OtherSite {
+  address: SiteAddress;
+  bytesPerSecondMax: number | null;
+  /** `null` if it answers. */
+  awaySeconds: number | null;
+  behindSeconds: number;
+  behindChanges: number;
+  behindBytes: number;
+  hasSameSettings: boolean;
+  comparison: SiteComparison | null;
+  comparedUnixMs: number | null;
+  problems: string[];
+}
+
+export interface SiteComparison {
+  /** Empty before it begins. */
+  bucket: string;
+  keys: number;
+  sentKeys: number;
+  sentBytes: number;
+  failedKeys: number;
+}
+
+export interface NewSite {
+  name: string;
+  url: string;
+  accessKey: string;
+  secretKey: string;
+}
+
+export type SiteRequest =
+  | { add: { own: [name: string, url: string] | null; sites: NewSite[] } }
+  | { remove: { names: string[] } }
+  | { update: { name: string; url?: string; bytesPerSecondMax?: number } }
+  | { compare: { name: string } };

@@ -12,6 +12,7 @@ const pages: Record<string, LazyExoticComponent<ComponentType<{ route: Route }>>
   "": lazy(() => import("../pages/overview/overview")),
   nodes: lazy(() => import("../pages/nodes/nodes")),
   jobs: lazy(() => import("../pages/jobs/jobs")),
+  sites: lazy(() => import("../pages/sites/sites")),
   buckets: lazy(() => import("../pages/buckets/buckets")),
   requests: lazy(() => import("../pages/requests/requests")),
   logs: lazy(() => import("../pages/logs/logs")),

@@ -5,7 +5,7 @@ import { useConcernCount, useMay } from "../admin/queries";
 import icon from "../icon.svg";
 import { pageLink, type Route } from "../router";
 import type { Session } from "../session/session";
-import { Activity, Archive, Gauge, HardDrive, type LucideIcon, Radio, ScrollText, Users } from "../ui/icons";
+import { Activity, Archive, Gauge, Globe, HardDrive, type LucideIcon, Radio, ScrollText, Users } from "../ui/icons";
 import { AccountMenu } from "./account_menu";
 import { UploadStatus } from "./upload_status";
 
@@ -15,6 +15,7 @@ const PAGES: { segment: string; label: string; icon: LucideIcon; needs?: string 
   { segment: "buckets", label: "Buckets", icon: Archive },
   { segment: "nodes", label: "Nodes and disks", icon: HardDrive, needs: "ServerInfo" },
   { segment: "jobs", label: "Background work", icon: Activity, needs: "ServerInfo" },
+  { segment: "sites", label: "Sites", icon: Globe, needs: "SiteReplicationInfo" },
   { segment: "requests", label: "Live requests", icon: Radio, needs: "ServerTrace" },
   { segment: "logs", label: "Logs", icon: ScrollText, needs: "ConsoleLog" },
   { segment: "access", label: "Users and access", icon: Users },

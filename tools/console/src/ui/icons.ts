@@ -29,6 +29,7 @@ export { default as FolderOpen } from "lucide-react/icons/folder-open";
 export { default as FolderPlus } from "lucide-react/icons/folder-plus";
 export { default as FolderUp } from "lucide-react/icons/folder-up";
 export { default as Gauge } from "lucide-react/icons/gauge";
+export { default as Globe } from "lucide-react/icons/globe";
 export { default as HardDrive } from "lucide-react/icons/hard-drive";
 export { default as History } from "lucide-react/icons/history";
 export { default as Info } from "lucide-react/icons/info";

@@ -15,7 +15,8 @@ const KEYS: &str = "The master keys are in the configuration of bucketsd: see \"
 const LOGS: &str = "Each node writes its log to its standard error: read it with `journalctl -u bucketsd`.";
 const MIGRATE: &str =
     "`bucketsctl migrate` copies buckets, objects, users and policies from MinIO: see docs/minio.md.";
-const REPLICATION: &str = "`bucketsctl info` shows the changes that wait to be replicated: see docs/replication.md.";
+const REPLICATION: &str =
+    "`bucketsctl info` shows the changes that wait to be replicated: see docs/replication.md.";
 const STATE: &str = "`bucketsctl info` shows the state of the deployment, and /metrics its counters.";
 
 /// The beginnings of requests, and what to use instead.
@@ -38,7 +39,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ("idp-config", IDENTITY_PROVIDERS),
     ("log", LOGS),
     ("replication", REPLICATION),
-    ("site-replication", REPLICATION),
+    ("site-replication", "All sites must run Buckets. `bucketsctl site` manages them: see docs/sites.md."),
     ("top", STATE),
     ("metrics", STATE),
     ("healthinfo", "Use `bucketsctl diag`."),

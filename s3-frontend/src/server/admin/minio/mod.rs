@@ -18,6 +18,7 @@ mod policies;
 mod quota;
 mod replication;
 mod service;
+mod sites;
 mod tiers;
 mod trace;
 mod users;
@@ -139,10 +140,16 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
         (Put, "set-remote-target") => replication::set_target(call, body).await,
         (Delete, "remove-remote-target") => replication::remove_target(call).await,
 
+        (Put, "site-replication/add") => sites::add(call, body).await,
+        (Get, "site-replication/info") => sites::info(call).await,
+        (Get, "site-replication/status") => sites::progress(call).await,
+        (Put, "site-replication/edit") => sites::update(call, body).await,
+        (Put, "site-replication/remove") => sites::remove(call, body).await,
+        (Put, "site-replication/resync/op") => sites::resync(call, body).await,
+
         (Get, "get-config-kv") if call.query("key") == Some("subnet") => Err(instead::of_support()),
-        _ if call.key().starts_with(NEWER_VERSION_PREFIX) => {
-            Err(VERSION_MISMATCH.with_message("Buckets does not have this request in version 4 of the admin protocol."))
-        }
+        _ if call.key().starts_with(NEWER_VERSION_PREFIX) => Err(VERSION_MISMATCH
+            .with_message("Buckets does not have this request in version 4 of the admin protocol.")),
         _ => Err(instead::refusal(request)),
     };
     if answer.is_ok() && call.head.method() != Get {

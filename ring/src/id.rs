@@ -81,11 +81,31 @@ impl ObjectId {
     /// The id of the object version that an upload creates. It is computed, so that chunks can have it before the upload is complete (RFC 9562,
     /// version 5).
     pub fn of_upload(upload: UploadId) -> ObjectId {
-        ObjectId(Uuid::new_v5(&upload.0, b"object"))
+        match upload.is_of_copy() {
+            true => ObjectId::from_bytes(with_other_mark(*upload.as_bytes())),
+            false => ObjectId(Uuid::new_v5(&upload.0, b"object")),
+        }
     }
 }
 
+/// Flips the highest bit of a UUID's version, which is 0 in the versions 1 to 7.
+fn with_other_mark(mut bytes: [u8; 16]) -> [u8; 16] {
+    bytes[6] ^= 0x80;
+    bytes
+}
+
 impl UploadId {
+    /// The upload that gathers the parts of a version which another site has written, so that it keeps its id. `None` if that is not a UUID
+    /// of the versions 1 to 7.
+    pub fn of_copy(version: ObjectId) -> Option<UploadId> {
+        Some(UploadId::from_bytes(with_other_mark(*version.as_bytes()))).filter(|upload| upload.is_of_copy())
+    }
+
+    /// Whether it is such an upload, which clients neither see nor continue.
+    pub fn is_of_copy(self) -> bool {
+        self.as_bytes()[6] & 0x80 != 0
+    }
+
     /// An id that starts with the time, so that the uploads of a key are listed by their start time, as in S3 (RFC 9562, version 7).
     pub fn new(unix_ms: u64, random: [u8; 16]) -> UploadId {
         let random: [u8; 10] = std::array::from_fn(|at| random[at]);

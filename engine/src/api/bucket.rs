@@ -4,6 +4,7 @@ use super::ObjectHeaders;
 use super::lock::BucketLock;
 use super::remote::{BucketRemote, Gateway, Origin};
 use super::sharing::{BucketSharing, Layer, SharingChange};
+use super::sites::BucketSites;
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use std::fmt;
@@ -171,6 +172,16 @@ impl BucketSettings {
         self.origin().filter(|origin| !origin.has_all_keys)
     }
 
+    /// See [`BucketSharing::sites`].
+    pub fn sites(&self) -> Option<&BucketSites> {
+        self.sharing.as_ref()?.sites.as_ref()
+    }
+
+    /// Whether other sites can have the bucket: all its objects are its own.
+    pub fn may_have_sites(&self) -> bool {
+        self.lower().is_empty() && self.remote().is_none()
+    }
+
     /// See [`BucketSharing::deduplication`].
     pub fn deduplication(&self) -> Option<AccountId> {
         self.sharing.as_ref()?.deduplication
@@ -290,7 +301,7 @@ impl BucketDocument {
     ];
 
     /// The code in rows and wire messages.
-    pub(crate) fn code(self) -> u8 {
+    pub fn code(self) -> u8 {
         match self {
             BucketDocument::Tagging => 1,
             BucketDocument::Lifecycle => 2,
@@ -314,7 +325,8 @@ impl BucketDocument {
         }
     }
 
-    pub(crate) fn of_code(code: u8) -> Option<BucketDocument> {
+    /// The document with this code.
+    pub fn of_code(code: u8) -> Option<BucketDocument> {
         BucketDocument::ALL.into_iter().find(|document| document.code() == code)
     }
 }

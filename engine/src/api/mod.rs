@@ -12,6 +12,7 @@ mod listing;
 mod lock;
 mod remote;
 mod sharing;
+mod sites;
 
 pub use bucket::{
     AccountId, BucketDocument, BucketInfo, BucketSettings, CompressionRules, DEFAULT_CONTENT_TYPE,
@@ -38,6 +39,12 @@ pub use sharing::{
     BucketSharing, Difference, DifferencePage, FORK_DEPTH_MAX, Layer, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX,
     SharedUsage, SharingChange, Snapshot, SnapshotKind, SnapshotSchedule, SnapshotUsage,
 };
+pub use sites::{
+    BucketSites, ChangeStamps, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,
+    SITE_NUMBERS_RECORD, SITE_QUEUE, SiteBacklog, SiteChange, SiteChangeKind, heard_record,
+    heard_until_unix_ms, is_stamp_valid, site_of_queue, stamp, time_of_stamp,
+};
+pub(crate) use sites::{queue_of_site, queue_to_compare};
 
 use buckets_env::AlignedBytes;
 use buckets_ring::id::{ObjectId, UploadId};

@@ -1,6 +1,6 @@
 //! Snapshots, forks and deduplication of buckets.
 
-use super::{AccountId, BucketRemote};
+use super::{AccountId, BucketRemote, BucketSites};
 use buckets_ring::id::BucketId;
 
 /// The most snapshots of one bucket. Every node and every partition has their list.
@@ -10,7 +10,7 @@ pub const SNAPSHOT_NAME_BYTES_MAX: usize = 64;
 /// The longest chain of forks of forks. A read asks each of them in turn.
 pub const FORK_DEPTH_MAX: usize = 8;
 
-/// The settings of a bucket that has, or has had, snapshots, deduplication or a remote store, or is a fork.
+/// The settings of a bucket that has, or has had, snapshots, deduplication, a remote store or other sites, or is a fork.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketSharing {
     /// That of the last snapshot that was begun; 0 before the first. Each current version notes the epoch in which it became that.
@@ -25,6 +25,8 @@ pub struct BucketSharing {
     pub deduplication: Option<AccountId>,
     /// Of a gateway bucket, and of one that is being migrated.
     pub remote: Option<BucketRemote>,
+    /// While other sites have it, too.
+    pub sites: Option<BucketSites>,
 }
 
 impl BucketSharing {
@@ -141,6 +143,8 @@ pub enum SharingChange {
         /// What it becomes.
         to: Option<BucketRemote>,
     },
+    /// Changes [`BucketSharing::sites`]. Refused for forks, and for buckets with a remote store.
+    Sites(Option<BucketSites>),
 }
 
 /// What was replaced or deleted after a snapshot and before the next one, and is stored only for it and earlier ones.

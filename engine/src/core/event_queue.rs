@@ -5,7 +5,7 @@
 //! The rows of a queue are proposed in the order of their numbers, and a leader has applied those of all earlier terms. So new rows always
 //! come after those that the leader has seen, and its scans can begin after the rows that it has removed.
 
-use crate::api::DocumentId;
+use crate::api::{DocumentId, SITE_QUEUE};
 use crate::stats::report::WaitingEvents;
 use crate::times;
 use buckets_env::{Instant, Notify};
@@ -22,6 +22,8 @@ pub(crate) const FEED_DAYS: u64 = 7;
 /// none waits for another that does not answer.
 const SENDING_OF_QUEUE_MAX: usize = 16;
 const SENDING_OF_TARGET_MAX: usize = 64;
+/// Other sites are far away and take small changes quickly, so they get this many times more of them at once.
+const SITE_FACTOR: usize = 4;
 /// The same for large objects, which have places of their own, so that nothing waits for them.
 const LARGE_OF_QUEUE_MAX: usize = 4;
 const LARGE_OF_TARGET_MAX: usize = 16;
@@ -185,6 +187,9 @@ impl EventQueue {
     pub(crate) fn may_send(&self, target: &str, is_large: bool, of_queue: usize) -> bool {
         let (of_queue_max, of_target_max) = match is_large {
             true => (LARGE_OF_QUEUE_MAX, LARGE_OF_TARGET_MAX),
+            false if target.starts_with(SITE_QUEUE) => {
+                (SITE_FACTOR * SENDING_OF_QUEUE_MAX, SITE_FACTOR * SENDING_OF_TARGET_MAX)
+            }
             false => (SENDING_OF_QUEUE_MAX, SENDING_OF_TARGET_MAX),
         };
         of_queue == 0 || of_queue < of_queue_max && self.sending_to(target, is_large).get() < of_target_max
@@ -333,6 +338,13 @@ impl EventQueue {
         let groups = self.groups.borrow();
         let queue = groups.get(&group).and_then(|events| events.targets.get(target));
         queue.is_some_and(|queue| queue.waiting >= self.waiting_max)
+    }
+
+    /// How many notifications wait for a target as far as is known, and why.
+    pub(crate) fn waiting_for(&self, group: GroupId, target: &str) -> (usize, String) {
+        let groups = self.groups.borrow();
+        let queue = groups.get(&group).and_then(|events| events.targets.get(target));
+        queue.map(|queue| (queue.waiting, queue.why.clone())).unwrap_or_default()
     }
 
     /// Refuses new events of a bucket with these rules as long as too many notifications wait for this target.

@@ -3,7 +3,7 @@
 use super::store::{Kind, Store};
 use crate::api::{
     BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, Gateway,
-    IdentityChange, Layer, ListRequest, NewBucket, ObjectError, SettingsChange, Versioning,
+    IdentityChange, Layer, ListRequest, NewBucket, ObjectError, SettingsChange, SharingChange, Versioning,
 };
 use crate::net::message::{Refusal, RootOp};
 use crate::records::format_level;
@@ -89,7 +89,13 @@ impl Store {
         let (name, has_lock) = (bucket.name.clone(), bucket.has_lock);
         let id = BucketId::from_random(self.core.env.random_id());
         let op = RootOp::CreateBucket { id, created_unix_ms: self.core.wall_unix_ms(), bucket };
-        self.create_with(op, name, id, has_lock).await
+        self.create_with(op, name.clone(), id, has_lock).await?;
+        if let Some(sites) = self.site_numbers() {
+            let change = SettingsChange::Sharing(SharingChange::Sites(Some(sites)));
+            // The bucket exists. If this fails, the worker for sites repeats it.
+            drop(self.core.change_settings(&name, id, change).await);
+        }
+        Ok(())
     }
 
     /// Sends the operation that creates a bucket.
@@ -209,8 +215,12 @@ impl Store {
         {
             check_length(rules.as_ref())?;
         }
-        if let SettingsChange::Sharing(_) = &change {
-            format_level::SHARING.check(&self.core.map.topology())?;
+        match &change {
+            SettingsChange::Sharing(SharingChange::Sites(_)) => {
+                format_level::SITES.check(&self.core.map.topology())?
+            }
+            SettingsChange::Sharing(_) => format_level::SHARING.check(&self.core.map.topology())?,
+            _ => {}
         }
         match self.core.change_settings(&bucket.name, bucket.id, change).await {
             Err(ObjectError::NoSuchBucket) => Err(self.core.removed_meanwhile().await),

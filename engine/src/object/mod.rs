@@ -18,6 +18,7 @@ mod remote_objects;
 mod remotes;
 mod rename;
 mod root_records;
+pub mod sites;
 mod snapshots;
 pub mod status;
 pub mod store;

@@ -273,7 +273,7 @@ pub(super) async fn commit_part(
 }
 
 /// Gives a part that was written for `home` to that partition, and borrows it from there.
-async fn leave_at(
+pub(super) async fn leave_at(
     core: &Rc<Core>,
     home: &ChunkOwner,
     stored: Stored,

@@ -4,10 +4,13 @@
 //! writes. Settings are read while the key's latch is held, so that no write uses settings that were replaced before an
 //! earlier write to the key.
 
+use super::change::Change;
 use super::events::wait_until_routed;
 use super::lock_clock;
 use super::scan::{decoded, next_row, read_row};
-use crate::api::{BucketSettings, DocumentId, ObjectError, Usage, Versioning};
+use crate::api::{
+    BucketSettings, DocumentId, EncryptionScheme, ObjectError, SiteChange, SiteChangeKind, Usage, Versioning,
+};
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::{Answer, ReadFrom, Refusal, Reply, RootOp, USAGES_MAX};
@@ -28,6 +31,8 @@ pub(crate) struct OpenBucket {
     pub(super) least_unix_ms: u64,
     /// A lifecycle rule writes, not a client.
     pub(super) is_by_rule: bool,
+    /// This other site has made the change.
+    pub(super) from_site: Option<u8>,
     _guard: latches::OpenBucket,
 }
 
@@ -41,6 +46,11 @@ impl OpenBucket {
     pub(super) fn for_inherited(self) -> OpenBucket {
         let settings = BucketSettings { versioning: Versioning::Off, notification: None, ..self.settings };
         OpenBucket { settings, least_unix_ms: 0, ..self }
+    }
+
+    /// The same for a change that another site has made.
+    pub(super) fn for_site(self, site: u8) -> OpenBucket {
+        OpenBucket { from_site: Some(site), ..self }
     }
 
     /// The same for a write of a lifecycle rule.
@@ -63,7 +73,7 @@ pub(crate) async fn open_bucket(
             true => lock_clock::least_unix_ms(core, lead, group).await?,
             false => 0,
         };
-        Ok(OpenBucket { settings, least_unix_ms, is_by_rule: false, _guard: guard })
+        Ok(OpenBucket { settings, least_unix_ms, is_by_rule: false, from_site: None, _guard: guard })
     };
     let guard = begin_write(core, group, bucket).await?;
     let state = state_of(core, &lead.view, group, bucket).await?;
@@ -124,8 +134,14 @@ pub(super) async fn bucket_exists(
     }
 }
 
-/// Refuses an unencrypted body from a node that does not know yet that the bucket encrypts its objects.
+/// Refuses an unencrypted body from a node that does not know yet that the bucket encrypts its objects, and one that other sites could not get.
 pub(super) fn check_encrypted(settings: &BucketSettings, key: Option<&SealedKey>) -> Result<(), Refusal> {
+    if key.is_some_and(|key| matches!(key.scheme, EncryptionScheme::Customer { .. }))
+        && settings.sites().is_some()
+    {
+        let why = "Other sites have this bucket, and could not get an object that is encrypted with your key (SSE-C).";
+        return Err(ObjectError::Unsupported(why.into()).into());
+    }
     match settings.encryption.is_some() && key.is_none() {
         true => Err(ObjectError::Unavailable(
             "default encryption was enabled for the bucket in the meantime; retry the write".into(),
@@ -180,11 +196,53 @@ pub(super) async fn record_settings(
         // It tells when entries are old.
         lock_clock::put_clock(&mut batch, core, lead, group).await?;
     }
+    let forgets = |settings: &BucketSettings| settings.sites().map(|sites| sites.forgets_before_unix_ms);
+    if forgets(&state.settings).is_some_and(|before| Some(before) != forgets(&settings)) {
+        batch.put(BucketScan::Removals.row(bucket), BucketScan::Removals.start(bucket, number));
+    }
+    let others =
+        |settings: &BucketSettings| settings.sites().map(|sites| sites.others.clone()).unwrap_or_default();
+    let (former_sites, mut new_sites) = (others(&state.settings), others(&settings));
+    new_sites.retain(|site| !former_sites.contains(site));
     let state = BucketState { settings_number: number, settings, ..state };
     batch.put(rows::bucket_state(bucket), state.encode());
-    core.propose(group, lead.term, batch).await?;
+    if new_sites.is_empty() {
+        core.propose(group, lead.term, batch).await?;
+        core.partitions.latches.writes_ended(group, bucket).await;
+        return Ok(());
+    }
+    let mut change = Change::default();
+    change.batch = batch;
+    let had_objects = ask_to_compare(core, lead, group, bucket, &new_sites, &mut change).await?;
+    change.commit(core, group, lead.term).await?;
     core.partitions.latches.writes_ended(group, bucket).await;
+    if !had_objects && ask_to_compare(core, lead, group, bucket, &new_sites, &mut change).await? {
+        change.commit(core, group, lead.term).await?;
+    }
     Ok(())
+}
+
+/// Has the bucket compared with new sites, and returns true, if it has objects here: their queues have none of them.
+async fn ask_to_compare(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    bucket: BucketId,
+    sites: &[u8],
+    change: &mut Change,
+) -> Result<bool, Refusal> {
+    let has_objects =
+        has_rows(core, lead, group, b'o', bucket).await? || has_rows(core, lead, group, b'v', bucket).await?;
+    if has_objects {
+        let all = SiteChange {
+            bucket,
+            key: String::new(),
+            kind: SiteChangeKind::Unknown,
+            unix_ms: core.wall_unix_ms(),
+        };
+        change.tell_sites(sites.iter().copied(), &all);
+    }
+    Ok(has_objects)
 }
 
 /// The bucket has new lifecycle rules: all of its keys have to be checked.

@@ -1,10 +1,12 @@
 //! A proposal, and what follows once it is committed.
 
-use super::events::encode as encode_event;
+use super::events::{Notification, encode as encode_event};
 use super::lock_clock;
 use super::scan::read_row;
 use crate::api::MIGRATED_ORDERS;
-use crate::api::{BucketSettings, Event, EventDetails, ObjectError, Requester};
+use crate::api::{
+    BucketSettings, Event, EventDetails, ObjectError, Requester, SiteChange, queue_of_site, queue_to_compare,
+};
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
 use crate::net::message::Refusal;
@@ -23,6 +25,9 @@ use std::rc::Rc;
 /// The most bytes that a byte of a text takes in JSON.
 const ESCAPED_BYTES_MAX: usize = "\\u0000".len();
 
+/// About what the row of a change takes in the queue of a site, beside its value.
+const SITE_ROW_BYTES: usize = 48;
+
 /// About what the rows of a small body take beside it, in bytes: in a memtable, or in the proposal that moves it to a pack.
 pub(super) fn row_bytes(key: &str) -> usize {
     2 * key.len() + 320
@@ -39,6 +44,8 @@ pub(super) struct Change {
     sums: BTreeMap<Bytes, [i64; 2]>,
     /// What buckets with notifications tell. Without numbers: these are given out at the end.
     events: Vec<Event>,
+    /// What other sites are to get: the number of each, whether it names only a bucket, and the value of its row.
+    for_sites: Vec<(u8, bool, Bytes)>,
     /// The most bytes that their keys and principals take. The rest of the event of a removal is short.
     event_bytes: usize,
     /// Whether the events are added even if too many wait: an earlier change has made sure that there is room.
@@ -112,6 +119,17 @@ impl Change {
             let principal = details.requester.as_ref().map_or(0, |requester| requester.principal.len());
             self.event_bytes += ESCAPED_BYTES_MAX * (details.key.len() + principal);
             self.events.push(Event { bucket, details, rules, feed: settings.feed, number: 0 });
+        }
+    }
+
+    /// Adds a change to the queues of these sites.
+    pub(super) fn tell_sites(&mut self, sites: impl Iterator<Item = u8>, what: &SiteChange) {
+        // Cannot fail: the fields are strings and numbers.
+        let json = serde_json::to_vec(what).unwrap_or_default();
+        let record = Notification::encode(Notification::hash(what.bucket, &what.key), &json);
+        for site in sites {
+            self.event_bytes += record.len() + SITE_ROW_BYTES;
+            self.for_sites.push((site, what.key.is_empty(), record.clone()));
         }
     }
 
@@ -195,6 +213,7 @@ impl Change {
             usage,
             sums: other_sums,
             events,
+            for_sites,
             adds_all_events,
             released,
             garbage,
@@ -224,7 +243,7 @@ impl Change {
             sums.push(sum_change(core, group, term, row, added).await?);
         }
         let mut events_count = 0;
-        if !events.is_empty() && core.leader_term(group) != Some(term) {
+        if !(events.is_empty() && for_sites.is_empty()) && core.leader_term(group) != Some(term) {
             // The numbers of another term are no longer given out.
             return Err(Refusal::NotLeader);
         }
@@ -240,6 +259,15 @@ impl Change {
                 // Refused, so that nothing happens unnoticed. A change feed has every change.
                 return Err(ObjectError::SlowDown.into());
             }
+        }
+        let mut queued = BTreeMap::<String, usize>::new();
+        for (site, is_whole_bucket, record) in for_sites {
+            // A site that is away stops no write: the bucket is compared with it instead.
+            let queue = Some(queue_of_site(site))
+                .filter(|queue| !is_whole_bucket && !core.partitions.events.is_full(group, queue))
+                .unwrap_or_else(|| queue_to_compare(site));
+            batch.put(rows::notification(&queue, core.partitions.events.next_change(group, term)), record);
+            *queued.entry(queue).or_default() += 1;
         }
         let mut repairs = Vec::new();
         // Uses the moves known at the time of the proposal, to find chunks that a writer with an older topology has put
@@ -265,6 +293,9 @@ impl Change {
         let proposed = core.propose_with_sums(group, term, batch, sums).await;
         // Also if it is not known whether the events are there.
         core.partitions.events.added(group, &EventWork::Route, events_count, core.env.now());
+        for (queue, added) in queued {
+            core.partitions.events.added(group, &EventWork::Notify(queue), added, core.env.now());
+        }
         proposed?;
         if removes_damage {
             core.partitions.damaged_records.forget();

@@ -179,7 +179,7 @@ enum Passed {
 }
 
 /// Where to begin reading a queue.
-fn start_of(core: &Core, group: GroupId, term: u64, work: &EventWork) -> Bound<Bytes> {
+pub(super) fn start_of(core: &Core, group: GroupId, term: u64, work: &EventWork) -> Bound<Bytes> {
     match (core.partitions.events.removed_until(group, term, work), work) {
         (Some(removed), _) => Bound::Excluded(removed),
         (None, EventWork::Route) => Bound::Included(rows::all_events().start),
@@ -291,7 +291,7 @@ async fn has_events(core: &Core, lead: &Lead, group: GroupId, bucket: BucketId) 
 }
 
 /// A notification that waits.
-struct Notification {
+pub(super) struct Notification {
     row: Bytes,
     /// The same for all that concern one key.
     key: u64,
@@ -301,11 +301,11 @@ struct Notification {
 }
 
 impl Notification {
-    fn hash(bucket: BucketId, key: &str) -> u64 {
+    pub(super) fn hash(bucket: BucketId, key: &str) -> u64 {
         xxh3_64(&[bucket.as_bytes(), key.as_bytes()].concat())
     }
 
-    fn encode(key: u64, content: &[u8]) -> Bytes {
+    pub(super) fn encode(key: u64, content: &[u8]) -> Bytes {
         [&key.to_le_bytes(), content].concat().into()
     }
 

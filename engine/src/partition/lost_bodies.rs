@@ -10,7 +10,7 @@ use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 
 use super::borrowing::{chunks_behind, find_pack};
-use super::references::{Versions, Walked};
+use super::references::{Versions, Walked, position};
 use super::scan::is_damage;
 use super::version::Key;
 use crate::api::LostKeys;
@@ -25,13 +25,13 @@ pub(crate) async fn list_lost_bodies(core: &Rc<Core>, group: GroupId, from: Opti
     let (lead, began) = (core.lead(group)?, core.env.now());
     let mut versions = Versions::of_partition(&lead.view, from.unwrap_or(Bytes::from_static(b"v")));
     let (mut page, mut packs) = (LostKeys::default(), BTreeMap::new());
-    while let Some(Walked { row, record, .. }) =
+    while let Some(Walked { row, record, is_current }) =
         versions.next().await.map_err(|error| core.index_refusal(group, &error))?
     {
         if page.keys.len() == core.limits.page_rows_max
             || core.env.now().since(began) > times::LOST_BODIES_PAGE_TIME
         {
-            page.next = Some(row);
+            page.next = Some(position(row, is_current));
             break;
         }
         core.env.yield_if_needed().await;

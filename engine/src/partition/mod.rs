@@ -196,6 +196,7 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         PartitionOp::MirrorAgain { bucket, key } => {
             Box::pin(mirrored::mirror_again(core, group, bucket, &key)).await.map(|()| Reply::Done)
         }
+        PartitionOp::Site { bucket, op } => Box::pin(ops::sites::serve(core, group, bucket, *op, from)).await,
         PartitionOp::ReleaseKept { owner } => Box::pin(ops::rename::release_kept(core, group, &owner)).await,
         PartitionOp::Delete { bucket, deletions, requester } => {
             ops::delete::delete(core, group, bucket, &deletions, Change::requested_by(requester)).await

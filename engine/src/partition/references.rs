@@ -217,8 +217,11 @@ pub(super) async fn page(
         Some(b'u') => uploads_page(core, lead, group, from, wanted, on_damage).await,
         Some(b'v') => {
             let mut versions = Versions::of_partition(&lead.view, from);
-            let next =
-                async || versions.next().await.map(|next| next.map(|version| (version.row, version.record)));
+            let next = async || {
+                versions.next().await.map(|next| {
+                    next.map(|version| (position(version.row, version.is_current), version.record))
+                })
+            };
             let key = |row: &[u8]| rows::parse_version(row).map(|(key, _)| key);
             let page = versions_page(core, group, next, key, wanted, on_damage).await?;
             Ok(Page { next: page.next.or(Some(Bytes::from_static(KEPT))), ..page })
@@ -320,6 +323,14 @@ pub(super) struct Versions {
     next: [Option<Walked>; 2],
     /// Versions before this row are skipped.
     start: Bytes,
+}
+
+/// Where a scan continues with this version. A current one is the first of its key, and may get a higher order meanwhile: an append has a stamp.
+pub(super) fn position(row: Bytes, is_current: bool) -> Bytes {
+    match is_current {
+        true => rows::version_of_object(&rows::object_at(&row), u64::MAX),
+        false => row,
+    }
 }
 
 /// A version returned by [`Versions`].

@@ -5,21 +5,24 @@
 //!   listing current objects does not depend on the number of old versions.
 //! - Manifests are added and removed only here, in one batch with their body row, their garbage, and what they leave in a pack.
 //! - A version keeps its order, and so the row of its body, when it becomes current or noncurrent.
+//! - While other sites have the bucket, a new version gets a stamp as its order, and each change is told to them in its batch.
 //! - The versions of a key are changed only under its latch.
 
 mod lending;
 mod preserved;
 mod remote;
+mod sites;
 
 pub(super) use lending::Home;
+pub(super) use sites::Attribute;
 
 use super::bucket::OpenBucket;
 use super::change::{Change, row_bytes};
 use super::lock::check_removable;
 use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
-    Deleted, Deletion, EventDetails, EventKind, MIGRATED_ORDERS, ObjectError, TAGGING, UNKNOWN_ORDER,
-    VersionId, Versioning, WriteCondition,
+    Deleted, Deletion, EventDetails, EventKind, MIGRATED_ORDERS, ObjectError, SiteChangeKind, TAGGING,
+    UNKNOWN_ORDER, VersionId, Versioning, WriteCondition,
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
@@ -230,6 +233,10 @@ impl Key<'_> {
         let versioning = open.settings.versioning;
         // The next version replaces the version `null`.
         let is_null = versioning != Versioning::Enabled;
+        let stamp = match open.settings.sites() {
+            Some(sites) => Some(Box::pin(self.next_stamp(open, sites, current)).await?),
+            None => None,
+        };
         let (order, written_before) = match current {
             Some(replaced) if is_null && replaced.is_null => {
                 change.usage(self.bucket).bytes -= replaced.size as i64;
@@ -242,7 +249,7 @@ impl Key<'_> {
                         false => change.add_garbage_of(replaced),
                     }
                     let is_overwritten = next.as_ref().is_some_and(|next| next.manifest.is_to_be_packed());
-                    if !is_overwritten || !replaced.is_to_be_packed() {
+                    if !is_overwritten || stamp.is_some() || !replaced.is_to_be_packed() {
                         self.free_small_body(change, replaced);
                     }
                 }
@@ -273,11 +280,16 @@ impl Key<'_> {
                 place.unwrap_or_default()
             }
         };
+        let order = stamp.unwrap_or(order);
         let placed = |manifest: Manifest| {
             let modified_unix_ms =
                 not_before(written_before, manifest.modified_unix_ms).max(open.least_unix_ms);
-            let sharing =
-                Sharing { epoch: open.settings.epoch(), lending: Lending::None, ..manifest.sharing };
+            let sharing = Sharing {
+                epoch: open.settings.epoch(),
+                lending: Lending::None,
+                changes: None,
+                ..manifest.sharing
+            };
             Manifest { order, is_null, modified_unix_ms, sharing, ..manifest }
         };
         change.usage(self.bucket).objects += i64::from(next.is_some()) - i64::from(current.is_some());
@@ -290,6 +302,7 @@ impl Key<'_> {
                 change.usage(self.bucket).bytes += manifest.size as i64;
                 change.batch.put(self.current_row(), manifest.encode());
                 self.schedule_move(change, &manifest);
+                self.tell_sites(change, open, SiteChangeKind::Written { order, bytes: manifest.size });
                 if manifest.is_to_be_packed() {
                     change.inline_bytes += inline.as_ref().map_or(0, |body| body.len() + row_bytes(self.key));
                     let id = || Bytes::copy_from_slice(manifest.object.as_bytes());
@@ -306,9 +319,15 @@ impl Key<'_> {
                         let kind = if open.is_by_rule { EventKind::Expired } else { EventKind::Removed };
                         change.add_event(&open.settings, self.bucket, || self.removed(kind, removed, None));
                     }
+                    // Also without an object: another site may have written one earlier.
+                    self.note_deleted(change, open, order);
                     return Ok(None);
                 }
-                let object = ObjectId::from_random(self.core.env.random_id());
+                let object = match current.filter(|_| open.is_by_rule && stamp.is_some()) {
+                    Some(expired) => self.marker_of_rule(expired, order),
+                    None => ObjectId::from_random(self.core.env.random_id()),
+                };
+                self.tell_sites(change, open, SiteChangeKind::Written { order, bytes: 0 });
                 let marker = placed(Manifest::delete_marker(object, self.core.wall_unix_ms()));
                 self.put_noncurrent(change, &marker);
                 let kind =
@@ -360,6 +379,9 @@ impl Key<'_> {
                 results.push(Ok(Deleted::default()));
                 continue;
             };
+            if open.settings.sites().is_some() {
+                Box::pin(self.note_removed(change, open, &manifest)).await?;
+            }
             gone.insert(manifest.order);
             is_current_gone |= is_current;
             if !is_current {
@@ -403,6 +425,10 @@ impl Key<'_> {
         renamed: &Manifest,
         is_copied: bool,
     ) -> Result<(), Refusal> {
+        if let Some(sites) = open.settings.sites() {
+            let stamp = Box::pin(self.next_stamp(open, sites, Some(renamed))).await?;
+            self.note_deleted(change, open, stamp);
+        }
         let preserved = self.preserve(change, open, renamed);
         let renamed = preserved.as_deref().unwrap_or(renamed);
         change.batch.delete(self.current_row());

@@ -31,8 +31,10 @@ pub(crate) const SHARING: Feature = Feature::since(LEVEL_OF_SHARING, "a snapshot
 pub(crate) const REMOTES: Feature =
     Feature::since(LEVEL_OF_SHARING, "a tier, a gateway bucket or a live migration");
 
+pub(crate) const SITES: Feature = Feature::since(6, "being one of several sites");
+
 pub(crate) const STORED_TARGETS: Feature =
-    Feature::since(LEVEL_NEWEST, "a target of replication that is not in the configuration");
+    Feature::since(6, "a target of replication that is not in the configuration");
 
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {

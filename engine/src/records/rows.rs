@@ -42,6 +42,7 @@
 //! 'C' remote(8, BE) Unix ms(8, BE) id(16) -> ChunkOwner           then the body of this record may have to move to its storage class
 //! 'E' remote(8, BE) Unix ms(8, BE) object(16) -> bytes            then the pieces of this body have to be deleted from the tier
 //! 'F' bucket(16) escaped(key) id(16)       -> remote              this key has changed, and has to be mirrored to its former server
+//! 'I' bucket(16) escaped(key) !order(8,BE) -> RemovedVersion      this version was removed, and no other site may bring it back
 //! 'Y' id(16) bucket(16) key                -> RenameRecord        an object was renamed to this key
 //! 'X' Unix ms(8, BE) id(16) bucket(16) key -> nothing             when that was
 //! 'Z' bucket(16) key                       -> RenameRecord        the current object is being renamed
@@ -108,6 +109,11 @@ pub fn inline_body(bucket: BucketId, key: &[u8], order: u64) -> Bytes {
 /// A noncurrent version.
 pub fn version(bucket: BucketId, key: &[u8], order: u64) -> Bytes {
     escaped_row(b'v', bucket, key, &(!order).to_be_bytes())
+}
+
+/// What is remembered of a removed version, by its [`crate::api::RemovedVersion::place`].
+pub(crate) fn removal(bucket: BucketId, key: &[u8], place: u64) -> Bytes {
+    escaped_row(b'I', bucket, key, &(!place).to_be_bytes())
 }
 
 /// The start of the versions of all keys with this prefix.
@@ -569,7 +575,7 @@ pub fn parse_key(row: &[u8]) -> Option<(BucketId, Vec<u8>)> {
         b'a' => plain_after(9),
         b'f' | b'Y' => plain_after(17),
         b'X' => plain_after(25),
-        b'v' | b'i' | b'O' => Some((parse_bucket(row)?, parse_version(row)?.0)),
+        b'v' | b'i' | b'O' | b'I' => Some((parse_bucket(row)?, parse_version(row)?.0)),
         b'H' => Some((parse_bucket(row)?, parse_kept(row.get(..row.len().checked_sub(16)?)?)?)),
         b'u' | b'z' | b'F' => Some((parse_bucket(row)?, parse_kept(row)?)),
         _ => None,

@@ -5,7 +5,7 @@ mod sharing;
 
 use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, IDENTITIES_MAX,
-    IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SettingsChange, Versioning,
+    IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SITE_QUEUE, SettingsChange, Versioning,
 };
 use crate::net::message::{EndedPhase, Removal, Reply, RootOp};
 use crate::records::root_state::records::{self, BucketRecord};
@@ -302,8 +302,14 @@ fn change_job(
     if state.jobs.get(id) != present.as_ref() {
         return Err(ObjectError::OperationAborted);
     }
+    let is_batch = |id: &str| !id.starts_with(SITE_QUEUE);
     match next {
-        Some(_) if present.is_none() && state.jobs.size() >= JOBS_MAX => {
+        // The work with each other site is such a record, too.
+        Some(_)
+            if present.is_none()
+                && is_batch(id)
+                && state.jobs.keys().filter(|id| is_batch(id)).count() >= JOBS_MAX =>
+        {
             return Err(ObjectError::Conflict(format!(
                 "there are {JOBS_MAX} batch jobs that have not ended: wait for one, or cancel one"
             )));

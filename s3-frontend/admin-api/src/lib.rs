@@ -26,6 +26,8 @@
 //! POST   remotes                RemoteChange   -> 204; 409 if it is impossible, or the remote store does not work
 //! GET    replication/targets                   -> [ReplicationTargetInfo]
 //! POST   replication/targets ReplicationTargetChange -> 204; 409 if it is impossible, or the target does not work
+//! GET    sites                                 -> Sites
+//! POST   sites                  SiteRequest    -> 204; 409 if it is impossible
 //! GET    permissions                           -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
 //! POST   identities             IdentityRequest -> see there
 //! POST   nodes/drain?node=NAME                 -> 204; 409 if there is no such node, 503 if it does not answer
@@ -69,6 +71,7 @@ mod remote_location;
 mod remotes;
 mod replication_targets;
 mod requests;
+mod sites;
 mod snapshots;
 mod verify;
 mod workers;
@@ -106,6 +109,7 @@ pub use requests::{
     AFTER_PARAMETER, DiskTime, FILTER_PARAMETER, LIVE_REQUESTS_MAX, LiveRequest, LiveRequests, PartitionTime,
     REQUEST_PARAMETER, REQUESTS_PATH, SLOW_REQUESTS_PATH, SlowRequest, TraceFilter, Wait, WaitKind,
 };
+pub use sites::{NewSite, OtherSite, SITES_PATH, SiteAddress, SiteComparison, SiteRequest, Sites};
 pub use snapshots::{
     ChangedKey, DEDUPLICATION_PATH, ForkSource, KeyChange, SHARING_PATH, SNAPSHOTS_PATH, SharingInfo,
     SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest, SnapshotSchedule, Snapshots,
@@ -288,6 +292,9 @@ pub struct ServerInfo {
     /// Tiers, gateway buckets and the sources of live migrations, without their locations. They do not change the verdict.
     #[serde(default)]
     pub remotes: Vec<RemoteInfo>,
+    /// The other sites, without their URLs. They do not change the verdict.
+    #[serde(default)]
+    pub sites: Vec<OtherSite>,
 }
 
 impl ServerInfo {

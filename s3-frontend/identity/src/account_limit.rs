@@ -14,7 +14,7 @@ use crate::record::{
 use std::collections::BTreeMap;
 
 /// Sizes are rounded up to a multiple of this. So most small changes leave the usage as it is, and do not conflict with each other.
-const SIZE_UNIT_BYTES: usize = 512;
+pub(crate) const SIZE_UNIT_BYTES: usize = 512;
 
 impl AccountLimit {
     /// How much this account may have. `None` for the default account, which only has the limits of the deployment.
@@ -90,7 +90,7 @@ impl Edit<'_> {
 }
 
 /// The account for which the size of a record counts, and the limit on the number of such records, if there is one.
-fn counted_as(name: &str, record: &[u8]) -> Option<(String, Option<AccountLimit>)> {
+pub(crate) fn counted_as(name: &str, record: &[u8]) -> Option<(String, Option<AccountLimit>)> {
     let (kind, path) = name.split_once('/')?;
     let limit = match kind {
         User::KIND => Some(AccountLimit::Users),

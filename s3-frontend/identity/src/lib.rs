@@ -30,6 +30,7 @@ mod resource_policy;
 mod role;
 mod session;
 mod sign_in;
+pub mod sites;
 mod tags;
 mod user;
 

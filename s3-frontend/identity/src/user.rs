@@ -161,6 +161,10 @@ impl Edit<'_> {
 
     /// Counts the members, so that a group cannot be removed while it has some.
     fn count_member(&mut self, account: &str, group: &str, by: i32) -> Result<(), IdentityError> {
+        // Another site may have removed it meanwhile.
+        if by < 0 && self.find::<Group>(&in_account(account, group))?.is_none() {
+            return Ok(());
+        }
         self.update(account, group, |group: &mut Group| {
             group.members = group.members.saturating_add_signed(by);
             Ok(())

@@ -3,6 +3,7 @@
 use super::call::{Call, SignatureInfo, SignaturePlace};
 use super::logs::refused_signatures;
 use super::request_body::RequestBody;
+use super::sites::PEER_KEY;
 use crate::protocol::http::head::{Framing, Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::{
@@ -31,11 +32,13 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
     let is_new = matches!(resource, Resource::Bucket(_)) && head.method() == Method::Put;
     // MinIO's admin clients sign without a region.
     let is_minio_admin = is_admin && resource.bucket() == MINIO_BUCKET;
+    // Sites do not know each other's regions, and their messages are encrypted with the secret key.
+    let is_of_site = is_admin && !is_minio_admin && call.key() == PEER_KEY;
     let accepts_region = |region: &str| {
         shared.options.accepts_any_region
             || match shared.store.cached_bucket(resource.bucket()) {
                 Some(known) => shared.options.region_of(&known) == region,
-                None => is_new || is_minio_admin,
+                None => is_new || is_minio_admin || is_of_site,
             }
     };
     let expected = Expected {
@@ -80,6 +83,7 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
     let (caller, signed_payload, signature) = authenticated?;
     caller.last_use.note(unix_ms);
     if is_admin
+        && !is_of_site
         && head.framing() != Framing::None
         && matches!(signed_payload, None | Some(Payload::Unsigned | Payload::UnsignedChunks))
     {

@@ -16,7 +16,7 @@ use super::request_body::RequestBody;
 use super::response::{RequestContext, Response};
 use super::socket::connection_table::TrackedConnection;
 use super::telemetry::audit_log::AuditLog;
-use super::{Shared, minio_spelling, quota, website};
+use super::{Shared, minio_spelling, quota, sites, website};
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::query_headers;
@@ -309,6 +309,9 @@ async fn authorize_and_perform(
     if operation == Operation::Admin {
         return match call.bucket() {
             MINIO_BUCKET => Ok(Box::pin(minio::admin(call, body)).await),
+            _ if call.key() == sites::PEER_KEY && call.head.method() == Method::Post => {
+                Box::pin(sites::serve(call, body)).await
+            }
             _ => Box::pin(admin::admin(call, body)).await,
         };
     }
@@ -389,6 +392,7 @@ async fn metrics(shared: &Shared, with_buckets: bool) -> String {
     let metrics = shared.metrics.to_text() + &audit + &shared.node_admin.metrics().await;
     let metrics =
         if with_buckets { metrics + &super::remotes::metrics(&shared.store).await } else { metrics };
+    let metrics = if with_buckets { metrics + &super::site_reports::metrics(shared).await } else { metrics };
     if with_buckets { metrics + &quota::metrics(&shared.store, &shared.access).await } else { metrics }
 }
 

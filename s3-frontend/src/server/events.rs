@@ -1,12 +1,14 @@
 //! Knows which targets the rules of buckets name for an event, and tells them.
 
-use super::Shared;
-use super::replication::{self, Change};
+use super::event_targets::Undelivered;
+use super::replication::{self, Change, LARGE_BYTES_MIN};
 use super::streams::event_record::{Recipient, document};
+use super::{Shared, sites};
 use crate::protocol::date::parse_iso8601_millis;
 use crate::protocol::s3::notification::{NotificationRules, target_of};
 use buckets_engine::api::{
-    BucketDocument, BucketInfo, ConfirmLead, DocumentId, Event, EventHandler, Notifications,
+    BucketDocument, BucketInfo, ConfirmLead, DocumentId, Event, EventHandler, Notifications, SiteChange,
+    site_of_queue,
 };
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
@@ -15,7 +17,6 @@ use futures::future::LocalBoxFuture;
 use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,38 +25,6 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(25);
 /// Buckets whose rules are remembered.
 const KNOWN_MAX: usize = 1000;
-
-/// The result of a notification: an error says why the target did not accept it.
-pub type Delivered = Result<(), String>;
-
-/// Why a target did not accept a notification.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Undelivered {
-    /// It may accept it later.
-    #[error("{0}")]
-    ForNow(String),
-    /// It refuses this very notification, and would do so again: it is too large, for example.
-    #[error("{0}")]
-    ForGood(String),
-}
-
-/// The targets that the configuration names.
-pub trait EventTargets: Debug + Send + Sync {
-    /// Whether there is one of this name.
-    fn has(&self, name: &str) -> bool;
-    /// Whether other accounts than the default one may use it, too.
-    fn is_shared(&self, name: &str) -> bool;
-    /// All of them, for administrators.
-    fn list(&self) -> Vec<buckets_admin_api::EventTarget> {
-        Vec::new()
-    }
-    /// Sends a JSON document to it. `answer` is called later, on any thread.
-    fn send(&self, name: &str, document: String, answer: Box<dyn FnOnce(Delivered) + Send>);
-    /// The same, for targets that can tell whether it helps to send a document again.
-    fn deliver(&self, name: &str, document: String, answer: Box<dyn FnOnce(Result<(), Undelivered>) + Send>) {
-        self.send(name, document, Box::new(|delivered| answer(delivered.map_err(Undelivered::ForNow))));
-    }
-}
 
 /// The rules of a bucket.
 #[derive(Clone)]
@@ -195,6 +164,9 @@ impl EventHandler for EventSender {
     ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
         async move {
             let shared = self.0.upgrade().ok_or("the node is stopping")?;
+            if let Some(queue) = site_of_queue(target) {
+                return sites::deliver(&shared, queue, notification).await.map(|()| None);
+            }
             match replication::target_of_queue(target) {
                 Some(target) => replicate(&shared, target, notification, confirm_lead).await,
                 None => send(&shared, target, notification).await.map(|()| None),
@@ -204,11 +176,18 @@ impl EventHandler for EventSender {
     }
 
     fn is_large(&self, target: &str, notification: &[u8]) -> bool {
+        if let Some((_, is_to_compare)) = site_of_queue(target) {
+            return !is_to_compare
+                && SiteChange::read(notification).is_some_and(|change| change.bytes() >= LARGE_BYTES_MIN);
+        }
         replication::target_of_queue(target).is_some()
             && Change::read(notification).is_ok_and(|change| change.is_large())
     }
 
     fn time_of(&self, target: &str, notification: &[u8]) -> Option<u64> {
+        if site_of_queue(target).is_some() {
+            return SiteChange::read(notification).map(|change| change.unix_ms);
+        }
         if replication::target_of_queue(target).is_some() {
             return Change::read(notification).ok().map(|change| change.unix_ms());
         }
@@ -218,6 +197,9 @@ impl EventHandler for EventSender {
     }
 
     fn object_key(&self, target: &str, notification: &[u8]) -> Option<String> {
+        if site_of_queue(target).is_some() {
+            return SiteChange::read(notification).map(|change| change.key);
+        }
         if replication::target_of_queue(target).is_some() {
             return Change::read(notification).ok().map(Change::into_key);
         }

@@ -13,6 +13,7 @@ mod console;
 mod dispatch;
 pub(crate) mod document;
 mod early_response;
+mod event_targets;
 mod events;
 pub(crate) mod form;
 mod logs;
@@ -28,6 +29,8 @@ mod request_body;
 mod response;
 mod response_writer;
 mod sharing;
+mod site_reports;
+mod sites;
 mod snapshot_names;
 mod socket;
 mod streams;
@@ -38,7 +41,7 @@ pub use admin::verify::answer_verification;
 pub use admission::NodeUsage;
 pub use buckets_admin_api::EventTarget;
 pub use console::ConsoleFiles;
-pub use events::{Delivered, EventTargets, Undelivered};
+pub use event_targets::{Delivered, EventTargets, Undelivered};
 pub use node_admin::NodeAdmin;
 pub use options::{Compatibility, Limits, Options, Process, RootKey, Serves};
 pub use redirect_options::{NodeUrl, Redirects, RequestKind};
@@ -123,6 +126,7 @@ pub(crate) struct Shared {
     live_streams: LiveStreams,
     gzip_streams: GzipStreams,
     known_rules: KnownRules,
+    sites: sites::SiteState,
     /// Closed when the server drains.
     listeners: RefCell<Vec<Rc<Listener>>>,
     draining: Cell<bool>,
@@ -216,6 +220,7 @@ impl Server {
             live_streams: LiveStreams::default(),
             gzip_streams: GzipStreams::default(),
             known_rules: KnownRules::default(),
+            sites: sites::SiteState::default(),
             listeners: RefCell::default(),
             draining: Cell::new(false),
             date: Cell::new((second, date)),
@@ -241,9 +246,10 @@ impl Server {
         self.shared.env.spawn(self.clone().serve(listener, certificates));
     }
 
-    /// Works on batch jobs while this core leads the root group. For one server of each core.
+    /// Works on batch jobs, and with other sites, while this core leads the root group. For one server of each core.
     pub fn work_on_jobs(&self) {
         batch::run_jobs(&self.shared);
+        sites::work_with_sites(&self.shared);
     }
 
     /// Must not be dropped before the server drains (see [`Listener::accept`]).

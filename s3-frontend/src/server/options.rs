@@ -2,7 +2,7 @@
 
 use super::admission::NodeUsage;
 use super::console::ConsoleFiles;
-use super::events::EventTargets;
+use super::event_targets::EventTargets;
 use super::redirect_options::Redirects;
 use super::replication::target::Replication;
 use super::telemetry::audit_log::AuditLog;

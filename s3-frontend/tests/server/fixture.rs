@@ -112,6 +112,7 @@ impl NodeAdmin for SharedReport {
             machines: Vec::new(),
             expirations: None,
             remotes: Vec::new(),
+            sites: Vec::new(),
         };
         async { Ok(info) }.boxed_local()
     }
@@ -347,26 +348,33 @@ fn path_of(disk: u8) -> String {
 
 /// A node with formatted disks, which may crash and start again, and the node of its clients.
 pub struct Machines {
-    pub simulation: Simulation,
+    pub simulation: Rc<Simulation>,
     pub server_node: SimNode,
     client_node: SimNode,
     assembly: Assembly,
     /// Without it, no body can be encrypted with a key of the deployment.
     pub has_master_key: bool,
+    /// Of each queue.
+    pub events_waiting_max: usize,
 }
 
 impl Machines {
     pub fn new(seed: u64, coding: Coding) -> Machines {
-        let simulation = Simulation::new(seed);
-        let (server_node, client_node) = (simulation.node("server"), simulation.node("client"));
-        let assembly = format_disks(&simulation, &server_node, coding);
-        Machines { simulation, server_node, client_node, assembly, has_master_key: false }
+        Machines::within(&Rc::new(Simulation::new(seed)), "server", coding)
+    }
+
+    /// One of several deployments, which have the same clients.
+    pub fn within(simulation: &Rc<Simulation>, name: &str, coding: Coding) -> Machines {
+        let (server_node, client_node) = (simulation.node(name), simulation.node("client"));
+        let assembly = format_disks(simulation, &server_node, coding);
+        let (simulation, events_waiting_max) = (simulation.clone(), node::EVENTS_WAITING_MAX);
+        Machines { simulation, server_node, client_node, assembly, has_master_key: false, events_waiting_max }
     }
 
     /// Starts the engine and a server.
     pub fn start(&self, options: Options) -> Fixture {
         let env = self.server_node.env(0);
-        let store = start_engine(&self.server_node, &self.assembly, self.has_master_key);
+        let store = start_engine(self);
         let root_key = RootKey { access_key: ACCESS_KEY.to_owned(), secret_key: SECRET_KEY.to_owned() };
         let root_key = Arc::new(ArcSwap::from_pointee(root_key));
         let options = Options { root_key: root_key.clone(), ..options };
@@ -421,8 +429,9 @@ fn format_disks(simulation: &Simulation, node: &SimNode, coding: Coding) -> Asse
 }
 
 /// Starts a node with one core, and waits until it takes requests.
-fn start_engine(node: &SimNode, assembly: &Assembly, has_master_key: bool) -> Store {
-    let master_keys = if has_master_key { vec![[9; 32]] } else { Vec::new() };
+fn start_engine(machines: &Machines) -> Store {
+    let Machines { server_node: node, assembly, has_master_key, events_waiting_max, .. } = machines;
+    let master_keys = if *has_master_key { vec![[9; 32]] } else { Vec::new() };
     let options = NodeOptions {
         cache_bytes: Some(1 << 20),
         disk_sizes: DiskSizes::Tiny,
@@ -440,7 +449,7 @@ fn start_engine(node: &SimNode, assembly: &Assembly, has_master_key: bool) -> St
         master_keys: MasterKeys::new(master_keys).map(|keys| Arc::new(keys.into())),
         key_service: None,
         remotes: None,
-        events_waiting_max: node::EVENTS_WAITING_MAX,
+        events_waiting_max: *events_waiting_max,
         drops_events: false,
         maintains: true,
     };

@@ -21,7 +21,7 @@ from test_growing_in_steps import topology
 from test_old_disks import check_upgrade
 from test_splits import here, new_disks
 
-OLD_LEVEL, OLD_COMMIT = 4, "189946bd"
+OLD_LEVEL, OLD_COMMIT = 5, "93c8e020"
 FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
 
 # Alone, because the build takes all CPUs for minutes.

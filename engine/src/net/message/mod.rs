@@ -7,13 +7,15 @@
 #![allow(missing_docs, reason = "fields whose names and types say everything need no comment")]
 
 mod partition_op;
+mod site_op;
 
 pub use buckets_disk::{Block, ChunkId};
 pub use partition_op::{LayerRows, PartitionOp, USAGES_MAX};
+pub use site_op::SiteOp;
 
 use crate::api::{
     BucketDocument, BucketSettings, Deleted, DocumentId, IdentityChange, ListEntry, NewBucket, ObjectError,
-    PartsPage, PutOutcome, SettingsChange, UploadsPage, Usage, VersionId,
+    PartsPage, PutOutcome, RemovedVersion, SettingsChange, SiteBacklog, UploadsPage, Usage, VersionId,
 };
 use crate::api::{ListRequest, LostKeys};
 use crate::map::{DiskIndex, DiskState, NodeIndex};
@@ -555,6 +557,16 @@ pub enum Reply {
     Sums(Vec<(u64, (u64, u64))>),
     /// To `Get` and `GetAt`: this fork shows what its source has with that key.
     Below,
+    /// To [`SiteOp::ListEntries`]: places and digests.
+    Entries { entries: Vec<(u64, u64)>, more: bool },
+    /// To [`SiteOp::GetEntry`].
+    Removal(RemovedVersion),
+    /// To [`SiteOp::DigestKeys`].
+    KeyDigests { keys: Vec<(String, u64)>, more: bool },
+    /// To [`SiteOp::GetBacklog`].
+    Backlog(Box<SiteBacklog>),
+    /// To [`SiteOp::Merge`]: the numbers of parts, from 1.
+    Lacking(Vec<u16>),
     /// To `GetUsageHistory`: Unix milliseconds, and what the bucket held then; oldest first.
     UsageHistory(Vec<(u64, Usage)>),
     /// To `GetLastUses`: Unix milliseconds, in the order of the names; `None` where no use was recorded.

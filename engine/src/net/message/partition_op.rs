@@ -1,5 +1,6 @@
 //! What the leader of a partition is asked for.
 
+use super::site_op::SiteOp;
 use crate::api::{
     BucketSettings, ChangeableHeader, ChecksumAlgorithm, CompletePart, Created, Deletion, ListRequest,
     ListUploadsRequest, LockChange, RemoteId, RemoteVersion, Requester, VersionId, WriteCondition,
@@ -311,6 +312,8 @@ pub enum PartitionOp {
     },
     /// Has a key mirrored once more: a write of a former leader may have arrived last.
     MirrorAgain { bucket: BucketId, key: String },
+    /// Work between sites.
+    Site { bucket: BucketId, op: Box<SiteOp> },
 }
 
 /// What a listing of a layer shows.
@@ -325,6 +328,9 @@ pub enum LayerRows {
 impl PartitionOp {
     /// True if it changes nothing and so may be repeated.
     pub fn is_read(&self) -> bool {
+        if let PartitionOp::Site { op, .. } = self {
+            return op.is_read();
+        }
         matches!(
             self,
             PartitionOp::Get { .. }
@@ -381,6 +387,7 @@ impl PartitionOp {
             | PartitionOp::LendNew { lender: owner, .. }
             | PartitionOp::EndLoans { lender: owner, .. }
             | PartitionOp::GetLent { lender: owner, .. } => Some((owner.bucket, &owner.key)),
+            PartitionOp::Site { bucket, op } => Some((*bucket, op.key()?)),
             PartitionOp::FindEqual { key, .. } => Some((SHARED_PARTS, key)),
             _ => None,
         }
@@ -395,6 +402,7 @@ impl PartitionOp {
             PartitionOp::PutPart { record, .. } | PartitionOp::Append { record, .. } => {
                 std::slice::from_mut(&mut record.part)
             }
+            PartitionOp::Site { op, .. } => op.new_parts(),
             _ => &mut [],
         }
     }

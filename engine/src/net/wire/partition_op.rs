@@ -6,7 +6,7 @@ use crate::api::{
     ChangeableHeader, CompletePart, Created, Deletion, ListRequest, ListUploadsRequest, LockChange,
     ObjectLock, RemoteVersion, Retention, SeenVersion, WriteCondition,
 };
-use crate::net::message::{LayerRows, PartitionOp};
+use crate::net::message::{LayerRows, PartitionOp, SiteOp};
 use crate::records::manifest::{decode_lock, encode_lock};
 use buckets_fields::{BadField, PutFields};
 
@@ -68,6 +68,18 @@ wire! { enum PartitionOp "partition operation" {
     51 => KeepWarm { owner, until_unix_ms },
     52 => TakeOver { bucket, key, listed },
     53 => MirrorAgain { bucket, key },
+    54 => Site { bucket, op },
+} }
+
+wire! { enum SiteOp "operation between sites" {
+    1 => ListEntries { key, of_removals, from },
+    2 => GetEntry { key, place },
+    3 => DigestKeys { after, until, max },
+    4 => GetBacklog { site, is_of_all },
+    5 => GetGathering { key, upload },
+    6 => GatherPart { key, upload, record, part },
+    7 (key, from, manifest, inline: InPayload, parts) => Merge { key, from, manifest, inline, parts },
+    8 => MergeRemoval { key, from, removed },
 } }
 
 wire! { enum LayerRows "rows of a layer" {

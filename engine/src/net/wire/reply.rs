@@ -6,7 +6,7 @@ use super::values::{Micros, Micros32};
 use crate::api::LostKeys;
 use crate::api::{
     BodyError, Deleted, ListEntry, ListedVersion, ObjectError, ObjectSummary, PartInfo, PartsPage,
-    PutOutcome, UploadInfo, UploadsPage, VersionId,
+    PutOutcome, SiteBacklog, UploadInfo, UploadsPage, VersionId,
 };
 use crate::net::message::{DiskHeartbeat, Heartbeat, Refusal, Reply, RootRemains, SmallBody};
 use crate::stats::activity::TracedRequests;
@@ -67,6 +67,11 @@ wire! { enum Reply "reply" {
     40 => SharedBlocks { blocks, were_shared },
     41 => Sums(sums),
     42 => Below,
+    43 => Entries { entries, more },
+    44 => Removal(removed),
+    45 => KeyDigests { keys, more },
+    46 => Backlog(backlog),
+    47 => Lacking(parts),
 } }
 
 wire! { enum Option<SmallBody> "body" {
@@ -101,6 +106,7 @@ wire! {
     struct PutOutcome { etag, checksum, size, modified_unix_ms, version, encryption }
     struct (group, ended_ago: Micros, took: Micros, last_flush) =>
         SlowCommit { group, ended_ago, took, last_flush }
+    struct SiteBacklog { changes, bytes, oldest_ms, why }
     struct TracedRequests { last, lines }
     struct UploadInfo { key, upload, initiated_unix_ms, checksum, initiator, headers }
     struct UploadsPage { uploads, prefixes, next }

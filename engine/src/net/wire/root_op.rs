@@ -2,8 +2,8 @@
 
 use super::codec::{In, Out, Wire, get, put, values, wire};
 use crate::api::{
-    BucketLock, BucketRemote, BucketSettings, DefaultEncryption, Gateway, IdentityChange, NewBucket, Origin,
-    SettingsChange, SharingChange, SnapshotKind, SnapshotSchedule, Versioning,
+    BucketLock, BucketRemote, BucketSettings, BucketSites, DefaultEncryption, Gateway, IdentityChange,
+    NewBucket, Origin, SettingsChange, SharingChange, SnapshotKind, SnapshotSchedule, Versioning,
 };
 use crate::net::message::{EndedPhase, Removal, RootOp};
 use crate::records::manifest::{decode_settings, encode_settings};
@@ -108,7 +108,10 @@ wire! { enum SharingChange "sharing change" {
     3 => Schedule(schedule),
     4 => Deduplication(is_on),
     5 => Remote { from, to },
+    6 => Sites(sites),
 } }
+
+wire! { struct BucketSites { own, others, forgets_before_unix_ms } }
 
 wire! { enum BucketRemote "remote store of a bucket" {
     1 => Gateway(gateway),

@@ -2,6 +2,7 @@
 
 mod remotes;
 mod sharing;
+mod sites;
 
 use super::payload::BAD_PAYLOAD;
 use super::{
@@ -1064,6 +1065,7 @@ fn every_request_survives() {
             .chain(requests_of_lost_sets())
             .chain(sharing::requests())
             .chain(remotes::requests())
+            .chain(sites::requests())
             .chain([Request::ChunkReadShared {
                 disk: 513,
                 chunk: ChunkId { object: OBJECT, number: 3 },
@@ -1129,6 +1131,7 @@ fn every_reply_survives() {
             .chain(answers_of_splits())
             .chain(sharing::answers())
             .chain(remotes::answers())
+            .chain(sites::answers())
             .chain([root_remains(), Ok(Reply::SharedBlocks { blocks: Vec::new(), were_shared: true })])
             .collect::<Vec<_>>()
     };

@@ -3,7 +3,7 @@
 use super::codec::{Codec, In, Out, Wire, get, put, values, wire};
 use crate::api::{
     AccountId, BucketDocument, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, DocumentId, ETag,
-    EncryptionScheme, RemoteId, Requester, Usage, VersionId,
+    EncryptionScheme, RemoteId, RemovedVersion, Requester, Usage, VersionId,
 };
 use crate::map::DiskState;
 use crate::net::message::{ChunkId, Leadership};
@@ -45,7 +45,7 @@ values! {
     RemoteId: |remote, head| head.put_u64_le(remote.0), |fields| fields.u64().map(RemoteId);
     DocumentId: |document, head| head.put_u64_le(document.0), |fields| fields.u64().map(DocumentId);
 
-    ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, UploadRecord:
+    ChunkOwner, Loan, Manifest, PartRecord, RemovedVersion, RenameRecord, UploadRecord:
         |record, head| head.put_bytes_of(&record.encode()), |fields| Ok(Self::decode(fields.bytes()?)?);
     BucketSettings:
         |settings, head| head.put_bytes_of(&encode_settings(settings)),

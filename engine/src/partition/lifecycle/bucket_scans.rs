@@ -1,17 +1,19 @@
-//! Looks at the rows of a bucket once: after a snapshot was removed, deduplication was switched on, or a migration has ended.
+//! Looks at the rows of a bucket once: after a snapshot was removed, deduplication was switched on, a migration has ended, or all sites
+//! know of more removals.
 //!
 //! What must hold:
 //! - The row `M` that asks for a scan is written with the settings, and has its position. Later settings begin it again.
 //! - A row `O` is removed only if no snapshot of the partition's settings sees it. No later one can.
 
 use super::old_loans;
-use crate::api::BucketSettings;
+use crate::api::{BucketSettings, RemovedVersion};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::net::message::Refusal;
 use crate::partition::bucket::state_of;
 use crate::partition::change::Change;
+use crate::partition::latch;
 use crate::partition::rewrite::deduplication;
 use crate::partition::scan::{Row, read_page, read_row, read_rows};
 use crate::partition::version::Key;
@@ -23,6 +25,7 @@ use buckets_meta::parse_sums;
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::rc::Rc;
 
@@ -88,6 +91,7 @@ async fn scan_page(
         // The bucket may be migrated once more.
         BucketScan::Covered if settings.origin().is_some() => {}
         BucketScan::Covered => page.into_iter().for_each(|(row, _)| change.batch.delete(row)),
+        BucketScan::Removals => forget_removals(core, lead, group, &settings, page).await?,
         BucketScan::Duplicates => {
             for (row, record) in page {
                 if let (Ok(manifest), Some((_, key))) = (Manifest::decode(&record), rows::parse_key(&row)) {
@@ -110,6 +114,32 @@ async fn scan_page(
         }
     }
     change.commit(core, group, lead.term).await.map(|()| next)
+}
+
+/// Removes those of these rows `I` that all sites know of.
+async fn forget_removals(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    settings: &BucketSettings,
+    mut page: Vec<Row>,
+) -> Result<(), Refusal> {
+    let before = settings.sites().map_or(u64::MAX, |sites| sites.forgets_before_unix_ms);
+    page.retain(|(_, record)| RemovedVersion::decode(record).map_or(0, |removed| removed.unix_ms) < before);
+    let keys: BTreeSet<_> = page.iter().filter_map(|(row, _)| rows::parse_key(row)).collect();
+    let mut latches = Vec::new();
+    // In the order in which deletions take them.
+    for (bucket, key) in keys {
+        latches.push(latch(core, group, rows::object(bucket, &key)).await?);
+    }
+    let mut change = Change::default();
+    for (row, record) in page {
+        // That of the version `null` may be a later one by now.
+        if read_row(core, &lead.view, group, &row).await? == Some(record) {
+            change.batch.delete(row);
+        }
+    }
+    if change.batch.is_empty() { Ok(()) } else { change.commit(core, group, lead.term).await }
 }
 
 /// Removes those of these rows `O` that no snapshot sees.

@@ -6,6 +6,7 @@
 //! - Expiration uses the rules that the partition has recorded. A change of the rules is recorded only after all
 //!   expirations with the former rules have finished, so a rule has no effect after its removal was acknowledged.
 //! - A version that waits to be copied to another deployment is not removed before.
+//! - Nothing expires while other sites may have changed it, or the rules, before it was due: its removal would reach them, too.
 //! - The time is the earlier of the partition's lock clock and the wall clock, or a wall clock that was steady for days: one that jumps
 //!   expires nothing.
 
@@ -25,7 +26,7 @@ use super::version::{FoundVersion, Key, current_objects};
 use super::{lock, lock_clock};
 use crate::api::{
     BucketSettings, Deletion, DocumentId, ObjectError, REPLICATION_PENDING, REPLICATION_TO, TAGGING,
-    VersionId, Versioning,
+    VersionId, Versioning, heard_until_unix_ms,
 };
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -203,21 +204,30 @@ async fn check_next_keys(
     Ok(last)
 }
 
+/// The time up to which this site has all changes of the others that have a bucket.
+fn heard_from_sites(core: &Core, settings: &BucketSettings) -> u64 {
+    let (jobs, others) =
+        (&core.root.state.load().jobs, settings.sites().into_iter().flat_map(|sites| &sites.others));
+    others.map(|site| heard_until_unix_ms(jobs, *site)).min().unwrap_or(u64::MAX)
+}
+
 /// Checks keys of one bucket. The rows are removed in the term in which they were read, so that later rows are not affected.
 async fn check_keys(
     core: &Rc<Core>,
     lead: &Lead,
     group: GroupId,
     bucket: BucketId,
-    checks: Vec<Bytes>,
+    mut checks: Vec<Bytes>,
 ) -> Result<(), Refusal> {
     let Some((id, versioning)) = recorded_rules(core, lead, group, bucket).await? else {
         let mut batch = WriteBatch::new();
         checks.into_iter().for_each(|row| batch.delete(row));
         return core.propose(group, lead.term, batch).await.map(drop);
     };
+    let heard = heard_from_sites(core, &state_of(core, &lead.view, group, bucket).await?.settings);
+    checks.retain(|row| rows::time_of_expiry_check(row).is_none_or(|due| due <= heard));
     let rules = core.rules(bucket, id).await?;
-    let now = lock_clock::expiry_unix_ms(core, lead, group).await?;
+    let now = lock_clock::expiry_unix_ms(core, lead, group).await?.min(heard);
     let lock_now = lock_clock::now_unix_ms(core, lead, group).await?;
     let mut of_keys: Vec<(&str, &Bytes)> = Vec::with_capacity(checks.len());
     for row in &checks {

@@ -4,7 +4,8 @@
 //! object are not disturbed. Small parts are joined later ([`joining`]).
 
 use crate::api::{
-    Checksum, ChecksumKind, ETag, ETagKind, EventKind, ObjectError, PutOutcome, Versioning, WriteCondition,
+    Checksum, ChecksumKind, ETag, ETagKind, EventKind, ObjectError, PutOutcome, SiteChangeKind, Versioning,
+    WriteCondition,
 };
 use crate::core::Core;
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
@@ -63,10 +64,19 @@ pub(in crate::partition) async fn append(
     moves::check_new_parts(core, &lead, group, parts).await?;
     let owner = ChunkOwner { bucket, key: key.key.to_owned(), version: object, upload: None };
     change.add_parts(parts, || owner.clone());
-    let was_to_be_packed = current.is_to_be_packed();
+    let mut was_to_be_packed = current.is_to_be_packed();
     let added = record.part.body_len();
     let mut before = FoundVersion { manifest: current, is_current: true };
     key.before_change(&mut change, &open, &mut before);
+    if let Some(sites) = open.settings.sites() {
+        key.stamp_anew(&mut change, &open, sites, &mut before.manifest).await?;
+        was_to_be_packed = false;
+        key.tell_sites(
+            &mut change,
+            &open,
+            SiteChangeKind::Written { order: before.manifest.order, bytes: offset + added },
+        );
+    }
     let mut manifest = longer(before.manifest, record)?;
     manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
     key.update_small_body(&mut change, was_to_be_packed, &manifest);

@@ -7,7 +7,7 @@ use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::bucket::{OpenBucket, open_bucket};
 use crate::partition::change::Change;
 use crate::partition::next_check;
-use crate::partition::scan::is_damage;
+use crate::partition::scan::{is_damage, next_row};
 use crate::partition::version::{Key, check_condition, check_deletion};
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::Manifest;
@@ -17,7 +17,11 @@ use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::rc::Rc;
+
+/// Higher orders are those of bodies that are kept for loans.
+const ORDER_MAX: u64 = (1 << 63) - 1;
 
 pub(in crate::partition) async fn delete(
     core: &Rc<Core>,
@@ -123,8 +127,12 @@ async fn delete_current(
         Err(refusal) if may_be_damaged && is_damage(&refusal) => {
             change.removes_damage = true;
             change.batch.put(rows::deleted_damage(key.bucket, key.key.as_bytes()), Bytes::new());
-            // Without versioning, the order is always 0.
-            change.batch.delete(rows::inline_body(key.bucket, key.key.as_bytes(), 0));
+            // Its order is not known.
+            let body = |order| Bound::Included(rows::inline_body(key.bucket, key.key.as_bytes(), order));
+            let mut bodies = key.view.scan(body(ORDER_MAX), body(0));
+            while let Some((row, _)) = next_row(key.core, key.group, &mut bodies).await? {
+                change.batch.delete(row);
+            }
             let unknown = Manifest::delete_marker(ObjectId::from_bytes([0; 16]), key.core.wall_unix_ms());
             Some(Manifest { is_null: true, ..unknown })
         }

@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::net::message::{Answer, Reply};
 use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
-use crate::partition::version::{Key, check_condition, deleted};
+use crate::partition::version::{Attribute, Key, check_condition, deleted};
 use crate::partition::{latch, next_check};
 use crate::records::lifecycle_rules::Written;
 use crate::records::rows;
@@ -44,6 +44,10 @@ pub(in crate::partition) async fn set_header(
     found.manifest.headers.retain(|(known, _)| *known != name);
     found.manifest.headers.extend(value.map(|value| (name.into_owned(), value)));
     let version = found.manifest.shown_version(open.settings.versioning);
+    if let Some(event) = event {
+        let attribute = if event == EventKind::Acl { Attribute::Acl } else { Attribute::Tags };
+        key.note_changed(&mut change, &open, (found.manifest.lock, &mut found.manifest), attribute);
+    }
     key.rewrite(&mut change, &found);
     if let Some(event) = event {
         change.add_event(&open.settings, bucket, || key.event(event, &found.manifest, version));

@@ -6,7 +6,7 @@ use crate::net::message::{Answer, Reply};
 use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
 use crate::partition::lock_clock::put_clock;
-use crate::partition::version::{Key, deleted};
+use crate::partition::version::{Attribute, Key, deleted};
 use crate::partition::{latch, next_check};
 use crate::records::lifecycle_rules::Written;
 use crate::records::rows;
@@ -36,16 +36,21 @@ pub(in crate::partition) async fn set_lock(
     let mut change = Change::default();
     let now = put_clock(&mut change.batch, core, &lead, group).await?.min(core.wall_unix_ms());
     key.before_change(&mut change, &open, &mut found);
-    let lock = &mut found.manifest.lock;
-    match wanted {
-        LockChange::LegalHold(is_held) => lock.legal_hold = Some(is_held),
+    let (was, lock) = (found.manifest.lock, &mut found.manifest.lock);
+    let attribute = match wanted {
+        LockChange::LegalHold(is_held) => {
+            lock.legal_hold = Some(is_held);
+            Attribute::LegalHold
+        }
         LockChange::Retention { retention, bypasses_governance } => {
             if !may_change(lock.retention, retention, now, bypasses_governance) {
                 return Err(ObjectError::Locked.into());
             }
             lock.retention = retention;
+            Attribute::Retention
         }
-    }
+    };
+    key.note_changed(&mut change, &open, (was, &mut found.manifest), attribute);
     key.rewrite(&mut change, &found);
     next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
     change.commit(core, group, lead.term).await?;
@@ -53,7 +58,7 @@ pub(in crate::partition) async fn set_lock(
 }
 
 /// An active retention can only be extended, except in governance mode by users who may bypass it.
-fn may_change(
+pub(super) fn may_change(
     present: Option<Retention>,
     wanted: Option<Retention>,
     now_unix_ms: u64,

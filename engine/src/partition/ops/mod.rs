@@ -15,5 +15,6 @@ pub(super) mod lock_change;
 pub(super) mod multipart;
 pub(super) mod put;
 pub(super) mod rename;
+pub(super) mod sites;
 pub(super) mod take_over;
 pub(super) mod warmth;

@@ -41,7 +41,7 @@ const OBJECT_BYTES_MAX: u64 = 10_000 * (5 << 30);
 /// The most bytes of a manifest that name the lenders of its parts.
 const LENDERS_BYTES_MAX: usize = 272 << 10;
 /// A longer manifest does without the ETags of its parts. Their checksums and its headers need room, too.
-const WITH_ETAGS_BYTES_MAX: usize = 760 << 10;
+pub(super) const WITH_ETAGS_BYTES_MAX: usize = 760 << 10;
 /// How long a completion can be repeated, in milliseconds.
 const REMEMBERED_MS: u64 = 24 * 3600 * 1000;
 
@@ -98,14 +98,25 @@ pub(in crate::partition) async fn put_part(
     let _latch = latch(core, group, rows::upload(bucket, key.as_bytes(), upload)).await?;
     let _open = open_bucket(core, &lead, group, bucket).await?;
     upload_record(core, group, &lead.view, bucket, key, upload).await?;
+    add_part(core, &lead, group, (bucket, key, upload), record, Change::default()).await
+}
+
+/// Commits `change` with a part of an upload, whose latch the caller holds.
+pub(super) async fn add_part(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    (bucket, key, upload): (BucketId, &str, UploadId),
+    record: &PartRecord,
+    mut change: Change,
+) -> Answer {
     let row = rows::part(bucket, upload, record.part.number);
     let replaced = read_record(core, &lead.view, group, &row, PartRecord::decode).await?;
     if replaced.as_ref().is_some_and(|r| r.part.object == record.part.object) {
         return Ok(Reply::Done);
     }
-    abandoned_parts::check_not_abandoned(core, group, &lead, std::slice::from_ref(&record.part)).await?;
-    moves::check_new_parts(core, &lead, group, std::slice::from_ref(&record.part)).await?;
-    let mut change = Change::default();
+    abandoned_parts::check_not_abandoned(core, group, lead, std::slice::from_ref(&record.part)).await?;
+    moves::check_new_parts(core, lead, group, std::slice::from_ref(&record.part)).await?;
     change.batch.put(row, record.encode());
     change.usage(bucket).upload_bytes += record.part.body_len() as i64;
     if let Some(replaced) = replaced {
@@ -336,7 +347,12 @@ pub(in crate::partition) async fn remove(
 ) -> Answer {
     let lead = core.lead(group)?;
     let upload_row = rows::upload(bucket, key.as_bytes(), upload);
-    let record = upload_record(core, group, &lead.view, bucket, key, upload).await?;
+    let record = match upload.is_of_copy() {
+        true => read_record(core, &lead.view, group, &upload_row, UploadRecord::decode)
+            .await?
+            .ok_or(ObjectError::NoSuchUpload)?,
+        false => upload_record(core, group, &lead.view, bucket, key, upload).await?,
+    };
     let stored = stored_parts(core, group, &lead.view, bucket, upload).await?;
     let mut change = Change::default();
     change.batch.delete(upload_row);
@@ -402,7 +418,9 @@ pub(in crate::partition) async fn list_uploads(
     let mut scan = view.scan(start, end);
     let mut page = UploadsPage { uploads: Vec::new(), prefixes: Vec::new(), next: None };
     while let Some((row, record)) = next_row(core, group, &mut scan).await? {
-        let Some((key, upload)) = rows::parse_upload(&row) else { continue };
+        let Some((key, upload)) = rows::parse_upload(&row).filter(|(_, upload)| !upload.is_of_copy()) else {
+            continue;
+        };
         let Ok(key) = String::from_utf8(key) else { continue };
         if !key.starts_with(&request.prefix) {
             if row < prefix_row {
@@ -441,7 +459,7 @@ async fn upload_record(
     upload: UploadId,
 ) -> Result<UploadRecord, Refusal> {
     let row = rows::upload(bucket, key.as_bytes(), upload);
-    match read_record(core, view, group, &row, UploadRecord::decode).await? {
+    match read_record(core, view, group, &row, UploadRecord::decode).await?.filter(|_| !upload.is_of_copy()) {
         Some(record) => Ok(record),
         None => {
             bucket_exists(core, group, view, bucket).await?;
@@ -451,7 +469,7 @@ async fn upload_record(
 }
 
 /// All parts of an upload, ascending; at most 10,000.
-async fn stored_parts(
+pub(super) async fn stored_parts(
     core: &Rc<Core>,
     group: GroupId,
     view: &View,

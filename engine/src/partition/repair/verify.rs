@@ -26,7 +26,7 @@ use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::borrowing::find_pack;
 use crate::partition::lifecycle::garbage;
-use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked};
+use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked, position};
 use crate::partition::scan::{is_damage, next_row, read_repair};
 use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
 use crate::partition::version::Key;
@@ -159,7 +159,7 @@ impl Verify<'_> {
             if self.page.versions == core.limits.long_page_rows_max as u64
                 || parts.len() + inline.len() + lenders >= PAGE_PARTS_MAX
             {
-                next = Some(row);
+                next = Some(position(row, is_current));
                 break;
             }
             let Ok(manifest) = Manifest::decode(&record) else {

@@ -5,6 +5,7 @@
 
 mod remote;
 mod sharing;
+mod sites;
 mod v1;
 
 pub use remote::{Extent, RemoteBody, RemoteForm};

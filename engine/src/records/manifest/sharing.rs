@@ -1,7 +1,7 @@
 //! What records say about bytes that several of them share.
 
 use super::{BadRecord, ChunkOwner, Manifest, Part, Placement, decode_versioned, v1};
-use crate::api::ETag;
+use crate::api::{ChangeStamps, ETag};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
@@ -23,6 +23,14 @@ pub struct Sharing {
     /// Until then its body belongs on the disks, whatever its storage class; 0 for most. In the cache of a gateway bucket: until then it is served
     /// without a question.
     pub warm_until_unix_ms: u64,
+    /// If it has changed while other sites had its bucket.
+    pub changes: Option<Box<ChangeStamps>>,
+}
+
+impl Sharing {
+    pub(crate) fn stamps(&self) -> ChangeStamps {
+        self.changes.as_deref().copied().unwrap_or_default()
+    }
 }
 
 /// Whether a body has rows [`Loan`].

@@ -86,6 +86,8 @@ pub(crate) enum BucketScan {
     Duplicates,
     /// A migration has ended.
     Covered,
+    /// The other sites know of more removals, or are gone.
+    Removals,
 }
 
 impl BucketScan {
@@ -95,6 +97,7 @@ impl BucketScan {
             BucketScan::Preserved => b"O",
             BucketScan::Duplicates => b"ovz",
             BucketScan::Covered => b"G",
+            BucketScan::Removals => b"I",
         }
     }
 
@@ -111,7 +114,7 @@ impl BucketScan {
     /// The scan and the bucket of such a row.
     pub(crate) fn parse(row: &[u8]) -> Option<(BucketScan, BucketId)> {
         let bucket = parse_bucket(row)?;
-        let all = [BucketScan::Preserved, BucketScan::Duplicates, BucketScan::Covered];
+        let all = [BucketScan::Preserved, BucketScan::Duplicates, BucketScan::Covered, BucketScan::Removals];
         all.into_iter().find(|scan| scan.row(bucket) == row).map(|scan| (scan, bucket))
     }
 }

@@ -38,6 +38,10 @@ pub(super) fn check_change(present: &BucketSettings, change: &SettingsChange) ->
 }
 
 fn check_may_migrate(present: &BucketSettings) -> Result<(), ObjectError> {
+    if present.sites().is_some() {
+        let why = "a bucket that other sites have cannot be the destination of a live migration: migrate without `--live`";
+        return Err(ObjectError::Conflict(why.into()));
+    }
     let is_in_use = |of: &crate::api::BucketSharing| {
         !of.lower.is_empty() || !of.snapshots.is_empty() || of.schedule.is_some()
     };

@@ -65,6 +65,10 @@ pub(super) fn changed(
         SharingChange::Schedule(schedule) => sharing.schedule = schedule,
         SharingChange::Deduplication(is_on) => sharing.deduplication = is_on.then_some(record.info.owner),
         SharingChange::Remote { to, .. } => sharing.remote = to,
+        SharingChange::Sites(Some(_)) if !record.newest_settings().may_have_sites() => {
+            return invalid("other sites cannot have a fork, or a bucket with a remote store".into());
+        }
+        SharingChange::Sites(sites) => sharing.sites = sites,
     }
     Ok(settings)
 }

@@ -84,7 +84,9 @@ impl ReplicationRule {
         for (element, is_enabled) in self.statuses.iter_mut().filter(|(_, is_enabled)| *is_enabled) {
             let is_not_copied = NOT_COPIED.contains(&element.as_str());
             if self.minio_arn.is_none() && (is_not_copied || element == EXISTING_OBJECTS) {
-                return Err(S3Error::not_implemented(&format!("ReplicationConfiguration/Rule/{element}/Status")));
+                return Err(S3Error::not_implemented(&format!(
+                    "ReplicationConfiguration/Rule/{element}/Status"
+                )));
             }
             *is_enabled = !is_not_copied;
         }

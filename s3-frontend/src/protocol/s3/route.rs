@@ -315,9 +315,9 @@ fn subresource(level: Level, method: Method, target: &Target) -> S3Result<Option
     }
     match subresources().find(|name| target.has_query(name)) {
         Some(RESYNC) if level == Bucket && method == Put => Ok(Some(Operation::PutBucketReplication)),
-        Some("replication-metrics") => {
-            Err(S3Error::not_implemented("replication-metrics; `bucketsctl info` shows the changes that wait"))
-        }
+        Some("replication-metrics") => Err(S3Error::not_implemented(
+            "replication-metrics; `bucketsctl info` shows the changes that wait",
+        )),
         Some("replication-reset-status") => {
             Err(S3Error::not_implemented("replication-reset-status; use `bucketsctl job list`"))
         }

@@ -55,7 +55,11 @@ pub(super) async fn list(
     Ok(asked.buffered(ASKED_AT_ONCE).collect().await)
 }
 
-async fn has_versioning(call: &Call<'_>, target: &ReplicationTarget, limit: Duration) -> Result<bool, String> {
+async fn has_versioning(
+    call: &Call<'_>,
+    target: &ReplicationTarget,
+    limit: Duration,
+) -> Result<bool, String> {
     let bucket = RemoteObject::at(call, target, "").ok_or("this node cannot send requests")?;
     match call.env.timeout(limit, bucket.has_versioning()).await {
         Some(answer) => answer.map_err(|failure| failure.why),
@@ -104,7 +108,9 @@ pub(super) async fn add(
     check_deployment(call, Action::SetBucketTarget)?;
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
-        let why = format!("The name of a target has up to {NAME_BYTES_MAX} small letters, digits, `-`, `_` and `.`.");
+        let why = format!(
+            "The name of a target has up to {NAME_BYTES_MAX} small letters, digits, `-`, `_` and `.`."
+        );
         return Err(Code::InvalidRequest.with_message(why).into());
     }
     let target = checked(location, &keys)?;
@@ -135,7 +141,9 @@ pub(super) async fn add(
 
 fn refuse_configured(call: &Call<'_>, name: &str) -> AdminResult<()> {
     match ReplicationTarget::configured(call, name) {
-        Some(_) => conflict(format!("the target {name} is in the configuration of the nodes; change it there")),
+        Some(_) => {
+            conflict(format!("the target {name} is in the configuration of the nodes; change it there"))
+        }
         None => Ok(()),
     }
 }
@@ -153,7 +161,10 @@ pub(super) async fn remove(call: &Call<'_>, name: &str) -> AdminResult<()> {
     call.note_details(|| json!({ "removeReplicationTarget": { "name": name } }));
     for bucket in buckets.iter().filter(|bucket| bucket.settings.notification.is_some()) {
         if rules_of(call, &bucket.name).await?.arn_of(name).is_some() {
-            return conflict(format!("a replication rule of the bucket {} names the target {name}", bucket.name));
+            return conflict(format!(
+                "a replication rule of the bucket {} names the target {name}",
+                bucket.name
+            ));
         }
     }
     target.remove(call).await?;

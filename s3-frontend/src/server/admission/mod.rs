@@ -185,6 +185,7 @@ impl<'a> RequestPermit<'a> {
             LimitHolder::Account(_) => "account",
             LimitHolder::User(_) => "user",
             LimitHolder::Bucket(_) | LimitHolder::StrangersAt(_) => "bucket",
+            LimitHolder::Site(_) => "site",
         };
         if let Some(max) = limits.concurrent_requests.filter(|max| before >= max.get()) {
             let message = format!("The {noun} may have {max} requests in progress.");
@@ -318,6 +319,12 @@ pub(super) fn network(address: IpAddr) -> IpAddr {
 pub(super) struct Throttle(Vec<(NonZeroU64, Arc<Usage>)>);
 
 impl Throttle {
+    /// One limit, which all cores of the node share.
+    pub(super) fn of(shared: &Shared, holder: LimitHolder<'_>, bytes_per_second: NonZeroU64) -> Throttle {
+        let usage = &shared.options.usage;
+        Throttle(vec![(bytes_per_second, usage.of(usage.hash(holder)))])
+    }
+
     /// The most bytes that are transferred at once.
     pub(super) fn part_bytes_max(&self) -> usize {
         let slowest = self.0.iter().map(|(rate, _)| rate.get() / PARTS_PER_SECOND).min();

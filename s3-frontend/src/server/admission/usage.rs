@@ -25,6 +25,8 @@ pub(crate) enum LimitHolder<'a> {
     Bucket(&'a str),
     /// Those requests to a bucket that come from outside its account, and whose bodies will tell whether they are allowed.
     StrangersAt(&'a str),
+    /// What this node sends to the other site with this number.
+    Site(u8),
 }
 
 /// The usage of a node. Shared by its cores.

@@ -79,7 +79,9 @@ pub(super) fn read_versioning(document: &[u8]) -> S3Result<(Versioning, bool)> {
         Ok(())
     })?;
     if let Some(element) = extension {
-        return Err(S3Error::not_implemented(&format!("{element}; a lifecycle rule can remove old versions")));
+        return Err(S3Error::not_implemented(&format!(
+            "{element}; a lifecycle rule can remove old versions"
+        )));
     }
     match status {
         _ if mfa_delete == Some(false) => Err(S3Error::not_implemented("MfaDelete")),

@@ -21,6 +21,7 @@ use crate::server::op::redirect;
 use crate::server::op::restore_object::add_restore_state;
 use crate::server::op::upload_part::part_number;
 use crate::server::response::{Response, ResponseBody};
+use crate::server::sites::fetch_missing;
 use buckets_engine::api::{
     ACL, DEFAULT_CONTENT_TYPE, ObjectError, ObjectInfo, ObjectLock, REPLICATION_TO, StoredPart, TAGGING,
 };
@@ -32,8 +33,18 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
     let key = encryption::key_for_read(call)?;
     let s3_error = |error| error_of_object(call.key(), requested, error);
     let store = call.allowed_store()?;
+    let (name, mut may_fetch) = ((call.bucket(), call.key()), true);
     loop {
-        let object = store.open(call.bucket(), call.key(), requested).await.map_err(s3_error)?;
+        let object = match store.open(call.bucket(), call.key(), requested).await.map_err(s3_error) {
+            Err(error)
+                if is_missing(&error)
+                    && std::mem::take(&mut may_fetch)
+                    && fetch_missing(call, name, requested).await? =>
+            {
+                continue;
+            }
+            opened => opened?,
+        };
         call.authorize_found(object.info()).await?;
         let seen = object.info().seen;
         encryption::check_key(object.info().encryption.as_ref(), key.as_ref())?;
@@ -80,6 +91,12 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
     }
 }
 
+/// Whether nothing is here, not even a delete marker.
+fn is_missing(error: &S3Error) -> bool {
+    matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion)
+        && error.headers.iter().all(|(name, _)| *name != "x-amz-delete-marker")
+}
+
 /// Whoever chooses the headers of a response has to sign the request.
 fn check_overrides(call: &Call<'_>) -> S3Result<()> {
     if let Some((name, value)) = object_headers::unknown_override(call.target) {
@@ -98,7 +115,15 @@ fn check_overrides(call: &Call<'_>) -> S3Result<()> {
 
 pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
     check_overrides(call)?;
-    let info = call.allowed_object().await?;
+    let info = match call.allowed_object().await {
+        Err(error) if is_missing(&error) => {
+            match fetch_missing(call, (call.bucket(), call.key()), call.version()?).await? {
+                true => Box::pin(call.allowed_object()).await?,
+                false => return Err(error),
+            }
+        }
+        found => found?,
+    };
     encryption::check_key(info.encryption.as_ref(), encryption::key_for_read(call)?.as_ref())?;
     let visible = call.visible_details(&info).await?;
     let (mut response, range) = describe(call, &info, visible)?;

@@ -46,7 +46,7 @@ use serde::{Deserialize, Serialize};
 use target::{Body, RemoteObject, SentParts, replica};
 
 /// Of these only a few are copied at the same time, so that others do not wait for them.
-const LARGE_BYTES_MIN: u64 = 16 << 20;
+pub(super) const LARGE_BYTES_MIN: u64 = 16 << 20;
 /// Of a part of an upload, unless it is the last one.
 const PART_BYTES_MIN: u64 = 5 << 20;
 /// By so much the clock of the other server may be ahead, in milliseconds: it refuses all requests if there is a larger difference.

@@ -9,6 +9,7 @@ use crate::protocol::s3::auth::outgoing::{
 use crate::protocol::s3::object_headers::{REPLICA, REPLICATION_STATUS};
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::Shared;
+use crate::server::admission::Throttle;
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_engine::object::get::BodyStream;
 use buckets_env::{CoreReceiver, Env};
@@ -142,6 +143,12 @@ pub(in crate::server) enum Body {
     Empty,
     Text(String),
     Object(Box<BodyStream>, u64),
+    /// For another site: a message, and perhaps an object with its length.
+    Message {
+        head: Bytes,
+        object: Option<(Box<BodyStream>, u64)>,
+        throttle: Throttle,
+    },
 }
 
 /// What has a key in the bucket of a target.
@@ -171,6 +178,11 @@ impl<'a> RemoteObject<'a> {
     fn new(shared: &'a Shared, target: Cow<'a, ReplicationTarget>, key: &'a str) -> Option<RemoteObject<'a>> {
         let http = &*shared.options.replication.as_ref()?.http;
         Some(RemoteObject { env: &shared.env, target, http, key, answer_bytes_max: ANSWER_BYTES_MAX })
+    }
+
+    /// The same for answers that may be this long.
+    pub(in crate::server) fn with_answers_up_to(self, answer_bytes_max: usize) -> RemoteObject<'a> {
+        RemoteObject { answer_bytes_max, ..self }
     }
 
     fn bucket(&self) -> RemoteObject<'_> {
@@ -317,6 +329,9 @@ impl<'a> RemoteObject<'a> {
                 Body::Empty => 0,
                 Body::Text(text) => text.len() as u64,
                 Body::Object(_, length) => *length,
+                Body::Message { head, object, .. } => {
+                    head.len() as u64 + object.as_ref().map_or(0, |(_, length)| *length)
+                }
             },
             body: received,
             is_awaited: awaited,
@@ -366,17 +381,27 @@ async fn send_body(
 ) -> Result<(), String> {
     // Fails if the request has ended, which the answer explains.
     let push = |block| drop(blocks.unbounded_send(block));
-    let mut stream = match body {
+    let (head, stream, throttle) = match body {
         Body::Empty => return Ok(()),
-        Body::Text(text) => {
-            push(Ok(text.into()));
-            return Ok(());
-        }
-        Body::Object(stream, _) => stream,
+        Body::Text(text) => (Bytes::from(text), None, Throttle::default()),
+        Body::Object(stream, _) => (Bytes::new(), Some(stream), Throttle::default()),
+        Body::Message { head, object, throttle } => (head, object.map(|(stream, _)| stream), throttle),
     };
-    let mut ahead = 0;
+    let (mut ahead, mut rest, mut stream) = (0, head, stream);
     loop {
-        let block = match stream.next().await {
+        while !rest.is_empty() {
+            let block = rest.split_to(rest.len().min(throttle.part_bytes_max()));
+            throttle.wait_for(env, block.len()).await;
+            push(Ok(block));
+            ahead += 1;
+            if ahead == BLOCKS_AHEAD {
+                let next = env.timeout(BLOCK_TIMEOUT, taken.recv()).await;
+                next.ok_or("it stopped reading the object")?;
+                ahead -= 1;
+            }
+        }
+        let Some(stream) = &mut stream else { return Ok(()) };
+        rest = match stream.next().await {
             Ok(Some(block)) => Bytes::copy_from_slice(&block),
             Ok(None) => return Ok(()),
             Err(error) => {
@@ -384,13 +409,6 @@ async fn send_body(
                 return Err(format!("the object cannot be read: {error}"));
             }
         };
-        push(Ok(block));
-        ahead += 1;
-        if ahead == BLOCKS_AHEAD {
-            let next = env.timeout(BLOCK_TIMEOUT, taken.recv()).await;
-            next.ok_or("it stopped reading the object")?;
-            ahead -= 1;
-        }
     }
 }
 

@@ -23,6 +23,7 @@ fn settings() -> BucketSettings {
         lower: vec![Layer { bucket: BUCKET, epoch: 7 }],
         deduplication: AccountId::parse("111122223333"),
         remote: None,
+        sites: None,
     };
     BucketSettings { sharing: Some(Arc::new(sharing)), ..SETTINGS }
 }

@@ -1,7 +1,9 @@
 //! The fields and records of shared bytes, from format level 5 on.
 
 use super::{VERSION, get_etag, owner, put_etag, put_owner, remote};
-use crate::api::{AccountId, BucketSharing, Layer, Snapshot, SnapshotKind, SnapshotSchedule};
+use crate::api::{
+    AccountId, BucketSharing, BucketSites, ChangeStamps, Layer, Snapshot, SnapshotKind, SnapshotSchedule,
+};
 use crate::records::manifest::{Borrowed, ChunkOwner, Lending, Loan, SHARED_PARTS, Sharing};
 use buckets_fields::{BadField, Fields, PutFields};
 use buckets_ring::id::{BucketId, ObjectId};
@@ -13,27 +15,43 @@ const LENDER_AS_BEFORE: u8 = 1;
 const LENDER_SHARED_PART: u8 = 2;
 const LENDER_CLASS_PART: u8 = 3;
 
+/// Added to the kind of lending if the stamps of changes follow the other fields, from format level 6 on.
+const HAS_CHANGES: u8 = 1 << 7;
+
 pub(super) fn has_more_than_epoch(sharing: &Sharing) -> bool {
-    sharing.lending != Lending::None || !sharing.part_etags.is_empty() || sharing.sealed_for.is_some()
+    sharing.lending != Lending::None
+        || !sharing.part_etags.is_empty()
+        || sharing.sealed_for.is_some()
+        || sharing.changes.is_some()
 }
 
 /// Without the fields that have flags of their own.
 pub(super) fn put_sharing(out: &mut BytesMut, sharing: &Sharing) {
-    out.put_u8(sharing.lending as u8);
+    out.put_u8(sharing.lending as u8 | sharing.changes.as_ref().map_or(0, |_| HAS_CHANGES));
     out.put_list(&sharing.part_etags, put_etag);
     out.put_optional(sharing.sealed_for, |out, (bucket, version)| {
         out.put_slice(bucket.as_bytes());
         out.put_slice(version.as_bytes());
     });
+    sharing.changes.iter().flat_map(|changes| changes.numbers()).for_each(|number| out.put_u64_le(number));
 }
 
 pub(super) fn sharing(fields: &mut Fields<'_>) -> Result<Sharing, BadField> {
-    let lending = |code| [Lending::None, Lending::Lent, Lending::OnlyLent].get(usize::from(code)).copied();
-    let (lending, part_etags) = (fields.variant("lending", lending)?, fields.list(get_etag)?);
+    let lending = |code: u8| {
+        let kind =
+            [Lending::None, Lending::Lent, Lending::OnlyLent].get(usize::from(code & !HAS_CHANGES)).copied();
+        Some((kind?, code & HAS_CHANGES != 0))
+    };
+    let ((lending, has_changes), part_etags) = (fields.variant("lending", lending)?, fields.list(get_etag)?);
     let sealed_for = fields.optional(|fields| {
         Ok((BucketId::from_bytes(fields.array()?), ObjectId::from_bytes(fields.array()?)))
     })?;
-    Ok(Sharing { lending, part_etags, sealed_for, ..Sharing::default() })
+    let mut changes = None;
+    if has_changes {
+        let numbers = [fields.u64()?, fields.u64()?, fields.u64()?, fields.u64()?, fields.u64()?];
+        changes = Some(Box::new(ChangeStamps::of_numbers(numbers)));
+    }
+    Ok(Sharing { lending, part_etags, sealed_for, changes, ..Sharing::default() })
 }
 
 pub(super) fn put_borrowed<'a>(
@@ -120,6 +138,11 @@ pub(super) fn put_bucket_sharing(out: &mut BytesMut, sharing: &BucketSharing) {
     });
     out.put_optional(sharing.deduplication, |out, account| out.put_text(account.as_str()));
     out.put_optional(sharing.remote, remote::put_of_bucket);
+    if let Some(BucketSites { own, others, forgets_before_unix_ms }) = &sharing.sites {
+        out.put_u8(*own);
+        out.put_short(others);
+        out.put_u64_le(*forgets_before_unix_ms);
+    }
 }
 
 pub(super) fn bucket_sharing(fields: &mut Fields<'_>) -> Result<BucketSharing, BadField> {
@@ -135,12 +158,11 @@ pub(super) fn bucket_sharing(fields: &mut Fields<'_>) -> Result<BucketSharing, B
         .list(|fields| Ok(Layer { bucket: BucketId::from_bytes(fields.array()?), epoch: fields.u64()? }))?;
     let deduplication =
         fields.optional(|fields| AccountId::parse(&fields.text()?).ok_or(BadField::Invalid("an account")))?;
-    Ok(BucketSharing {
-        epoch,
-        snapshots,
-        schedule,
-        lower,
-        deduplication,
-        remote: fields.optional(remote::of_bucket)?,
-    })
+    let remote = fields.optional(remote::of_bucket)?;
+    let mut sites = None;
+    if !fields.is_empty() {
+        let (own, others) = (fields.u8()?, fields.short()?.to_vec());
+        sites = Some(BucketSites { own, others, forgets_before_unix_ms: fields.u64()? });
+    }
+    Ok(BucketSharing { epoch, snapshots, schedule, lower, deduplication, remote, sites })
 }

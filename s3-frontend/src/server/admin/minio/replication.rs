@@ -52,8 +52,9 @@ pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> M
     let bucket = required(call, "bucket")?;
     call.bucket_access(bucket).await?;
     if new.is_synchronous || new.bandwidthlimit > 0 {
-        return Err(NOT_IMPLEMENTED
-            .with_message("The replication of a bucket is never synchronous, and has no limit for the bandwidth."));
+        return Err(NOT_IMPLEMENTED.with_message(
+            "The replication of a bucket is never synchronous, and has no limit for the bandwidth.",
+        ));
     }
     let is_update = call.query("update") == Some("true");
     if is_update && call.query("creds") != Some("true") {
@@ -180,6 +181,11 @@ async fn copy_existing(call: &Call<'_>) -> S3Result<String> {
         };
         code.with_message(refused.message())
     })?;
-    tracing::info!(by = call.caller_name(), id = job.id, bucket = call.bucket(), "a batch job replicates existing objects");
+    tracing::info!(
+        by = call.caller_name(),
+        id = job.id,
+        bucket = call.bucket(),
+        "a batch job replicates existing objects"
+    );
     Ok(job.id)
 }

@@ -3,8 +3,8 @@
 use super::answer::{Answer, CONFLICT, INVALID_ARGUMENT, MinioResult, NO_SUCH_TIER};
 use super::encrypted_body;
 use crate::protocol::s3::error::{Code, S3Error};
-use crate::server::admin::remotes::{change, parse_with_keys};
 use crate::server::admin::check_deployment;
+use crate::server::admin::remotes::{change, parse_with_keys};
 use crate::server::call::Call;
 use crate::server::remotes;
 use crate::server::request_body::RequestBody;

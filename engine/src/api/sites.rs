@@ -1,0 +1,247 @@
+//! What sites tell each other about objects, and the rule by which they converge.
+//!
+//! Every change has a [`stamp`], and the later one wins. The stamp of a version is its order, so all sites list the versions of a key alike.
+
+use super::{JobRecords, MIGRATED_ORDERS};
+use buckets_ring::id::BucketId;
+use serde::{Deserialize, Serialize};
+
+/// The identity record with the [`BucketSites`] that new buckets get, as JSON.
+pub const SITE_NUMBERS_RECORD: &str = "site-numbers";
+/// The start of the names of the sites' queues, and of the jobs that record the work with them. The number of a site follows.
+pub const SITE_QUEUE: &str = "site/";
+/// The end of the name of the queue that tells this deployment itself which buckets it has to compare with a site.
+const TO_COMPARE: &str = "/compare";
+/// Sites have the numbers from 1 to this. The others are those of lifecycle rules.
+pub const SITE_NUMBER_MAX: u8 = 254;
+/// Takes the place of an order for the removal of the version `null`. A key has only one of these.
+pub const NULL_REMOVAL: u64 = u64::MAX;
+
+/// After the orders of all versions that were written without sites.
+const FIRST_STAMP: u64 = MIGRATED_ORDERS.end;
+/// Below the milliseconds, a stamp has 11 bits of a counter and 8 for its site.
+const TIME_SHIFT: u32 = 19;
+/// In the year 2109.
+const UNIX_MS_MAX: u64 = (1 << 42) - 1;
+
+/// The stamp of a change at a site whose clock shows `unix_ms`. It is later than `after`, whatever the clock says.
+pub fn stamp(unix_ms: u64, after: u64, site: u8) -> u64 {
+    let by_clock = FIRST_STAMP + (unix_ms.min(UNIX_MS_MAX) << TIME_SHIFT);
+    by_clock.max((after | 0xff).saturating_add(1)) | u64::from(site)
+}
+
+/// The time of a stamp, in Unix milliseconds.
+pub fn time_of_stamp(stamp: u64) -> u64 {
+    stamp.saturating_sub(FIRST_STAMP) >> TIME_SHIFT
+}
+
+/// Whether a site can have made this stamp or order. Later ones must still fit below the orders of kept bodies.
+pub fn is_stamp_valid(stamp: u64) -> bool {
+    time_of_stamp(stamp) <= UNIX_MS_MAX + 1
+}
+
+/// The sites that have a bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BucketSites {
+    /// The number of this one.
+    pub own: u8,
+    /// Those of the others.
+    pub others: Vec<u8>,
+    /// All sites know of the removals before this time, so they are forgotten.
+    pub forgets_before_unix_ms: u64,
+}
+
+/// The id of the job record that says up to which time of this site's clock it has got all changes of another one, as 8 bytes of Unix
+/// milliseconds. Lifecycle rules do only what was due by then.
+pub fn heard_record(site: u8) -> String {
+    format!("{SITE_QUEUE}{site}/heard")
+}
+
+/// The time in such a record; 0 without one.
+pub fn heard_until_unix_ms(jobs: &JobRecords, site: u8) -> u64 {
+    jobs.get(&heard_record(site))
+        .and_then(|record| record.first_chunk())
+        .map_or(0, |bytes| u64::from_le_bytes(*bytes))
+}
+
+/// The queue of a site.
+pub(crate) fn queue_of_site(site: u8) -> String {
+    format!("{SITE_QUEUE}{site}")
+}
+
+/// The queue that gets the changes for which that one has no room.
+pub(crate) fn queue_to_compare(site: u8) -> String {
+    format!("{SITE_QUEUE}{site}{TO_COMPARE}")
+}
+
+/// The site of a queue, and whether that asks for comparisons. `None` for the queues of notifications and of replication.
+pub fn site_of_queue(queue: &str) -> Option<(u8, bool)> {
+    let rest = queue.strip_prefix(SITE_QUEUE)?;
+    let number = rest.strip_suffix(TO_COMPARE);
+    Some((number.unwrap_or(rest).parse().ok()?, number.is_some()))
+}
+
+/// The stamps of the last changes of a version after it was written; 0 for what has not changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChangeStamps {
+    /// Of its tags.
+    pub tags: u64,
+    /// Of its access control list.
+    pub acl: u64,
+    /// Of its lock.
+    pub lock: LockStamps,
+}
+
+impl ChangeStamps {
+    pub(crate) fn numbers(&self) -> [u64; 5] {
+        let LockStamps { retention: (until, retention), legal_hold } = self.lock;
+        [self.tags, self.acl, until, retention, legal_hold]
+    }
+
+    pub(crate) fn of_numbers([tags, acl, until, retention, legal_hold]: [u64; 5]) -> ChangeStamps {
+        ChangeStamps { tags, acl, lock: LockStamps { retention: (until, retention), legal_hold } }
+    }
+}
+
+/// The same of a lock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LockStamps {
+    /// The latest end that it has had in compliance mode, which decides first, so that no conflict shortens it. Then the stamp.
+    pub retention: (u64, u64),
+    /// Of the legal hold.
+    pub legal_hold: u64,
+}
+
+impl LockStamps {
+    /// Whether it has a change that `other` lacks.
+    pub(crate) fn has_more_than(&self, other: &LockStamps) -> bool {
+        self.with(other) != *other
+    }
+
+    pub(crate) fn with(&self, other: &LockStamps) -> LockStamps {
+        LockStamps {
+            retention: self.retention.max(other.retention),
+            legal_hold: self.legal_hold.max(other.legal_hold),
+        }
+    }
+}
+
+/// What is remembered of a removed version, so that no site brings it back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RemovedVersion {
+    /// That of the version.
+    pub order: u64,
+    /// Then it stands for all versions `null` up to this order.
+    pub is_null: bool,
+    /// The changes of its lock that were known. Another one keeps the version.
+    pub lock: LockStamps,
+    /// When it was removed.
+    pub unix_ms: u64,
+}
+
+impl RemovedVersion {
+    /// By what its key lists it.
+    pub(crate) fn place(&self) -> u64 {
+        if self.is_null { NULL_REMOVAL } else { self.order }
+    }
+
+    /// Whether it is the removal of a version of its kind with this order and these changes.
+    pub(crate) fn covers(&self, order: u64, lock: &LockStamps) -> bool {
+        order < self.order || order == self.order && !lock.has_more_than(&self.lock)
+    }
+
+    /// Both removals, which have the same place.
+    pub(crate) fn with(self, other: RemovedVersion) -> RemovedVersion {
+        match self.order.cmp(&other.order) {
+            std::cmp::Ordering::Less => other,
+            std::cmp::Ordering::Equal => RemovedVersion { lock: self.lock.with(&other.lock), ..self },
+            std::cmp::Ordering::Greater => self,
+        }
+    }
+}
+
+/// A change that waits for a site. Stored as JSON. The site gets what the key has when it is sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SiteChange {
+    /// The bucket here.
+    pub bucket: BucketId,
+    /// Empty if only the bucket is named.
+    pub key: String,
+    /// What has changed.
+    pub kind: SiteChangeKind,
+    /// When it happened.
+    pub unix_ms: u64,
+}
+
+/// What has changed about a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum SiteChangeKind {
+    /// A version was written.
+    Written {
+        /// Its order.
+        order: u64,
+        /// The length of its body.
+        bytes: u64,
+    },
+    /// The tags, the access control list or the lock of the version with this order.
+    Changed(u64),
+    /// A version was removed. Its bucket may be gone when this is sent.
+    Removed(RemovedVersion),
+    /// Anything.
+    Unknown,
+}
+
+impl SiteChange {
+    /// The length of the body that it sends.
+    pub fn bytes(&self) -> u64 {
+        if let SiteChangeKind::Written { bytes, .. } = self.kind { bytes } else { 0 }
+    }
+
+    /// From a queue.
+    pub fn read(json: &[u8]) -> Option<SiteChange> {
+        serde_json::from_slice(json).ok()
+    }
+}
+
+/// What waits for a site.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SiteBacklog {
+    /// The number of changes.
+    pub changes: u64,
+    /// The length of their bodies; an estimate if they are many.
+    pub bytes: u64,
+    /// The age of the oldest one.
+    pub oldest_ms: u64,
+    /// Why some have to wait; empty if none was refused.
+    pub why: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stamps_are_ordered_by_time_then_by_site_and_never_go_back() {
+        let now = 1_800_000_000_000;
+        let first = stamp(now, 7, 2);
+        assert!(stamp(now, 0, 1) < first && first < stamp(now + 1, 0, 1));
+        let with_slow_clock = stamp(now - 600_000, first, 1);
+        assert!(with_slow_clock > first && time_of_stamp(with_slow_clock) == now);
+        assert!(!MIGRATED_ORDERS.contains(&stamp(0, 0, 0)) && stamp(0, 0, 0) > MIGRATED_ORDERS.start);
+        assert!(is_stamp_valid(stamp(u64::MAX, 0, 255)) && !is_stamp_valid(1 << 63));
+    }
+
+    #[test]
+    fn queues_name_their_site() {
+        let queues = [queue_of_site(3), queue_to_compare(3), "site".to_owned(), "replication/3".to_owned()];
+        assert_eq!(
+            queues.map(|queue| site_of_queue(&queue)),
+            [Some((3, false)), Some((3, true)), None, None]
+        );
+    }
+}

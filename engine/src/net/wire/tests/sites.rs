@@ -1,0 +1,88 @@
+//! The messages about sites (format level 6), with the records that they carry.
+
+use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest};
+use crate::api::{
+    BucketSettings, BucketSharing, BucketSites, ChangeStamps, LockStamps, ObjectLock, RemovedVersion,
+    SettingsChange, SharingChange, SiteBacklog,
+};
+use crate::net::message::{Answer, PartitionOp, ReadFrom, Reply, Request, RootOp, SiteOp};
+use crate::records::manifest::{Manifest, Part, PartRecord, Sharing, UploadRecord};
+use buckets_ring::id::{GroupId, UploadId};
+use bytes::Bytes;
+use std::sync::Arc;
+
+const LOCK: LockStamps = LockStamps { retention: (1 << 40, 1 << 62), legal_hold: 1 << 61 };
+const REMOVED: RemovedVersion =
+    RemovedVersion { order: 1 << 62, is_null: true, lock: LOCK, unix_ms: 1 << 41 };
+
+pub(super) fn requests() -> Vec<Request> {
+    let upload = UploadId::from_bytes([0xc4; 16]);
+    let record = Box::new(UploadRecord {
+        initiated_unix_ms: 1,
+        begun_clock_ms: 2,
+        headers: Vec::new(),
+        lock: ObjectLock::default(),
+        encryption: None,
+        checksum: None,
+        initiator: String::new(),
+    });
+    let part = Box::new(PartRecord {
+        etag: manifest().etag,
+        modified_unix_ms: 3,
+        checksum: None,
+        part: Part::gap(OBJECT, 1, 0),
+    });
+    let changes = Some(Box::new(ChangeStamps { tags: 5, acl: 6, lock: LOCK }));
+    let changed = Box::new(Manifest { sharing: Sharing { changes, ..Sharing::default() }, ..manifest() });
+    let of_bucket = [
+        SiteOp::ListEntries { key: key(), of_removals: true, from: 1 << 62 },
+        SiteOp::GetEntry { key: key(), place: u64::MAX },
+        SiteOp::DigestKeys { after: key(), until: Some("z".to_owned()), max: 7 },
+        SiteOp::GetBacklog { site: 3, is_of_all: true },
+        SiteOp::GetGathering { key: key(), upload },
+        SiteOp::GatherPart { key: key(), upload, record, part },
+        SiteOp::Merge {
+            key: key(),
+            from: 2,
+            manifest: changed,
+            inline: Some(Bytes::from_static(b"body")),
+            parts: Some(vec![1 << 32]),
+        },
+        SiteOp::MergeRemoval { key: key(), from: 2, removed: REMOVED },
+    ];
+    let sites = Some(BucketSites { own: 1, others: vec![2, 254], forgets_before_unix_ms: 1 << 40 });
+    let sharing = Some(Arc::new(BucketSharing { sites: sites.clone(), ..BucketSharing::default() }));
+    let settings = PartitionOp::SetSettings {
+        bucket: BUCKET,
+        number: 5,
+        settings: BucketSettings { sharing, ..SETTINGS },
+    };
+    let of_partitions =
+        of_bucket.into_iter().map(|op| PartitionOp::Site { bucket: BUCKET, op: Box::new(op) });
+    let of_partitions = of_partitions.chain([settings]).map(|op| Request::Partition {
+        group: GroupId(5),
+        op,
+        from: ReadFrom::NewestLog,
+    });
+    let change = SettingsChange::Sharing(SharingChange::Sites(sites));
+    of_partitions
+        .chain([Request::Root(RootOp::BeginSettings { name: "photos".to_owned(), id: BUCKET, change })])
+        .collect()
+}
+
+pub(super) fn answers() -> Vec<Answer> {
+    vec![
+        Ok(Reply::Entries { entries: vec![(1 << 62, 9)], more: true }),
+        Ok(Reply::Removal(REMOVED)),
+        Ok(Reply::KeyDigests { keys: vec![(key(), 1 << 63)], more: true }),
+        Ok(Reply::Backlog(Box::new(SiteBacklog { changes: 1, bytes: 2, oldest_ms: 3, why: key() }))),
+        Ok(Reply::Lacking(vec![1, 10_000])),
+    ]
+}
+
+#[test]
+fn their_bytes_never_change() {
+    let (requests, answers) =
+        (requests().iter().map(encode_request).collect(), answers().iter().map(encode_answer).collect());
+    assert_eq!(digest(&[requests, answers]), "DIGEST");
+}

@@ -1,0 +1,186 @@
+//! What the front end needs to keep a bucket equal at several sites: it reads what this site has, and merges what another one sends.
+
+mod receive;
+mod version;
+
+pub use receive::Receiver;
+pub use version::SiteVersion;
+
+use super::get::ObjectReader;
+use super::store::Store;
+use crate::api::{
+    BucketInfo, BucketSites, ObjectError, RemovedVersion, SITE_NUMBERS_RECORD, SiteBacklog, VersionId,
+};
+use crate::net::message::{PartitionOp, Refusal, Reply, SiteOp};
+use crate::records::format_level;
+use buckets_ring::id::BucketId;
+use std::collections::BTreeMap;
+
+/// Each partition is asked for this many more keys than its share of a page.
+const SPARE_KEYS: usize = 16;
+/// The most keys of one partition: they must fit a message between nodes.
+const KEYS_OF_PARTITION_MAX: usize = 500;
+
+/// What a key has at a place, which is the order of a version or [`crate::api::NULL_REMOVAL`].
+pub enum SiteEntry {
+    /// A version, and its body unless it is a delete marker.
+    Version(Box<SiteVersion>, Option<Box<ObjectReader>>),
+    /// It was removed.
+    Removed(RemovedVersion),
+}
+
+/// The digests of the keys in a range, which are the same at sites that have the same versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyDigests {
+    /// In order.
+    pub keys: Vec<(String, u64)>,
+    /// Whether the range has more keys after these.
+    pub has_more: bool,
+}
+
+fn unexpected() -> ObjectError {
+    ObjectError::Internal("unexpected reply to an operation between sites".into())
+}
+
+impl Store {
+    /// Fetches the newest records, and fails with `Conflict` unless the format level allows sites.
+    pub async fn check_may_be_site(&self) -> Result<(), ObjectError> {
+        self.core.refresh_root().await?;
+        format_level::SITES.check(&self.core.map.topology())
+    }
+
+    /// The sites that each bucket is to have, as far as this node knows.
+    pub fn site_numbers(&self) -> Option<BucketSites> {
+        serde_json::from_slice(self.core.root.state.load().identities.get(SITE_NUMBERS_RECORD)?).ok()
+    }
+
+    /// The id of this deployment.
+    pub fn deployment_id(&self) -> String {
+        self.core.map.topology().deployment.to_string()
+    }
+
+    /// The number of the last change of buckets, identities and jobs that this node knows.
+    pub fn root_version(&self) -> u64 {
+        self.core.root.state.load().version
+    }
+
+    /// How long a day of lifecycle rules is, in milliseconds. Tests shorten it.
+    pub fn day_ms(&self) -> u64 {
+        self.core.options.day_ms
+    }
+
+    /// Fails with `NoMasterKey` unless objects can be encrypted.
+    pub async fn check_master_key(&self) -> Result<(), ObjectError> {
+        self.core.deployment_key().await.map(drop)
+    }
+
+    async fn ask_about(&self, bucket: BucketId, key: &str, op: SiteOp) -> Result<Reply, Refusal> {
+        self.core
+            .ask_group(self.core.map.group_for(bucket, key), PartitionOp::Site { bucket, op: Box::new(op) })
+            .await
+    }
+
+    /// The places and digests of all versions and removals of a key, the oldest first.
+    pub async fn entries(&self, bucket: &BucketInfo, key: &str) -> Result<Vec<(u64, u64)>, ObjectError> {
+        let mut all = BTreeMap::new();
+        // In the order in which an entry changes.
+        for of_removals in [false, true] {
+            let mut next = Some(u64::MAX);
+            while let Some(from) = next {
+                let op = SiteOp::ListEntries { key: key.to_owned(), of_removals, from };
+                let Reply::Entries { entries, more } = self.ask_about(bucket.id, key, op).await? else {
+                    return Err(unexpected());
+                };
+                next = entries.last().filter(|_| more).and_then(|(place, _)| place.checked_sub(1));
+                all.extend(entries);
+            }
+        }
+        Ok(all.into_iter().collect())
+    }
+
+    /// What a key has at a place; `None` if a later version `null` has replaced it. Fails with `Unsupported` for SSE-C.
+    pub async fn entry(
+        &self,
+        bucket: &BucketInfo,
+        key: &str,
+        place: u64,
+    ) -> Result<Option<SiteEntry>, ObjectError> {
+        let manifest =
+            match self.ask_about(bucket.id, key, SiteOp::GetEntry { key: key.to_owned(), place }).await? {
+                Reply::Object(manifest, _) => manifest,
+                Reply::Removal(removed) => return Ok(Some(SiteEntry::Removed(removed))),
+                Reply::Done => return Ok(None),
+                _ => return Err(unexpected()),
+            };
+        if manifest.is_delete_marker() {
+            return Ok(Some(SiteEntry::Version(Box::new(SiteVersion::of(&manifest)?), None)));
+        }
+        match self.only(bucket.id).find(&bucket.name, key, Some(manifest.version()), true).await {
+            Ok(found) if found.manifest.order == place => {
+                let version = Box::new(SiteVersion::of(&found.manifest)?);
+                Ok(Some(SiteEntry::Version(version, Some(Box::new(self.reader(key, found)?)))))
+            }
+            // What has happened to it is another change.
+            Ok(_)
+            | Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The order of a version, or of the current one. Fails like [`Store::head`].
+    pub async fn order_of(
+        &self,
+        bucket: &BucketInfo,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> Result<u64, ObjectError> {
+        Ok(self.only(bucket.id).find(&bucket.name, key, version, false).await?.manifest.order)
+    }
+
+    /// The digests of about `max` keys after `after`, up to `until`.
+    pub async fn key_digests(
+        &self,
+        bucket: &BucketInfo,
+        after: &str,
+        until: Option<&str>,
+        max: usize,
+    ) -> Result<KeyDigests, ObjectError> {
+        let each = (max / self.core.map.shares().len().max(1) + SPARE_KEYS).min(KEYS_OF_PARTITION_MAX);
+        let op = SiteOp::DigestKeys { after: after.to_owned(), until: until.map(str::to_owned), max: each };
+        let (mut all, mut last) = (Vec::new(), None::<String>);
+        for reply in
+            self.core.ask_all_partitions(PartitionOp::Site { bucket: bucket.id, op: Box::new(op) }).await?
+        {
+            let Reply::KeyDigests { keys, more } = reply else { return Err(unexpected()) };
+            let reached = keys.last().filter(|_| more).map(|(key, _)| key.clone());
+            last = last.into_iter().chain(reached).min();
+            all.extend(keys);
+        }
+        all.retain(|(key, _)| last.as_ref().is_none_or(|last| key <= last));
+        all.sort_unstable();
+        let has_more = last.is_some() || all.len() > max;
+        all.truncate(max);
+        Ok(KeyDigests { keys: all, has_more })
+    }
+
+    /// What waits for a site: everything, or `only` what is about a bucket, which may be gone.
+    pub async fn site_backlog(&self, site: u8, only: Option<BucketId>) -> Result<SiteBacklog, ObjectError> {
+        let op = Box::new(SiteOp::GetBacklog { site, is_of_all: only.is_none() });
+        let mut sum = SiteBacklog::default();
+        for reply in self
+            .core
+            .ask_all_partitions(PartitionOp::Site { bucket: only.unwrap_or(BucketId::PACKS), op })
+            .await?
+        {
+            let Reply::Backlog(backlog) = reply else { return Err(unexpected()) };
+            (sum.changes, sum.bytes) = (sum.changes + backlog.changes, sum.bytes + backlog.bytes);
+            sum.oldest_ms = sum.oldest_ms.max(backlog.oldest_ms);
+            if sum.why.is_empty() {
+                sum.why = backlog.why;
+            }
+        }
+        Ok(sum)
+    }
+}

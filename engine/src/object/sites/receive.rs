@@ -1,0 +1,204 @@
+//! Stores what another site sends.
+//!
+//! What must hold: a version keeps its id, but its chunks get new ids with each attempt. A body is compared with the checksum of its first
+//! writer, if that has stored one.
+
+use super::{SiteVersion, unexpected};
+use crate::api::{
+    BodySource, BucketInfo, ChecksumAlgorithm, CompressionRules, ETagDigest, LABELLED_CLASSES, ObjectError,
+    ObjectLock, RemovedVersion, STORAGE_CLASS, is_stamp_valid,
+};
+use crate::body::encryption::DataKey;
+use crate::chunk::homes;
+use crate::digest::BodyDigest;
+use crate::net::message::{PartitionOp, Refusal, Reply, SiteOp};
+use crate::object::put::{BodyWriter, Stored, commit, is_compressed, leave_at};
+use crate::object::store::Store;
+use crate::partition::classes::Place;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, SealedKey, UploadRecord};
+use crate::stats::counters::count;
+use buckets_ring::id::{ObjectId, UploadId};
+
+/// A key of a bucket here, for what another site sends.
+#[derive(Clone, Copy)]
+pub struct Receiver<'a> {
+    /// The store.
+    pub store: &'a Store,
+    /// The bucket.
+    pub bucket: &'a BucketInfo,
+    /// Its rules.
+    pub compression: Option<&'a CompressionRules>,
+    /// The key.
+    pub key: &'a str,
+    /// The number of the other site.
+    pub from: u8,
+}
+
+impl Receiver<'_> {
+    /// Removes a version, unless its lock was changed here meanwhile.
+    pub async fn removal(self, removed: RemovedVersion) -> Result<(), ObjectError> {
+        if !is_stamp_valid(removed.order) {
+            return Err(ObjectError::Unsupported("no version has such an order".into()));
+        }
+        let op = SiteOp::MergeRemoval { key: self.key.to_owned(), from: self.from, removed };
+        Ok(self.store.ask_about(self.bucket.id, self.key, op).await.map(drop)?)
+    }
+
+    /// Merges a version whose body was not sent. Returns the numbers of the parts that are needed for that; none if it is done.
+    pub async fn described(self, version: &SiteVersion) -> Result<Vec<u16>, ObjectError> {
+        let parts =
+            (!version.is_delete_marker()).then(|| version.parts.iter().map(|(size, _)| *size).collect());
+        let manifest = Box::new(self.manifest_of(version));
+        let op = SiteOp::Merge { key: self.key.to_owned(), from: self.from, manifest, inline: None, parts };
+        match self.store.ask_about(self.bucket.id, self.key, op).await? {
+            Reply::Done => Ok(Vec::new()),
+            Reply::Lacking(parts) => Ok(parts),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Merges a version that has one part at most, with its body.
+    pub async fn whole(self, version: &SiteVersion, body: &mut dyn BodySource) -> Result<(), ObjectError> {
+        if version.has_parts() || version.is_delete_marker() {
+            return Err(ObjectError::Unsupported("this version cannot be sent with its body".into()));
+        }
+        let mut manifest = self.manifest_of(version);
+        let owner = ChunkOwner::of_version(self.bucket.id, self.key, manifest.object);
+        let (data_key, sealed) = self.new_key(version, &owner).await?.unzip();
+        let stored = self.write(version, &manifest, &owner, data_key.as_ref(), body).await?;
+        let mut inline = None;
+        match &stored {
+            Stored::Inline(row) => inline = Some(row.clone()).filter(|_| manifest.size > 0),
+            Stored::Chunked(part) => {
+                manifest.body =
+                    Body::Chunked(vec![Part { number: manifest.etag.parts().min(1), ..part.clone() }]);
+            }
+        }
+        if sealed.is_some() {
+            manifest.sharing.part_etags.clear();
+        }
+        let manifest = Box::new(Manifest { encryption: sealed, ..manifest });
+        let op = SiteOp::Merge { key: self.key.to_owned(), from: self.from, manifest, inline, parts: None };
+        match self.commit(op, &stored, &owner).await {
+            Err(Refusal::Object(ObjectError::PreconditionFailed)) => Ok(()),
+            answer => Ok(answer.map(drop)?),
+        }
+    }
+
+    /// Stores a part of a version that has several. `part`: from [`SiteVersion::part`].
+    pub async fn part(
+        self,
+        number: u16,
+        part: &SiteVersion,
+        body: &mut dyn BodySource,
+    ) -> Result<(), ObjectError> {
+        let (core, manifest) = (&self.store.core, self.manifest_of(part));
+        let upload = UploadId::of_copy(manifest.object).filter(|_| part.parts.len() == 1 && number > 0);
+        let upload = upload.ok_or_else(|| ObjectError::Unsupported("this is no part of a version".into()))?;
+        let of_version = ChunkOwner::of_version(self.bucket.id, self.key, manifest.object);
+        let get = SiteOp::GetGathering { key: self.key.to_owned(), upload };
+        let (data_key, encryption) = match self.store.ask_about(self.bucket.id, self.key, get).await? {
+            Reply::Upload(record) => match record.encryption {
+                Some(sealed) => Some((core.data_key(&sealed, &of_version, None).await?, sealed)),
+                None => None,
+            },
+            _ => self.new_key(part, &of_version).await?,
+        }
+        .unzip();
+        let owner = ChunkOwner { upload: Some((upload, number)), ..of_version };
+        let stored = self.write(part, &manifest, &owner, data_key.as_ref(), body).await?;
+        let Stored::Chunked(written) = &stored else { return Err(unexpected()) };
+        let now = core.wall_unix_ms();
+        let record = Box::new(UploadRecord {
+            initiated_unix_ms: now,
+            begun_clock_ms: 0,
+            headers: Vec::new(),
+            lock: ObjectLock::default(),
+            encryption,
+            checksum: None,
+            initiator: String::new(),
+        });
+        let written = Part { number, ..written.clone() };
+        let part = Box::new(PartRecord {
+            etag: manifest.etag,
+            modified_unix_ms: now,
+            checksum: None,
+            part: written,
+        });
+        let op = SiteOp::GatherPart { key: self.key.to_owned(), upload, record, part };
+        Ok(self.commit(op, &stored, &owner).await.map(drop)?)
+    }
+
+    fn manifest_of(self, version: &SiteVersion) -> Manifest {
+        let mut manifest = Manifest {
+            object: version.own_id(),
+            encryption: None,
+            part_checksums: version.part_checksums(),
+            ..version.manifest.clone()
+        };
+        let is_known = |class: &str| {
+            LABELLED_CLASSES.contains(&class) || Place::of_class(&self.store.core, class).is_some()
+        };
+        manifest.headers.retain(|(name, value)| name != STORAGE_CLASS || is_known(value));
+        manifest
+    }
+
+    /// What was not encrypted there is encrypted as the bucket says here.
+    async fn new_key(
+        self,
+        version: &SiteVersion,
+        owner: &ChunkOwner,
+    ) -> Result<Option<(DataKey, SealedKey)>, ObjectError> {
+        match self.store.encryption_for(&self.bucket.name, version.encryption()) {
+            Some(encryption) => self.store.core.new_data_key(&encryption, owner).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Writes the only part that `sent` describes.
+    async fn write(
+        self,
+        sent: &SiteVersion,
+        manifest: &Manifest,
+        owner: &ChunkOwner,
+        key: Option<&DataKey>,
+        body: &mut dyn BodySource,
+    ) -> Result<Stored, ObjectError> {
+        let (core, length, is_whole) = (&self.store.core, manifest.size, owner.upload.is_none());
+        let is_large = length >= if is_whole { core.limits.spread_bytes_min } else { homes::PART_BYTES_MIN };
+        let home =
+            homes::for_new_body(core, &manifest.headers, Some(length), is_large, || core.env.random_u64());
+        homes::check_reserve(core, home.as_ref(), self.bucket.id, self.key)?;
+        // Caches and packs know an inline body by the id of its version, which may have been here before, with another key.
+        let is_inline =
+            is_whole && (length == 0 || key.is_none() && length <= core.map.inline_bytes_max as u64);
+        let writer = BodyWriter {
+            core,
+            // An inline body begins with the id of its version.
+            object: if is_inline { manifest.object } else { ObjectId::from_random(core.env.random_id()) },
+            owner: home.as_ref().unwrap_or(owner),
+            may_inline: is_inline,
+            is_compressed: is_compressed(self.compression, self.key, &manifest.headers),
+            key,
+        };
+        let expected = sent.expected_checksum(is_whole);
+        let algorithm = expected.as_ref().map_or(ChecksumAlgorithm::Crc64Nvme, |expected| expected.algorithm);
+        let digest = BodyDigest::new(ETagDigest::Crc64Nvme, None, algorithm);
+        let (stored, _) = writer.write_verified(Some(length), body, digest, expected.as_ref()).await?;
+        count(&core.counters.bytes_written, length);
+        match &home {
+            Some(home) => Box::pin(leave_at(core, home, stored, owner)).await,
+            None => Ok(stored),
+        }
+    }
+
+    async fn commit(self, op: SiteOp, stored: &Stored, owner: &ChunkOwner) -> Result<Reply, Refusal> {
+        commit(
+            &self.store.core,
+            PartitionOp::Site { bucket: self.bucket.id, op: Box::new(op) },
+            stored,
+            owner,
+        )
+        .await
+    }
+}

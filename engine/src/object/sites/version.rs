@@ -1,0 +1,155 @@
+//! A version as sites describe it to each other: its manifest without all that only one site knows.
+
+use crate::api::{
+    ChecksumKind, ChecksumRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders, REPLICATION_TO,
+    is_stamp_valid,
+};
+use crate::records::manifest::{Body, FormerPart, Manifest, SealedKey, Sharing};
+use buckets_fields::{BadField, Fields, PutFields};
+use buckets_ring::id::ObjectId;
+use bytes::{BufMut, Bytes, BytesMut};
+use std::ops::Range;
+
+/// The longest part that is stored.
+const PART_BYTES_MAX: u64 = 5 << 30;
+const PARTS_MAX: usize = 10_000;
+
+/// A version, without its body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SiteVersion {
+    /// Of a key that encrypts it, it has only the kind.
+    pub(super) manifest: Manifest,
+    /// The length of each part that is not empty, and its checksum or nothing. A body that was not uploaded in parts is one.
+    pub(super) parts: Vec<(u64, Vec<u8>)>,
+}
+
+impl SiteVersion {
+    pub(super) fn of(stored: &Manifest) -> Result<SiteVersion, ObjectError> {
+        let scheme = stored.encryption.as_ref().map(|key| key.scheme.clone());
+        if matches!(scheme, Some(EncryptionScheme::Customer { .. })) {
+            return Err(ObjectError::Unsupported("it is encrypted with a key of its writer (SSE-C)".into()));
+        }
+        let uploaded = stored.uploaded_parts().into_iter().filter(|part| part.size > 0);
+        let mut parts: Vec<_> = uploaded.map(|part| (part.size, part.checksum.unwrap_or_default())).collect();
+        if parts.iter().map(|(size, _)| size).sum::<u64>() != stored.size {
+            let starts = (0..stored.size).step_by(PART_BYTES_MAX as usize);
+            parts = starts.map(|start| (PART_BYTES_MAX.min(stored.size - start), Vec::new())).collect();
+        }
+        let is_own = |(name, _): &&(String, String)| !name.starts_with(REPLICATION_TO);
+        let Sharing { part_etags, changes, .. } = stored.sharing.clone();
+        let manifest = Manifest {
+            is_being_renamed: false,
+            headers: stored.headers.iter().filter(is_own).cloned().collect(),
+            encryption: scheme.map(|scheme| SealedKey { scheme, sealed: Vec::new() }),
+            part_checksums: Vec::new(),
+            body: if stored.is_delete_marker() { Body::Deleted } else { Body::Inline },
+            former_part: FormerPart::default(),
+            sharing: Sharing { part_etags, changes, ..Sharing::default() },
+            checksum: stored.checksum.clone(),
+            ..*stored
+        };
+        Ok(SiteVersion { manifest, parts })
+    }
+
+    /// The length of its body.
+    pub fn size(&self) -> u64 {
+        self.manifest.size
+    }
+
+    /// Whether it has no body at all.
+    pub fn is_delete_marker(&self) -> bool {
+        self.manifest.is_delete_marker()
+    }
+
+    /// Its headers.
+    pub fn headers(&self) -> &ObjectHeaders {
+        &self.manifest.headers
+    }
+
+    /// Whether its body is sent in several parts.
+    pub fn has_parts(&self) -> bool {
+        self.parts.len() > 1
+    }
+
+    /// Where a part is in its body, and all that is needed to store that part. Numbers begin at 1.
+    pub fn part(&self, number: u16) -> Option<(Range<u64>, SiteVersion)> {
+        let (before, rest) = self.parts.split_at_checked(usize::from(number).checked_sub(1)?)?;
+        let (start, part) = (before.iter().map(|(size, _)| size).sum::<u64>(), rest.first()?.clone());
+        let manifest = Manifest {
+            size: part.0,
+            sharing: Sharing::default(),
+            headers: self.manifest.headers.clone(),
+            encryption: self.manifest.encryption.clone(),
+            checksum: self.manifest.checksum.clone(),
+            part_checksums: Vec::new(),
+            body: Body::Inline,
+            ..self.manifest
+        };
+        Some((start..start + part.0, SiteVersion { manifest, parts: vec![part] }))
+    }
+
+    /// Its id here. That of a version `null` is seen by nobody, and must differ when it has grown.
+    pub(super) fn own_id(&self) -> ObjectId {
+        let Manifest { object, order, is_null, .. } = self.manifest;
+        if is_null { ObjectId(uuid::Uuid::new_v5(&object.0, &order.to_le_bytes())) } else { object }
+    }
+
+    pub(super) fn encryption(&self) -> Option<Encryption> {
+        Some(match self.manifest.encryption.clone()?.scheme {
+            EncryptionScheme::Kms { key_id, context, bucket_key, has_two_layers } => {
+                Encryption::Kms { key_id, context, bucket_key: Some(bucket_key), has_two_layers }
+            }
+            EncryptionScheme::S3 | EncryptionScheme::Customer { .. } => Encryption::S3,
+        })
+    }
+
+    /// The checksum that the writer of its only part has stored. `is_whole`: that part is all of the body.
+    pub(super) fn expected_checksum(&self, is_whole: bool) -> Option<ChecksumRequest> {
+        let whole = self.manifest.checksum.as_ref()?;
+        let value = match self.parts.first() {
+            Some((_, value)) if !value.is_empty() => value,
+            _ if is_whole && whole.kind == ChecksumKind::FullObject => &whole.value,
+            _ => return None,
+        };
+        Some(ChecksumRequest { algorithm: whole.algorithm, expected: Some(value.clone()) })
+    }
+
+    /// The checksums of its parts as a manifest has them: all or none.
+    pub(super) fn part_checksums(&self) -> Vec<u8> {
+        let len = self.manifest.checksum.as_ref().map(|whole| whole.algorithm.value_bytes());
+        match self.parts.iter().all(|(_, value)| Some(value.len()) == len) {
+            true => self.parts.iter().flat_map(|(_, value)| value).copied().collect(),
+            false => Vec::new(),
+        }
+    }
+
+    /// For another site.
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        out.put_bytes_of(&self.manifest.encode());
+        out.put_list(&self.parts, |out, (size, checksum)| {
+            out.put_u64_le(*size);
+            out.put_short(checksum);
+        });
+        out.freeze()
+    }
+
+    /// `None` unless it is what [`SiteVersion::encode`] writes.
+    pub fn decode(bytes: &[u8]) -> Option<SiteVersion> {
+        let read = |fields: &mut Fields<'_>| {
+            let manifest = Manifest::decode(fields.bytes()?)?;
+            let parts = fields.list(|fields| Ok((fields.u64()?, fields.short()?.to_vec())))?;
+            fields.end().map(|()| (manifest, parts))
+        };
+        let read: Result<_, BadField> = read(&mut Fields::new(bytes));
+        let (manifest, parts): (Manifest, Vec<(u64, Vec<u8>)>) = read.ok()?;
+        let is_valid = parts.len() <= PARTS_MAX
+            && parts.iter().all(|(size, _)| (1..=PART_BYTES_MAX).contains(size))
+            && parts.iter().map(|(size, _)| size).sum::<u64>() == manifest.size
+            && (manifest.body == Body::Inline || manifest.body == Body::Deleted && manifest.size == 0)
+            && is_stamp_valid(manifest.order);
+        // Without what must not come from elsewhere.
+        let manifest = SiteVersion::of(&Some(manifest).filter(|_| is_valid)?).ok()?.manifest;
+        Some(SiteVersion { manifest, parts })
+    }
+}

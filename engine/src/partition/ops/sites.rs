@@ -1,0 +1,84 @@
+//! The work between sites, on the leader of a partition.
+
+mod gather;
+mod merge;
+mod read;
+
+use crate::api::{EventKind, Requester};
+use crate::core::Core;
+use crate::net::message::{Answer, ReadFrom, SiteOp};
+use crate::partition::change::Change;
+use crate::partition::version::{Key, NewVersion};
+use buckets_ring::id::{BucketId, GroupId};
+use std::rc::Rc;
+
+pub(in crate::partition) async fn serve(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    op: SiteOp,
+    from: &ReadFrom,
+) -> Answer {
+    // Events of changes that another site has made are not replicated again.
+    let of_site = || {
+        let requester =
+            Requester { principal: "site".to_owned(), is_replication: true, ..Requester::default() };
+        Change::requested_by(Some(Box::new(requester)))
+    };
+    match op {
+        SiteOp::ListEntries { key, of_removals, from: first } => {
+            let view = core.read_view(group, from).await?;
+            read::list_entries(Key { core, group, view: &view, bucket, key: &key }, of_removals, first).await
+        }
+        SiteOp::GetEntry { key, place } => {
+            let view = core.read_view(group, from).await?;
+            read::entry(Key { core, group, view: &view, bucket, key: &key }, place).await
+        }
+        SiteOp::DigestKeys { after, until, max } => {
+            let view = core.read_view(group, from).await?;
+            read::digest_keys(Key { core, group, view: &view, bucket, key: &after }, until.as_deref(), max)
+                .await
+        }
+        SiteOp::GetBacklog { site, is_of_all } => {
+            read::backlog(core, group, site, (!is_of_all).then_some(bucket)).await
+        }
+        SiteOp::GetGathering { key, upload } => {
+            let view = core.read_view(group, from).await?;
+            gather::get(Key { core, group, view: &view, bucket, key: &key }, upload).await
+        }
+        SiteOp::GatherPart { key, upload, record, part } => {
+            core.check_space(group)?;
+            let lead = core.lead(group)?;
+            gather::add(
+                Key { core, group, view: &lead.view, bucket, key: &key },
+                &lead,
+                upload,
+                *record,
+                &part,
+            )
+            .await
+        }
+        SiteOp::Merge { key, from, manifest, inline, parts } => {
+            core.check_space(group)?;
+            let lead = core.lead(group)?;
+            let event = match manifest.is_delete_marker() {
+                true => EventKind::DeleteMarker,
+                false => EventKind::Put,
+            };
+            let key = Key { core, group, view: &lead.view, bucket, key: &key };
+            let new = NewVersion { manifest: *manifest, inline, event };
+            merge::version(key, &lead, from, new, parts.as_deref(), of_site()).await
+        }
+        SiteOp::MergeRemoval { key, from, removed } => {
+            let lead = core.lead(group)?;
+            merge::removal(
+                Key { core, group, view: &lead.view, bucket, key: &key },
+                &lead,
+                from,
+                removed,
+                of_site(),
+            )
+            .await
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Gathers the parts of a version that another site sends, in an upload that clients cannot use.
+//!
+//! What must hold: the upload's id follows from that of the version, so whoever sends the version continues it. All its parts are encrypted
+//! with the key in its record, also if it was removed and begun again meanwhile.
+
+use crate::api::ObjectError;
+use crate::core::groups::Lead;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::bucket::{check_encrypted, open_bucket};
+use crate::partition::change::Change;
+use crate::partition::lost_bodies::is_part_lost;
+use crate::partition::ops::multipart::{WITH_ETAGS_BYTES_MAX, add_part, stored_parts};
+use crate::partition::scan::read_record;
+use crate::partition::upload_clock::upload_clock_ms;
+use crate::partition::version::Key;
+use crate::partition::{latch, next_check};
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord, UploadRecord};
+use crate::records::rows;
+use buckets_ring::id::UploadId;
+use bytes::Bytes;
+
+pub(super) fn row(key: Key<'_>, upload: UploadId) -> Bytes {
+    rows::upload(key.bucket, key.key.as_bytes(), upload)
+}
+
+pub(super) async fn record(key: Key<'_>, upload: UploadId) -> Result<Option<UploadRecord>, Refusal> {
+    read_record(key.core, key.view, key.group, &row(key, upload), UploadRecord::decode).await
+}
+
+pub(super) async fn get(key: Key<'_>, upload: UploadId) -> Answer {
+    Ok(record(key, upload).await?.map_or(Reply::Done, |record| Reply::Upload(Box::new(record))))
+}
+
+pub(super) async fn add(
+    key: Key<'_>,
+    lead: &Lead,
+    upload: UploadId,
+    mut begun: UploadRecord,
+    part: &PartRecord,
+) -> Answer {
+    let Key { core, group, bucket, .. } = key;
+    let _latch = latch(core, group, row(key, upload)).await?;
+    let open = open_bucket(core, lead, group, bucket).await?;
+    let mut change = Change::default();
+    match record(key, upload).await? {
+        Some(present) if present.encryption == begun.encryption => {}
+        Some(_) => {
+            return Err(ObjectError::Unavailable("another request has begun the same copy".into()).into());
+        }
+        None => {
+            check_encrypted(&open.settings, begun.encryption.as_ref())?;
+            begun.begun_clock_ms = upload_clock_ms(core, lead, group).await?;
+            change.batch.put(row(key, upload), begun.encode());
+            change.batch.put(rows::upload_by_age(begun.begun_clock_ms, upload), row(key, upload));
+            next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::Upload).await?;
+        }
+    }
+    add_part(core, lead, group, (bucket, key.key, upload), part, change).await
+}
+
+/// Gives the gathered parts to their version, and ends the upload. Returns the numbers of those that are missing instead, if there are any.
+pub(super) async fn complete(
+    key: Key<'_>,
+    upload: UploadId,
+    sizes: &[u64],
+    manifest: &mut Manifest,
+    change: &mut Change,
+) -> Result<Vec<u16>, Refusal> {
+    let Key { core, group, view, bucket, .. } = key;
+    let stored = stored_parts(core, group, view, bucket, upload).await?;
+    let mut lacking = Vec::new();
+    for (number, size) in (1_u16..).zip(sizes) {
+        let found = stored.binary_search_by_key(&number, |stored| stored.part.number).ok();
+        match found.map(|at| &stored[at].part).filter(|part| part.body_len() == *size) {
+            Some(part) if !is_part_lost(core, part).await? => {}
+            _ => lacking.push(number),
+        }
+    }
+    let Some(record) = record(key, upload).await?.filter(|_| lacking.is_empty()) else { return Ok(lacking) };
+    change.batch.delete(row(key, upload));
+    change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
+    let mut parts = Vec::new();
+    for PartRecord { part, .. } in stored {
+        change.batch.delete(rows::part(bucket, upload, part.number));
+        change.usage(bucket).upload_bytes -= part.body_len() as i64;
+        match (1..=sizes.len()).contains(&part.number.into()) {
+            true => parts.push(part),
+            false => change.add_garbage(part.object, std::slice::from_ref(&part)),
+        }
+    }
+    if parts.iter().any(|part| core.map.is_too_narrow(part)) {
+        let owner = ChunkOwner::of_version(bucket, key.key, manifest.object);
+        change.batch.put(rows::to_join(manifest.object), owner.encode());
+    }
+    (manifest.body, manifest.encryption) = (Body::Chunked(parts), record.encryption);
+    if manifest.encryption.is_some() || manifest.encode().len() > WITH_ETAGS_BYTES_MAX {
+        manifest.sharing.part_etags.clear();
+    }
+    Ok(Vec::new())
+}

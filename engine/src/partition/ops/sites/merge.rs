@@ -1,0 +1,235 @@
+//! Merges what another site has of a key with what this one has.
+//!
+//! What must hold:
+//! - The result does not depend on the order in which versions, changes and removals arrive, or on how often they do.
+//! - No site can remove a version here, or shorten its retention, while it is locked in compliance mode by the clocks here.
+//! - What the settings here do not allow yet is refused for now, and sent again.
+
+use super::gather;
+use crate::api::{
+    ACL, Deletion, EventKind, NULL_REMOVAL, ObjectError, ObjectLock, RemovedVersion, SiteChangeKind, TAGGING,
+    VersionId, Versioning,
+};
+use crate::core::groups::Lead;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::bucket::{OpenBucket, check_encrypted, open_bucket};
+use crate::partition::change::Change;
+use crate::partition::lock::check_removable;
+use crate::partition::lock_clock::put_clock;
+use crate::partition::ops::lock_change::may_change;
+use crate::partition::ops::multipart;
+use crate::partition::rewrite::deduplication;
+use crate::partition::version::{FoundVersion, Key, NewVersion, check_not_being_renamed};
+use crate::partition::{abandoned_parts, latch, moves, next_check};
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::{ChunkOwner, Manifest};
+use crate::records::rows;
+use buckets_ring::id::UploadId;
+
+fn not_yet(what: &str) -> Refusal {
+    ObjectError::Unavailable(format!("the bucket does not have {what} here yet")).into()
+}
+
+async fn open_for(key: Key<'_>, lead: &Lead, from: u8) -> Result<OpenBucket, Refusal> {
+    let open = open_bucket(key.core, lead, key.group, key.bucket).await?;
+    if open.settings.sites().is_none() { Err(not_yet("its sites")) } else { Ok(open.for_site(from)) }
+}
+
+async fn commit(key: Key<'_>, lead: &Lead, open: &OpenBucket, change: &mut Change) -> Result<(), Refusal> {
+    if change.batch.is_empty() {
+        return key.core.confirm_leader(key.group, lead.term).await;
+    }
+    next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::Versions).await?;
+    change.commit(key.core, key.group, lead.term).await
+}
+
+/// Serves [`crate::net::message::SiteOp::Merge`]. Fails with `PreconditionFailed` if the manifest has chunks that are not needed.
+pub(super) async fn version(
+    key: Key<'_>,
+    lead: &Lead,
+    from: u8,
+    NewVersion { mut manifest, inline, event }: NewVersion,
+    parts: Option<&[u64]>,
+    mut change: Change,
+) -> Answer {
+    let Key { core, group, bucket, .. } = key;
+    let upload = UploadId::of_copy(manifest.object).filter(|_| parts.is_some_and(|parts| parts.len() > 1));
+    let _upload_latch = match upload {
+        Some(upload) => Some(latch(core, group, gather::row(key, upload)).await?),
+        None => None,
+    };
+    let _latch = latch(core, group, rows::object(bucket, key.key.as_bytes())).await?;
+    let open = open_for(key, lead, from).await?;
+    if open.settings.versioning == Versioning::Off && (!manifest.is_null || manifest.is_delete_marker()) {
+        return Err(not_yet("versioning"));
+    }
+    if open.settings.lock.is_none() && manifest.lock != ObjectLock::default() {
+        return Err(not_yet("object lock"));
+    }
+    manifest.sharing.epoch = open.settings.epoch();
+    let null = if manifest.is_null { key.version(VersionId::Null).await? } else { None };
+    let removed = key.removal(if manifest.is_null { NULL_REMOVAL } else { manifest.order }).await?;
+    let own = key.at_order(manifest.order).await?;
+    let is_outdated = null.as_ref().is_some_and(|null| null.manifest.order > manifest.order)
+        || removed.is_some_and(|removed| removed.covers(manifest.order, &manifest.sharing.stamps().lock));
+    if own.is_some() || is_outdated {
+        let chunks = |manifest: &Manifest| manifest.parts().first().map(|part| part.object);
+        let has_other_chunks = chunks(&manifest)
+            .is_some_and(|new| own.as_ref().is_none_or(|own| chunks(&own.manifest) != Some(new)));
+        if let Some(own) = own {
+            update(key, lead, &open, own, &manifest, &mut change).await?;
+        }
+        commit(key, lead, &open, &mut change).await?;
+        if let Some(upload) = upload
+            && gather::record(key, upload).await?.is_some()
+        {
+            multipart::remove(core, group, bucket, key.key, upload).await?;
+        }
+        return if has_other_chunks { Err(ObjectError::PreconditionFailed.into()) } else { Ok(Reply::Done) };
+    }
+    let owner = ChunkOwner::of_version(bucket, key.key, manifest.object);
+    let lacking = match (parts, upload) {
+        (Some(sizes), Some(upload)) => {
+            gather::complete(key, upload, sizes, &mut manifest, &mut change).await?
+        }
+        (Some([_, _, ..]), None) => {
+            return Err(ObjectError::Unsupported("its version id is no usual UUID".into()).into());
+        }
+        (Some(_), None) => vec![1],
+        (None, _) => {
+            if !manifest.is_delete_marker() {
+                check_encrypted(&open.settings, manifest.encryption.as_ref())?;
+            }
+            abandoned_parts::check_not_abandoned(core, group, lead, manifest.parts()).await?;
+            moves::check_new_parts(core, lead, group, manifest.parts()).await?;
+            change.add_parts(manifest.parts(), || owner.clone());
+            Vec::new()
+        }
+    };
+    if !lacking.is_empty() {
+        return Ok(Reply::Lacking(lacking));
+    }
+    if let Some(removed) = removed.filter(|removed| removed.order == manifest.order) {
+        key.revive(&mut change, &removed, manifest.object).await?;
+    }
+    if let Some(null) = &null {
+        check_removable(core, lead, group, &null.manifest.lock, false).await?;
+    }
+    if manifest.lock.retention.is_some() {
+        put_clock(&mut change.batch, core, lead, group).await?;
+    }
+    deduplication::schedule(core, &mut change, &open.settings, &manifest, || owner.clone());
+    key.insert(&mut change, &open, (&manifest, inline), null).await?;
+    change.add_event(&open.settings, bucket, || {
+        key.event(event, &manifest, manifest.shown_version(open.settings.versioning))
+    });
+    commit(key, lead, &open, &mut change).await.map(|()| Reply::Done)
+}
+
+/// Takes over the later changes of a version that both sites have.
+async fn update(
+    key: Key<'_>,
+    lead: &Lead,
+    open: &OpenBucket,
+    mut own: FoundVersion,
+    other: &Manifest,
+    change: &mut Change,
+) -> Result<(), Refusal> {
+    let are_markers = own.manifest.is_delete_marker() && other.is_delete_marker();
+    let identity =
+        |of: &Manifest| (of.is_delete_marker(), of.version(), of.modified_unix_ms, of.etag, of.size);
+    let is_same = identity(&own.manifest) == identity(other);
+    if own.manifest.is_null != other.is_null || !(are_markers || is_same) {
+        return Err(
+            ObjectError::Unsupported("the key has another version with the same number here".into()).into()
+        );
+    }
+    if are_markers {
+        let rank = |marker: &Manifest| (marker.modified_unix_ms, marker.digest_for_sites());
+        if rank(other) > rank(&own.manifest) {
+            key.replace_marker(change, &own.manifest, other);
+        }
+        return Ok(());
+    }
+    let (mine, theirs) = (own.manifest.sharing.stamps(), other.sharing.stamps());
+    let mut merged = mine;
+    (merged.tags, merged.acl, merged.lock) =
+        (mine.tags.max(theirs.tags), mine.acl.max(theirs.acl), mine.lock.with(&theirs.lock));
+    if merged == mine {
+        return Ok(());
+    }
+    check_not_being_renamed(&own.manifest)?;
+    key.before_change(change, open, &mut own);
+    let version = &mut own.manifest;
+    for (name, is_later, event) in [
+        (TAGGING, merged.tags != mine.tags, EventKind::Tagged),
+        (ACL, merged.acl != mine.acl, EventKind::Acl),
+    ] {
+        if is_later {
+            let value = other.headers.iter().find(|(known, _)| known == name).cloned();
+            let event =
+                if value.is_none() && event == EventKind::Tagged { EventKind::Untagged } else { event };
+            version.headers.retain(|(known, _)| known != name);
+            version.headers.extend(value);
+            change.add_event(&open.settings, key.bucket, || {
+                key.event(event, version, version.shown_version(open.settings.versioning))
+            });
+        }
+    }
+    if merged.lock.retention != mine.lock.retention {
+        let now = put_clock(&mut change.batch, key.core, lead, key.group).await?.min(key.core.wall_unix_ms());
+        if !may_change(version.lock.retention, other.lock.retention, now, true) {
+            return Err(ObjectError::Locked.into());
+        }
+        version.lock.retention = other.lock.retention;
+    }
+    if merged.lock.legal_hold != mine.lock.legal_hold {
+        version.lock.legal_hold = other.lock.legal_hold;
+    }
+    version.sharing.changes = Some(Box::new(merged));
+    key.tell_sites(change, open, SiteChangeKind::Changed(version.order));
+    key.rewrite(change, &own);
+    Ok(())
+}
+
+/// Serves [`crate::net::message::SiteOp::MergeRemoval`].
+pub(super) async fn removal(
+    key: Key<'_>,
+    lead: &Lead,
+    from: u8,
+    removed: RemovedVersion,
+    mut change: Change,
+) -> Answer {
+    let _latch = latch(key.core, key.group, rows::object(key.bucket, key.key.as_bytes())).await?;
+    let open = open_for(key, lead, from).await?;
+    let known = key.removal(removed.place()).await?;
+    let removed = known.map_or(removed, |known| known.with(removed));
+    let own = match removed.is_null {
+        true => key.version(VersionId::Null).await?,
+        false => key.at_order(removed.order).await?.filter(|own| !own.manifest.is_null),
+    };
+    if let Some(mut own) = own {
+        let stamps = own.manifest.sharing.stamps().lock;
+        if !removed.covers(own.manifest.order, &stamps) {
+            return commit(key, lead, &open, &mut change).await.map(|()| Reply::Done);
+        }
+        // The end of the legal hold has not arrived. It is not sent any more.
+        if own.manifest.lock.legal_hold == Some(true)
+            && own.manifest.order == removed.order
+            && removed.lock.legal_hold > stamps.legal_hold
+        {
+            own.manifest.lock.legal_hold = Some(false);
+            key.rewrite(&mut change, &own);
+            change.commit(key.core, key.group, lead.term).await?;
+        }
+        let deletion =
+            Deletion { bypasses_governance: own.manifest.order == removed.order, ..Deletion::default() };
+        for result in key.remove(&mut change, lead, &open, &[(own.manifest.version(), &deletion)]).await? {
+            result?;
+        }
+    }
+    if known != Some(removed) || !change.batch.is_empty() {
+        key.put_removal(&mut change, &removed);
+    }
+    commit(key, lead, &open, &mut change).await.map(|()| Reply::Done)
+}

@@ -1,0 +1,139 @@
+//! Tells what a partition has of a bucket that other sites have, too, and what waits for them.
+
+use crate::api::{RemovedVersion, SiteBacklog, SiteChange, queue_of_site, queue_to_compare};
+use crate::core::Core;
+use crate::core::event_queue::EventWork;
+use crate::net::message::{Answer, Refusal, Reply};
+use crate::partition::bucket::bucket_exists;
+use crate::partition::events::start_of;
+use crate::partition::scan::{decoded, next_row, visit_rows};
+use crate::partition::version::Key;
+use crate::records::manifest::Manifest;
+use crate::records::rows;
+use buckets_ring::id::{BucketId, GroupId};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::rc::Rc;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Versions or removals of one key in a reply.
+const ENTRIES_MAX: usize = 1000;
+/// The size of a longer queue is estimated from so many of its changes.
+const SAMPLED_CHANGES: usize = 500;
+
+pub(super) async fn list_entries(key: Key<'_>, of_removals: bool, from: u64) -> Answer {
+    let mut entries = BTreeMap::new();
+    let current = async || {
+        let current = if of_removals { None } else { key.current().await? };
+        Ok::<_, Refusal>(
+            current
+                .filter(|current| current.order <= from)
+                .map(|current| (current.order, current.digest_for_sites())),
+        )
+    };
+    entries.extend(current().await?);
+    let mut scan = if of_removals { key.scan_removals(from) } else { key.scan_noncurrent_from(from) };
+    while entries.len() <= ENTRIES_MAX
+        && let Some((_, record)) = next_row(key.core, key.group, &mut scan).await?
+    {
+        let (place, digest) = match of_removals {
+            true => {
+                decoded(RemovedVersion::decode(&record)).map(|removed| (removed.place(), removed.digest()))?
+            }
+            false => decoded(Manifest::decode(&record))
+                .map(|version| (version.order, version.digest_for_sites()))?,
+        };
+        entries.insert(place, digest);
+        key.core.env.yield_if_needed().await;
+    }
+    let more = entries.len() > ENTRIES_MAX;
+    // Again, because a version may have become current meanwhile.
+    entries.extend(current().await?);
+    bucket_exists(key.core, key.group, key.view, key.bucket).await?;
+    Ok(Reply::Entries {
+        entries: entries.into_iter().rev().take(if more { ENTRIES_MAX } else { usize::MAX }).collect(),
+        more,
+    })
+}
+
+pub(super) async fn entry(key: Key<'_>, place: u64) -> Answer {
+    if let Some(found) = key.at_order(place).await? {
+        return Ok(Reply::Object(Arc::new(found.manifest), None));
+    }
+    let removed = key.removal(place).await?;
+    bucket_exists(key.core, key.group, key.view, key.bucket).await?;
+    Ok(removed.map_or(Reply::Done, Reply::Removal))
+}
+
+/// The digests of the keys after that of `after`. Removals do not count: a site that never had a version need not know that it is gone.
+pub(super) async fn digest_keys(after: Key<'_>, until: Option<&str>, max: usize) -> Answer {
+    let Key { core, group, view, bucket, key } = after;
+    let (mut digests, mut last) = (BTreeMap::<Vec<u8>, u64>::new(), None::<Vec<u8>>);
+    for kind in [b'o', b'v'] {
+        let row_of = |key: &str| -> Bytes {
+            if kind == b'o' {
+                rows::object(bucket, key.as_bytes())
+            } else {
+                rows::after_versions(bucket, key.as_bytes())
+            }
+        };
+        let all = rows::starting_with(rows::bucket_start(kind, bucket));
+        let end = until.map_or(Bound::Excluded(all.end), |until| Bound::Included(row_of(until)));
+        let (mut scan, mut keys, mut previous) = (view.scan(Bound::Excluded(row_of(key)), end), 0, None);
+        while let Some((row, record)) = next_row(core, group, &mut scan).await? {
+            let Some((_, key)) = rows::parse_key(&row) else { continue };
+            if previous.as_ref() != Some(&key) {
+                if last.as_ref().is_some_and(|last| key > *last) {
+                    break;
+                }
+                if keys >= max.max(1) {
+                    last = previous;
+                    break;
+                }
+                (keys, previous) = (keys + 1, Some(key.clone()));
+            }
+            // A damaged one differs, so that it is reported.
+            let digest = Manifest::decode(&record)
+                .map_or_else(|_| xxh3_64(&row), |version| version.digest_for_sites());
+            let sum = digests.entry(key).or_default();
+            *sum = sum.wrapping_add(digest);
+            core.env.yield_if_needed().await;
+        }
+    }
+    bucket_exists(core, group, view, bucket).await?;
+    let whole = digests.into_iter().take_while(|(key, _)| last.as_ref().is_none_or(|last| key <= last));
+    let keys = whole.map(|(key, digest)| (String::from_utf8_lossy(&key).into_owned(), digest)).collect();
+    Ok(Reply::KeyDigests { keys, more: last.is_some() })
+}
+
+/// What waits for a site, or `only` for one bucket there. Buckets that are still to be noted for a comparison count, too.
+pub(super) async fn backlog(core: &Rc<Core>, group: GroupId, site: u8, only: Option<BucketId>) -> Answer {
+    let lead = core.lead(group)?;
+    let mut backlog = SiteBacklog::default();
+    for queue in [queue_of_site(site), queue_to_compare(site)] {
+        let start = start_of(core, group, lead.term, &EventWork::Notify(queue.clone()));
+        let (mut changes, mut bytes, now) = (0_u64, 0_u64, core.wall_unix_ms());
+        let visit = |_: &[u8], record: &[u8]| {
+            // After the hash of its key.
+            let change = record.get(8..).and_then(SiteChange::read);
+            if let Some(change) = change.filter(|change| only.is_none_or(|only| only == change.bucket)) {
+                (changes, bytes) = (changes + 1, bytes + change.bytes());
+                backlog.oldest_ms = backlog.oldest_ms.max(now.saturating_sub(change.unix_ms));
+            }
+        };
+        let max = if only.is_some() { usize::MAX } else { SAMPLED_CHANGES };
+        let visited =
+            visit_rows(core, &lead, group, start, &rows::notifications(&queue).end, max, visit).await?;
+        let (known, why) = core.partitions.events.waiting_for(group, &queue);
+        let all = if visited == max { changes.max(known as u64) } else { changes };
+        backlog.changes += all;
+        backlog.bytes += (u128::from(bytes) * u128::from(all) / u128::from(changes.max(1))) as u64;
+        if all > 0 && backlog.why.is_empty() {
+            backlog.why = why;
+        }
+    }
+    core.confirm_leader(group, lead.term).await?;
+    Ok(Reply::Backlog(Box::new(backlog)))
+}

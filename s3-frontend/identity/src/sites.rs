@@ -1,0 +1,230 @@
+//! The records as sites exchange them: fields that change by themselves, without what follows from other records.
+
+mod mend;
+
+pub use mend::mend;
+
+use crate::names::DEFAULT_ACCOUNT;
+use crate::record::{
+    AccessKey, Account, AccountName, Group, OpenIdProvider, Policy, PolicyVersion, Record, Role, User,
+    UserQuota, decode, encode,
+};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+
+/// The start of the access keys with which sites sign their requests to each other.
+pub const SITE_KEY_PREFIX: &str = "buckets-site-";
+/// The field of an access key that changes with its secret.
+pub const SECRET_FIELD: &str = "secretVersion";
+
+/// The kinds that are copied. Each refers only to earlier ones.
+const KINDS: [&str; 10] = [
+    Account::KIND,
+    AccountName::KIND,
+    OpenIdProvider::KIND,
+    PolicyVersion::KIND,
+    Policy::KIND,
+    Group::KIND,
+    Role::KIND,
+    User::KIND,
+    UserQuota::KIND,
+    AccessKey::KIND,
+];
+const SEALED_SECRET: &str = "sealedSecret";
+/// What each site has of its own.
+const OWN: [&str; 5] = ["keys", "members", "attachments", "boundaries", SEALED_SECRET];
+/// The fields of a policy that only make sense together.
+const DOCUMENT: [&str; 6] =
+    ["text", "version", "versionCreatedUnixMs", "newestVersion", "otherVersions", "updatedUnixMs"];
+/// The field of a record that is one value.
+const WHOLE: &str = "value";
+
+/// What a record says. Fields with their default value are left out.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Fields {
+    /// Tells it from earlier records with its name.
+    pub id: String,
+    pub values: BTreeMap<String, Value>,
+}
+
+/// When the record with this name has its turn; `None` if its kind is not copied.
+pub fn rank(name: &str) -> Option<usize> {
+    let (kind, _) = name.split_once('/')?;
+    KINDS.iter().position(|known| *known == kind)
+}
+
+/// Whether this is the record of the default account, which all sites have even without it.
+pub fn is_default_account(name: &str) -> bool {
+    crate::record::account_of_record(name) == Some(DEFAULT_ACCOUNT)
+}
+
+pub(crate) fn is_key_of_site(access_key: &str, key: &AccessKey) -> bool {
+    access_key.starts_with(SITE_KEY_PREFIX) && key.user.is_none() && key.account == DEFAULT_ACCOUNT
+}
+
+/// Whether a record belongs to one site only.
+pub fn is_local(name: &str, record: &[u8]) -> bool {
+    let access_key = name.strip_prefix("key/").filter(|key| key.starts_with(SITE_KEY_PREFIX));
+    rank(name).is_none()
+        || access_key.is_some_and(|name| decode(record).is_some_and(|key| is_key_of_site(name, &key)))
+}
+
+/// The record of the key that this site shares with another one. It allows nothing else.
+pub fn key_of_site(other_site: &str, sealed_secret: &[u8], secret_version: u64, now_unix_ms: u64) -> Bytes {
+    let policy = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"admin:SiteReplicationOperation","Resource":"*"}]}"#;
+    encode(&AccessKey {
+        account: DEFAULT_ACCOUNT.to_owned(),
+        sealed_secret: STANDARD.encode(sealed_secret),
+        secret_version,
+        created_unix_ms: now_unix_ms,
+        policy: Some(policy.to_owned()),
+        name: format!("site {other_site}"),
+        ..AccessKey::default()
+    })
+}
+
+/// The encrypted secret in the record of an access key.
+pub fn sealed_secret(record: &[u8]) -> Option<Vec<u8>> {
+    STANDARD.decode(decode::<AccessKey>(record)?.sealed_secret).ok()
+}
+
+/// The account in the [`Fields::id`] of an access key.
+pub fn account_of_key(id: &str) -> Option<&str> {
+    Some(id.split_once('/')?.0)
+}
+
+fn is_default(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Bool(true) => false,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(Value::is_null),
+    }
+}
+
+fn names(list: Option<&Value>) -> impl Iterator<Item = &str> {
+    list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// `None` if the record cannot be read.
+pub fn fields_of(name: &str, record: &[u8]) -> Option<Fields> {
+    let mut all = match serde_json::from_slice(record).ok()? {
+        Value::Object(all) if !name.starts_with("user-quota/") => all,
+        whole => return Some(Fields { id: String::new(), values: [(WHOLE.to_owned(), whole)].into() }),
+    };
+    let id = match (all.get("id"), all.get("createdUnixMs")) {
+        _ if is_default_account(name) => String::new(),
+        (Some(Value::String(id)), _) => id.clone(),
+        (_, Some(created)) if name.starts_with("key/") => {
+            format!("{}/{created}", all.get("account")?.as_str()?)
+        }
+        (_, created) => created.map(Value::to_string).unwrap_or_default(),
+    };
+    let mut values = BTreeMap::new();
+    if name.starts_with("policy/") {
+        let document = DOCUMENT.iter().filter_map(|field| all.remove_entry(*field));
+        values.insert("document".to_owned(), Value::Object(document.collect()));
+    }
+    let (groups, permissions) = (all.remove("groups"), all.remove("permissions").unwrap_or_default());
+    values.extend(names(groups.as_ref()).map(|group| (format!("groups/{group}"), true.into())));
+    values
+        .extend(names(permissions.get("attached")).map(|policy| (format!("attached/{policy}"), true.into())));
+    let inline = permissions.get("inline").and_then(Value::as_object).into_iter().flatten();
+    values.extend(inline.map(|(policy, text)| (format!("inline/{policy}"), text.clone())));
+    // A quota of 0 is not none.
+    values.extend(all.into_iter().filter(|(field, value)| {
+        !OWN.contains(&field.as_str())
+            && (!is_default(value) || field.starts_with("quota") && !value.is_null())
+    }));
+    Some(Fields { id, values })
+}
+
+/// The record with these fields. What each site has of its own is as in `former`, until [`mend`] is called.
+pub fn record_of(
+    values: &BTreeMap<String, Value>,
+    former: Option<&[u8]>,
+    sealed_secret: Option<&[u8]>,
+) -> Bytes {
+    if let Some(whole) = values.get(WHOLE) {
+        return whole.to_string().into();
+    }
+    let mut all: Map<String, Value> =
+        former.and_then(|former| serde_json::from_slice(former).ok()).unwrap_or_default();
+    all.retain(|field, _| OWN.contains(&field.as_str()));
+    all.extend(sealed_secret.map(|sealed| (SEALED_SECRET.to_owned(), STANDARD.encode(sealed).into())));
+    let (mut groups, mut attached, mut inline) = (Vec::new(), Vec::new(), Map::new());
+    for (field, value) in values {
+        match (field.split_once('/'), value) {
+            (Some(("groups", group)), _) => groups.push(group),
+            (Some(("attached", policy)), _) => attached.push(policy),
+            (Some(("inline", policy)), _) => drop(inline.insert(policy.to_owned(), value.clone())),
+            (None, Value::Object(document)) if field == "document" => all.extend(document.clone()),
+            _ => drop(all.insert(field.clone(), value.clone())),
+        }
+    }
+    if !groups.is_empty() {
+        all.insert("groups".to_owned(), groups.into());
+    }
+    if !attached.is_empty() || !inline.is_empty() {
+        all.insert("permissions".to_owned(), serde_json::json!({ "attached": attached, "inline": inline }));
+    }
+    Value::Object(all).to_string().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{Permissions, PublicAccessBlock};
+    use std::fmt::Debug;
+
+    fn check<R: Record + PartialEq + Debug>(record: R) {
+        let (name, stored) = (format!("{}/111122223333/name", R::KIND), encode(&record));
+        let fields = fields_of(&name, &stored).unwrap();
+        let copy = record_of(&fields.values, Some(&stored), None);
+        assert_eq!(decode::<R>(&copy), Some(record));
+        assert_eq!(fields_of(&name, &copy), Some(fields));
+    }
+
+    #[test]
+    fn a_record_is_the_same_after_it_was_taken_apart() {
+        let set = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        let permissions = Permissions {
+            attached: set(&["a/b", "c"]),
+            inline: [("own".to_owned(), "{}".to_owned())].into(),
+        };
+        let tags = [("empty".to_owned(), String::new())].into();
+        check(User {
+            id: "AIDA1".into(),
+            groups: set(&["g"]),
+            keys: set(&["k"]),
+            permissions,
+            tags,
+            ..User::default()
+        });
+        check(Policy {
+            text: "{}".into(),
+            version: 2,
+            other_versions: [1].into(),
+            attachments: 3,
+            ..Policy::default()
+        });
+        check(Account {
+            quota_bytes: Some(0),
+            public_access_block: Some(PublicAccessBlock::default()),
+            ..Account::default()
+        });
+        check(AccessKey {
+            sealed_secret: "c2VjcmV0".into(),
+            secret_version: u64::MAX,
+            ..AccessKey::default()
+        });
+        check(UserQuota { bytes: Some(0), objects: None });
+        check(AccountName("111122223333".into()));
+        check(Role::default());
+    }
+}

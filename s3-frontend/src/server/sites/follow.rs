@@ -1,0 +1,196 @@
+//! Takes over the buckets and identities of one other site, and records whether it answers.
+
+use super::channel::Channel;
+use super::group::{Group, Site};
+use super::known::{self, BUCKET, Item, Now};
+use super::link::{self, Link, PROBLEMS_MAX};
+use super::message::{Differences, Failure, Items, Message};
+use super::{buckets, identities, join, survey};
+use crate::server::Shared;
+use buckets_engine::api::{ObjectError, heard_record};
+use buckets_env::Instant;
+use buckets_identity::sites::rank;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// A site that takes longer to say whether anything differs counts as away.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Before an item is tried again that could not be taken over.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Most of these end by themselves, so they are shown only after this time.
+const PROBLEM_AFTER: Duration = Duration::from_secs(5);
+/// How often a site is asked what it still has to send. Objects expire so much later.
+const HEARINGS_PER_DAY: u64 = 1440;
+const HEARING_INTERVAL_MIN: Duration = Duration::from_secs(3);
+/// Items that are asked for at once.
+const ITEMS_AT_ONCE: usize = 500;
+
+/// An item that could not be taken over.
+struct Stuck {
+    why: String,
+    since: Instant,
+    tried: Instant,
+}
+
+/// What has been noticed here: the [`survey::fingerprint`] of the items that all have their stamps.
+pub(super) type Noticed = std::cell::Cell<Option<u64>>;
+
+/// Follows a site as long as `group` returns one that has it.
+pub(super) async fn follow(
+    shared: &Shared,
+    number: u8,
+    noticed: &Noticed,
+    group: impl Fn() -> Option<Group>,
+) {
+    let (mut stuck, mut asked) = (BTreeMap::new(), None::<Instant>);
+    let hearing_interval =
+        Duration::from_millis(shared.store.day_ms() / HEARINGS_PER_DAY).max(HEARING_INTERVAL_MIN);
+    while let Some(group) = group()
+        && let Some(site) = group.other(number)
+    {
+        let fingerprint = noticed.get();
+        let began_unix_ms = shared.env.unix_millis();
+        let pulled = pull(shared, &group, site, &mut stuck).await;
+        let (now, unix_ms) = (shared.env.now(), shared.env.unix_millis());
+        // Otherwise it may have new lifecycle rules that it has not handed over yet.
+        let has_settings = pulled.as_ref().is_ok_and(|is_same| {
+            *is_same || stuck.values().any(|stuck| now.since(stuck.since) >= PROBLEM_AFTER)
+        });
+        if has_settings && asked.is_none_or(|asked| now.since(asked) >= hearing_interval) {
+            asked = hear(shared, site, began_unix_ms).await.map(|()| now);
+        }
+        let lasting =
+            stuck.iter().filter(|(_, stuck)| now.since(stuck.since) >= PROBLEM_AFTER).take(PROBLEMS_MAX);
+        let problems: Vec<String> = match &pulled {
+            Ok(_) => {
+                let (since, dangling) = &*shared.sites.dangling.borrow();
+                let dangling = dangling
+                    .iter()
+                    .filter(|_| now.since(*since) >= PROBLEM_AFTER)
+                    .take(PROBLEMS_MAX)
+                    .cloned();
+                lasting
+                    .map(|(name, stuck)| format!("{name} cannot be taken over: {}", stuck.why))
+                    .chain(dangling)
+                    .collect()
+            }
+            Err(failure) => vec![failure.why.clone()],
+        };
+        let record = |link: &mut Link| {
+            link.away_since_unix_ms = pulled.is_err().then(|| link.away_since_unix_ms.unwrap_or(unix_ms));
+            link.problems.clear();
+            problems.iter().for_each(|problem| link::note(&mut link.problems, problem));
+            match pulled {
+                Ok(true) => (link.same_at, link.differs_since_unix_ms) = (fingerprint, None),
+                Err(_) if link.same_at == fingerprint => {}
+                _ => {
+                    (link.same_at, link.differs_since_unix_ms) =
+                        (None, link.differs_since_unix_ms.or(Some(unix_ms)))
+                }
+            }
+        };
+        if let (Err(failure), None) = (&pulled, Link::of(shared, number).away_since_unix_ms) {
+            tracing::warn!(site = site.address.name, why = failure.why, "another site does not answer");
+        }
+        shared
+            .store
+            .attempted("record the state of another site", link::update(shared, number, record).await);
+        shared.env.sleep(INTERVAL).await;
+    }
+}
+
+/// Records up to when this site has all changes of another one, for lifecycle rules. It had its settings at `unix_ms`.
+async fn hear(shared: &Shared, site: &Site, unix_ms: u64) -> Option<()> {
+    let behind_ms: u64 =
+        Channel::to(shared, site).ok()?.ask::<Option<u64>>(&Message::Behind).await.ok()??;
+    let (id, heard) = (heard_record(site.number), unix_ms.saturating_sub(behind_ms));
+    let present = shared.store.jobs().get(&id).cloned();
+    shared.store.change_job(&id, present, Some(heard.to_le_bytes().to_vec().into())).await.ok()
+}
+
+/// Returns whether both sites had the same.
+async fn pull(
+    shared: &Shared,
+    group: &Group,
+    site: &Site,
+    stuck: &mut BTreeMap<String, Stuck>,
+) -> Result<bool, Failure> {
+    let (channel, day_ms) = (Channel::to(shared, site)?, shared.store.day_ms());
+    let since_unix_ms =
+        (shared.env.unix_millis() / day_ms).saturating_sub(survey::REMOVAL_DAYS).max(1) * day_ms;
+    let records = shared.access.callers.records();
+    let digests = survey::digests(shared, &records, since_unix_ms).await;
+    let (mut names, mut next, mut is_same) = (Vec::new(), Some(0), true);
+    while let Some(from) = next {
+        let survey = Message::Survey { digests: digests.clone(), since_unix_ms, from };
+        let found: Differences =
+            shared.env.timeout(SURVEY_TIMEOUT, channel.ask(&survey)).await.ok_or("it does not answer")??;
+        if !found.removed.is_subset(&group.removed) {
+            join::remove(shared, &found.removed).await?;
+            return Ok(false);
+        }
+        let differs = |(name, digest): &(String, u64)| {
+            records.get(&known::record_name(name)).is_none_or(|own| known::head(own).0 != *digest)
+        };
+        names.extend(found.items.into_iter().filter(differs).map(|(name, _)| name));
+        (next, is_same) = (found.next.filter(|next| *next > from), is_same && found.is_same);
+    }
+    // Buckets come after their accounts.
+    names.sort_by_cached_key(|name| (rank(name).unwrap_or(usize::MAX), name.clone()));
+    let before = std::mem::take(stuck);
+    let now = shared.env.now();
+    let pauses = |name: &String| before.get(name).is_some_and(|stuck| now.since(stuck.tried) < RETRY_PAUSE);
+    let (paused, names): (Vec<_>, Vec<_>) = names.into_iter().partition(pauses);
+    let (mut rest, mut failed) = (&names[..], Vec::new());
+    while !rest.is_empty() {
+        let asked = &rest[..rest.len().min(ITEMS_AT_ONCE)];
+        let (items, count): Items = channel.ask(&Message::Items(asked.to_vec())).await?;
+        failed.extend(take_over(shared, group, items).await);
+        rest = &rest[count.clamp(1, asked.len())..];
+    }
+    let since = |name: &String| before.get(name).map_or(now, |stuck| stuck.since);
+    stuck.extend(
+        failed.into_iter().map(|(name, why)| (name.clone(), Stuck { why, since: since(&name), tried: now })),
+    );
+    stuck.extend(before.into_iter().filter(|(name, _)| paused.contains(name)));
+    Ok(is_same)
+}
+
+/// Returns the names of the items that could not be taken over, and why.
+async fn take_over(shared: &Shared, group: &Group, items: Vec<Item>) -> Vec<(String, String)> {
+    let (of_buckets, others): (Vec<_>, Vec<_>) =
+        items.into_iter().partition(|item| item.name.starts_with(BUCKET));
+    let now = || Now { unix_ms: shared.env.unix_millis(), site: group.own.number };
+    let mut failed = Vec::new();
+    let one_at_a_time = shared.sites.changing.lock().await;
+    let (records, mut changes) = (shared.access.callers.records(), Vec::new());
+    for item in &others {
+        match identities::merge(shared, &records, item, (now(), group.forgets_before_unix_ms)) {
+            Ok(change) => changes.extend(change),
+            Err(why) => failed.push((item.name.clone(), why)),
+        }
+        shared.env.yield_if_needed().await;
+    }
+    if !changes.is_empty() {
+        shared.sites.is_mended.set(false);
+    }
+    let why = |(name, error): (String, ObjectError)| match error {
+        ObjectError::OperationAborted if name.starts_with("account/") => {
+            (name, "it still has buckets here".to_owned())
+        }
+        error => (name, error.to_string()),
+    };
+    failed.extend(identities::commit(shared, changes).await.into_iter().map(why));
+    drop(one_at_a_time);
+    for item in &of_buckets {
+        // Without the lock: a site may be away.
+        let emptied =
+            buckets::have_removals_arrived(shared, group, &item.name[BUCKET.len()..], &item.known).await;
+        let _one_at_a_time = shared.sites.changing.lock().await;
+        if let Err(failure) = buckets::merge(shared, group, item, emptied, now()).await {
+            failed.push((item.name.clone(), failure.why));
+        }
+    }
+    failed
+}

@@ -1,0 +1,131 @@
+//! What sites say to each other, as JSON.
+
+use super::group::Site;
+use super::known::Item;
+use buckets_engine::api::{ObjectError, RemovedVersion};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Each variant names its answer.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(super) enum Message {
+    /// [`Description`]
+    Describe,
+    /// Nothing.
+    Join(Membership),
+    /// These sites were removed. Nothing.
+    Removed(BTreeSet<u8>),
+    /// The digests of the sender's groups of items, with the removals since a time. [`Differences`] from a group on.
+    Survey { digests: Vec<u64>, since_unix_ms: u64, from: usize },
+    /// Items by their names, and how many of these were looked at.
+    Items(Vec<String>),
+    /// See [`super::status::behind_ms`].
+    Behind,
+    /// Whether changes of a removed bucket still wait for the sender.
+    Waits { bucket: String, born: u64 },
+    /// A digest of the keys after `after`, up to `until`. `None` if it is the same, or [`Keys`].
+    Compare { bucket: NamedBucket, after: String, until: Option<String>, digest: u64 },
+    /// About one key.
+    Key { bucket: NamedBucket, key: String, about: AboutKey },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct NamedBucket {
+    pub(super) name: String,
+    /// See [`super::known::Known::born`].
+    pub(super) born: u64,
+    /// The sender has removed it.
+    pub(super) is_gone: bool,
+}
+
+/// Versions are in Base64. All answers are `None` if the receiver has removed the bucket.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(super) enum AboutKey {
+    /// Places and digests. The places that differ, and whether each is missing.
+    Entries(Vec<(u64, u64)>),
+    /// The numbers of the parts that are needed.
+    Version(String),
+    /// The body follows. No parts are needed afterwards.
+    Whole(String),
+    /// The same for one of several parts.
+    Part { number: u16, part: String },
+    /// Nothing.
+    Removed(RemovedVersion),
+    /// The order of a version, or of the current one, if there is one.
+    Find(Option<String>),
+    /// Nothing, after the version with this order and all later ones were sent to the sender.
+    Send(u64),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Description {
+    pub(super) deployment_id: String,
+    /// The id of its group, and its number there.
+    pub(super) group: Option<(String, u8)>,
+    /// Of its items, unless it is in a group.
+    pub(super) names: Vec<String>,
+}
+
+/// A group as one of its sites is to have it.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Membership {
+    pub(super) group: String,
+    pub(super) own: Site,
+    /// Each with the secret of its key, if that is new. Sites without one are known to the receiver.
+    pub(super) others: Vec<(Site, Option<String>)>,
+    pub(super) removed: BTreeSet<u8>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Differences {
+    pub(super) is_same: bool,
+    /// The names and digests of the items in the groups that differ.
+    pub(super) items: Vec<(String, u64)>,
+    /// The group to continue with.
+    pub(super) next: Option<usize>,
+    /// The sites that were removed.
+    pub(super) removed: BTreeSet<u8>,
+}
+
+pub(super) type Items = (Vec<Item>, usize);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Keys {
+    pub(super) keys: Vec<(String, u64)>,
+    /// Whether the range has more after these.
+    pub(super) has_more: bool,
+}
+
+/// Why something was not done, here or there.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Failure {
+    pub(super) why: String,
+    /// Sending it again cannot help.
+    pub(super) is_lasting: bool,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Failure {
+        Failure { why, is_lasting: false }
+    }
+}
+
+impl From<&str> for Failure {
+    fn from(why: &str) -> Failure {
+        why.to_owned().into()
+    }
+}
+
+impl From<ObjectError> for Failure {
+    fn from(error: ObjectError) -> Failure {
+        Failure { is_lasting: matches!(error, ObjectError::Unsupported(_)), why: error.to_string() }
+    }
+}

@@ -6,7 +6,8 @@
 //!
 //! What must hold:
 //! - A shard is only used if it has its checksum. Each block may use other drives.
-//! - A checksum does not say which shard it belongs to. So in the first block of a part, a further shard has to fit the others, if there is one.
+//! - A checksum does not say which shard it belongs to. So in the first block of a part, and whenever other drives are used, a further shard has to
+//!   fit the others, if there is one.
 
 use crate::blocks::Blocks;
 use crate::xl_meta::{Layout, Part};
@@ -43,6 +44,7 @@ pub(crate) fn read(layout: &Layout, part: Part, shards: &[Shard]) -> impl Read +
     // Data shards need no computation.
     shards.sort_by_key(|shard| shard.index);
     let (mut left, mut offset) = (part.stored_bytes, 0);
+    let mut last_used = Vec::new();
     Blocks::new(move || {
         if left == 0 {
             return Ok(None);
@@ -65,11 +67,13 @@ pub(crate) fn read(layout: &Layout, part: Part, shards: &[Shard]) -> impl Read +
                 "{count} drives have an intact shard of part {number}, and {needed} are needed{failure}"
             )));
         }
-        if offset == 0 {
-            let spare = shards.iter().filter(|shard| intact.iter().all(|(index, _)| *index != shard.index));
+        let used: Vec<usize> = intact.iter().map(|(index, _)| *index).collect();
+        if used != last_used {
+            let spare = shards.iter().filter(|shard| !used.contains(&shard.index));
             let mut fits = spare
                 .filter_map(|shard| {
-                    Some(shard.read(part.number, 0, shard_bytes).ok()? == interpolate(&intact, shard.index))
+                    let content = shard.read(part.number, offset, shard_bytes).ok()?;
+                    Some(content == interpolate(&intact, shard.index))
                 })
                 .peekable();
             if fits.peek().is_some() && !fits.any(|fits| fits) {
@@ -79,6 +83,7 @@ pub(crate) fn read(layout: &Layout, part: Part, shards: &[Shard]) -> impl Read +
                 )));
             }
         }
+        last_used = used;
         let mut block = Vec::with_capacity(needed * shard_bytes);
         for wanted in 0..needed {
             match intact.iter().find(|(index, _)| *index == wanted) {

@@ -5,7 +5,7 @@
 //! - Symbolic links are not followed.
 //! - Memory holds the names in the folders above the current key.
 
-use crate::drives::Drives;
+use crate::drives::{Drives, SYSTEM};
 use crate::key::{FOLDER_SUFFIX, FREED_META, META, OLD_META, is_absence};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -49,11 +49,7 @@ impl Drives {
                 for entry in fs::read_dir(&drive.root).map_err(failed)? {
                     let entry = entry.map_err(failed)?;
                     let name = entry.file_name().to_string_lossy().into_owned();
-                    // Buckets may keep its own data on the same drive.
-                    if is_bucket_name(&name)
-                        && entry.path().is_dir()
-                        && !entry.path().join(".buckets.sys").exists()
-                    {
+                    if is_bucket_name(&name) && entry.path().is_dir() && !self.is_ours(&drive.root, &name) {
                         *counts.entry(name).or_default() += 1;
                     }
                 }
@@ -65,6 +61,12 @@ impl Drives {
         }
         let others = others.difference(&buckets).cloned().collect();
         Ok((buckets.into_iter().collect(), others))
+    }
+
+    /// Whether Buckets keeps its own data in this folder of a drive. A bucket of MinIO may have keys that look like it, but has settings.
+    fn is_ours(&self, root: &Path, name: &str) -> bool {
+        let has_settings = |root: &Path| root.join(format!("{SYSTEM}/buckets/{name}/.metadata.bin")).exists();
+        root.join(name).join(".buckets.sys").exists() && !self.roots().any(has_settings)
     }
 
     /// `prefix` is empty, or ends with a slash.

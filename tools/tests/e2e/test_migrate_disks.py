@@ -7,10 +7,12 @@ import os
 import random
 import shutil
 import subprocess
+import zlib
 from types import SimpleNamespace
 
 import boto3
 import pytest
+import urllib3
 
 from bucketsd import ACCESS_KEY, BINARIES, SECRET_KEY, Bucketsd, clean_environment, run, wait_until
 from errors import refused
@@ -98,6 +100,10 @@ def write_bodies(client):
 
     put("small", b"hello", Tagging="a=b c&d=%2B", Metadata={"x": "y z"}, CacheControl="no-cache", Expires=FAR, ChecksumAlgorithm="SHA256")
     put("empty", b"")
+    note = {"x-amz-meta-note": "two\r\nlines"}
+    form = client.generate_presigned_post("bodies", "form", note, [note])
+    assert urllib3.request("POST", form["url"], fields=form["fields"] | {"file": ("name", b"form")}).status == 204
+    put(".buckets.sys/backup", b"as in a folder of Buckets")
     put("folder/", b"")
     put("folder/large", os.urandom(2 * MIB + 3))
     put("folder.txt", text(2 * MIB + 1))
@@ -282,6 +288,31 @@ def test_an_outdated_drive_is_outvoted(written, drives, node):
     assert list(messages) == ["plain/removed"]
     assert all(shown(node.client(), bucket) == written.buckets[bucket] for bucket in ("history", "plain"))
     assert list(files(drives, "d?/[hp]*/**/*")) == [drives / "d1/plain/removed/xl.meta"]
+
+
+def test_a_misplaced_shard_does_not_stand_in_for_a_rotten_one(drives, node):
+    shards = list(drives.glob("d?/bodies/parts/*/part.2"))
+    # The first four shards have the data. The position of each drive's follows from the name of the key.
+    first = zlib.crc32(b"bodies/parts") + 1
+    shards = {(first + int(path.relative_to(drives).parts[0][1]) - 1) % 6: path for path in shards}
+    shutil.copy(shards[5], shards[4])
+    rot(shards[0], 300_000)
+    _, messages = from_disks(drives, node, "--bucket", "bodies", *FREE, status=1)
+    assert list(messages) == ["bodies/parts"] and "do not fit together" in messages["bodies/parts"]
+    assert all(path.exists() for path in shards.values())
+
+
+def test_older_drives_do_not_replace_what_was_freed(drives, node):
+    newer = drives / "newer"
+    newer.mkdir()
+    with run_minio(program("minio"), newer) as (url, _):
+        client_of(url).create_bucket(Bucket="plain")
+        client_of(url).put_object(Bucket="plain", Key="replaced", Body=b"of another MinIO")
+    from_disks(newer, node, *FREE, patterns=["minio"])
+    _, messages = from_disks(drives, node, "--bucket", "plain", *FREE, status=1)
+    assert list(messages) == ["plain/replaced"] and "a newer one" in messages["plain/replaced"]
+    assert node.client().get_object(Bucket="plain", Key="replaced")["Body"].read() == b"of another MinIO"
+    assert len(list(drives.glob("d?/plain/replaced/xl.meta"))) == 6
 
 
 def test_what_cannot_be_read_is_reported_and_stays_whole(written, drives, node):

@@ -89,6 +89,14 @@ impl Key {
         })
     }
 
+    /// Whether the current object is a copy of one that was written after that of `source`.
+    pub(super) fn has_newer_than(&self, source: &Key) -> bool {
+        self.current().zip(source.current()).is_some_and(|(copy, original)| {
+            let written = copy.migrated_from.as_deref().and_then(|name| name.split('/').nth(1));
+            written.is_some_and(|written| written > original.last_modified.as_str())
+        })
+    }
+
     /// Each object with a copy of its own, the newest that there is. An error is an object without one.
     pub(super) fn copies_in<'k>(
         &'k self,

@@ -89,13 +89,18 @@ impl<'a> DriveReader<'a> {
 
     pub(super) fn head(&self, version: &Version) -> Result<Response, AdminClientError> {
         let object = self.object(version)?;
+        // Uploads from forms may have stored what would break the head of a request.
+        if object.headers.keys().any(|name| name.contains(['\r', '\n', ':'])) {
+            return Err(unreadable("its metadata has a name that no header can have"));
+        }
         let shown = |(name, value): (&String, &String)| {
+            let value = value.replace(['\r', '\n'], " ");
             let value = match name.as_str() {
                 // It only says how the upload was sent.
                 "content-encoding" => {
                     value.split(',').filter(|one| one.trim() != "aws-chunked").collect::<Vec<_>>().join(",")
                 }
-                _ => value.clone(),
+                _ => value,
             };
             // MinIO empties a retention to remove it.
             (!value.is_empty() || name.starts_with("x-amz-meta-")).then(|| (name.clone(), value))

@@ -1,4 +1,4 @@
-import { PasswordInput, Text, TextInput } from "@mantine/core";
+import { PasswordInput, SimpleGrid, Text, TextInput } from "@mantine/core";
 import { type ChangeEvent, useState } from "react";
 import { changeSites } from "../../admin/client";
 import type { OtherSite } from "../../admin/types";
@@ -24,6 +24,7 @@ export function AddSite({ isSite, onClose }: { isSite: boolean; onClose: () => v
     <ActionModal
       title="Add a site"
       action="Add"
+      size="xl"
       isDisabled={Object.values(typed).includes("")}
       onConfirm={() => changeSites({ add: { own: isSite ? null : [ownName, ownUrl], sites: [site] } })}
       onClose={onClose}
@@ -32,20 +33,22 @@ export function AddSite({ isSite, onClose }: { isSite: boolean; onClose: () => v
         The other deployment gets all buckets, objects, users and keys of this one, and this one gets all of those
         there. No name of a bucket or a user may exist in both.
       </Text>
-      <TextInput label="Name of the other site" placeholder="west" data-autofocus {...field("name")} />
-      <TextInput label="URL of the other site" placeholder="https://s3.west.example.com" {...field("url")} />
-      <TextInput
-        label="Access key"
-        description="Of an administrator there. It is used once, and not stored."
-        {...field("accessKey")}
-      />
-      <PasswordInput label="Secret key" {...field("secretKey")} />
-      {!isSite && (
-        <>
-          <TextInput label="Name of this site" {...field("ownName")} />
-          <TextInput label="URL of this site" description="Where the other sites reach it." {...field("ownUrl")} />
-        </>
-      )}
+      <SimpleGrid cols={{ base: 1, sm: 2 }} style={{ alignItems: "end" }}>
+        <TextInput label="Name of the other site" placeholder="west" data-autofocus {...field("name")} />
+        <TextInput label="URL of the other site" placeholder="https://s3.west.example.com" {...field("url")} />
+        <TextInput
+          label="Access key"
+          description="Of an administrator there. It is used once, and not stored."
+          {...field("accessKey")}
+        />
+        <PasswordInput label="Secret key" {...field("secretKey")} />
+        {!isSite && (
+          <>
+            <TextInput label="Name of this site" {...field("ownName")} />
+            <TextInput label="URL of this site" description="Where the other sites reach it." {...field("ownUrl")} />
+          </>
+        )}
+      </SimpleGrid>
     </ActionModal>
   );
 }

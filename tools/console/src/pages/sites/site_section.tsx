@@ -1,4 +1,4 @@
-import { Badge, Button, Stack, Text } from "@mantine/core";
+import { Alert, Badge, Button, Stack, Text } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { changeSites } from "../../admin/client";
@@ -22,7 +22,7 @@ export function SiteSection({ site }: { site: OtherSite }) {
     <Section
       title={name}
       about={url}
-      style={{ overflowWrap: "anywhere" }}
+      style={{ overflowWrap: "break-word" }}
       actions={
         <>
           <Allowed to="SiteReplicationResync">
@@ -52,14 +52,14 @@ export function SiteSection({ site }: { site: OtherSite }) {
             ["Behind", formatDuration(site.behindSeconds)],
             ["Waiting", `${plural(site.behindChanges, "change")}, ${formatBytes(site.behindBytes)}`],
             ["Limit", site.bytesPerSecondMax ? `${formatBytes(site.bytesPerSecondMax)}/s from each node` : "none"],
-            ["Last comparison", site.comparedUnixMs ? formatAge(new Date(site.comparedUnixMs)) : "not yet"],
+            ["Compared", site.comparedUnixMs ? formatAge(new Date(site.comparedUnixMs)) : "not yet"],
           ]}
         />
-        {site.comparison?.bucket && <Text size="sm">{aboutComparison(site.comparison)}</Text>}
+        {site.comparison && <Text size="sm">{aboutComparison(site.comparison)}</Text>}
         {site.problems.map(problem => (
-          <Text key={problem} size="sm" c="red">
+          <Alert key={problem} color="red" role="note" p="xs" style={{ overflowWrap: "anywhere" }}>
             {problem}
-          </Text>
+          </Alert>
         ))}
       </Stack>
       {dialog === "change" && <ChangeSite site={site} onClose={close} />}
@@ -76,6 +76,7 @@ function stateOf({ awaySeconds, comparison, behindChanges, hasSameSettings }: Ot
 }
 
 function aboutComparison({ bucket, keys, sentKeys, sentBytes, failedKeys }: SiteComparison): string {
+  if (!bucket) return "A comparison is due. While another site is away, it waits for up to ten minutes.";
   const failed = failedKeys ? `, ${formatCount(failedKeys)} failed` : "";
   return `The comparison is at the bucket ${bucket}: ${plural(keys, "key")} compared, ${formatCount(sentKeys)} sent (${formatBytes(sentBytes)})${failed}.`;
 }

@@ -43,6 +43,8 @@ pub enum EventKind {
     Untagged,
     /// The access control list was set.
     Acl,
+    /// A batch job wants the version at [`EventDetails::target`]. Nothing has changed for clients, so they are not told. From format level 6 on.
+    ToReplicate,
 }
 
 impl EventKind {
@@ -60,6 +62,7 @@ impl EventKind {
             EventKind::Tagged => "ObjectTagging:Put",
             EventKind::Untagged => "ObjectTagging:Delete",
             EventKind::Acl => "ObjectAcl:Put",
+            EventKind::ToReplicate => "Replication:Requested",
         }
     }
 }
@@ -132,6 +135,9 @@ pub struct EventDetails {
     /// `None`: no request, but a lifecycle rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requester: Option<Requester>,
+    /// Only for [`EventKind::ToReplicate`]: the target of replication that alone gets the event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
 }
 
 impl EventDetails {

@@ -96,6 +96,12 @@ impl VersionId {
         }
     }
 
+    /// Whether a delete marker is known to come from a client, and neither from a lifecycle rule nor from replication. It is known in buckets
+    /// with rules for notifications or replication.
+    pub fn is_marker_of_client(&self) -> bool {
+        matches!(self, VersionId::Id { object, .. } if object.0.get_version() == Some(uuid::Version::Custom))
+    }
+
     /// Parses the output of `to_string` and of [`VersionId::marker_text`].
     pub fn parse(text: &str) -> Option<VersionId> {
         if text == "null" {
@@ -162,7 +168,7 @@ pub enum ChangeableHeader {
     Tagging,
     /// See [`ACL`].
     Acl,
-    /// See [`REPLICATION_TO`]: that of the target with this name. A change is no event.
+    /// See [`REPLICATION_TO`]: that of the target with this name. Only [`REPLICATION_PENDING`] is an event: [`EventKind::ToReplicate`].
     ReplicationTo(String),
 }
 
@@ -283,6 +289,13 @@ pub enum WriteCondition {
         /// It was not modified later than this.
         until: Option<i64>,
     },
+    /// `IfMatch` or `IfAbsent`, and nothing was written or deleted since a reader has looked. From format level 6 on.
+    IfNewest {
+        /// As in `IfMatch`. `None`: no current object.
+        etag: Option<String>,
+        /// The write that created the newest version or delete marker. `None`: the key has none.
+        newest: Option<ObjectId>,
+    },
 }
 
 impl WriteCondition {
@@ -294,6 +307,10 @@ impl WriteCondition {
         let holds = match (self, current) {
             (WriteCondition::Always, _)
             | (WriteCondition::IfAbsent | WriteCondition::IfSame { etag: None, .. }, None) => true,
+            // Its partition checks the rest.
+            (WriteCondition::IfNewest { etag, .. }, _) => {
+                return etag.clone().map_or(WriteCondition::IfAbsent, WriteCondition::IfMatch).check(current);
+            }
             // Only its partition knows.
             (WriteCondition::Extends(_) | WriteCondition::ExtendsAt(..), _)
             | (WriteCondition::IfUnchanged(_), Some(_)) => false,

@@ -157,6 +157,11 @@ impl Store {
         }
     }
 
+    /// Whether the format level allows [`WriteCondition::IfNewest`], and setting [`ChangeableHeader::ReplicationTo`] to pending.
+    pub fn orders_replication(&self) -> bool {
+        crate::records::format_level::ORDERED_REPLICATION.check(&self.core.map.topology()).is_ok()
+    }
+
     /// Whether this core leads the root group. But for moments, one core of the deployment does.
     pub fn leads_root(&self) -> bool {
         self.core.host.leader_term(GroupId::ROOT).is_some()

@@ -77,6 +77,11 @@ impl Change {
         Change { requester, ..Change::default() }
     }
 
+    /// Whether a client is known to have asked for it, and not another deployment.
+    pub(super) fn is_of_client(&self) -> bool {
+        self.requester.as_ref().is_some_and(|requester| !requester.is_replication)
+    }
+
     /// The change of the bucket's usage. All rows of a change are of one bucket.
     pub(super) fn usage(&mut self, bucket: BucketId) -> &mut UsageChange {
         let (of, usage) = self.usage.get_or_insert_with(|| (bucket, UsageChange::default()));
@@ -118,7 +123,8 @@ impl Change {
             let details = EventDetails { requester: self.requester.as_deref().cloned(), ..details() };
             let principal = details.requester.as_ref().map_or(0, |requester| requester.principal.len());
             self.event_bytes += ESCAPED_BYTES_MAX * (details.key.len() + principal);
-            self.events.push(Event { bucket, details, rules, feed: settings.feed, number: 0 });
+            let feed = settings.feed.filter(|_| details.target.is_none());
+            self.events.push(Event { bucket, details, rules, feed, number: 0 });
         }
     }
 

@@ -115,6 +115,20 @@ impl Key<'_> {
         Ok(None)
     }
 
+    /// Fails if a condition names another newest version or delete marker than the key has.
+    pub(super) async fn check_newest(
+        &self,
+        condition: &WriteCondition,
+        current: Option<&Manifest>,
+    ) -> Result<(), Refusal> {
+        let WriteCondition::IfNewest { newest, .. } = condition else { return Ok(()) };
+        let found = match current {
+            Some(current) => Some(current.object),
+            None => Box::pin(self.newest_noncurrent(&BTreeSet::new())).await?.map(|marker| marker.object),
+        };
+        if found == *newest { Ok(()) } else { Err(ObjectError::PreconditionFailed.into()) }
+    }
+
     /// The noncurrent versions, newest first.
     pub(super) fn scan_noncurrent(&self) -> ViewScan {
         let start = Bound::Included(self.noncurrent_row(u64::MAX));
@@ -325,6 +339,10 @@ impl Key<'_> {
                 }
                 let object = match current.filter(|_| open.is_by_rule && stamp.is_some()) {
                     Some(expired) => self.marker_of_rule(expired, order),
+                    // See `VersionId::is_marker_of_client`.
+                    None if change.is_of_client() => {
+                        ObjectId(uuid::Builder::from_custom_bytes(self.core.env.random_id()).into_uuid())
+                    }
                     None => ObjectId::from_random(self.core.env.random_id()),
                 };
                 self.tell_sites(change, open, SiteChangeKind::Written { order, bytes: 0 });
@@ -470,6 +488,7 @@ impl Key<'_> {
             modified_unix_ms: manifest.modified_unix_ms,
             unix_ms: self.core.wall_unix_ms(),
             requester: None,
+            target: None,
         }
     }
 

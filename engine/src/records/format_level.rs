@@ -36,6 +36,9 @@ pub(crate) const SITES: Feature = Feature::since(6, "being one of several sites"
 pub(crate) const STORED_TARGETS: Feature =
     Feature::since(6, "a target of replication that is not in the configuration");
 
+/// The event `ToReplicate` and the condition `IfNewest`.
+pub(crate) const ORDERED_REPLICATION: Feature = Feature::since(6, "replicating existing objects in order");
+
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {
         assert!(level <= LEVEL_NEWEST);

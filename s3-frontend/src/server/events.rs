@@ -96,7 +96,7 @@ impl EventSender {
         let details = &event.details;
         let recipient = Recipient::Target { number: event.number };
         let mut notifications = Notifications::new();
-        for rule in &known.rules.rules {
+        for rule in known.rules.rules.iter().filter(|_| details.target.is_none()) {
             let target = target_of(&rule.arn).unwrap_or_default();
             if notifications.iter().all(|(known, _)| known != target)
                 && let Some(notification) = document(&shared.options, &known.bucket, rule, details, recipient)

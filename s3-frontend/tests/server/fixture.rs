@@ -365,8 +365,13 @@ impl Machines {
 
     /// One of several deployments, which have the same clients.
     pub fn within(simulation: &Rc<Simulation>, name: &str, coding: Coding) -> Machines {
+        Machines::at_level(simulation, name, coding, buckets_ring::topology::LEVEL_NEWEST)
+    }
+
+    /// The same with a format level.
+    pub fn at_level(simulation: &Rc<Simulation>, name: &str, coding: Coding, level: u16) -> Machines {
         let (server_node, client_node) = (simulation.node(name), simulation.node("client"));
-        let assembly = format_disks(simulation, &server_node, coding);
+        let assembly = format_disks(simulation, &server_node, coding, level);
         let (simulation, events_waiting_max) = (simulation.clone(), node::EVENTS_WAITING_MAX);
         Machines { simulation, server_node, client_node, assembly, has_master_key: false, events_waiting_max }
     }
@@ -396,7 +401,7 @@ impl Machines {
 }
 
 /// Formats the disks of a node with one core.
-fn format_disks(simulation: &Simulation, node: &SimNode, coding: Coding) -> Assembly {
+fn format_disks(simulation: &Simulation, node: &SimNode, coding: Coding, level: u16) -> Assembly {
     let mut random = simulation.rng();
     let mut id = || {
         let mut bytes = [0; 16];
@@ -411,6 +416,7 @@ fn format_disks(simulation: &Simulation, node: &SimNode, coding: Coding) -> Asse
     };
     let disks: Vec<NewDisk> = (0..coding.n()).map(new_disk).collect();
     let topology = TopologyJson::found(deployment, vec![TopologySet::new(0, coding, disks.clone())], Some(1));
+    let topology = TopologyJson { level, ..topology };
     let block_checksum = BlockChecksum::Xxh3;
     node.run(0, |env| async move {
         let sets = vec![disks.iter().map(|disk| disk.uuid).collect()];

@@ -1,15 +1,20 @@
 //! Copies of objects at other deployments.
 
+mod both_ways;
+
 use crate::client::{Client, Request};
 use crate::fixture::{DAY, Fixture, Machines, VERSIONED, with_coding, with_options};
 use buckets_engine::api::{LockChange, Retention, RetentionMode};
+use buckets_env::sim::Simulation;
 use buckets_ring::coding::Coding;
+use buckets_ring::topology::LEVEL_NEWEST;
 use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Options, Replication, ReplicationTarget};
 use futures::StreamExt;
 use futures::future::join;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Debug, Formatter};
+use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -191,13 +196,36 @@ fn options(other: &Arc<Other>) -> Options {
 
 /// Runs a test with a bucket that keeps versions, on a server that has another one as a target.
 fn with_other<F: Future<Output = ()>>(test: impl Fn(Fixture, Client, Arc<Other>) -> F) {
+    with_other_at(LEVEL_NEWEST, test);
+}
+
+/// The same at a format level.
+fn with_other_at<F: Future<Output = ()>>(level: u16, test: impl Fn(Fixture, Client, Arc<Other>) -> F) {
     let other = Arc::new(Other::default());
-    with_options(0, options(&other), async |fixture| {
+    let machines =
+        Machines::at_level(&Rc::new(Simulation::new(0)), "server", Coding::new(1, 1).unwrap(), level);
+    let fixture = machines.start(options(&other));
+    machines.run(async {
         let mut client = fixture.client().await;
         client.put("/bucket", "").await.expect(200);
         client.put("/bucket?versioning", VERSIONED).await.expect(200);
-        test(fixture, client, other.clone()).await;
+        test(fixture.clone(), client, other).await;
     });
+    assert_eq!(fixture.panics(), 0);
+}
+
+async fn start_job(client: &mut Client) {
+    let job = json!({ "start": { "action": { "replicate": {} }, "objects": { "bucket": "bucket" } } });
+    client.post("/buckets/admin/v1/batch-jobs", job.to_string()).await.expect(200);
+}
+
+/// Checks the state of the only job, and how many objects are done, skipped and failed. Returns its record.
+async fn expect_job(fixture: &Fixture, state: &str, counts: [usize; 3]) -> String {
+    let jobs = fixture.client().await.get("/buckets/admin/v1/batch-jobs").await.expect(200);
+    let job = serde_json::from_slice::<Value>(&jobs.body).unwrap()[0].take();
+    let found = json!([job["state"], [job["done"], job["skipped"], job["failed"]]]);
+    assert_eq!(found, json!([state, counts]), "{job}");
+    job.to_string()
 }
 
 /// The other side is away for longer than a request is tried again.
@@ -209,8 +237,7 @@ fn a_job_that_replicates_waits_for_its_target() {
             client.put(&format!("/bucket/{number}"), "x").await.expect(200);
         }
         client.put("/bucket?replication", RULES).await.expect(200);
-        let job = json!({ "start": { "action": { "replicate": {} }, "objects": { "bucket": "bucket" } } });
-        client.post("/buckets/admin/v1/batch-jobs", job.to_string()).await.expect(200);
+        start_job(&mut client).await;
         let began = fixture.env.now();
         while other.objects.lock().unwrap().len() < OBJECTS {
             let (request, answer) = other.next(&fixture).await;
@@ -220,13 +247,7 @@ fn a_job_that_replicates_waits_for_its_target() {
             }
         }
         fixture.env.sleep(Duration::from_secs(10)).await;
-        let jobs = fixture.client().await.get("/buckets/admin/v1/batch-jobs").await.expect(200);
-        let jobs: Value = serde_json::from_slice(&jobs.body).unwrap();
-        assert_eq!(
-            (&jobs[0]["state"], &jobs[0]["done"], &jobs[0]["failed"]),
-            (&json!("done"), &json!(OBJECTS), &json!(0)),
-            "{jobs}"
-        );
+        expect_job(&fixture, "done", [OBJECTS, 0, 0]).await;
     });
 }
 
@@ -236,12 +257,12 @@ fn a_job_replicates_the_version_to_which_the_rule_applies() {
         let put = Request::new("PUT", "/bucket/key").header("x-amz-tagging", "team=a+b");
         client.send(put.body("x")).await.expect(200);
         client.put("/bucket?replication", rules_with_tag()).await.expect(200);
-        let job = json!({ "start": { "action": { "replicate": {} }, "objects": { "bucket": "bucket" } } });
-        client.post("/buckets/admin/v1/batch-jobs", job.to_string()).await.expect(200);
+        start_job(&mut client).await;
+        other.serve_next(&fixture, &[404]).await;
         let head = other.next(&fixture).await;
         client.put("/bucket/key", "without tags").await.expect(200);
         assert_eq!(other.serve(head).await, 404);
-        other.serve_next(&fixture, &[200, 200]).await;
+        other.serve_next(&fixture, &[200]).await;
         assert_eq!(other.objects.lock().unwrap()["https://other/photos/key"].1, b"x");
     });
 }
@@ -256,10 +277,9 @@ fn a_job_replaces_copies_of_older_versions() {
         client.delete("/bucket?replication").await.expect(204);
         client.put("/bucket/key", "22").await.expect(200);
         client.put("/bucket?replication", RULES).await.expect(200);
-        let job = json!({ "start": { "action": { "replicate": {} }, "objects": { "bucket": "bucket" } } });
         // The second one finds nothing to do.
-        for expected in [&[200, 200][..], &[200]] {
-            client.post("/buckets/admin/v1/batch-jobs", job.to_string()).await.expect(200);
+        for expected in [&[200, 200, 200][..], &[200]] {
+            start_job(&mut client).await;
             other.serve_next(&fixture, expected).await;
             other.expect_no_request(&fixture).await;
         }
@@ -267,7 +287,149 @@ fn a_job_replaces_copies_of_older_versions() {
     });
 }
 
-/// The object is deleted here while the job copies it, so the job deletes its copy again.
+/// Beside the queue, the deletion would find nothing there, and the copy would arrive after it.
+#[test]
+fn changes_wait_for_the_copy_of_a_job_even_if_it_crashes() {
+    let other = Arc::new(Other::default());
+    let machines = Machines::new(0, Coding::new(1, 1).unwrap());
+    let fixture = machines.start(options(&other));
+    machines.run(async {
+        let mut client = fixture.client().await;
+        client.put("/bucket", "").await.expect(200);
+        client.put("/bucket?versioning", VERSIONED).await.expect(200);
+        client.put("/bucket/key", "1").await.expect(200);
+        client.put("/bucket?replication", RULES).await.expect(200);
+        start_job(&mut client).await;
+        let mut put = other.next(&fixture).await;
+        while put.0.method == "HEAD" {
+            other.serve(put).await;
+            put = other.next(&fixture).await;
+        }
+        client.delete("/bucket/key").await.expect(204);
+        other.expect_no_request(&fixture).await;
+        assert_eq!(other.serve((put.0, Box::new(|_| ()))).await, 200);
+        // The node never gets the answer.
+        std::mem::forget(put.1);
+    });
+    drop(fixture);
+    machines.server_node.crash();
+    let fixture = machines.start(options(&other));
+    machines.run(async {
+        other.serve_next(&fixture, &[200, 200, 204]).await;
+        other.expect_no_request(&fixture).await;
+        assert!(other.objects.lock().unwrap().is_empty());
+    });
+}
+
+/// The key changes after the job has looked at it, and before it has queued the version.
+#[test]
+fn a_job_queues_only_the_current_version() {
+    let tags = "<Tagging><TagSet><Tag><Key>team</Key><Value>c</Value></Tag></TagSet></Tagging>";
+    let tag = Request::new("PUT", "/bucket/key?tagging").body(tags);
+    let (put, delete) =
+        (Request::new("PUT", "/bucket/key").body("22"), Request::new("DELETE", "/bucket/key"));
+    for (request, copied, counts) in
+        [(tag, true, [1, 0, 0]), (put, false, [0, 1, 0]), (delete, false, [1, 0, 0])]
+    {
+        let request = std::cell::Cell::new(Some(request));
+        with_other(async |fixture, mut client, other| {
+            client.put("/bucket/key", "1").await.expect(200);
+            client.put("/bucket?replication", RULES).await.expect(200);
+            start_job(&mut client).await;
+            let head = other.next(&fixture).await;
+            // Only the job copies anything.
+            client.delete("/bucket?replication").await.expect(204);
+            assert!(client.send(request.take().unwrap()).await.status < 300);
+            client.put("/bucket?replication", RULES).await.expect(200);
+            other.serve(head).await;
+            if copied {
+                other.serve_next(&fixture, &[404, 404, 200]).await;
+            }
+            other.expect_no_request(&fixture).await;
+            expect_job(&fixture, "done", counts).await;
+        });
+    }
+}
+
+#[test]
+fn a_job_reports_why_the_target_has_refused_an_object() {
+    for level in [5, LEVEL_NEWEST] {
+        for (status, code) in [(400, "EntityTooLarge"), (403, "AccessDenied"), (400, "QuotaExceeded")] {
+            with_other_at(level, |fixture, mut client, other| async move {
+                client.put("/bucket/key", "1").await.expect(200);
+                client.put("/bucket?replication", RULES).await.expect(200);
+                start_job(&mut client).await;
+                for _ in 0..600 {
+                    fixture.env.sleep(Duration::from_millis(100)).await;
+                    let next = other.requests.lock().unwrap().pop_front();
+                    match next {
+                        Some((request, answer)) if request.url == "https://other/photos/" => {
+                            answer(Ok(HttpResponse { status: 200, ..HttpResponse::default() }));
+                        }
+                        Some(put) if put.0.method == "PUT" => refuse(put, status, code),
+                        Some(head) => drop(other.serve(head).await),
+                        None => {}
+                    }
+                }
+                let job = expect_job(&fixture, "done", [0, 0, 1]).await;
+                assert!(job.contains(code), "{job}");
+                let status = status_of(&mut fixture.client().await, "key").await.0;
+                assert_eq!(status.as_deref(), (level > 5).then_some("FAILED"));
+            });
+        }
+    }
+}
+
+#[test]
+fn a_job_stops_waiting_if_the_rule_is_removed() {
+    with_other(|fixture, mut client, other| async move {
+        client.put("/bucket/key", "1").await.expect(200);
+        client.put("/bucket?replication", RULES).await.expect(200);
+        start_job(&mut client).await;
+        other.serve_next(&fixture, &[404]).await;
+        let (_, answer) = other.next(&fixture).await;
+        // The first step ends early, because the objects have been counted.
+        other.serve_next(&fixture, &[404]).await;
+        fixture.client().await.delete("/bucket?replication").await.expect(204);
+        answer(Err("the connection was closed".to_owned()));
+        other.expect_no_request(&fixture).await;
+        expect_job(&fixture, "running", [0, 0, 0]).await;
+        fixture.env.sleep(Duration::from_secs(30)).await;
+        expect_job(&fixture, "done", [1, 0, 0]).await;
+    });
+}
+
+/// Another change has copied it after the job had looked, to a server that does not name the source.
+#[test]
+fn a_version_that_a_job_finds_there_says_that_it_was_copied() {
+    with_other(|fixture, mut client, other| async move {
+        let etag = client.put("/bucket/key", "1").await.expect(200).header("etag").unwrap().to_owned();
+        client.put("/bucket?replication", RULES).await.expect(200);
+        start_job(&mut client).await;
+        other.serve_next(&fixture, &[404]).await;
+        other.objects.lock().unwrap().insert("https://other/photos/key".to_owned(), (etag, b"1".to_vec()));
+        other.serve_next(&fixture, &[200]).await;
+        other.expect_no_request(&fixture).await;
+        assert_eq!(status_of(&mut client, "key").await.0.as_deref(), Some("COMPLETED"));
+    });
+}
+
+#[test]
+fn what_a_job_queues_is_in_no_change_feed() {
+    with_other(|fixture, mut client, other| async move {
+        let feed = "<NotificationConfiguration><EventBridgeConfiguration/></NotificationConfiguration>";
+        client.put("/bucket?notification", feed).await.expect(200);
+        client.put("/bucket/key", "1").await.expect(200);
+        client.put("/bucket?replication", RULES).await.expect(200);
+        start_job(&mut client).await;
+        other.serve_next(&fixture, &[404, 404, 200]).await;
+        other.expect_no_request(&fixture).await;
+        let changes = fixture.client().await.get("/bucket?changes").await.expect(200).text();
+        assert!(changes.contains("ObjectCreated") && !changes.contains("Replication"), "{changes}");
+    });
+}
+
+/// Below format level 6. The object is deleted here while the job copies it, so the job deletes its copy again.
 #[test]
 fn a_job_that_takes_back_its_copy_deletes_nothing_newer() {
     #[derive(Clone, Copy, PartialEq)]
@@ -277,13 +439,11 @@ fn a_job_that_takes_back_its_copy_deletes_nothing_newer() {
         There,
     }
     for written in [Written::Nowhere, Written::Here, Written::There] {
-        with_other(|fixture, mut client, other| async move {
+        with_other_at(5, |fixture, mut client, other| async move {
             client.put("/bucket/key", "1").await.expect(200);
             client.put("/bucket?replication", RULES).await.expect(200);
-            let job =
-                json!({ "start": { "action": { "replicate": {} }, "objects": { "bucket": "bucket" } } });
-            client.post("/buckets/admin/v1/batch-jobs", job.to_string()).await.expect(200);
-            other.serve_next(&fixture, &[404]).await;
+            start_job(&mut client).await;
+            other.serve_next(&fixture, &[404, 404]).await;
             let put = other.next(&fixture).await;
             // The rule finds nothing to delete.
             client.delete("/bucket/key").await.expect(204);
@@ -485,8 +645,7 @@ fn an_object_says_whether_it_was_copied() {
         assert_eq!(status_of(&mut client, "refused").await.0.as_deref(), Some("FAILED"));
         assert_eq!(status_of(&mut client, "before").await.0, None);
 
-        let job = json!({ "start": { "action": { "replicate": {} }, "objects": { "bucket": "bucket" } } });
-        client.post("/buckets/admin/v1/batch-jobs", job.to_string()).await.expect(200);
+        start_job(&mut client).await;
         while other.objects.lock().unwrap().len() < 3 {
             other.serve(other.next(&fixture).await).await;
         }
@@ -759,9 +918,7 @@ fn a_checksum_that_the_target_refuses_is_left_out() {
             client.put("/bucket/key", "x").await.expect(200);
             if is_job {
                 client.put("/bucket?replication", RULES).await.expect(200);
-                let job =
-                    json!({ "start": { "action": { "replicate": {} }, "objects": { "bucket": "bucket" } } });
-                client.post("/buckets/admin/v1/batch-jobs", job.to_string()).await.expect(200);
+                start_job(&mut client).await;
             }
             let mut refusals = 0;
             while other.objects.lock().unwrap().is_empty() {

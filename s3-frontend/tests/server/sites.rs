@@ -1,7 +1,7 @@
 //! Deployments that keep each other equal.
 
 mod random;
-mod world;
+pub mod world;
 
 use crate::client::Request;
 use crate::fixture::{DAY, VERSIONED};

@@ -280,7 +280,6 @@ def test_what_clients_write_after_a_failover_is_not_replaced(tmp_path):
             lost.put_object(Bucket=BUCKET, Key=key, Body=b"old")
         first.kill()
         second.start()
-        time.sleep(1.1)
         other.put_object(Bucket=BUCKET, Key="changed", Body=b"new")
         first.start()
         wait_until_copied(first, second)

@@ -134,4 +134,5 @@ wire! { enum WriteCondition "condition" {
     6 => IfUnchanged(seen),
     7 => IfModified { after, until },
     8 => ExtendsAt(object, size),
+    9 => IfNewest { etag, newest },
 } }

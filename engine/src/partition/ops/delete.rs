@@ -144,6 +144,10 @@ async fn delete_current(
     if let Err(error) = check(condition, current.as_ref()) {
         return Ok(Err(error));
     }
+    match key.check_newest(condition, current.as_ref()).await {
+        Err(Refusal::Object(error)) => return Ok(Err(error)),
+        checked => checked?,
+    }
     let marker = key.replace(change, open, current.as_ref(), None).await?;
     if marker.is_some() {
         next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::DeleteMarker).await?;

@@ -1,6 +1,6 @@
 //! Changes the tags or the access control list of a version, or what it says about its replication.
 
-use crate::api::{ChangeableHeader, EventKind, VersionId, WriteCondition};
+use crate::api::{ChangeableHeader, EventDetails, EventKind, REPLICATION_PENDING, VersionId, WriteCondition};
 use crate::core::Core;
 use crate::net::message::{Answer, Reply};
 use crate::partition::bucket::open_bucket;
@@ -40,6 +40,7 @@ pub(in crate::partition) async fn set_header(
     if event.is_some() {
         key.before_change(&mut change, &open, &mut found);
     }
+    let is_pending = value.as_deref() == Some(REPLICATION_PENDING);
     let name = header.name();
     found.manifest.headers.retain(|(known, _)| *known != name);
     found.manifest.headers.extend(value.map(|value| (name.into_owned(), value)));
@@ -53,6 +54,12 @@ pub(in crate::partition) async fn set_header(
         change.add_event(&open.settings, bucket, || key.event(event, &found.manifest, version));
         // Lifecycle rules can ask for tags.
         next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
+    }
+    if is_pending && let ChangeableHeader::ReplicationTo(target) = header {
+        change.add_event(&open.settings, bucket, || EventDetails {
+            target: Some(target),
+            ..key.event(EventKind::ToReplicate, &found.manifest, version)
+        });
     }
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Stored(version))

@@ -196,6 +196,7 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     let open = open_bucket(core, &lead, group, bucket).await?;
     let current = versions.current().await?;
     check_condition(&condition, current.as_ref())?;
+    versions.check_newest(&condition, current.as_ref()).await?;
     let mut change = Change::requested_by(requester);
     lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
     let owner = || ChunkOwner::of_version(bucket, &key, object);

@@ -53,6 +53,7 @@ pub(in crate::partition) async fn put(
         }
         _ => check_condition(condition, current.as_ref())?,
     }
+    versions.check_newest(condition, current.as_ref()).await?;
     lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
     let owner = || ChunkOwner { bucket, key: key.to_owned(), version: manifest.object, upload: None };
     change.add_parts(manifest.parts(), owner);

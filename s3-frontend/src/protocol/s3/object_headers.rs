@@ -43,11 +43,19 @@ pub(crate) const ORIGINAL: &str = "ORIGINAL";
 /// Or the object is to be copied, was copied, or will not be copied. Stored for each target: see [`REPLICATION_TO`].
 pub(crate) const PENDING: &str = REPLICATION_PENDING;
 pub(crate) const COMPLETED: &str = "COMPLETED";
+/// A colon and the reason follow it in what is stored for a batch job.
 pub(crate) const FAILED: &str = "FAILED";
 /// The start of the names of our own headers. Signatures have to cover them, like those of S3.
 pub(crate) const OWN_HEADERS: &str = "x-buckets-";
 /// Which version of the other deployment the copy is of. Other servers of S3 ignore it.
 pub(crate) const SOURCE_VERSION: &str = "x-buckets-source-version";
+/// Only in responses to other deployments, if a client has written the object or the delete marker here: when, in Unix milliseconds, then a
+/// space and the id of the bucket.
+pub(crate) const WRITTEN: &str = "x-buckets-written";
+/// In requests of other deployments, besides a condition on the ETag: the newest version or delete marker must have this id.
+pub(crate) const IF_NEWEST: &str = "x-buckets-if-newest";
+/// Its value for a key that has none.
+pub(crate) const NO_VERSION: &str = "none";
 
 /// Names the version on another server that `bucketsctl migrate` has copied. Copies of the copy do not have it.
 pub(crate) const MIGRATED_FROM: &str = "x-buckets-migrated-from";
@@ -136,7 +144,7 @@ pub(crate) fn is_replica(head: &Head) -> bool {
 /// The replication status of an object for all targets together; `None` if it was never to be copied.
 pub(crate) fn status_of_copies(headers: &ObjectHeaders) -> Option<&'static str> {
     let has = |wanted: &str| {
-        headers.iter().any(|(name, status)| status == wanted && name.starts_with(REPLICATION_TO))
+        headers.iter().any(|(name, status)| status.starts_with(wanted) && name.starts_with(REPLICATION_TO))
     };
     [FAILED, PENDING, COMPLETED].into_iter().find(|status| has(status))
 }

@@ -19,7 +19,8 @@ use crate::server::logs::requester::requester;
 use crate::server::op::bucket_notification::present_rules;
 use crate::server::op::copy_object::{copy_object_if, is_ever_copied};
 use crate::server::op::encryption::check_key as check_key_of_body;
-use crate::server::replication::{copy_missing, is_away};
+use crate::server::replication::existing::copy_missing;
+use crate::server::replication::is_away;
 use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult, Objects};
 use buckets_engine::api::{
     BucketDocument, ChangeableHeader, Deletion, ListRequest, ListedVersion, ObjectError, ObjectInfo,
@@ -271,7 +272,8 @@ impl Job<'_> {
             let rules = present_rules(call).await?.0.replication.unwrap_or_default();
             for rule in rules.of_object(key, header_of(&object.headers, TAGGING)) {
                 if !self.task().dry_run {
-                    Box::pin(copy_missing(self.shared, call.bucket(), key, &object, rule)).await?;
+                    let name = (call.bucket(), key);
+                    Box::pin(copy_missing(self.shared, name, &object, rule, self.goes_on)).await?;
                 }
             }
             Ok(())

@@ -15,7 +15,7 @@ pub(crate) async fn delete_object(call: &Call<'_>) -> S3Result<Response> {
         return Ok(call.empty(204));
     }
     let version = call.version()?;
-    let condition = write_condition::for_delete(call.head)?;
+    let condition = write_condition::with_newest(call, write_condition::for_delete(call.head)?);
     let bypasses_governance = bypasses_governance(call.head);
     let deletion = Deletion { key: call.key().to_owned(), version, condition, bypasses_governance };
     let store = call.allowed_store()?;

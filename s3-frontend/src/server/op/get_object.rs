@@ -8,7 +8,7 @@ use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::lock_headers::add_lock;
 use crate::protocol::s3::object_error::error_of_object;
 use crate::protocol::s3::object_headers::{
-    self, ORIGINAL, REDIRECT_LOCATION, REPLICATION_STATUS, header_of, is_replica, status_of_copies,
+    self, ORIGINAL, REDIRECT_LOCATION, REPLICATION_STATUS, WRITTEN, header_of, is_replica, status_of_copies,
 };
 use crate::protocol::s3::tags::Tags;
 use crate::server::authorize::VisibleDetails;
@@ -24,6 +24,7 @@ use crate::server::response::{Response, ResponseBody};
 use crate::server::sites::fetch_missing;
 use buckets_engine::api::{
     ACL, DEFAULT_CONTENT_TYPE, ObjectError, ObjectInfo, ObjectLock, REPLICATION_TO, StoredPart, TAGGING,
+    VersionId,
 };
 use std::ops::Range;
 
@@ -97,6 +98,27 @@ fn is_missing(error: &S3Error) -> bool {
         && error.headers.iter().all(|(name, _)| *name != "x-amz-delete-marker")
 }
 
+/// The value of [`WRITTEN`].
+fn written(call: &Call<'_>, unix_ms: u64) -> String {
+    format!("{unix_ms} {}", call.look_at_bucket(|bucket| bucket.id.to_string()).unwrap_or_default())
+}
+
+/// Tells another deployment when a client has created the delete marker that an error names.
+async fn with_time_of_marker(call: &Call<'_>, error: S3Error) -> S3Result<S3Error> {
+    let named = error.headers.iter().find(|(name, _)| *name == "x-amz-version-id");
+    let Some(marker) = named.and_then(|(_, id)| VersionId::parse(id)).filter(VersionId::is_marker_of_client)
+    else {
+        return Ok(error);
+    };
+    match call.allowed_store()?.head(call.bucket(), call.key(), Some(marker)).await {
+        Err(ObjectError::DeleteMarker { modified_unix_ms, .. }) => {
+            Ok(error.with_header(WRITTEN, written(call, modified_unix_ms)))
+        }
+        Ok(_) | Err(ObjectError::NoSuchVersion) => Ok(error),
+        Err(other) => Err(other.into()),
+    }
+}
+
 /// Whoever chooses the headers of a response has to sign the request.
 fn check_overrides(call: &Call<'_>) -> S3Result<()> {
     if let Some((name, value)) = object_headers::unknown_override(call.target) {
@@ -121,6 +143,9 @@ pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
                 true => Box::pin(call.allowed_object()).await?,
                 false => return Err(error),
             }
+        }
+        Err(error) if error.code == Code::NoSuchKey && is_replica(call.head) => {
+            return Err(Box::pin(with_time_of_marker(call, error)).await?);
         }
         found => found?,
     };
@@ -268,6 +293,9 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
     if header_of(&info.headers, REPLICATION_STATUS).is_none() {
         let status = if is_replica(call.head) { Some(ORIGINAL) } else { status_of_copies(&info.headers) };
         status.iter().for_each(|status| head.header(REPLICATION_STATUS, status));
+        if is_replica(call.head) {
+            head.header(WRITTEN, &written(call, info.modified_unix_ms));
+        }
     }
     if !call.target.query_is_empty() {
         for (name, value) in object_headers::other_overrides(call.target, &info.headers) {

@@ -7,8 +7,9 @@ use crate::protocol::date;
 use crate::protocol::http::conditions::unquoted;
 use crate::protocol::http::head::Head;
 use crate::protocol::s3::error::{S3Error, S3Result};
+use crate::protocol::s3::object_headers::{IF_NEWEST, NO_VERSION, is_replica};
 use crate::server::call::Call;
-use buckets_engine::api::{ObjectError, WriteCondition};
+use buckets_engine::api::{BucketInfo, ObjectError, VersionId, Versioning, WriteCondition};
 use buckets_engine::object::store::Store;
 
 /// A header with a condition. Fails if it is not UTF-8: if it counted as absent, the write would have no condition.
@@ -79,13 +80,38 @@ impl<'a> EtagConditions<'a> {
 /// The condition of a PutObject, CopyObject or multipart upload. The result of the write has to pass [`after_write`].
 pub(crate) async fn for_write(call: &Call<'_>) -> S3Result<WriteCondition> {
     if !call.options.is_as_minio() {
-        return for_put(call.head);
+        return Ok(with_newest(call, for_put(call.head)?));
     }
     refuse_date(call.head)?;
     let conditions = EtagConditions::of(call.head)?.without_empty();
     match conditions.for_partition() {
-        Ok(condition) => Ok(condition),
+        Ok(condition) => Ok(with_newest(call, condition)),
         Err(_) => Ok(Box::pin(conditions.for_current(call, &call.allowed_store()?)).await?),
+    }
+}
+
+/// Adds which version or delete marker another deployment has seen. The ETag does not tell whether a client has written the same content since,
+/// or has written and deleted something. Where partitions cannot check that, only the ETag counts, as at other servers.
+pub(crate) fn with_newest(call: &Call<'_>, of_etag: WriteCondition) -> WriteCondition {
+    let has_all_versions = |BucketInfo { settings, .. }: &BucketInfo| {
+        settings.versioning == Versioning::Enabled
+            && settings.lower().is_empty()
+            && settings.remote().is_none()
+    };
+    let is_checked = |_: &&str| {
+        is_replica(call.head)
+            && call.store.orders_replication()
+            && call.look_at_bucket(has_all_versions) == Some(true)
+    };
+    let newest = match call.head.header(IF_NEWEST).filter(is_checked).map(|id| (id, VersionId::parse(id))) {
+        Some((NO_VERSION, _)) => None,
+        Some((_, Some(VersionId::Id { object, .. }))) => Some(object),
+        _ => return of_etag,
+    };
+    match of_etag {
+        WriteCondition::IfAbsent => WriteCondition::IfNewest { etag: None, newest },
+        WriteCondition::IfMatch(etag) => WriteCondition::IfNewest { etag: Some(etag), newest },
+        other => other,
     }
 }
 

@@ -6,8 +6,9 @@
 //! What must hold:
 //! - A former leader does not undo what was copied since. So each write has the condition that the key there has the same content as when the
 //!   write began, and begins only if whoever sends it still led the partition after it had found that content.
-//! - What clients have written there since a change stays: this side may come back after they had to move to the other one.
-//! - So does a copy of a newer version, which a batch job has made while older changes waited, and an object whose deletion was undone here.
+//! - What clients have written or deleted there since a change stays: this side may come back after they had to move to the other one. Of
+//!   two changes at two deployments that copy to each other, both take the same one for the later ([`is_newer`]).
+//! - A copy of a newer version stays, too, and an object whose deletion was undone here.
 //! - A deletion only hides the object there. One that would destroy it is skipped.
 //! - An object that cannot be copied does not hold up the others. A target that refuses it holds up its later versions for a day at most.
 //! - A checksum that the target does not know is left out.
@@ -16,6 +17,7 @@
 //! - A version says that it was copied only if the targets have got it. That is noted before the change leaves the queue, so that it is not made
 //!   again after a crash.
 
+pub(super) mod existing;
 pub(super) mod failure;
 pub(super) mod response;
 pub(super) mod stored_targets;
@@ -25,9 +27,9 @@ use super::Shared;
 use crate::protocol::date;
 use crate::protocol::json::to_json;
 use crate::protocol::limits::{CLOCK_SKEW_SECONDS_MAX, PUT_BYTES_MAX};
-use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::object_headers::{
-    COMPLETED, FAILED, MIGRATED_FROM, ORIGINAL, REPLICATION_STATUS, SOURCE_VERSION, header_of,
+    COMPLETED, FAILED, IF_NEWEST, MIGRATED_FROM, NO_VERSION, ORIGINAL, REPLICATION_STATUS, SOURCE_VERSION,
+    WRITTEN, header_of,
 };
 use crate::protocol::s3::replication::{ReplicationRule, ReplicationRules};
 use crate::protocol::s3::tags::Tags;
@@ -53,6 +55,10 @@ const PART_BYTES_MIN: u64 = 5 << 20;
 const SKEW_MS: u64 = CLOCK_SKEW_SECONDS_MAX.unsigned_abs() * 1000;
 /// For so long a change is repeated that a working target refuses, in milliseconds. Its operators may have to add a permission.
 const REFUSED_MS_MAX: u64 = 24 * 3600 * 1000;
+/// The same for a batch job, which reports the object and goes on.
+const REFUSED_TO_JOB_MS_MAX: u64 = 15_000;
+/// Of the reason that is stored with the status `FAILED`.
+const WHY_CHARS_MAX: usize = 300;
 
 /// What is to be done at a target.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,6 +83,12 @@ pub(super) struct Change {
     refused_unix_ms: Option<u64>,
     /// When it happened.
     unix_ms: u64,
+    /// The time of the version or delete marker itself. Changes that earlier builds have queued lack it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    modified_unix_ms: Option<u64>,
+    /// A batch job copies an existing version: it replaces only copies of older ones. Stored from format level 6 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_of_job: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,6 +113,7 @@ pub(super) fn changes(
 ) -> Vec<(String, Bytes)> {
     let kind = match event.kind {
         EventKind::Put | EventKind::Post | EventKind::Copy | EventKind::Complete => ChangeKind::Write,
+        EventKind::ToReplicate => ChangeKind::Write,
         EventKind::DeleteMarker => ChangeKind::Delete,
         EventKind::Tagged | EventKind::Untagged => ChangeKind::Tag,
         // As at AWS: what lifecycle rules delete, and versions that somebody removes for good, stay at the target.
@@ -122,10 +135,13 @@ pub(super) fn changes(
         omits_checksums: false,
         refused_unix_ms: None,
         unix_ms: event.unix_ms,
+        modified_unix_ms: (kind != ChangeKind::Tag).then_some(event.modified_unix_ms),
+        is_of_job: event.target.is_some(),
     };
     let json = Bytes::from(to_json(&change));
     let rules = rules.of_object(&event.key, event.tagging.as_deref());
-    let rules = rules.filter(|rule| kind.is_copied_by(rule));
+    let is_meant = |rule: &ReplicationRule| event.target.as_ref().is_none_or(|target| *target == rule.target);
+    let rules = rules.filter(|rule| kind.is_copied_by(rule) && is_meant(rule));
     rules.map(|rule| (format!("{REPLICATION_QUEUE}{}", rule.target), json.clone())).collect()
 }
 
@@ -172,47 +188,32 @@ pub(super) async fn replicate(
     change: &Change,
     confirm_lead: &ConfirmLead,
 ) -> Result<Option<Bytes>, String> {
-    let remote = RemoteObject::of(shared, target, &change.key);
-    let remote = remote.ok_or("it is missing in the configuration of this node")?;
-    let version = change.version.as_deref().and_then(VersionId::parse);
-    let replicator = Replicator { shared, bucket, key: &change.key, version, remote };
-    let rest = |rest: Change| Ok(Some(to_json(&rest).into()));
-    let status = match replicator.make(change, target, confirm_lead).await {
-        Ok(Made::Upload(upload)) => return rest(Change { upload: Some(upload), ..change.clone() }),
-        Ok(made) => {
-            shared.counters().replicated_total.add(1);
-            if matches!(made, Made::All) { COMPLETED } else { FAILED }
-        }
-        Err(Failure { kind, why }) => {
-            let now = shared.env.unix_millis();
-            if kind == FailureKind::OfUpload {
-                // The next attempt does not find it, and begins another one.
-                replicator.remote.abort(change.upload.as_deref()).await;
-            }
-            let waits = match (kind, change.refused_unix_ms) {
-                (FailureKind::Passing, _) => true,
-                (FailureKind::NotUnderstood, _)
-                    if change.kind == ChangeKind::Write && !change.omits_checksums =>
-                {
-                    replicator.remote.abort(change.upload.as_deref()).await;
-                    return rest(Change { upload: None, omits_checksums: true, ..change.clone() });
-                }
-                (FailureKind::NotUnderstood | FailureKind::Lasting, _) => false,
-                (_, Some(since)) if now.saturating_sub(since) < REFUSED_MS_MAX => true,
-                (_, Some(_)) if replicator.remote.is_bucket_usable().await => false,
-                _ => return rest(Change { refused_unix_ms: Some(now), ..change.clone() }),
-            };
-            if waits {
-                return Err(format!("{}: {why}", change.key));
-            }
+    let replicator = Replicator::new(shared, bucket, target, change)?;
+    if change.kind == ChangeKind::Write
+        && let Ok(object) = shared.store.head(bucket, &change.key, replicator.version).await
+        && status_at(&object, target) == Some(COMPLETED)
+    {
+        // Before a crash. By now something newer may be there, or nothing.
+        replicator.remote.abort(change.upload.as_deref()).await;
+        shared.counters().replicated_total.add(1);
+        return Ok(None);
+    }
+    let attempt = replicator.attempt(change, confirm_lead).await;
+    let status = match attempt.map_err(|why| format!("{}: {why}", change.key))? {
+        Attempt::Rest(rest) => return Ok(Some(to_json(&rest).into())),
+        Attempt::Made => COMPLETED.to_owned(),
+        Attempt::Outdated => FAILED.to_owned(),
+        Attempt::GivenUp(why) => {
             shared.counters().replication_failures_total.add(1);
             tracing::warn!(bucket, target, key = change.key, why, "an object is not replicated");
-            replicator.remote.abort(change.upload.as_deref()).await;
-            FAILED
+            match change.is_of_job {
+                true => format!("{FAILED}: {why:.WHY_CHARS_MAX$}"),
+                false => FAILED.to_owned(),
+            }
         }
     };
     if change.kind == ChangeKind::Write {
-        let noted = replicator.note_status(target, status).await;
+        let noted = replicator.note_status(target, &status).await;
         noted.map_err(|error| format!("{}: {error}", change.key))?;
     }
     Ok(None)
@@ -223,60 +224,6 @@ pub(super) async fn abandon(shared: &Shared, target: &str, change: &Change) {
     if let Some(remote) = RemoteObject::of(shared, target, &change.key) {
         remote.abort(change.upload.as_deref()).await;
     }
-}
-
-/// Copies a version to a target that does not have its key, or only an older version. What rules copy at the same time stays, unless it has
-/// the ETag of that older version. If this is interrupted after the copy, a deletion or new tags that came meanwhile do not reach the copy.
-pub(super) async fn copy_missing(
-    shared: &Shared,
-    bucket: &str,
-    key: &str,
-    object: &ObjectInfo,
-    rule: &ReplicationRule,
-) -> S3Result<()> {
-    let remote = RemoteObject::of(shared, &rule.target, key).ok_or_else(|| {
-        Code::InvalidRequest
-            .with_message(format!("The target {} is missing in the configuration of this node.", rule.target))
-    })?;
-    let replicator = Replicator { shared, bucket, key, version: object.version, remote };
-    let copy = async {
-        check_path(key)?;
-        let present = replicator.remote.present().await?;
-        if let Some(present) = &present
-            && !replicator.is_outdated(object, present).await?
-        {
-            let version = object.version.map(|version| version.to_string());
-            if is_copy_of(present, version.as_deref()) && !says_copied(object, &rule.target) {
-                // An earlier attempt was interrupted.
-                replicator.note_status(&rule.target, COMPLETED).await?;
-            }
-            return Ok(());
-        }
-        replicator.write_at_once(present).await?;
-        replicator.note_status(&rule.target, COMPLETED).await?;
-        // What rules copied meanwhile did not find this version there.
-        match shared.store.head(bucket, key, None).await {
-            Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) if rule.copies_delete_markers => {
-                let present = replicator.remote.present().await?.filter(|present| !is_of_client(present));
-                // Until that answer came, rules may have copied a newer version.
-                match shared.store.head(bucket, key, None).await {
-                    Ok(_) => Ok(()),
-                    Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => {
-                        replicator.delete(present).await
-                    }
-                    Err(error) => Err(error.into()),
-                }
-            }
-            Ok(now) if now.seen.tagging != object.seen.tagging => {
-                replicator.tag(replicator.remote.present().await?).await
-            }
-            _ => Ok(()),
-        }
-    };
-    copy.await.map_err(|Failure { kind, why }| match kind.is_final() {
-        true => Code::InvalidRequest.with_message(why),
-        false => Code::ServiceUnavailable.with_message(why),
-    })
 }
 
 /// Whether the target of a rule answers nothing at the moment, whatever it is asked.
@@ -293,14 +240,15 @@ fn check_path(key: &str) -> Result<(), Failure> {
     }
 }
 
-/// What was done for a change.
-enum Made {
-    /// Everything.
-    All,
-    /// An upload with this id was begun.
-    Upload(String),
-    /// Nothing, because the target has something newer.
-    Nothing,
+/// What has become of a change.
+enum Attempt {
+    Made,
+    /// This is to be done next.
+    Rest(Change),
+    /// It is not made, because the target has something newer.
+    Outdated,
+    /// It is not made for this reason.
+    GivenUp(String),
 }
 
 /// Copies an object of a bucket to a target.
@@ -314,51 +262,90 @@ struct Replicator<'a> {
     remote: RemoteObject<'a>,
 }
 
-impl Replicator<'_> {
-    async fn make(&self, change: &Change, target: &str, confirm_lead: &ConfirmLead) -> Result<Made, Failure> {
+impl<'a> Replicator<'a> {
+    fn new(shared: &'a Shared, bucket: &'a str, target: &str, change: &'a Change) -> Result<Self, String> {
+        let remote = RemoteObject::of(shared, target, &change.key);
+        let remote = remote.ok_or("it is missing in the configuration of this node")?;
+        let version = change.version.as_deref().and_then(VersionId::parse);
+        Ok(Replicator { shared, bucket, key: &change.key, version, remote })
+    }
+
+    /// Tries a change once. An error means that it is to be tried again later.
+    async fn attempt(&self, change: &Change, confirm_lead: &ConfirmLead) -> Result<Attempt, String> {
+        let Failure { kind, why } = match self.make(change, confirm_lead).await {
+            Ok(rest @ Attempt::Rest(_)) => return Ok(rest),
+            Ok(ended) => {
+                self.shared.counters().replicated_total.add(1);
+                return Ok(ended);
+            }
+            Err(failure) => failure,
+        };
+        let (now, upload) = (self.shared.env.unix_millis(), change.upload.as_deref());
+        if kind == FailureKind::OfUpload {
+            // The next attempt does not find it, and begins another one.
+            self.remote.abort(upload).await;
+        }
+        let refused_ms_max = if change.is_of_job { REFUSED_TO_JOB_MS_MAX } else { REFUSED_MS_MAX };
+        match (kind, change.refused_unix_ms) {
+            (FailureKind::Passing, _) if !change.is_of_job => return Err(why),
+            (FailureKind::NotUnderstood, _)
+                if change.kind == ChangeKind::Write && !change.omits_checksums =>
+            {
+                self.remote.abort(upload).await;
+                return Ok(Attempt::Rest(Change { upload: None, omits_checksums: true, ..change.clone() }));
+            }
+            (FailureKind::NotUnderstood | FailureKind::Lasting, _) => {}
+            (_, Some(since)) if now.saturating_sub(since) < refused_ms_max => return Err(why),
+            (_, Some(_)) if self.remote.is_bucket_usable().await => {}
+            _ => return Ok(Attempt::Rest(Change { refused_unix_ms: Some(now), ..change.clone() })),
+        }
+        self.remote.abort(upload).await;
+        Ok(Attempt::GivenUp(why))
+    }
+
+    async fn make(&self, change: &Change, confirm_lead: &ConfirmLead) -> Result<Attempt, Failure> {
         check_path(self.key)?;
         let upload = change.upload.as_deref();
-        if change.kind == ChangeKind::Write
-            && let Ok(object) = self.shared.store.head(self.bucket, self.key, self.version).await
-            && says_copied(&object, target)
-        {
-            // Before a crash. By now something newer may be there, or nothing.
-            self.remote.abort(upload).await;
-            return Ok(Made::All);
-        }
-        let present = self.remote.present().await?;
+        let newest = self.remote.newest().await?;
         if !confirm_lead().await {
             return Err("this node may not lead the partition any more".to_owned().into());
         }
-        let done = match &present {
-            Some(present) if is_copied(present, change) => Some(Made::All),
-            Some(present) => {
-                let is_outdated = is_newer(present, change)
-                    || self.is_overtaken(present).await?
-                    || change.kind == ChangeKind::Delete && self.is_undone().await?;
-                is_outdated.then_some(Made::Nothing)
-            }
-            None => None,
+        let present = Some(&newest).filter(|newest| newest.status == 200);
+        let done = match present {
+            Some(present) if is_copied(present, change) => Some(Attempt::Made),
+            // It may have been queued twice.
+            Some(present) if change.is_of_job && self.has_same_content(present).await? => Some(Attempt::Made),
+            _ => self.is_outdated(change, &newest).await?.then_some(Attempt::Outdated),
         };
         if let Some(done) = done {
             self.remote.abort(upload).await;
             return Ok(done);
         }
-        if present.is_none() && change.kind != ChangeKind::Write {
-            self.remote.confirm_absence().await?;
-            return Ok(Made::All);
-        }
-        match change.kind {
-            ChangeKind::Write => {
-                return Ok(self
-                    .write(present, upload, change.omits_checksums)
-                    .await?
-                    .map_or(Made::All, Made::Upload));
+        match (change.kind, present) {
+            (ChangeKind::Write, _) => {
+                if let Some(begun) = self.write(&newest, upload, change.omits_checksums).await? {
+                    return Ok(Attempt::Rest(Change { upload: Some(begun), ..change.clone() }));
+                }
             }
-            ChangeKind::Delete => self.delete(present).await?,
-            ChangeKind::Tag => self.tag(present).await?,
+            (_, None) => self.remote.confirm_absence().await?,
+            (ChangeKind::Delete, Some(present)) => self.delete(present).await?,
+            (ChangeKind::Tag, Some(present)) => self.tag(present).await?,
         }
-        Ok(Made::All)
+        Ok(Attempt::Made)
+    }
+
+    /// Whether what the key has there stays instead of a change.
+    async fn is_outdated(&self, change: &Change, newest: &HttpResponse) -> Result<bool, Failure> {
+        if newest.status != 200 {
+            // A job also copies objects that were restored here.
+            return Ok(change.kind == ChangeKind::Write && !change.is_of_job && is_newer(newest, change));
+        }
+        if change.is_of_job {
+            return Ok(!self.is_copy_of_older(change, newest).await?);
+        }
+        Ok(is_newer(newest, change)
+            || self.is_overtaken(newest).await?
+            || change.kind == ChangeKind::Delete && self.is_undone(newest).await?)
     }
 
     /// Notes at the version whether a target has a copy of it.
@@ -388,10 +375,20 @@ impl Replicator<'_> {
         }
     }
 
+    /// Whether a server that does not say where its objects come from has the ETag of the version.
+    async fn has_same_content(&self, present: &HttpResponse) -> Result<bool, Failure> {
+        if is_of_client(present) || present.header(SOURCE_VERSION).is_some() {
+            return Ok(false);
+        }
+        let own = self.shared.store.head(self.bucket, self.key, self.version).await;
+        let etag = present.etag()?;
+        Ok(own.is_ok_and(|own| etag == format!("\"{}\"", own.etag)))
+    }
+
     /// Whether the object there is a copy of an older version. Rules leave it there if they were disabled when a newer one was written.
-    async fn is_outdated(&self, object: &ObjectInfo, present: &HttpResponse) -> Result<bool, Failure> {
+    async fn is_copy_of_older(&self, change: &Change, present: &HttpResponse) -> Result<bool, Failure> {
         let copied = self.copied(present).await?;
-        Ok(copied.is_some_and(|copied| copied.modified_unix_ms < object.modified_unix_ms))
+        Ok(copied.is_some_and(|copied| Some(copied.modified_unix_ms) < change.modified_unix_ms))
     }
 
     /// Whether the object there is a copy of a newer version than the one that the change is about.
@@ -400,43 +397,30 @@ impl Replicator<'_> {
         Ok(copied.zip(self.version).is_some_and(|(copied, of_change)| copied.is_newer_than(&of_change)))
     }
 
-    /// Whether a deletion was undone here: its delete marker is gone, and the key has an object again.
-    async fn is_undone(&self) -> Result<bool, Failure> {
+    /// Whether a deletion was undone here: the key has an object again, and either the delete marker is gone, or a batch job of the other side
+    /// has copied back what is there.
+    async fn is_undone(&self, present: &HttpResponse) -> Result<bool, Failure> {
         let store = &self.shared.store;
-        match store.head(self.bucket, self.key, self.version).await {
-            Err(ObjectError::NoSuchVersion) => {}
-            Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(false),
+        let current = match store.head(self.bucket, self.key, None).await {
+            Ok(current) => current,
+            Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(false),
             Err(error) => return Err(error.into()),
+        };
+        let origin = header_of(&current.headers, SOURCE_VERSION);
+        if origin.is_some() && origin == present.header("x-amz-version-id") {
+            return Ok(true);
         }
-        match store.head(self.bucket, self.key, None).await {
-            Ok(_) => Ok(true),
-            Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => Ok(false),
+        match store.head(self.bucket, self.key, self.version).await {
+            Err(ObjectError::NoSuchVersion) => Ok(true),
+            Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => Ok(false),
             Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Copies a version. What fails begins again.
-    async fn write_at_once(&self, present: Option<HttpResponse>) -> Result<(), Failure> {
-        let (mut upload, mut omits_checksums) = (None::<String>, false);
-        loop {
-            match self.write(present.clone(), upload.as_deref(), omits_checksums).await {
-                Ok(None) => return Ok(()),
-                Ok(begun) => upload = begun,
-                Err(failure) => {
-                    self.remote.abort(upload.take().as_deref()).await;
-                    if failure.kind != FailureKind::NotUnderstood || omits_checksums {
-                        return Err(failure);
-                    }
-                    omits_checksums = true;
-                }
-            }
         }
     }
 
     /// Copies a version. For one in parts, begins an upload and returns its id, or continues with such an upload.
     async fn write(
         &self,
-        present: Option<HttpResponse>,
+        newest: &HttpResponse,
         upload: Option<&str>,
         omits_checksums: bool,
     ) -> Result<Option<String>, Failure> {
@@ -455,10 +439,7 @@ impl Replicator<'_> {
         if matches!(info.encryption, Some(EncryptionScheme::Customer { .. })) {
             return Err(FailureKind::Lasting.because("it is encrypted with a key of its writer (SSE-C)"));
         }
-        let condition = match present {
-            Some(present) => ("if-match".to_owned(), present.etag()?),
-            None => ("if-none-match".to_owned(), "*".to_owned()),
-        };
+        let conditions = conditions(newest)?;
         let now = self.shared.env.unix_millis();
         let mut headers = headers(&info, now);
         // By the clock there it may have ended, and such a lock is refused. Soon it has ended here, too, and the copy needs none.
@@ -473,7 +454,7 @@ impl Replicator<'_> {
         // Appends make parts that no upload may have.
         let has_small_parts = info.parts.iter().rev().skip(1).any(|part| part.size < PART_BYTES_MIN);
         if info.parts.is_empty() || (has_small_parts && info.size <= PUT_BYTES_MAX) {
-            headers.push(condition);
+            headers.extend(conditions);
             if let Some(sum) = info.checksum.as_ref().filter(|sum| sum.kind == ChecksumKind::FullObject) {
                 let names = checksum::names(sum.algorithm);
                 headers.push((names.header.to_owned(), checksum::to_text(sum, 0)));
@@ -488,7 +469,7 @@ impl Replicator<'_> {
             && let Some(sent) = self.remote.parts_of(upload).await?
         {
             let is_unseen = sent.is_empty();
-            match self.upload_parts(&info, upload, sent, condition).await {
+            match self.upload_parts(&info, upload, sent, conditions).await {
                 // Whoever cannot list its parts learns only now that it is gone.
                 Err(Failure { kind: FailureKind::NoUpload, .. }) if is_unseen => {}
                 sent => return sent.map(|()| None),
@@ -513,7 +494,7 @@ impl Replicator<'_> {
         info: &ObjectInfo,
         upload: &str,
         mut sent: SentParts,
-        condition: (String, String),
+        conditions: Vec<(String, String)>,
     ) -> Result<(), Failure> {
         let mut xml = XmlWriter::document();
         xml.open("CompleteMultipartUpload");
@@ -548,7 +529,7 @@ impl Replicator<'_> {
         }
         xml.close("CompleteMultipartUpload");
         let list = String::from_utf8_lossy(&xml.into_bytes()).into_owned();
-        let headers = vec![condition, replica()];
+        let headers = [conditions, vec![replica()]].concat();
         let completed =
             self.remote.request("POST", vec![("uploadId", upload)], headers, Body::Text(list)).await?;
         // The status is sent before the work is done, and a proxy may hide that the rest is missing.
@@ -558,22 +539,20 @@ impl Replicator<'_> {
         }
     }
 
-    async fn delete(&self, present: Option<HttpResponse>) -> Result<(), Failure> {
-        let Some(present) = present else { return Ok(()) };
+    async fn delete(&self, present: &HttpResponse) -> Result<(), Failure> {
         self.remote.confirm_versioning().await?;
-        let headers = vec![("if-match".to_owned(), present.etag()?), replica()];
+        let headers = [conditions(present)?, vec![replica()]].concat();
         self.remote.request("DELETE", vec![], headers, Body::Empty).await?;
         Ok(())
     }
 
     /// Only of the current version: a client can name no other one there.
-    async fn tag(&self, present: Option<HttpResponse>) -> Result<(), Failure> {
+    async fn tag(&self, present: &HttpResponse) -> Result<(), Failure> {
         let info = match self.shared.store.head(self.bucket, self.key, None).await {
             Ok(info) if self.version.is_none() || info.version == self.version => info,
             Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
-        let Some(present) = present else { return Ok(()) };
         // Rules with tags may not have copied this version. Then an older one is there, or what a client has written.
         let source = present.header(SOURCE_VERSION);
         let own = info.version.map(|version| version.to_string());
@@ -582,7 +561,7 @@ impl Replicator<'_> {
         let is_same = source == own.as_deref()
             || origin.is_some() && (origin == source || origin == present.header("x-amz-version-id"))
             || source.is_none() && present.etag()? == format!("\"{}\"", info.etag);
-        if (source.is_some() || is_of_client(&present)) && !is_same {
+        if (source.is_some() || is_of_client(present)) && !is_same {
             return Ok(());
         }
         let document = Tags::of_object(&info.headers).to_xml().into_bytes();
@@ -621,33 +600,63 @@ fn is_of_client(present: &HttpResponse) -> bool {
     present.header(REPLICATION_STATUS) == Some(ORIGINAL)
 }
 
-/// Whether a client has written an object there after a change was made here.
-fn is_newer(present: &HttpResponse, change: &Change) -> bool {
-    let modified = present.header("last-modified").and_then(date::parse_http_date);
-    is_of_client(present)
-        && modified
-            .is_some_and(|modified| modified > i64::try_from(change.unix_ms / 1000).unwrap_or(i64::MAX))
+/// The headers with which a write succeeds only if the key there still has what was found. Other servers know only the first one.
+fn conditions(newest: &HttpResponse) -> Result<Vec<(String, String)>, Failure> {
+    let of_etag = match newest.status {
+        200 => ("if-match".to_owned(), newest.etag()?),
+        _ => ("if-none-match".to_owned(), "*".to_owned()),
+    };
+    let version = newest.header("x-amz-version-id").or((newest.status != 200).then_some(NO_VERSION));
+    Ok([of_etag].into_iter().chain(version.map(|id| (IF_NEWEST.to_owned(), id.to_owned()))).collect())
 }
 
-/// Whether an object says that a target has a copy of it.
-fn says_copied(object: &ObjectInfo, target: &str) -> bool {
-    header_of(&object.headers, &format!("{REPLICATION_TO}{target}")) == Some(COMPLETED)
+/// Whether a client has written or deleted an object there after a change was made here. The other side compares the same two times, so
+/// exactly one of two changes is newer. In a tie the ids of the buckets decide: unlike those of versions, they decide the same way for all
+/// versions of one millisecond.
+fn is_newer(newest: &HttpResponse, change: &Change) -> bool {
+    let own_unix_ms = change.modified_unix_ms.unwrap_or(change.unix_ms);
+    if let Some((unix_ms, bucket)) = newest.header(WRITTEN).and_then(|written| written.split_once(' '))
+        && let Ok(unix_ms) = unix_ms.parse::<u64>()
+    {
+        return (unix_ms, bucket) > (own_unix_ms, change.bucket().to_string().as_str());
+    }
+    // Earlier builds tell only the second.
+    let modified = newest.header("last-modified").and_then(date::parse_http_date);
+    is_of_client(newest)
+        && modified.is_some_and(|modified| modified > i64::try_from(own_unix_ms / 1000).unwrap_or(i64::MAX))
+}
+
+/// What an object says about its copy at a target.
+fn status_at<'a>(object: &'a ObjectInfo, target: &str) -> Option<&'a str> {
+    header_of(&object.headers, &format!("{REPLICATION_TO}{target}"))
 }
 
 /// Whether the version is there already, because the answer to an earlier attempt was lost.
 fn is_copied(present: &HttpResponse, change: &Change) -> bool {
-    change.kind == ChangeKind::Write && is_copy_of(present, change.version.as_deref())
-}
-
-fn is_copy_of(present: &HttpResponse, version: Option<&str>) -> bool {
-    // Several writes may have had the version `null`.
-    let source = present.header(SOURCE_VERSION).filter(|source| *source != "null");
-    source.is_some() && source == version
+    // Several writes may have had the version `null`. A job has found no copy of any of them before it began.
+    let source = present.header(SOURCE_VERSION).filter(|source| change.is_of_job || *source != "null");
+    change.kind == ChangeKind::Write && source.is_some() && source == change.version.as_deref()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exactly_one_of_two_changes_is_newer() {
+        let wins = |(own_ms, own): (u64, u8), (unix_ms, other): (u64, u8)| {
+            let bucket = [own; 16];
+            let change = serde_json::json!({
+                "bucket": bucket, "key": "key", "kind": "write", "size": 1, "unix_ms": 9000, "modified_unix_ms": own_ms,
+            });
+            let written = format!("{unix_ms} {}", BucketId::from_bytes([other; 16]));
+            let newest = HttpResponse { headers: vec![(WRITTEN.to_owned(), written)], ..Default::default() };
+            !is_newer(&newest, &Change::read(change.to_string().as_bytes()).unwrap())
+        };
+        for (earlier, later) in [((999, 2), (1000, 1)), ((1001, 2), (1002, 1)), ((1001, 1), (1001, 2))] {
+            assert!(wins(later, earlier) && !wins(earlier, later), "{earlier:?} {later:?}");
+        }
+    }
 
     #[test]
     fn only_writes_of_large_objects_take_long() {
@@ -670,6 +679,7 @@ mod tests {
                 modified_unix_ms: 0,
                 unix_ms: 0,
                 requester: None,
+                target: None,
             };
             let found = changes(&rules, BucketId::from_bytes([1; 16]), &event);
             let [(_, change)] = &found[..] else { panic!("expected one target: {found:?}") };

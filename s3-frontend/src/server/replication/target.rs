@@ -260,16 +260,15 @@ impl<'a> RemoteObject<'a> {
         }
     }
 
-    /// The object that the key has at the target.
-    pub(in crate::server) async fn present(&self) -> Result<Option<HttpResponse>, Failure> {
+    /// The object that the key has at the target. With status 404 there is none, but perhaps a delete marker.
+    pub(in crate::server) async fn newest(&self) -> Result<HttpResponse, Failure> {
         let response = self.exchange("HEAD", vec![], vec![replica()], Body::Empty).await?;
         match response.status {
             200 | 404 if self.key.starts_with('/') && response.header("server") == Some("MinIO") => {
                 Err(FailureKind::Lasting
                     .because("MinIO would drop the / at its beginning, and change another object"))
             }
-            200 => Ok(Some(response)),
-            404 => Ok(None),
+            200 | 404 => Ok(response),
             400 => {
                 // Only the answer to a GET says why.
                 let failure = self.request("GET", vec![], first_byte(), Body::Empty).await.err();

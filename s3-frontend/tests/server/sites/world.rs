@@ -47,7 +47,8 @@ async fn exchange(node: &SimNode, mut request: HttpRequest) -> Option<HttpRespon
         (request.taken)();
     }
     let reply = client.try_reply(request.method).await?;
-    Some(HttpResponse { status: reply.status, headers: Vec::new(), body: reply.body })
+    let headers = reply.headers.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
+    Some(HttpResponse { status: reply.status, headers, body: reply.body })
 }
 
 pub struct World {

@@ -51,6 +51,7 @@ fn borrowing() -> Manifest {
             part_etags: vec![plain.etag],
             sealed_for: Some((BUCKET, OBJECT)),
             warm_until_unix_ms: 0,
+            changes: None,
         },
         ..plain
     }

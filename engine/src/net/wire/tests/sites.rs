@@ -2,8 +2,8 @@
 
 use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest};
 use crate::api::{
-    BucketSettings, BucketSharing, BucketSites, ChangeStamps, LockStamps, ObjectLock, RemovedVersion,
-    SettingsChange, SharingChange, SiteBacklog,
+    BucketSettings, BucketSharing, BucketSites, ChangeStamps, Deletion, LockStamps, ObjectLock,
+    RemovedVersion, SettingsChange, SharingChange, SiteBacklog, WriteCondition,
 };
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Reply, Request, RootOp, SiteOp};
 use crate::records::manifest::{Manifest, Part, PartRecord, Sharing, UploadRecord};
@@ -57,9 +57,15 @@ pub(super) fn requests() -> Vec<Request> {
         number: 5,
         settings: BucketSettings { sharing, ..SETTINGS },
     };
+    let deletions = [(Some(key()), Some(OBJECT)), (None, None)].map(|(etag, newest)| Deletion {
+        key: key(),
+        condition: WriteCondition::IfNewest { etag, newest },
+        ..Deletion::default()
+    });
+    let delete = PartitionOp::Delete { bucket: BUCKET, deletions: deletions.into(), requester: None };
     let of_partitions =
         of_bucket.into_iter().map(|op| PartitionOp::Site { bucket: BUCKET, op: Box::new(op) });
-    let of_partitions = of_partitions.chain([settings]).map(|op| Request::Partition {
+    let of_partitions = of_partitions.chain([settings, delete]).map(|op| Request::Partition {
         group: GroupId(5),
         op,
         from: ReadFrom::NewestLog,

@@ -1,0 +1,158 @@
+//! Two deployments that copy a bucket to each other.
+
+use super::RULES;
+use crate::client::Request;
+use crate::fixture::{ACCESS_KEY, SECRET_KEY, VERSIONED};
+use crate::sites::world::World;
+use buckets_admin_api::{REPLICATION_TARGETS_PATH, RemoteKeys, RemoteLocation, ReplicationTargetChange};
+use serde_json::json;
+
+fn two_deployments(seed: u64) -> World {
+    let world = World::new(seed, 2, 1000);
+    for side in 0..2 {
+        world.put(side, "/bucket", "").expect(200);
+        world.put(side, "/bucket?versioning", VERSIONED).expect(200);
+    }
+    for side in 0..2 {
+        let endpoint = Some(format!("http://{}:9000", world.node(1 - side).ip()));
+        let add = ReplicationTargetChange::Add {
+            name: "backup".to_owned(),
+            location: RemoteLocation { endpoint, bucket: "bucket".to_owned(), ..RemoteLocation::default() },
+            keys: RemoteKeys::AccessKey { access_key: ACCESS_KEY.into(), secret_key: SECRET_KEY.into() },
+        };
+        let added =
+            world.send(side, Request::new("POST", REPLICATION_TARGETS_PATH).body(json!(add).to_string()));
+        assert!(added.status < 300, "{}", added.text());
+        world.put(side, "/bucket?replication", RULES).expect(200);
+    }
+    world
+}
+
+/// Writes a key, and notes the writer in its metadata. Without a body, deletes it.
+fn change(world: &World, side: usize, key: &str, body: Option<&str>) {
+    let target = format!("/bucket/{key}");
+    match body {
+        Some(body) => {
+            let put = Request::new("PUT", &target).header("x-amz-meta-by", &side.to_string());
+            world.send(side, put.body(body)).expect(200)
+        }
+        None => world.delete(side, &target).expect(204),
+    };
+}
+
+/// The writer and the body.
+fn current(world: &World, side: usize, key: &str) -> Option<(usize, String)> {
+    let reply = world.get(side, &format!("/bucket/{key}"));
+    assert!(matches!(reply.status, 200 | 404), "{}", reply.text());
+    Some((reply.header("x-amz-meta-by")?.parse().unwrap(), reply.text()))
+}
+
+/// Mends the network, and waits until no change is left.
+fn settle(world: &World) {
+    world.simulation.heal_all();
+    let waits = |side: usize| {
+        let status = world.node(side).run(0, |_| world.fixtures[side].store.status()).unwrap();
+        status.own.events.values().any(|waiting| waiting.count > 0)
+    };
+    for _ in 0..1000 {
+        world.wait(1000);
+        if !waits(0) && !waits(1) {
+            return;
+        }
+    }
+    panic!("changes still wait");
+}
+
+/// The changes are milliseconds apart.
+#[test]
+fn the_later_of_two_changes_stays_on_both_sides() {
+    let histories: [&[(usize, Option<&str>)]; 7] = [
+        &[(0, Some("a")), (1, Some("b"))],
+        &[(1, Some("b")), (0, Some("a"))],
+        &[(0, Some("a")), (1, None)],
+        &[(1, None), (0, Some("a"))],
+        &[(0, None), (1, Some("b")), (0, None)],
+        // The copy of the delete marker is younger than the write after it.
+        &[(0, None), (0, Some("a"))],
+        &[(0, Some("a")), (1, Some("b")), (0, Some("c")), (1, None), (1, Some("d"))],
+    ];
+    let world = two_deployments(0);
+    for key in 0..histories.len() {
+        change(&world, key % 2, &key.to_string(), Some("first"));
+    }
+    settle(&world);
+    world.isolate(0);
+    for (key, history) in histories.iter().enumerate() {
+        for (side, body) in *history {
+            world.wait(2);
+            change(&world, *side, &key.to_string(), *body);
+        }
+    }
+    settle(&world);
+    for (key, history) in histories.iter().enumerate() {
+        let last = history.last().and_then(|(side, body)| Some((*side, (*body)?.to_owned())));
+        assert_eq!(
+            [0, 1].map(|side| current(&world, side, &key.to_string())),
+            [last.clone(), last],
+            "{history:?}"
+        );
+    }
+}
+
+/// Clients write while copies are on their way, and often the same content.
+#[test]
+fn both_sides_end_with_the_last_of_random_changes() {
+    for seed in 0..3 {
+        let world = two_deployments(seed);
+        let mut rng = world.simulation.rng();
+        let mut expected = Vec::new();
+        for key in 0..25 {
+            let mut last = None;
+            for _ in 0..5 {
+                let (side, body) = (*rng.pick(&[0, 1]), *rng.pick(&[Some("x"), Some("x"), Some("y"), None]));
+                world.wait(2 + rng.below(50));
+                change(&world, side, &key.to_string(), body);
+                last = body.map(|body| (side, body.to_owned()));
+            }
+            expected.push(last);
+        }
+        settle(&world);
+        for (key, last) in expected.into_iter().enumerate() {
+            let found = [0, 1].map(|side| current(&world, side, &key.to_string()));
+            assert_eq!(found, [last.clone(), last], "seed {seed}, key {key}");
+        }
+    }
+}
+
+/// The ETag is the same as when the other side looked, or the key is absent again.
+#[test]
+fn a_copy_covers_nothing_that_its_sender_has_not_seen() {
+    let world = two_deployments(0);
+    world.isolate(0);
+    let replica = |method| Request::new(method, "/bucket/key").header("x-amz-replication-status", "REPLICA");
+    // What a sender would send after a look at the key.
+    let conditional = |method| {
+        let seen = world.send(0, replica("HEAD"));
+        let newest = seen.header("x-amz-version-id").unwrap_or("none");
+        let request = replica(method).header("x-buckets-if-newest", newest);
+        match seen.header("etag") {
+            Some(etag) => request.header("if-match", etag),
+            None => request.header("if-none-match", "*"),
+        }
+    };
+    let late = conditional("PUT");
+    change(&world, 0, "key", None);
+    world.send(0, late).expect(412);
+    world.send(0, conditional("PUT").body("x")).expect(200);
+    for (method, status) in [("PUT", 200), ("DELETE", 204)] {
+        change(&world, 0, "key", Some("x"));
+        let late = conditional(method);
+        change(&world, 0, "key", Some("x"));
+        world.send(0, late).expect(412);
+        world.send(0, conditional(method)).expect(status);
+    }
+    // Clients are not told the time.
+    change(&world, 0, "key", Some("x"));
+    assert!(world.send(0, replica("HEAD")).header("x-buckets-written").is_some());
+    assert_eq!(world.get(0, "/bucket/key").header("x-buckets-written"), None);
+}

@@ -117,13 +117,15 @@ pub fn fields_of(name: &str, record: &[u8]) -> Option<Fields> {
         Value::Object(all) if !name.starts_with("user-quota/") => all,
         whole => return Some(Fields { id: String::new(), values: [(WHOLE.to_owned(), whole)].into() }),
     };
-    let id = match (all.get("id"), all.get("createdUnixMs")) {
+    // A copy lacks the fields that have their default value.
+    let given = |field: &str| all.get(field).filter(|value| !is_default(value));
+    let text = |field: &str| given(field).and_then(Value::as_str);
+    let created = given("createdUnixMs").map(Value::to_string).unwrap_or_default();
+    let id = match text("id") {
         _ if is_default_account(name) => String::new(),
-        (Some(Value::String(id)), _) => id.clone(),
-        (_, Some(created)) if name.starts_with("key/") => {
-            format!("{}/{created}", all.get("account")?.as_str()?)
-        }
-        (_, created) => created.map(Value::to_string).unwrap_or_default(),
+        Some(id) => id.to_owned(),
+        None if name.starts_with("key/") => format!("{}/{created}", text("account").unwrap_or_default()),
+        None => created,
     };
     let mut values = BTreeMap::new();
     if name.starts_with("policy/") {

@@ -1078,7 +1078,7 @@ fn every_request_survives() {
     // All variants are tested: their numbers have no gaps, and a new variant does not compile without a number.
     assert_eq!(numbers(requests().iter().map(encode_request), 2), first_to_without(38, &[9, 10]));
     let partition = |request: &&Request| matches!(request, Request::Partition { .. });
-    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(53));
+    assert_eq!(numbers(requests().iter().filter(partition).map(encode_request), 7), first_to(54));
     let root = |request: &&Request| matches!(request, Request::Root(_));
     assert_eq!(numbers(requests().iter().filter(root).map(encode_request), 3), first_to_without(22, &[20]));
 }
@@ -1139,7 +1139,7 @@ fn every_reply_survives() {
     let with = |is_refusal: bool| answers().into_iter().filter(move |answer| answer.is_err() == is_refusal);
     assert_eq!(
         numbers(with(false).map(|answer| encode_answer(&answer)), 3),
-        first_to_without(42, &[12, 13, 34])
+        first_to_without(47, &[12, 13, 34])
     );
     assert_eq!(numbers(with(true).map(|answer| encode_answer(&answer)), 3), first_to(13));
     let errors = with(true).filter(|answer| matches!(answer, Err(Refusal::Object(_))));

@@ -90,5 +90,5 @@ pub(super) fn answers() -> Vec<Answer> {
 fn their_bytes_never_change() {
     let (requests, answers) =
         (requests().iter().map(encode_request).collect(), answers().iter().map(encode_answer).collect());
-    assert_eq!(digest(&[requests, answers]), "DIGEST");
+    assert_eq!(digest(&[requests, answers]), "e22772160518e929");
 }

@@ -7,6 +7,7 @@ use crate::server::Shared;
 use crate::server::streams::event_stream::EventStream;
 use crate::server::streams::gzip::GzipStream;
 use crate::server::streams::live_requests::RequestStream;
+use crate::server::streams::select::SelectStream;
 use crate::server::streams::tar::TarStream;
 use buckets_engine::api::{BodyBlock, ObjectError};
 use buckets_engine::object::get::BodyStream;
@@ -102,6 +103,8 @@ pub(crate) enum StreamedBody {
     Events(Box<EventStream>),
     /// The requests of all clients, for as long as somebody watches.
     Requests(Box<RequestStream>),
+    /// The result of a query.
+    Select(Box<SelectStream>),
 }
 
 impl StreamedBody {
@@ -112,6 +115,7 @@ impl StreamedBody {
             StreamedBody::Gzip(page) => page.next().await,
             StreamedBody::Events(stream) => Ok(stream.next(shared).await),
             StreamedBody::Requests(stream) => Ok(stream.next(shared).await),
+            StreamedBody::Select(stream) => Ok(stream.next(shared).await),
         }
     }
 

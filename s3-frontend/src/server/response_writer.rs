@@ -175,8 +175,11 @@ impl<'a> ResponseWriter<'a> {
                 self.started = None;
             }
             before.extend_from_slice(format!("{:x}\r\n", block.len()).as_bytes());
-            let (written, following) = join(self.write_parts(&before, &block), body.next(shared)).await;
-            written?;
+            let write = async { self.write_parts(&before, &block).await.map(|()| shared.env.now()) };
+            let (written, following) = join(write, body.next(shared)).await;
+            // The client is not slower for the time in which it had nothing to receive.
+            let idle = shared.env.now().since(written?);
+            self.started = self.started.map(|started| started.after(idle));
             next = following;
             before = b"\r\n".to_vec();
         }

@@ -157,6 +157,13 @@ fn requests() -> Vec<(&'static str, &'static str, Request)> {
         request("PutObjectAcl", "PutObjectVersionAcl", "PUT", "/bucket/key?acl&versionId=null"),
         request("GetObjectTorrent", "GetObjectTorrent", "GET", "/bucket/key?torrent"),
         request("GetObjectTorrent", "GetObjectVersionTorrent", "GET", "/bucket/key?torrent&versionId=null"),
+        request("SelectObjectContent", "GetObject", "POST", "/bucket/key?select&select-type=2"),
+        request(
+            "SelectObjectContent",
+            "GetObjectVersion",
+            "POST",
+            "/bucket/key?select&select-type=2&versionId=null",
+        ),
         request("RestoreObject", "RestoreObject", "POST", "/bucket/key?restore"),
         request("GetObjectRetention", "GetObjectRetention", "GET", "/bucket/key?retention"),
         (

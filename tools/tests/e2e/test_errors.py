@@ -45,7 +45,7 @@ UNIMPLEMENTED = [
     )
 ] + [
     ("POST", "object", "renameObject"),
-    ("POST", "object", "select"),
+    ("GET", "object", "select"),
     ("GET", "bucket", "metadataTable"),
     ("GET", "bucket", "session"),
 ]  # fmt: skip

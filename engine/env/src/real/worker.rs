@@ -16,6 +16,9 @@ type Job = Box<dyn FnOnce() + Send>;
 /// Computations of one sender that wait for their turn: a few seconds.
 const JOBS_PER_SENDER_MAX: usize = 16;
 
+/// The deepest SQL of S3 Select takes up to 4 MiB. Only what is used takes memory.
+const STACK_BYTES: usize = 32 << 20;
+
 /// Those of each sender that wait; `None` until the thread runs.
 static JOBS: Mutex<Option<Rotation<VecDeque<Job>>>> = Mutex::new(None);
 /// There is a new one.
@@ -25,7 +28,7 @@ static ADDED: Condvar = Condvar::new();
 pub(super) fn start() -> io::Result<()> {
     let mut jobs = lock();
     if jobs.is_none() {
-        std::thread::Builder::new().name("compute".to_owned()).spawn(run_all)?;
+        std::thread::Builder::new().name("compute".to_owned()).stack_size(STACK_BYTES).spawn(run_all)?;
         *jobs = Some(Rotation::default());
     }
     Ok(())

@@ -138,6 +138,9 @@ pub(crate) struct S3Error {
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
+/// A detail with this name is the code that the client gets. Logs and metrics have the general one.
+const CLOSER_CODE: &str = "Code";
+
 pub(crate) type S3Result<T> = Result<T, S3Error>;
 
 impl From<Code> for S3Error {
@@ -199,13 +202,17 @@ impl S3Error {
         S3Error::not_implemented(name).with_detail("Header", name)
     }
 
+    pub(crate) fn code_for_client(&self) -> &str {
+        self.details.iter().find(|(name, _)| *name == CLOSER_CODE).map_or(self.code.name(), |(_, code)| code)
+    }
+
     /// The XML document of the error.
     pub(crate) fn to_xml(&self, resource: &str, request_id: &str, host_id: &str) -> Vec<u8> {
         let mut xml = XmlWriter::document();
         xml.open("Error");
-        xml.text("Code", self.code.name());
+        xml.text("Code", self.code_for_client());
         xml.lossy_text("Message", &self.message);
-        for (name, value) in &self.details {
+        for (name, value) in self.details.iter().filter(|(name, _)| *name != CLOSER_CODE) {
             xml.lossy_text(name, value);
         }
         xml.lossy_text("Resource", resource);
@@ -246,6 +253,12 @@ impl From<MalformedXml> for S3Error {
 impl From<XmlError> for S3Error {
     fn from(error: XmlError) -> S3Error {
         Code::MalformedXML.with_message(format!("{}: {error}", Code::MalformedXML.message()))
+    }
+}
+
+impl From<buckets_select::Error> for S3Error {
+    fn from(error: buckets_select::Error) -> S3Error {
+        Code::InvalidRequest.with_message(error.message).with_detail(CLOSER_CODE, error.code.name())
     }
 }
 

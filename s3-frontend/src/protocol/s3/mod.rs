@@ -17,6 +17,7 @@ pub(crate) mod post_policy;
 pub(crate) mod replication;
 pub(crate) mod request_headers;
 pub(crate) mod route;
+pub(crate) mod select_events;
 pub(crate) mod tags;
 pub(crate) mod upload_id;
 pub(crate) mod website;

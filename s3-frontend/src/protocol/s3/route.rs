@@ -113,6 +113,7 @@ operations! {
     PutObjectAcl: Put Object "acl",
     GetObjectTorrent: Get Object "torrent",
     RestoreObject: Post Object "restore",
+    SelectObjectContent: Post Object "select",
     GetObjectRetention: Get Object "retention",
     PutObjectRetention: Put Object "retention",
     GetObjectLegalHold: Get Object "legal-hold",
@@ -185,7 +186,6 @@ const OTHER_SUBRESOURCES: &[&str] = &[
     RESYNC,
     "replication-reset-cancel",
     "replication-reset-status",
-    "select",
     "select-type",
     "session",
 ];
@@ -391,6 +391,7 @@ mod tests {
             (Get, "/b/k?archive=1&changes=2&events=3", Operation::GetObject),
             (Get, "/b/k?acl", Operation::GetObjectAcl),
             (Get, "/b/k?attributes", Operation::GetObjectAttributes),
+            (Post, "/b/k?select&select-type=2", Operation::SelectObjectContent),
             (Get, "/b/k?tagging", Operation::GetObjectTagging),
             (Put, "/b/k?tagging", Operation::PutObjectTagging),
             (Delete, "/b/k?tagging", Operation::DeleteObjectTagging),
@@ -429,7 +430,7 @@ mod tests {
         }
         for (method, line) in [
             (Post, "/b/k?tagging"),
-            (Post, "/b/k?select&select-type=2"),
+            (Put, "/b/k?select&select-type=2"),
             (Get, "/b?session"),
             (Delete, "/b?logging"),
             (Get, "/?events=s3%3AObjectCreated%3A%2A"),

@@ -35,6 +35,8 @@ pub struct NodeUsage {
     /// Keys are hashes of [`LimitHolder`]: names need no memory, and a collision is as likely as a guessed key.
     known: ArcSwap<HashTrieMapSync<u64, Arc<Usage>>>,
     hasher: RandomState,
+    /// The memory that is reserved for queries of S3 Select.
+    pub(crate) query_bytes: Arc<AtomicU64>,
 }
 
 /// The usage of one account, user or bucket.

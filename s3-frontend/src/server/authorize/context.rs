@@ -94,6 +94,7 @@ fn has_effect(name: KeyName, call: &Call<'_>) -> bool {
                     Operation::CompleteMultipartUpload
                         | Operation::DeleteObject
                         | Operation::RenameObject
+                        | Operation::SelectObjectContent
                         | Operation::UploadPart
                         | Operation::UploadPartCopy
                 )

@@ -170,7 +170,7 @@ fn needed_by_all(operation: Operation, has: &dyn Fn(Feature) -> bool) -> Vec<Act
         Operation::ListObjectVersions | Operation::GetBucketChanges => one(Action::ListBucketVersions),
         Operation::ListenBucketNotification => one(Action::ListenBucketNotification),
         Operation::ListMultipartUploads => one(Action::ListBucketMultipartUploads),
-        Operation::GetObject | Operation::HeadObject => {
+        Operation::GetObject | Operation::HeadObject | Operation::SelectObjectContent => {
             one(of_version(Action::GetObject, Action::GetObjectVersion))
         }
         Operation::GetObjectAttributes => vec![

@@ -15,6 +15,7 @@ pub(crate) fn check_operation(call: &Call<'_>) -> S3Result<()> {
         Operation::CopyObject | Operation::UploadPartCopy => "copy objects",
         Operation::CreateMultipartUpload => "initiate multipart uploads",
         Operation::RenameObject
+        | Operation::SelectObjectContent
         | Operation::GetBucketOwnershipControls
         | Operation::PutBucketOwnershipControls
         | Operation::DeleteBucketOwnershipControls => "invoke this API",

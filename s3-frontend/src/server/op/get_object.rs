@@ -93,7 +93,7 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
 }
 
 /// Whether nothing is here, not even a delete marker.
-fn is_missing(error: &S3Error) -> bool {
+pub(super) fn is_missing(error: &S3Error) -> bool {
     matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion)
         && error.headers.iter().all(|(name, _)| *name != "x-amz-delete-marker")
 }

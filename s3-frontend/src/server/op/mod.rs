@@ -42,6 +42,7 @@ pub(crate) mod put_object;
 mod redirect;
 pub(crate) mod rename_object;
 pub(crate) mod restore_object;
+mod select_object;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod upload_part;
@@ -145,6 +146,7 @@ async fn perform_other(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<
         Operation::GetObjectAcl => acl::get_object_acl(call).await,
         Operation::PutObjectAcl => acl::put_object_acl(call, body).await,
         Operation::GetObjectTorrent => settings::get_object_torrent(call).await,
+        Operation::SelectObjectContent => Box::pin(select_object::select_object(call, body)).await,
         Operation::RestoreObject => restore_object::restore_object(call, body).await,
         Operation::GetObjectTagging => object_tagging::get_object_tagging(call).await,
         Operation::PutObjectTagging => object_tagging::put_object_tagging(call, body).await,

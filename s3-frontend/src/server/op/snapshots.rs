@@ -25,7 +25,7 @@ use buckets_policy::Action;
 use serde_json::json;
 use std::rc::Rc;
 
-const READS: [Operation; 15] = [
+const READS: [Operation; 16] = [
     Operation::GetBucketLocation,
     Operation::GetBucketVersioning,
     Operation::GetObject,
@@ -41,6 +41,7 @@ const READS: [Operation; 15] = [
     Operation::ListObjects,
     Operation::ListObjectsV2,
     Operation::Preflight,
+    Operation::SelectObjectContent,
 ];
 
 /// Fails if a new bucket would take the name of a snapshot of another account.

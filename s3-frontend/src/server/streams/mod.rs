@@ -5,5 +5,7 @@ pub(super) mod event_stream;
 pub(super) mod gzip;
 pub(super) mod live_requests;
 pub(super) mod live_streams;
+pub(super) mod object_ranges;
 pub(super) mod receiver;
+pub(super) mod select;
 pub(super) mod tar;

@@ -67,6 +67,8 @@ pub(crate) struct CoreMetrics {
     pub(crate) delayed_total: Counter,
     pub(crate) redirects_total: Counter,
     pub(crate) panics_total: Counter,
+    pub(crate) select_scanned_bytes_total: Counter,
+    pub(crate) select_failures_total: Counter,
     pub(crate) log_lines_dropped_total: Counter,
     pub(crate) replicated_total: Counter,
     pub(crate) replication_failures_total: Counter,
@@ -89,6 +91,8 @@ impl CoreMetrics {
             delayed_total: Counter::default(),
             redirects_total: Counter::default(),
             panics_total: Counter::default(),
+            select_scanned_bytes_total: Counter::default(),
+            select_failures_total: Counter::default(),
             log_lines_dropped_total: Counter::default(),
             replicated_total: Counter::default(),
             replication_failures_total: Counter::default(),
@@ -201,6 +205,14 @@ impl Metrics {
                 &core.evicted_total
             }),
             ("s3_panics_total", "Connections closed because a request met a bug.", |core| &core.panics_total),
+            ("s3_select_scanned_bytes_total", "Bytes of objects that queries have read.", |core| {
+                &core.select_scanned_bytes_total
+            }),
+            (
+                "s3_select_failures_total",
+                "Queries that have failed after their response had begun.",
+                |core| &core.select_failures_total,
+            ),
             ("s3_limited_total", "Connections and requests refused because the node is busy.", |core| {
                 &core.refused_total
             }),

@@ -13,6 +13,8 @@ pub(super) struct Schema {
     aliases: &'static [&'static str],
     /// The elements that may be repeated, and how often in one parent.
     lists: &'static [(&'static str, usize)],
+    /// Whether only the length of the document limits its texts.
+    pub(super) has_long_texts: bool,
 }
 
 /// For lists whose operation has a lower limit with an error of its own, or none.
@@ -61,6 +63,7 @@ const SCHEMAS: &[Schema] = &[
     Schema::of("ReplicationConfiguration", &[("Rule", RULES_MAX), ("Tag", MANY)]),
     Schema::of("RequestPaymentConfiguration", &[]),
     Schema::of("Retention", &[]).or(&["ObjectLockRetention"]),
+    Schema { has_long_texts: true, ..Schema::of("SelectObjectContentRequest", &[]).or(&["SelectRequest"]) },
     Schema::of("ServerSideEncryptionConfiguration", &[]),
     Schema::of("Tagging", &[("Tag", MANY)]),
     Schema::of("TagResourceRequest", &[("Tag", MANY)]),
@@ -70,7 +73,7 @@ const SCHEMAS: &[Schema] = &[
 
 impl Schema {
     const fn of(root: &'static str, lists: &'static [(&'static str, usize)]) -> Schema {
-        Schema { root, aliases: &[], lists }
+        Schema { root, aliases: &[], lists, has_long_texts: false }
     }
 
     const fn or(self, aliases: &'static [&'static str]) -> Schema {

@@ -117,7 +117,7 @@ impl<'a> DocumentReader<'a> {
                 self.close(visit)?;
             }
             Event::End(_) => self.close(visit)?,
-            Event::Text(text) if text.len() > XML_TEXT_BYTES_MAX => return Err(Fault::LongText),
+            Event::Text(text) if text.len() > self.text_bytes_max() => return Err(Fault::LongText),
             Event::Text(text) => self.add_text(&text.unescape().map_err(|_| Fault::Syntax)?)?,
             Event::CData(data) => self.add_text(std::str::from_utf8(&data).map_err(|_| Fault::Syntax)?)?,
             Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
@@ -159,11 +159,16 @@ impl<'a> DocumentReader<'a> {
         Ok(())
     }
 
+    fn text_bytes_max(&self) -> usize {
+        if self.schema.is_some_and(|schema| schema.has_long_texts) { usize::MAX } else { XML_TEXT_BYTES_MAX }
+    }
+
     fn add_text(&mut self, text: &str) -> Result<(), Fault> {
         // The root element of a request never has text.
         let may_have_text = self.open.len() > 1 || self.schema.is_none();
+        let bytes_max = self.text_bytes_max();
         match self.open.last_mut().filter(|element| may_have_text && element.children.is_empty()) {
-            Some(element) if element.text.len() + text.len() > XML_TEXT_BYTES_MAX => {
+            Some(element) if element.text.len() + text.len() > bytes_max => {
                 return Err(Fault::LongText);
             }
             Some(element) => element.text.push_str(text),

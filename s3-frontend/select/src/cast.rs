@@ -1,0 +1,78 @@
+//! Conversions between types: those of `CAST`, and those that a comparison makes by itself.
+
+use crate::error::{Code, Result};
+use crate::number::Number;
+use crate::value::Value;
+use std::cmp::Ordering;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Type {
+    Bool,
+    Int,
+    /// With so many digits after the point.
+    Decimal(Option<u8>),
+    Float,
+    Text,
+    Timestamp,
+}
+
+/// An empty text becomes null, because that is how CSV says it.
+pub(crate) fn cast(value: Value<'_>, to: Type) -> Result<Value<'_>> {
+    let number = || match value {
+        Value::Bool(value) => Ok(Some(Number::Int(value.into()))),
+        _ => value.number(),
+    };
+    let cast = match to {
+        _ if value.is_absent() => return Ok(value),
+        Type::Text => return Ok(Value::Text(value.into_text())),
+        Type::Timestamp => value.timestamp()?.map(Value::Timestamp),
+        Type::Bool => match value {
+            Value::Number(number) => Some(Value::Bool(number.to_f64() != 0.0)),
+            _ => value.truth()?.map(Value::Bool),
+        },
+        Type::Float => number()?.map(|number| Value::Number(Number::Float(number.to_f64()))),
+        Type::Int | Type::Decimal(_) => {
+            let Some(number) = number()? else { return Ok(Value::Null) };
+            let (exact, what) = match (to, number) {
+                (Type::Decimal(scale), _) => (number.to_decimal(scale), "decimal of 38 digits"),
+                // Only a number loses its fraction.
+                (_, Number::Decimal(..) | Number::Float(_)) if matches!(value, Value::Text(_)) => {
+                    (None, "integer of 64 bits")
+                }
+                _ => (number.to_i64().map(Number::Int), "integer of 64 bits"),
+            };
+            Some(Value::Number(
+                exact.ok_or_else(|| Code::CastFailed.because(format!("{} is no {what}.", value.quoted())))?,
+            ))
+        }
+    };
+    Ok(cast.unwrap_or(Value::Null))
+}
+
+/// The order of two values; `None` if one is absent, or if they have none. Text counts as the type of the other value.
+pub(crate) fn order(left: &Value<'_>, right: &Value<'_>) -> Result<Option<Ordering>> {
+    use Value::{Bool, Number, Text, Timestamp};
+    Ok(match (left, right) {
+        (Text(left), Text(right)) => Some(left.cmp(right)),
+        (Number(_) | Text(_), Number(_) | Text(_)) => {
+            left.number()?.zip(right.number()?).and_then(|(left, right)| left.compare(right))
+        }
+        (Timestamp(_) | Text(_), Timestamp(_) | Text(_)) => left
+            .timestamp()?
+            .zip(right.timestamp()?)
+            .map(|(left, right)| left.unix_nanos().cmp(&right.unix_nanos())),
+        (Bool(_) | Text(_), Bool(_) | Text(_)) => {
+            left.truth()?.zip(right.truth()?).map(|(left, right)| left.cmp(&right))
+        }
+        _ => None,
+    })
+}
+
+/// `None` if that is unknown. Values of different types differ.
+pub(crate) fn are_equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
+    match order(left, right) {
+        Ok(Some(order)) => Some(order.is_eq()),
+        _ if left.is_blank() || right.is_blank() => None,
+        _ => Some(left == right),
+    }
+}

@@ -1,0 +1,65 @@
+//! Why a query fails.
+
+macro_rules! codes {
+    ($($code:ident)*) => {
+        /// The error codes of AWS.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[expect(missing_docs, reason = "each error has a message of its own")]
+        pub enum Code { $($code),* }
+
+        impl Code {
+            /// As clients get it.
+            pub fn name(self) -> &'static str {
+                match self { $(Code::$code => stringify!($code)),* }
+            }
+        }
+    };
+}
+
+codes! {
+    AmbiguousFieldName CSVParsingError CastFailed EvaluatorInvalidArguments EvaluatorInvalidTimestampFormatPattern ExpressionTooLong
+    IncorrectSqlFunctionArgumentType IntegerOverflow InvalidColumnIndex InvalidCompressionFormat InvalidDataSource InvalidDataType
+    InvalidExpressionType InvalidFileHeaderInfo InvalidJsonType InvalidKeyPath InvalidQuoteFields InvalidRequestParameter InvalidScanRange
+    InvalidTextEncoding JSONParsingError LexerInvalidChar LikeInvalidInputs MissingHeaders MissingRequiredParameter
+    ObjectSerializationConflict OverMaxColumn OverMaxParquetBlockSize OverMaxRecordSize ParquetParsingError
+    ParquetUnsupportedCompressionCodec ParseExpectedTypeName ParseUnexpectedToken TruncatedInput UnsupportedFunction UnsupportedParquetType
+    UnsupportedScanRangeInput UnsupportedSqlOperation UnsupportedSqlStructure
+}
+
+/// An error of the request, of its SQL, or of the object.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}: {message}", code.name())]
+pub struct Error {
+    /// Its kind.
+    pub code: Code,
+    /// For people.
+    pub message: String,
+}
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Characters of a message: it may quote a value or the SQL.
+const MESSAGE_CHARS_MAX: usize = 400;
+
+impl Code {
+    #[cold]
+    pub(crate) fn because(self, message: impl AsRef<str>) -> Error {
+        Error { code: self, message: message.as_ref().chars().take(MESSAGE_CHARS_MAX).collect() }
+    }
+}
+
+impl Error {
+    /// The same for the record with this number. The header is a record, too.
+    #[cold]
+    pub(crate) fn in_record(self, number: u64) -> Error {
+        self.code.because(format!("Record {number}: {}", self.message))
+    }
+
+    pub(crate) fn record_too_long(hint: &str) -> Error {
+        Code::OverMaxRecordSize.because(format!("It is longer than 1 MiB.{hint}"))
+    }
+
+    pub(crate) fn not_utf8() -> Error {
+        Code::InvalidTextEncoding.because("It is not UTF-8. Save the file as UTF-8.")
+    }
+}

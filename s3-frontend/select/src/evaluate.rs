@@ -1,0 +1,176 @@
+//! The value of an expression for one record, with the three truth values of SQL.
+
+use crate::cast::{are_equal, order};
+use crate::error::{Code, Result};
+use crate::functions;
+use crate::limits::RECORD_WORK_MAX;
+use crate::query::{Comparison, Expr, Step};
+use crate::value::Value;
+use std::cell::Cell;
+
+/// The work of an operation, beside that for the length of its values.
+const WORK_OF_OPERATION: u64 = 24;
+
+/// A record of the input. Only the fields that are asked for become values.
+pub(crate) trait Record {
+    /// One of [`crate::query::Query::columns`].
+    fn column(&self, at: usize) -> Result<Value<'_>>;
+    fn whole(&self) -> Result<Value<'_>>;
+}
+
+/// For expressions that need no record.
+pub(crate) struct NoRecord;
+
+impl Record for NoRecord {
+    fn column(&self, _: usize) -> Result<Value<'_>> {
+        self.whole()
+    }
+
+    fn whole(&self) -> Result<Value<'_>> {
+        Err(Code::UnsupportedSqlStructure.because("A field is used outside of the aggregate functions."))
+    }
+}
+
+pub(crate) struct Evaluator<'a> {
+    record: &'a dyn Record,
+    aggregates: &'a [Value<'static>],
+    pub(crate) work: Cell<u64>,
+}
+
+fn compare(comparison: Comparison, left: &Value<'_>, right: &Value<'_>) -> Result<Option<bool>> {
+    Ok(match comparison {
+        Comparison::Equal => are_equal(left, right),
+        Comparison::NotEqual => are_equal(left, right).map(|are_equal| !are_equal),
+        _ => order(left, right)?.map(|order| comparison.holds(order)),
+    })
+}
+
+/// `decisive` if one of them is that; otherwise unknown if one is; otherwise the opposite.
+fn decide(decisive: bool, all: impl Iterator<Item = Result<Option<bool>>>) -> Result<Option<bool>> {
+    let mut result = Some(!decisive);
+    for truth in all {
+        match truth? {
+            Some(truth) if truth == decisive => return Ok(Some(decisive)),
+            Some(_) => {}
+            None => result = None,
+        }
+    }
+    Ok(result)
+}
+
+fn follow<'a>(value: Value<'a>, step: &Step) -> Result<Value<'a>> {
+    Ok(match (value, step) {
+        (Value::Object(mut fields), Step::Field(name)) => name
+            .find(fields.iter().map(|(field, _)| &**field))?
+            .map_or(Value::Missing, |at| fields.swap_remove(at).1),
+        (Value::List(mut items), Step::Index(at)) if *at < items.len() => items.swap_remove(*at),
+        _ => Value::Missing,
+    })
+}
+
+impl<'a> Evaluator<'a> {
+    pub(crate) fn new(record: &'a dyn Record, aggregates: &'a [Value<'static>]) -> Evaluator<'a> {
+        Evaluator { record, aggregates, work: Cell::new(0) }
+    }
+
+    fn spend(&self, work: u64) -> Result<()> {
+        self.work.set(self.work.get() + work);
+        match self.work.get() > RECORD_WORK_MAX {
+            true => {
+                Err(Code::UnsupportedSqlOperation.because("The query takes too much work for one record."))
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// `None` if it is unknown.
+    pub(crate) fn truth(&self, expr: &'a Expr) -> Result<Option<bool>> {
+        match expr {
+            Expr::Not(inner) => Ok(self.truth(inner)?.map(|truth| !truth)),
+            Expr::And(all) => decide(false, all.iter().map(|one| self.truth(one))),
+            Expr::Or(all) => decide(true, all.iter().map(|one| self.truth(one))),
+            Expr::Compare(comparison, both) => {
+                compare(*comparison, &self.value(&both[0])?, &self.value(&both[1])?)
+            }
+            Expr::Between(all) => {
+                let value = self.value(&all[0])?;
+                let ends = [(Comparison::GreaterOrEqual, &all[1]), (Comparison::LessOrEqual, &all[2])];
+                decide(
+                    false,
+                    ends.into_iter().map(|(comparison, end)| compare(comparison, &value, &self.value(end)?)),
+                )
+            }
+            Expr::In(value, list) => {
+                let value = self.value(value)?;
+                self.spend(value.weight() * list.len() as u64)?;
+                decide(true, list.iter().map(|item| Ok(are_equal(&value, &self.value(item)?))))
+            }
+            Expr::IsNull(value) => Ok(Some(self.value(value)?.is_absent())),
+            Expr::IsMissing(value) => Ok(Some(matches!(self.value(value)?, Value::Missing))),
+            other => self.value(other)?.truth(),
+        }
+    }
+
+    pub(crate) fn value(&self, expr: &'a Expr) -> Result<Value<'a>> {
+        let value = match expr {
+            Expr::Literal(value) => value.borrowed(),
+            Expr::Aggregate(at) => self.aggregates.get(*at).map_or(Value::Null, Value::borrowed),
+            Expr::Path(column, steps) => {
+                let mut value = column.map_or_else(|| self.record.whole(), |at| self.record.column(at))?;
+                if !steps.is_empty() {
+                    self.spend(value.weight())?;
+                    value = steps.iter().try_fold(value, follow)?;
+                }
+                value
+            }
+            Expr::Arithmetic(operation, both) => {
+                match self.value(&both[0])?.number()?.zip(self.value(&both[1])?.number()?) {
+                    Some((left, right)) => Value::Number(left.apply(*operation, right)?),
+                    None => Value::Null,
+                }
+            }
+            Expr::Case(compared, cases, otherwise) => {
+                self.case(compared.as_deref(), cases, otherwise.as_deref())?
+            }
+            Expr::Coalesce(all) => {
+                let mut values = all.iter().map(|one| self.value(one));
+                values.find(|value| !value.as_ref().is_ok_and(Value::is_absent)).unwrap_or(Ok(Value::Null))?
+            }
+            Expr::Call(function, arguments) => {
+                let argument = |at: usize| arguments.get(at).map(|argument| self.value(argument)).transpose();
+                let arguments = (argument(0)?.unwrap_or(Value::Null), argument(1)?, argument(2)?);
+                functions::call(*function, arguments, &|work| self.spend(work))?
+            }
+            Expr::Not(_)
+            | Expr::And(_)
+            | Expr::Or(_)
+            | Expr::Compare(..)
+            | Expr::Between(_)
+            | Expr::In(..)
+            | Expr::IsNull(_)
+            | Expr::IsMissing(_) => self.truth(expr)?.map_or(Value::Null, Value::Bool),
+        };
+        self.spend(WORK_OF_OPERATION + value.weight())?;
+        Ok(value)
+    }
+
+    fn case(
+        &self,
+        compared: Option<&'a Expr>,
+        cases: &'a [[Expr; 2]],
+        otherwise: Option<&'a Expr>,
+    ) -> Result<Value<'a>> {
+        let compared = compared.map(|compared| self.value(compared)).transpose()?;
+        self.spend(compared.as_ref().map_or(0, Value::weight) * cases.len() as u64)?;
+        for [when, then] in cases {
+            let is_it = match &compared {
+                Some(compared) => are_equal(compared, &self.value(when)?),
+                None => self.truth(when)?,
+            };
+            if is_it == Some(true) {
+                return self.value(then);
+            }
+        }
+        otherwise.map_or(Ok(Value::Null), |otherwise| self.value(otherwise))
+    }
+}

@@ -1,0 +1,157 @@
+//! The functions of SQL that take values and return one. If an argument is absent, so is the result.
+
+use crate::cast::{Type, are_equal, cast};
+use crate::error::{Code, Error, Result};
+use crate::limits::RECORD_BYTES_MAX;
+use crate::number::Number;
+use crate::timestamp::{self, Unit};
+use crate::value::Value;
+use std::borrow::Cow;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Function {
+    Cast(Type),
+    CharLength,
+    Concat,
+    DateAdd(Unit),
+    DateDiff(Unit),
+    Extract(Unit),
+    /// Its arguments are the text, the pattern, and perhaps the escape character.
+    Like,
+    Lower,
+    NullIf,
+    Substring,
+    ToString,
+    /// Its arguments are the text, and perhaps the characters.
+    Trim {
+        start: bool,
+        end: bool,
+    },
+    Upper,
+}
+
+fn text<'a>(value: &'a Value<'_>) -> Result<&'a str> {
+    match value {
+        Value::Text(text) => Ok(text),
+        other => Err(Code::IncorrectSqlFunctionArgumentType
+            .because(format!("{} is no text: cast it to STRING.", other.quoted()))),
+    }
+}
+
+fn int(value: &Value<'_>) -> Result<Option<i64>> {
+    match value.number()? {
+        Some(Number::Int(int)) => Ok(Some(int)),
+        None => Ok(None),
+        Some(_) => {
+            Err(Code::IncorrectSqlFunctionArgumentType.because(format!("{} is no integer.", value.quoted())))
+        }
+    }
+}
+
+fn owned<'a>(text: impl Into<String>) -> Option<Value<'a>> {
+    Some(Value::Text(Cow::Owned(text.into())))
+}
+
+/// `arguments`: those that a function lacks are `None`. `spend` counts work, and fails if it is too much.
+pub(crate) fn call<'a>(
+    function: Function,
+    (first, second, third): (Value<'a>, Option<Value<'a>>, Option<Value<'a>>),
+    spend: &dyn Fn(u64) -> Result<()>,
+) -> Result<Value<'a>> {
+    let other = second.as_ref().unwrap_or(&Value::Null);
+    let out_of_range = || Code::EvaluatorInvalidArguments.because("The time is not in the years 1 to 9999.");
+    let result = match function {
+        Function::Cast(to) => return cast(first, to),
+        Function::NullIf => (are_equal(&first, other) != Some(true)).then_some(first),
+        _ if first.is_absent() || second.iter().chain(&third).any(Value::is_absent) => None,
+        Function::CharLength => Some(Value::int(text(&first)?.chars().count() as i64)),
+        Function::Lower => owned(text(&first)?.to_lowercase()),
+        Function::Upper => owned(text(&first)?.to_uppercase()),
+        Function::Concat => owned(first.into_text().into_owned() + &other.borrowed().into_text()),
+        Function::Like => {
+            let escape = third.as_ref().map(text).transpose()?;
+            Some(Value::Bool(is_like(&first.into_text(), text(other)?, escape, spend)?))
+        }
+        Function::Substring => match (int(other)?, third.as_ref().map(int).transpose()?) {
+            (_, Some(Some(..0))) => {
+                return Err(Code::EvaluatorInvalidArguments.because("The length of a substring is negative."));
+            }
+            (None, _) | (_, Some(None)) => None,
+            (Some(start), length) => {
+                let before = |position: i64| position.saturating_sub(1).max(0) as usize;
+                let end = length.flatten().map_or(usize::MAX, |length| before(start.saturating_add(length)));
+                owned(text(&first)?.chars().take(end).skip(before(start)).collect::<String>())
+            }
+        },
+        Function::Trim { start, end } => {
+            let (mut rest, trimmed) = (text(&first)?, second.as_ref().map_or(Ok(" "), text)?);
+            spend(rest.len() as u64 * (trimmed.len() as u64 / 16))?;
+            if start {
+                rest = rest.trim_start_matches(|letter| trimmed.contains(letter));
+            }
+            owned(if end { rest.trim_end_matches(|letter| trimmed.contains(letter)) } else { rest })
+        }
+        Function::Extract(unit) => first.timestamp()?.map(|timestamp| Value::int(timestamp.part(unit))),
+        Function::ToString => {
+            first.timestamp()?.map(|of| timestamp::format(of.time, text(other)?)).transpose()?.and_then(owned)
+        }
+        Function::DateAdd(unit) => match int(&first)?.zip(other.timestamp()?) {
+            Some((count, timestamp)) => {
+                Some(Value::Timestamp(timestamp.add(count, unit).ok_or_else(out_of_range)?))
+            }
+            None => None,
+        },
+        Function::DateDiff(unit) => match first.timestamp()?.zip(other.timestamp()?) {
+            Some((from, to)) => Some(Value::int(from.until(to, unit).ok_or_else(out_of_range)?)),
+            None => None,
+        },
+    };
+    match result {
+        Some(Value::Text(text)) if text.len() > RECORD_BYTES_MAX => {
+            Err(Error::record_too_long(" A function makes it so long."))
+        }
+        result => Ok(result.unwrap_or(Value::Null)),
+    }
+}
+
+/// Goes back to the last `%` only, so the work is at most the product of both lengths.
+fn is_like(
+    text: &str,
+    pattern: &str,
+    escape: Option<&str>,
+    spend: &dyn Fn(u64) -> Result<()>,
+) -> Result<bool> {
+    const WORK_OF_CHARACTER: u64 = 2;
+    let invalid = |why| Code::LikeInvalidInputs.because(why);
+    let escape = escape
+        .map(|escape| escape.parse::<char>().map_err(|_| invalid("ESCAPE must be one character.")))
+        .transpose()?;
+    let (mut text, mut pattern) = (text.chars(), pattern.chars());
+    let (mut last_percent, mut work) = (None, 0);
+    loop {
+        work += WORK_OF_CHARACTER;
+        let fits = match pattern.next() {
+            Some(letter) if Some(letter) == escape => {
+                Some(pattern.next().ok_or_else(|| invalid("The pattern ends with its escape character."))?)
+                    == text.next()
+            }
+            Some('%') if pattern.as_str().is_empty() => return Ok(true),
+            Some('%') => {
+                last_percent = Some((text.clone(), pattern.clone()));
+                true
+            }
+            Some('_') => text.next().is_some(),
+            Some(letter) => text.next() == Some(letter),
+            None if text.as_str().is_empty() => return Ok(true),
+            None => false,
+        };
+        if !fits {
+            spend(std::mem::take(&mut work))?;
+            let Some((after, rest)) = &mut last_percent else { return Ok(false) };
+            if after.next().is_none() {
+                return Ok(false);
+            }
+            (text, pattern) = (after.clone(), rest.clone());
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Reads the records of JSON: one value on each line, or values of any size in which the path after `FROM` finds them.
+
+mod record;
+mod walk;
+
+use crate::error::{Error, Result};
+use crate::limits::RECORD_BYTES_MAX;
+use crate::run::{Next, Run};
+use crate::text::Text;
+use record::Members;
+use walk::{Found, Walk};
+
+pub(crate) struct Reader {
+    is_lines: bool,
+    /// In the line before the scan range.
+    skips_line: bool,
+    /// So much of the unread text has no end of a line.
+    searched: usize,
+    /// What is left of the line in which a path is being followed.
+    line_bytes: Option<usize>,
+    walk: Walk,
+    members: Members,
+    /// The lines, or the records of a document, that were begun.
+    number: u64,
+}
+
+impl Reader {
+    pub(crate) fn new(is_lines: bool) -> Reader {
+        Reader {
+            is_lines,
+            skips_line: false,
+            searched: 0,
+            line_bytes: None,
+            walk: Walk::default(),
+            members: Members::default(),
+            number: 0,
+        }
+    }
+
+    pub(crate) fn step(&mut self, text: &mut Text, run: &mut Run) -> Result<Next> {
+        let query = run.query.clone();
+        loop {
+            if let Some(next) = run.pause() {
+                return Ok(next);
+            }
+            let needs_more = match (self.is_lines, self.line_bytes) {
+                (true, None) => {
+                    self.skips_line = self.skips_line || text.go_to_range();
+                    if !self.skips_line && text.is_past_range()
+                        || text.is_at_end() && text.unread().is_empty()
+                    {
+                        return Ok(Next::Done);
+                    }
+                    !self.line(text, run, query.from.is_empty())?
+                }
+                (_, line_bytes) => {
+                    let unread = line_bytes.map_or(text.unread(), |bytes| &text.unread()[..bytes]);
+                    let number = self.number + u64::from(!self.is_lines);
+                    let walked = self.walk.next(&query.from, unread, self.is_lines || text.is_at_end());
+                    let (count, found) = walked.map_err(|error| error.in_record(number))?;
+                    match &found {
+                        Found::Value(range) => self.members.add(Some(&unread[range.clone()]), run, false),
+                        Found::Missing => self.members.add(None, run, false),
+                        Found::End if !self.is_lines => return Ok(Next::Done),
+                        Found::End | Found::NeedsMore => Ok(()),
+                    }
+                    .map_err(|error| error.in_record(number))?;
+                    if found != Found::NeedsMore {
+                        self.number = number;
+                    }
+                    text.consume(count);
+                    self.line_bytes = line_bytes.map(|bytes| bytes - count).filter(|_| found != Found::End);
+                    found == Found::NeedsMore
+                }
+            };
+            if needs_more && let Some(next) = text.read_more(run)? {
+                return Ok(next);
+            }
+        }
+    }
+
+    /// Deals with the next line. Returns false if its end is not there yet.
+    fn line(&mut self, text: &mut Text, run: &mut Run, is_record: bool) -> Result<bool> {
+        let unread = text.unread();
+        let end = memchr::memchr(b'\n', &unread[self.searched..]).map(|at| self.searched + at + 1);
+        if self.skips_line {
+            self.skips_line = end.is_none();
+            text.consume(end.unwrap_or(unread.len()));
+            return Ok(end.is_some());
+        }
+        if end.unwrap_or(unread.len()) > RECORD_BYTES_MAX + b"\r\n".len() {
+            return Err(Error::record_too_long(
+                " If the file has not one value on each line, its Type is DOCUMENT.",
+            )
+            .in_record(self.number + 1));
+        }
+        let Some(end) = end.or(text.is_at_end().then_some(unread.len())) else {
+            self.searched = unread.len();
+            return Ok(false);
+        };
+        (self.searched, self.number) = (0, self.number + 1);
+        if !is_record {
+            self.line_bytes = Some(end);
+            return Ok(true);
+        }
+        let line = unread[..end].trim_ascii();
+        if !line.is_empty() {
+            self.members.add(Some(line), run, true).map_err(|error| error.in_record(self.number))?;
+        }
+        text.consume(end);
+        Ok(true)
+    }
+}

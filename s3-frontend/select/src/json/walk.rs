@@ -1,0 +1,224 @@
+//! Follows the path after `FROM` through values of any size, which arrive in pieces.
+//!
+//! What must hold: only a record, or the name of a member, is ever held whole. Values beside the path are skipped by their brackets and quotes.
+
+use super::record::text_of;
+use crate::error::{Code, Error, Result};
+use crate::limits::RECORD_BYTES_MAX;
+use crate::query::Step;
+use std::ops::Range;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    /// A record, in the text that was given.
+    Value(Range<usize>),
+    /// The path leads to nothing here.
+    Missing,
+    NeedsMore,
+    End,
+}
+
+/// An object or an array on the path.
+struct Frame {
+    is_object: bool,
+    items: usize,
+    has_match: bool,
+}
+
+/// What comes next, after any spaces.
+#[derive(Clone, Copy, Default)]
+enum Expected {
+    /// A value on the path.
+    #[default]
+    Value,
+    Skipped,
+    /// An item, or the end of a frame that has none.
+    FirstItem,
+    Item,
+    /// Then the value is on the path, or not.
+    Colon(bool),
+    CommaOrEnd,
+}
+
+/// Finds the end of a value.
+#[derive(Default)]
+struct Scanner {
+    /// Bytes of the value that were seen, and are given again.
+    seen: usize,
+    has_begun: bool,
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl Scanner {
+    /// The length of the value at the start of `text`, if it ends there.
+    fn end(&mut self, text: &[u8], is_all: bool) -> Option<usize> {
+        for (at, byte) in text.iter().enumerate().skip(self.seen) {
+            let is_first = !std::mem::replace(&mut self.has_begun, true);
+            match (self.is_in_string, byte) {
+                (true, _) if std::mem::take(&mut self.is_escaped) => continue,
+                (true, b'\\') => self.is_escaped = true,
+                (true, b'"') => self.is_in_string = false,
+                (true, _) => continue,
+                // A number or a word ends before this.
+                (false, b',' | b']' | b'}' | b'"' | b'[' | b'{' | b' ' | b'\t' | b'\r' | b'\n')
+                    if self.depth == 0 && !is_first =>
+                {
+                    return Some(at);
+                }
+                (false, b'"') => self.is_in_string = true,
+                (false, b'[' | b'{') => self.depth += 1,
+                (false, b']' | b'}') => self.depth = self.depth.saturating_sub(1),
+                (false, _) => continue,
+            }
+            if self.depth == 0 && !self.is_in_string {
+                return Some(at + 1);
+            }
+        }
+        self.seen = text.len();
+        (is_all && self.depth == 0 && !self.is_in_string).then_some(text.len())
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Walk {
+    frames: Vec<Frame>,
+    expected: Expected,
+    scanner: Scanner,
+}
+
+fn invalid(why: &str) -> Error {
+    Code::JSONParsingError.because(format!("It is not valid JSON: {why}."))
+}
+
+impl Walk {
+    /// Returns how much of `text` is done with, and what was found in that. `is_all`: no text follows.
+    pub(super) fn next(&mut self, path: &[Step], text: &[u8], is_all: bool) -> Result<(usize, Found)> {
+        let mut at = 0;
+        loop {
+            if !self.scanner.has_begun {
+                at = text.len() - text[at..].trim_ascii_start().len();
+                if at == text.len() && is_all && !self.frames.is_empty() {
+                    return Err(invalid("it ends within a value"));
+                }
+                if at == text.len() {
+                    return Ok((at, if is_all { Found::End } else { Found::NeedsMore }));
+                }
+            }
+            let (count, found) = self.advance(path, &text[at..], is_all)?;
+            at += count;
+            match found {
+                Some(Found::Value(_)) => return Ok((at, Found::Value(at - count..at))),
+                Some(found) => return Ok((at, found)),
+                None => {}
+            }
+        }
+    }
+
+    /// The length of the value at the start of `text`; `None` if more text is needed.
+    fn scan(&mut self, text: &[u8], is_all: bool) -> Result<Option<usize>> {
+        let end = self.scanner.end(text, is_all);
+        if end.is_some() {
+            self.scanner = Scanner::default();
+        }
+        if end.is_none() && is_all { Err(invalid("it ends within a value")) } else { Ok(end) }
+    }
+
+    fn scan_whole(&mut self, text: &[u8], is_all: bool) -> Result<Option<usize>> {
+        match self.scan(text, is_all)? {
+            end if end.unwrap_or(text.len()) > RECORD_BYTES_MAX => Err(Error::record_too_long(
+                " The items of a long array are records with a path, such as FROM S3Object[*][*] or S3Object[*].items[*].",
+            )),
+            end => Ok(end),
+        }
+    }
+
+    fn end_value(&mut self) {
+        self.expected = if self.frames.is_empty() { Expected::Value } else { Expected::CommaOrEnd };
+    }
+
+    /// Deals with what `text` begins with. It is only empty within a value.
+    fn advance(&mut self, path: &[Step], text: &[u8], is_all: bool) -> Result<(usize, Option<Found>)> {
+        let (first, depth) = (text.first().copied().unwrap_or_default(), self.frames.len());
+        let closes =
+            self.frames.last().is_some_and(|frame| first == if frame.is_object { b'}' } else { b']' });
+        match self.expected {
+            Expected::Value | Expected::Skipped
+                if !self.scanner.has_begun && !b"{[\"-0123456789tfn".contains(&first) =>
+            {
+                Err(invalid(&format!("a value cannot begin with {:?}", char::from(first))))
+            }
+            Expected::Value => {
+                let Some(step) = path.get(depth) else {
+                    let Some(end) = self.scan_whole(text, is_all)? else {
+                        return Ok((0, Some(Found::NeedsMore)));
+                    };
+                    self.end_value();
+                    return Ok((end, Some(Found::Value(0..end))));
+                };
+                let is_object = matches!(step, Step::Field(_) | Step::AllFields);
+                if first != if is_object { b'{' } else { b'[' } {
+                    self.expected = Expected::Skipped;
+                    return Ok((0, Some(Found::Missing)));
+                }
+                self.frames.push(Frame { is_object, items: 0, has_match: false });
+                self.expected = Expected::FirstItem;
+                Ok((1, None))
+            }
+            Expected::Skipped => {
+                let Some(end) = self.scan(text, is_all)? else {
+                    self.scanner.seen = 0;
+                    return Ok((text.len(), Some(Found::NeedsMore)));
+                };
+                self.end_value();
+                Ok((end, None))
+            }
+            Expected::FirstItem | Expected::CommaOrEnd if closes => {
+                let has_match = self.frames.pop().is_some_and(|frame| frame.has_match);
+                self.end_value();
+                Ok((1, (!has_match).then_some(Found::Missing)))
+            }
+            Expected::FirstItem | Expected::Item => self.item(&path[depth - 1], text, is_all),
+            Expected::CommaOrEnd if first == b',' => {
+                self.expected = Expected::Item;
+                Ok((1, None))
+            }
+            Expected::Colon(is_match) if first == b':' => {
+                self.expected = if is_match { Expected::Value } else { Expected::Skipped };
+                Ok((1, None))
+            }
+            Expected::CommaOrEnd | Expected::Colon(_) => {
+                Err(invalid(&format!("{:?} is not expected", char::from(first))))
+            }
+        }
+    }
+
+    /// Decides whether the next item of the last frame is on the path.
+    fn item(&mut self, step: &Step, text: &[u8], is_all: bool) -> Result<(usize, Option<Found>)> {
+        let index = self.frames.last().map_or(0, |frame| frame.items);
+        let (count, is_match) = match step {
+            Step::AllItems => (0, true),
+            Step::Index(wanted) => (0, *wanted == index),
+            Step::Field(_) | Step::AllFields => {
+                let Some(end) = self.scan_whole(text, is_all)? else {
+                    return Ok((0, Some(Found::NeedsMore)));
+                };
+                let name = text_of(str::from_utf8(&text[..end]).map_err(|_| Error::not_utf8())?)?;
+                (end, !matches!(step, Step::Field(wanted) if !wanted.fits(&name)))
+            }
+        };
+        if let Some(frame) = self.frames.last_mut() {
+            if let (Step::Field(name), true) = (step, is_match && frame.has_match) {
+                return Err(name.is_ambiguous());
+            }
+            (frame.items, frame.has_match) = (index + 1, frame.has_match || is_match);
+        }
+        self.expected = match (count, is_match) {
+            (1.., _) => Expected::Colon(is_match),
+            (0, true) => Expected::Value,
+            (0, false) => Expected::Skipped,
+        };
+        Ok((count, None))
+    }
+}

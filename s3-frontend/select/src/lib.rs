@@ -1,0 +1,109 @@
+//! S3 Select: a query of one object in CSV, JSON or Parquet. Pure: no I/O, no clock. The caller asks a [`Select`] for its next step, and
+//! feeds it the bytes that it wants.
+//!
+//! What must hold:
+//! - A step does a bounded amount of work, and a query holds a bounded amount of memory, whatever the object and the SQL are ([`limits`]).
+//! - Input that cannot be read is an error that names the record. No record is left out silently.
+
+mod aggregate;
+mod cast;
+mod csv;
+mod error;
+mod evaluate;
+mod functions;
+mod json;
+pub mod limits;
+mod number;
+mod output;
+mod parquet;
+mod query;
+mod request;
+mod run;
+mod sql;
+#[cfg(test)]
+mod tests;
+mod text;
+mod timestamp;
+mod value;
+
+pub use error::{Code, Error};
+pub use request::{Request, RequestReader};
+pub use run::Next;
+
+use bytes::Bytes;
+use request::Format;
+use run::Run;
+use text::Text;
+
+/// How many bytes a query has dealt with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// Of the object.
+    pub scanned: u64,
+    /// The same after decompression.
+    pub processed: u64,
+    /// Of the result.
+    pub returned: u64,
+}
+
+/// A query that is under way.
+pub struct Select {
+    run: Run,
+    input: Input,
+    scanned: u64,
+}
+
+enum Input {
+    Csv(Box<Text>, Box<csv::Reader>),
+    Json(Box<Text>, json::Reader),
+    Parquet(Box<parquet::Reader>),
+}
+
+impl Select {
+    /// Begins the query of an object with `size` bytes. `unix_ms` is what `UTCNOW()` returns.
+    pub fn new(request: Request, size: u64, unix_ms: u64) -> Result<Select, Error> {
+        let query = sql::parse(&request.expression, matches!(request.input, Format::Json { .. }), unix_ms)?;
+        let range = request.range(size);
+        let text = || Text::new(request.compression, size, range.clone()).map(Box::new);
+        let input = match &request.input {
+            Format::Csv(options) => Input::Csv(text()?, Box::new(csv::Reader::new(options, &query)?)),
+            Format::Json { is_lines } => Input::Json(text()?, json::Reader::new(*is_lines)),
+            Format::Parquet => Input::Parquet(Box::new(parquet::Reader::new(size, range))),
+        };
+        let is_csv = matches!(input, Input::Csv(..));
+        Ok(Select { run: Run::new(query, request.output, is_csv), input, scanned: 0 })
+    }
+
+    /// Does some milliseconds of work, and adds its results to `out`. After an error, `out` has the whole records before it.
+    pub fn step(&mut self, out: &mut Vec<u8>) -> Result<Next, Error> {
+        let run = &mut self.run;
+        run.begin_step();
+        let next = match &mut self.input {
+            Input::Csv(text, reader) => reader.step(text, run),
+            Input::Json(text, reader) => reader.step(text, run),
+            Input::Parquet(reader) => reader.step(run),
+        };
+        let next =
+            next.and_then(|next| if next == Next::Done { run.finish().map(|()| next) } else { Ok(next) });
+        run.take_output(out);
+        next
+    }
+
+    /// Gives it the first bytes of the range that [`Next::Read`] has named: any number of them, but not none.
+    pub fn feed(&mut self, bytes: Bytes) {
+        self.scanned += bytes.len() as u64;
+        match &mut self.input {
+            Input::Csv(text, _) | Input::Json(text, _) => text.feed(bytes),
+            Input::Parquet(reader) => reader.feed(&bytes),
+        }
+    }
+
+    /// So far.
+    pub fn stats(&self) -> Stats {
+        let processed = match &self.input {
+            Input::Csv(text, _) | Input::Json(text, _) => text.processed(),
+            Input::Parquet(reader) => reader.processed(),
+        };
+        Stats { scanned: self.scanned, processed, returned: self.run.returned() }
+    }
+}

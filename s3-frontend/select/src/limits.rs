@@ -1,0 +1,33 @@
+//! What a query may be and may take. docs/select.md lists the same.
+
+/// Of the SQL, as at AWS.
+pub const EXPRESSION_BYTES_MAX: usize = 256 << 10;
+/// Words, numbers and signs in the SQL.
+pub(crate) const TOKENS_MAX: usize = 20_000;
+/// Operators among them: a chain of these is a tree of that depth.
+pub(crate) const OPERATORS_MAX: usize = 1000;
+/// Of expressions, of JSON values and of the types of Parquet.
+pub(crate) const DEPTH_MAX: usize = 64;
+/// Of a record in the input or in the result, as at AWS.
+pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
+/// Of a record in CSV, and of a Parquet file.
+pub(crate) const COLUMNS_MAX: usize = 20_000;
+/// The work for one record, and after which a step ends. A unit is about the time that a byte of text takes.
+pub(crate) const RECORD_WORK_MAX: u64 = 64 << 20;
+pub(crate) const STEP_WORK: u64 = 4 << 20;
+/// A step also ends with so many bytes of results.
+pub(crate) const STEP_OUTPUT_BYTES: usize = 256 << 10;
+/// Compressed input may grow by this factor, which is more than gzip can, and by so many bytes more.
+pub(crate) const EXPANSION_MAX: u64 = 1100;
+pub(crate) const EXPANSION_BYTES: u64 = 16 << 20;
+/// The window of Zstandard is at most 2 to the power of this.
+pub(crate) const ZSTD_WINDOW_LOG_MAX: u32 = 25;
+/// Of the footer of a Parquet file.
+pub(crate) const FOOTER_BYTES_MAX: u64 = 8 << 20;
+/// What a query of text holds beside the window of its decompression.
+pub(crate) const TEXT_MEMORY_BYTES: u64 = 16 << 20;
+
+/// What a query of a Parquet file with `size` bytes may hold: the needed columns of a row group, and the pages that are being read.
+pub(crate) fn parquet_memory_bytes(size: u64) -> u64 {
+    size.saturating_mul(100).clamp(64 << 20, 256 << 20)
+}

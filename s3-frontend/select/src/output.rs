@@ -1,0 +1,74 @@
+//! Writes a record of the result, as CSV or JSON.
+
+use crate::error::{Error, Result};
+use crate::limits::RECORD_BYTES_MAX;
+use crate::request::{CsvOutput, Output};
+use crate::value::{Value, write_json_text};
+
+/// One that is dropped before its end leaves nothing.
+pub(crate) struct RecordWriter<'a> {
+    output: &'a Output,
+    out: &'a mut Vec<u8>,
+    start: usize,
+    fields: usize,
+}
+
+impl<'a> RecordWriter<'a> {
+    pub(crate) fn new(output: &'a Output, out: &'a mut Vec<u8>) -> RecordWriter<'a> {
+        let start = out.len();
+        out.extend(output.csv.is_none().then_some(b'{'));
+        RecordWriter { output, out, start, fields: 0 }
+    }
+
+    pub(crate) fn field(&mut self, name: &str, value: Value<'_>) -> Result<()> {
+        match &self.output.csv {
+            None if matches!(value, Value::Missing) => return Ok(()),
+            None => {
+                self.out.extend((self.fields > 0).then_some(b','));
+                write_json_text(name, self.out);
+                self.out.push(b':');
+                value.write_json(self.out);
+            }
+            Some(csv) => {
+                if self.fields > 0 {
+                    self.out.extend_from_slice(csv.field_delimiter.as_bytes());
+                }
+                write_csv(csv, &self.output.record_delimiter, &value.into_text(), self.out);
+            }
+        }
+        self.fields += 1;
+        if self.out.len() - self.start > RECORD_BYTES_MAX {
+            Err(Error::record_too_long(" That is its length in the result."))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn end(mut self) {
+        self.out.extend(self.output.csv.is_none().then_some(b'}'));
+        self.out.extend_from_slice(self.output.record_delimiter.as_bytes());
+        self.start = self.out.len();
+    }
+}
+
+impl Drop for RecordWriter<'_> {
+    fn drop(&mut self) {
+        self.out.truncate(self.start);
+    }
+}
+
+fn write_csv(csv: &CsvOutput, record_delimiter: &str, text: &str, out: &mut Vec<u8>) {
+    let signs = [&*csv.field_delimiter, &csv.quote, record_delimiter];
+    let starts = signs.map(|sign| sign.bytes().next().unwrap_or(b'\n'));
+    let is_plain = !text.bytes().any(|byte| byte == b'\n' || byte == b'\r' || starts.contains(&byte))
+        || !text.contains(['\n', '\r']) && !signs.iter().any(|sign| text.contains(sign));
+    if is_plain && !csv.quotes_always {
+        return out.extend_from_slice(text.as_bytes());
+    }
+    let escaped = match csv.escape == csv.quote {
+        true => text.to_owned(),
+        false => text.replace(&csv.escape, &csv.escape.repeat(2)),
+    };
+    let escaped = escaped.replace(&csv.quote, &[&*csv.escape, &csv.quote].concat());
+    [&csv.quote, &escaped, &csv.quote].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+}

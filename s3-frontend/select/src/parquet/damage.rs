@@ -1,0 +1,8 @@
+//! The error for a file that is not what it claims to be.
+
+use crate::error::{Code, Error};
+use std::fmt::Display;
+
+pub(super) fn invalid(why: impl Display) -> Error {
+    Code::ParquetParsingError.because(format!("The object is no valid Parquet file: {why}"))
+}

@@ -1,0 +1,265 @@
+//! What a client asks for: the elements of `SelectObjectContentRequest`.
+
+use crate::error::{Code, Result};
+use crate::limits::{TEXT_MEMORY_BYTES, ZSTD_WINDOW_LOG_MAX, parquet_memory_bytes};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// A request that is valid but for its SQL.
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub(crate) expression: String,
+    pub(crate) input: Format,
+    pub(crate) compression: Compression,
+    pub(crate) output: Output,
+    /// `Start` and `End` of its `ScanRange`.
+    scan_range: (Option<u64>, Option<u64>),
+    /// Whether the client wants to be told how far the query is.
+    pub has_progress: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Format {
+    Csv(CsvInput),
+    Json { is_lines: bool },
+    Parquet,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Compression {
+    None,
+    Gzip,
+    Bzip2,
+    Zstd,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Header {
+    None,
+    Ignore,
+    Use,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct CsvInput {
+    pub(crate) header: Header,
+    pub(crate) field_delimiter: u8,
+    /// `None`: LF, CR or both.
+    pub(crate) record_delimiter: Option<u8>,
+    pub(crate) quote: Option<u8>,
+    pub(crate) escape: Option<u8>,
+    pub(crate) comment: Option<u8>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Output {
+    pub(crate) record_delimiter: String,
+    /// `None`: JSON.
+    pub(crate) csv: Option<CsvOutput>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct CsvOutput {
+    pub(crate) field_delimiter: String,
+    pub(crate) quote: String,
+    pub(crate) escape: String,
+    pub(crate) quotes_always: bool,
+}
+
+impl Request {
+    /// The query has the records that begin in these bytes.
+    pub(crate) fn range(&self, size: u64) -> Range<u64> {
+        match self.scan_range {
+            (None, Some(last_bytes)) => size.saturating_sub(last_bytes)..u64::MAX,
+            (start, last) => start.unwrap_or(0)..last.map_or(u64::MAX, |last| last.saturating_add(1)),
+        }
+    }
+
+    /// About the most memory that the query of an object with `size` bytes holds.
+    pub fn memory_bytes(&self, size: u64) -> u64 {
+        match (&self.input, self.compression) {
+            (Format::Parquet, _) => parquet_memory_bytes(size),
+            (_, Compression::Zstd) => TEXT_MEMORY_BYTES + (1 << ZSTD_WINDOW_LOG_MAX),
+            _ => TEXT_MEMORY_BYTES,
+        }
+    }
+}
+
+/// Gathers the elements of a request. Those that it does not know are ignored, as at AWS.
+#[derive(Default)]
+pub struct RequestReader(BTreeMap<String, String>);
+
+const CSV_IN: &str = "InputSerialization/CSV";
+const CSV_OUT: &str = "OutputSerialization/CSV";
+/// Of a delimiter or a quote in the result.
+const SIGN_BYTES_MAX: usize = 8;
+
+impl RequestReader {
+    /// Adds an element by its path below the root, such as `InputSerialization/CSV/Comments`.
+    pub fn add(&mut self, path: &str, text: &str) {
+        self.0.insert(path.to_owned(), text.to_owned());
+    }
+
+    fn has(&self, path: &str) -> bool {
+        let below = format!("{path}/");
+        self.0.keys().any(|known| known == path || known.starts_with(&below))
+    }
+
+    /// The value for one of some words; the first one if the element is missing or empty.
+    fn choice<T: Copy>(&self, path: &str, code: Code, choices: &[(&str, T)]) -> Result<T> {
+        let word = self.0.get(path).map(|text| text.trim()).filter(|word| !word.is_empty());
+        let found =
+            choices.iter().find(|(known, _)| word.is_none_or(|word| known.eq_ignore_ascii_case(word)));
+        found.map(|(_, value)| *value).ok_or_else(|| {
+            let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
+            code.because(format!("{path} must be one of {}.", words.join(", ")))
+        })
+    }
+
+    fn is_on(&self, path: &str) -> Result<bool> {
+        self.choice(path, Code::InvalidRequestParameter, &[("FALSE", false), ("TRUE", true)])
+    }
+
+    /// `None` if the element is empty.
+    fn byte(&self, name: &str, default: u8) -> Result<Option<u8>> {
+        match self.0.get(&format!("{CSV_IN}/{name}")).map(String::as_bytes) {
+            None => Ok(Some(default)),
+            Some([]) => Ok(None),
+            Some([byte]) => Ok(Some(*byte)),
+            Some(b"\r\n") if name == "RecordDelimiter" => Ok(None),
+            Some(_) => Err(Code::InvalidRequestParameter
+                .because(format!("{CSV_IN}/{name} must be one ASCII character."))),
+        }
+    }
+
+    fn sign(&self, path: &str, default: &str) -> Result<String> {
+        match self.0.get(path).filter(|sign| !sign.is_empty()) {
+            Some(sign) if sign.len() > SIGN_BYTES_MAX => {
+                Err(Code::InvalidRequestParameter.because(format!("{path} is too long.")))
+            }
+            sign => Ok(sign.map_or(default, String::as_str).to_owned()),
+        }
+    }
+
+    /// Which of these elements the request has below `parent`.
+    fn format<'a>(&self, parent: &str, formats: &[&'a str]) -> Result<&'a str> {
+        let found: Vec<_> = formats.iter().filter(|format| self.has(&format!("{parent}/{format}"))).collect();
+        let code =
+            if found.is_empty() { Code::MissingRequiredParameter } else { Code::ObjectSerializationConflict };
+        match found[..] {
+            [only] => Ok(only),
+            _ => Err(code.because(format!("{parent} must have one of {}.", formats.join(", ")))),
+        }
+    }
+
+    fn csv_input(&self) -> Result<CsvInput> {
+        let headers = [("NONE", Header::None), ("IGNORE", Header::Ignore), ("USE", Header::Use)];
+        let quote = self.byte("QuoteCharacter", b'"')?;
+        let options = CsvInput {
+            header: self.choice(
+                &format!("{CSV_IN}/FileHeaderInfo"),
+                Code::InvalidFileHeaderInfo,
+                &headers,
+            )?,
+            field_delimiter: self.byte("FieldDelimiter", b',')?.unwrap_or(b','),
+            record_delimiter: self.byte("RecordDelimiter", b'\n')?.filter(|byte| !b"\r\n".contains(byte)),
+            quote,
+            // Two quotes always stand for one.
+            escape: self
+                .byte("QuoteEscapeCharacter", b'"')?
+                .filter(|escape| *escape != b'"' && Some(*escape) != quote),
+            comment: self.byte("Comments", b'#')?,
+        };
+        let CsvInput { field_delimiter, record_delimiter, .. } = options;
+        let ends_record = |byte: u8| record_delimiter.map_or(b"\r\n".contains(&byte), |end| end == byte);
+        if ends_record(field_delimiter)
+            || quote.is_some_and(|quote| quote == field_delimiter || ends_record(quote))
+        {
+            return Err(
+                Code::InvalidRequestParameter.because("The two delimiters and the quote must differ.")
+            );
+        }
+        // A line that begins with it has an empty first field.
+        Ok(CsvInput {
+            comment: options.comment.filter(|comment| *comment != field_delimiter && Some(*comment) != quote),
+            ..options
+        })
+    }
+
+    fn output(&self) -> Result<Output> {
+        let format = self.format("OutputSerialization", &["CSV", "JSON"])?;
+        let quote = self.sign(&format!("{CSV_OUT}/QuoteCharacter"), "\"")?;
+        let csv = CsvOutput {
+            field_delimiter: self.sign(&format!("{CSV_OUT}/FieldDelimiter"), ",")?,
+            escape: self.sign(&format!("{CSV_OUT}/QuoteEscapeCharacter"), &quote)?,
+            quotes_always: self.choice(
+                &format!("{CSV_OUT}/QuoteFields"),
+                Code::InvalidQuoteFields,
+                &[("ASNEEDED", false), ("ALWAYS", true)],
+            )?,
+            quote,
+        };
+        let record_delimiter = self.sign(&format!("OutputSerialization/{format}/RecordDelimiter"), "\n")?;
+        Ok(Output { record_delimiter, csv: (format == "CSV").then_some(csv) })
+    }
+
+    fn scan_range(&self) -> Result<(Option<u64>, Option<u64>)> {
+        let invalid = || {
+            Code::InvalidScanRange.because("ScanRange needs a Start, an End that is not before it, or both.")
+        };
+        let number = |path: &str| {
+            self.0.get(path).map(|text| text.trim().parse::<u64>().map_err(|_| invalid())).transpose()
+        };
+        match (number("ScanRange/Start")?, number("ScanRange/End")?) {
+            (Some(start), Some(end)) if end < start => Err(invalid()),
+            (None, None) if self.has("ScanRange") => Err(invalid()),
+            range => Ok(range),
+        }
+    }
+
+    /// Fails if something is missing, or does not fit together.
+    pub fn finish(mut self) -> Result<Request> {
+        let missing = |name| Code::MissingRequiredParameter.because(format!("The request has no {name}."));
+        let expression = self.0.remove("Expression").ok_or_else(|| missing("Expression"))?;
+        self.has("ExpressionType").then_some(()).ok_or_else(|| missing("ExpressionType"))?;
+        self.choice("ExpressionType", Code::InvalidExpressionType, &[("SQL", ())])?;
+        let input = match self.format("InputSerialization", &["CSV", "JSON", "Parquet"])? {
+            "CSV" => Format::Csv(self.csv_input()?),
+            "JSON" => Format::Json {
+                is_lines: self.choice(
+                    "InputSerialization/JSON/Type",
+                    Code::InvalidJsonType,
+                    &[("DOCUMENT", false), ("LINES", true)],
+                )?,
+            },
+            _ => Format::Parquet,
+        };
+        let all = [
+            ("NONE", Compression::None),
+            ("GZIP", Compression::Gzip),
+            ("BZIP2", Compression::Bzip2),
+            ("ZSTD", Compression::Zstd),
+        ];
+        let compression =
+            self.choice("InputSerialization/CompressionType", Code::InvalidCompressionFormat, &all)?;
+        if matches!(input, Format::Parquet) && compression != Compression::None {
+            return Err(Code::InvalidCompressionFormat
+                .because("Parquet compresses its columns, and takes no CompressionType."));
+        }
+        let scan_range = self.scan_range()?;
+        let has_lines = !self.is_on(&format!("{CSV_IN}/AllowQuotedRecordDelimiter"))?
+            && !matches!(input, Format::Json { is_lines: false });
+        if scan_range != (None, None) && !(has_lines && compression == Compression::None) {
+            let why = "A ScanRange needs Parquet, or JSON lines or CSV that is not compressed and has no quoted record delimiters.";
+            return Err(Code::UnsupportedScanRangeInput.because(why));
+        }
+        Ok(Request {
+            expression,
+            input,
+            compression,
+            output: self.output()?,
+            scan_range,
+            has_progress: self.is_on("RequestProgress/Enabled")?,
+        })
+    }
+}

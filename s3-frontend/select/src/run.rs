@@ -1,0 +1,128 @@
+//! What happens to each record, whatever its format: the filter, the aggregates or the result, and the limit.
+
+use crate::aggregate::Accumulator;
+use crate::error::Result;
+use crate::evaluate::{Evaluator, NoRecord, Record};
+use crate::limits::{STEP_OUTPUT_BYTES, STEP_WORK};
+use crate::output::RecordWriter;
+use crate::query::{Expr, Query, Selected};
+use crate::request::Output;
+use crate::value::Value;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The work of a record, beside that of its bytes and of the expressions.
+const WORK_OF_RECORD: u64 = 32;
+
+/// What a query needs after a step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// The next bytes of this range of the object. It asks for the rest of the range later, unless it has found enough.
+    Read(Range<u64>),
+    /// Another step.
+    Step,
+    /// Nothing: the result is complete.
+    Done,
+}
+
+pub(crate) struct Run {
+    pub(crate) query: Arc<Query>,
+    output: Output,
+    accumulators: Vec<Accumulator>,
+    out: Vec<u8>,
+    /// In the result.
+    records: u64,
+    returned: u64,
+    /// In this step.
+    work: u64,
+}
+
+impl Run {
+    pub(crate) fn new(query: Query, output: Output, is_csv: bool) -> Run {
+        let accumulator = |(aggregate, of): &(_, _)| {
+            Accumulator::new(*aggregate, is_csv && matches!(of, Some(Expr::Path(..))))
+        };
+        let accumulators = query.aggregates.iter().map(accumulator).collect();
+        Run {
+            query: Arc::new(query),
+            output,
+            accumulators,
+            out: Vec::new(),
+            records: 0,
+            returned: 0,
+            work: 0,
+        }
+    }
+
+    pub(crate) fn begin_step(&mut self) {
+        self.work = 0;
+    }
+
+    /// Counts the work of a reader.
+    pub(crate) fn spend(&mut self, work: usize) {
+        self.work += work as u64;
+    }
+
+    /// Why no record is to be added now, if there is a reason.
+    pub(crate) fn pause(&self) -> Option<Next> {
+        if self.query.limit.is_some_and(|limit| self.records >= limit) {
+            return Some(Next::Done);
+        }
+        (self.work >= STEP_WORK || self.out.len() >= STEP_OUTPUT_BYTES).then_some(Next::Step)
+    }
+
+    pub(crate) fn add(&mut self, record: &dyn Record) -> Result<()> {
+        let (query, evaluator) = (&*self.query, Evaluator::new(record, &[]));
+        if query.filter.as_ref().map_or(Ok(Some(true)), |filter| evaluator.truth(filter))? == Some(true) {
+            for ((_, argument), accumulator) in query.aggregates.iter().zip(&mut self.accumulators) {
+                accumulator.add(
+                    argument.as_ref().map_or(Ok(Value::Bool(true)), |argument| evaluator.value(argument))?,
+                )?;
+            }
+            if query.aggregates.is_empty() {
+                write(query, &evaluator, RecordWriter::new(&self.output, &mut self.out))?;
+                self.records += 1;
+            }
+        }
+        self.work += WORK_OF_RECORD * (1 + self.accumulators.len() as u64) + evaluator.work.get();
+        Ok(())
+    }
+
+    /// After the last record.
+    pub(crate) fn finish(&mut self) -> Result<()> {
+        let results: Vec<_> = self.accumulators.drain(..).map(|accumulator| accumulator.result()).collect();
+        if results.is_empty() || self.query.limit == Some(0) {
+            return Ok(());
+        }
+        write(
+            &self.query,
+            &Evaluator::new(&NoRecord, &results),
+            RecordWriter::new(&self.output, &mut self.out),
+        )
+    }
+
+    pub(crate) fn take_output(&mut self, out: &mut Vec<u8>) {
+        self.returned += self.out.len() as u64;
+        out.append(&mut self.out);
+    }
+
+    pub(crate) fn returned(&self) -> u64 {
+        self.returned
+    }
+}
+
+fn write<'a>(query: &'a Query, evaluator: &Evaluator<'a>, mut writer: RecordWriter<'_>) -> Result<()> {
+    for selected in &query.results {
+        match selected {
+            Selected::Named(name, expr) => writer.field(name, evaluator.value(expr)?)?,
+            Selected::All(expr) => match evaluator.value(expr)? {
+                Value::Object(fields) => {
+                    fields.into_iter().try_for_each(|(name, value)| writer.field(&name, value))?
+                }
+                other => writer.field("_1", other)?,
+            },
+        }
+    }
+    writer.end();
+    Ok(())
+}

@@ -1,0 +1,218 @@
+//! The text of an object in CSV or JSON: decompressed, without a byte order mark, from the start of a scan range on.
+
+use crate::error::{Code, Error, Result};
+use crate::limits::{EXPANSION_BYTES, EXPANSION_MAX, ZSTD_WINDOW_LOG_MAX};
+use crate::request::Compression;
+use crate::run::{Next, Run};
+use bytes::{Buf, Bytes};
+use std::io::{self, BufRead, ErrorKind, Read};
+use std::ops::Range;
+
+/// Added to the text at once.
+const PIECE_BYTES: usize = 128 << 10;
+/// Enough to recognize an encoding or a compression.
+const START_BYTES: usize = 8;
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// What was fed, and is not read yet. Reading more would block.
+struct Fed {
+    bytes: Bytes,
+    /// The part of the object that was not fed.
+    rest: Range<u64>,
+}
+
+impl BufRead for Fed {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.bytes.is_empty() && !self.rest.is_empty() {
+            Err(ErrorKind::WouldBlock.into())
+        } else {
+            Ok(&self.bytes)
+        }
+    }
+
+    fn consume(&mut self, count: usize) {
+        self.bytes.advance(count);
+    }
+}
+
+impl Read for Fed {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.fill_buf()?.read(buffer)?;
+        self.consume(count);
+        Ok(count)
+    }
+}
+
+enum Decoder {
+    Plain(Fed),
+    Gzip(flate2::bufread::MultiGzDecoder<Fed>),
+    Bzip2(bzip2::bufread::MultiBzDecoder<Fed>),
+    Zstd(zstd::Decoder<'static, Fed>),
+}
+
+impl Decoder {
+    fn fed(&mut self) -> &mut Fed {
+        match self {
+            Decoder::Plain(fed) => fed,
+            Decoder::Gzip(decoder) => decoder.get_mut(),
+            Decoder::Bzip2(decoder) => decoder.get_mut(),
+            Decoder::Zstd(decoder) => decoder.get_mut(),
+        }
+    }
+
+    fn reader(&mut self) -> &mut dyn Read {
+        match self {
+            Decoder::Plain(fed) => fed,
+            Decoder::Gzip(decoder) => decoder,
+            Decoder::Bzip2(decoder) => decoder,
+            Decoder::Zstd(decoder) => decoder,
+        }
+    }
+}
+
+pub(crate) struct Text {
+    decoder: Decoder,
+    buffer: Vec<u8>,
+    /// The part of it that has text which is not consumed.
+    unread: Range<usize>,
+    /// Of its first unread byte in the whole text.
+    position: u64,
+    processed: u64,
+    is_start_checked: bool,
+    is_at_end: bool,
+    /// The records that begin there are wanted.
+    range: Range<u64>,
+}
+
+fn undecodable(error: &io::Error) -> Error {
+    match error.kind() {
+        ErrorKind::UnexpectedEof => {
+            Code::TruncatedInput.because("The compressed object ends early, or has another CompressionType.")
+        }
+        _ => Code::InvalidCompressionFormat
+            .because(format!("The object cannot be decompressed with this CompressionType: {error}.")),
+    }
+}
+
+impl Text {
+    pub(crate) fn new(compression: Compression, size: u64, range: Range<u64>) -> Result<Text> {
+        let fed = Fed { bytes: Bytes::new(), rest: 0..size };
+        let decoder = match compression {
+            _ if size == 0 => Decoder::Plain(fed),
+            Compression::None => Decoder::Plain(fed),
+            Compression::Gzip => Decoder::Gzip(flate2::bufread::MultiGzDecoder::new(fed)),
+            Compression::Bzip2 => Decoder::Bzip2(bzip2::bufread::MultiBzDecoder::new(fed)),
+            Compression::Zstd => {
+                let mut decoder = zstd::Decoder::with_buffer(fed).map_err(|error| undecodable(&error))?;
+                decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| undecodable(&error))?;
+                Decoder::Zstd(decoder)
+            }
+        };
+        Ok(Text {
+            decoder,
+            buffer: Vec::new(),
+            unread: 0..0,
+            position: 0,
+            processed: 0,
+            is_start_checked: false,
+            is_at_end: false,
+            range,
+        })
+    }
+
+    pub(crate) fn feed(&mut self, bytes: Bytes) {
+        let fed = self.decoder.fed();
+        fed.rest.start += bytes.len() as u64;
+        fed.bytes = bytes;
+    }
+
+    pub(crate) fn processed(&self) -> u64 {
+        self.processed
+    }
+
+    pub(crate) fn unread(&self) -> &[u8] {
+        if self.is_start_checked { &self.buffer[self.unread.clone()] } else { &[] }
+    }
+
+    pub(crate) fn consume(&mut self, count: usize) {
+        self.unread.start += count;
+        self.position += count as u64;
+    }
+
+    /// Whether nothing follows what is unread.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.is_at_end
+    }
+
+    /// Whether a record that begins with the unread text is after the scan range.
+    pub(crate) fn is_past_range(&self) -> bool {
+        self.position >= self.range.end
+    }
+
+    /// Goes to the last byte before the scan range, unless that is read already. If so, the rest of its line has to be skipped.
+    pub(crate) fn go_to_range(&mut self) -> bool {
+        if self.position >= self.range.start {
+            return false;
+        }
+        let fed = self.decoder.fed();
+        self.position = (self.range.start - 1).min(fed.rest.end);
+        (fed.bytes, fed.rest.start) = (Bytes::new(), self.position);
+        (self.unread, self.is_start_checked, self.is_at_end) = (0..0, true, false);
+        true
+    }
+
+    /// Adds to the unread text, or notes its end. Returns what has to be fed first, if anything.
+    pub(crate) fn read_more(&mut self, run: &mut Run) -> Result<Option<Next>> {
+        if self.unread.start > 0 {
+            self.buffer.copy_within(self.unread.clone(), 0);
+            self.unread = 0..self.unread.len();
+        }
+        let space = self.unread.end..self.unread.end + PIECE_BYTES;
+        self.buffer.resize(self.buffer.len().max(space.end), 0);
+        let count = match self.decoder.reader().read(&mut self.buffer[space]) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Ok(Some(Next::Read(self.decoder.fed().rest.clone())));
+            }
+            read => read.map_err(|error| undecodable(&error))?,
+        };
+        (self.unread.end, self.processed, self.is_at_end) =
+            (self.unread.end + count, self.processed + count as u64, count == 0);
+        // It takes about ten times as long as the others.
+        run.spend(if matches!(self.decoder, Decoder::Bzip2(_)) { 10 * count } else { count });
+        if self.processed
+            > self.decoder.fed().rest.start.saturating_mul(EXPANSION_MAX).saturating_add(EXPANSION_BYTES)
+        {
+            return Err(Code::InvalidCompressionFormat.because(format!(
+                "The object is more than {EXPANSION_MAX} times as large when it is decompressed."
+            )));
+        }
+        if !self.is_start_checked && (self.unread.len() >= START_BYTES || self.is_at_end) {
+            self.is_start_checked = true;
+            check_start(self.unread())?;
+            if self.unread().starts_with(BYTE_ORDER_MARK) {
+                // The first record begins at 0 all the same.
+                self.range.end = self.range.end.max(BYTE_ORDER_MARK.len() as u64 + 1);
+                self.consume(BYTE_ORDER_MARK.len());
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Fails if the text is something else, and says what.
+fn check_start(start: &[u8]) -> Result<()> {
+    let what = match start {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] => {
+            "It is UTF-16, UTF-32 or no text. Save the file as UTF-8."
+        }
+        [0x1f, 0x8b, ..] => "It is compressed with gzip. Set the CompressionType GZIP.",
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => "It is compressed with Zstandard. Set the CompressionType ZSTD.",
+        [b'B', b'Z', b'h', b'1'..=b'9', b'1', b'A', b'Y', ..] => {
+            "It is compressed with bzip2. Set the CompressionType BZIP2."
+        }
+        [b'P', b'A', b'R', b'1', 0x15, ..] => "It is Parquet.",
+        [b'P', b'K', 3, 4, ..] => "It is a ZIP file, such as a workbook of Excel. Save it as CSV.",
+        _ => return Ok(()),
+    };
+    Err(Code::InvalidTextEncoding.because(what).in_record(1))
+}

@@ -1,0 +1,204 @@
+//! Points in time, as Amazon Ion writes them: from `2007T` to `2007-02-23T12:14:33.079-08:00`.
+
+mod pattern;
+
+pub(crate) use pattern::format;
+
+use std::fmt::{self, Display, Formatter};
+use time::{Date, Duration, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Unit {
+    Year,
+    Month,
+    Day,
+    Hour,
+    Minute,
+    Second,
+    /// Only for `EXTRACT`.
+    ZoneHour,
+    ZoneMinute,
+}
+
+impl Unit {
+    pub(crate) fn named(name: &str) -> Option<Unit> {
+        let all = [
+            ("YEAR", Unit::Year),
+            ("MONTH", Unit::Month),
+            ("DAY", Unit::Day),
+            ("HOUR", Unit::Hour),
+            ("MINUTE", Unit::Minute),
+            ("SECOND", Unit::Second),
+            ("TIMEZONE_HOUR", Unit::ZoneHour),
+            ("TIMEZONE_MINUTE", Unit::ZoneMinute),
+        ];
+        all.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, unit)| unit)
+    }
+
+    /// `None` for those whose length varies.
+    fn seconds(self) -> Option<i64> {
+        match self {
+            Unit::Day => Some(86_400),
+            Unit::Hour => Some(3600),
+            Unit::Minute => Some(60),
+            Unit::Second => Some(1),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Timestamp {
+    pub(crate) time: OffsetDateTime,
+    /// The smallest unit that its text has.
+    precision: Unit,
+}
+
+/// Text that is being read from its start.
+struct Rest<'a>(&'a [u8]);
+
+impl Rest<'_> {
+    fn skip(&mut self, any: &[u8]) -> bool {
+        let is_there = self.0.first().is_some_and(|byte| any.contains(byte));
+        self.0 = &self.0[usize::from(is_there)..];
+        is_there
+    }
+
+    fn number(&mut self, digits: usize) -> Option<u32> {
+        let (number, rest) =
+            self.0.split_at_checked(digits).filter(|(number, _)| number.iter().all(u8::is_ascii_digit))?;
+        self.0 = rest;
+        Some(number.iter().fold(0, |sum, digit| sum * 10 + u32::from(digit - b'0')))
+    }
+
+    fn two_digits(&mut self) -> Option<u8> {
+        self.number(2).map(|number| number as u8)
+    }
+
+    fn time(&mut self) -> Option<(Time, UtcOffset, Unit)> {
+        let (hour, minute) = (self.two_digits()?, self.skip(b":").then(|| self.two_digits())??);
+        let (mut second, mut nanos, mut precision) = (0, 0, Unit::Minute);
+        if self.skip(b":") {
+            (second, precision) = (self.two_digits()?, Unit::Second);
+            if self.skip(b".") {
+                let count = self.0.iter().take_while(|byte| byte.is_ascii_digit()).count();
+                nanos = self.number(count.clamp(1, 9))? * 10_u32.pow(9 - count.min(9) as u32);
+                self.0 = &self.0[count.saturating_sub(9)..];
+            }
+        }
+        let sign = if self.0.starts_with(b"-") { -1 } else { 1 };
+        let mut offset = UtcOffset::UTC;
+        if !self.skip(b"Zz") && self.skip(b"+-") {
+            let hours = self.two_digits()? as i8;
+            let minutes = if self.skip(b":") || !self.0.is_empty() { self.two_digits()? as i8 } else { 0 };
+            offset = UtcOffset::from_hms(sign * hours, sign * minutes, 0).ok()?;
+        }
+        Some((Time::from_hms_nano(hour, minute, second, nanos).ok()?, offset, precision))
+    }
+}
+
+impl Timestamp {
+    /// Also takes a space before the time, and no offset for UTC, as databases write it.
+    pub(crate) fn parse(text: &str) -> Option<Timestamp> {
+        let mut rest = Rest(text.trim_ascii().as_bytes());
+        let (year, mut month, mut day, mut precision) = (rest.number(4)?, 1, 1, Unit::Year);
+        if rest.skip(b"-") {
+            (month, precision) = (rest.two_digits()?, Unit::Month);
+            if rest.skip(b"-") {
+                (day, precision) = (rest.two_digits()?, Unit::Day);
+            }
+        }
+        let (mut time, mut offset, has_mark) = (Time::MIDNIGHT, UtcOffset::UTC, rest.skip(b"Tt "));
+        if has_mark && precision == Unit::Day && !rest.0.is_empty() {
+            (time, offset, precision) = rest.time()?;
+        }
+        let date = Date::from_calendar_date(year as i32, Month::try_from(month).ok()?, day).ok()?;
+        let is_whole = rest.0.is_empty() && (has_mark || precision == Unit::Day);
+        is_whole.then_some(Timestamp {
+            time: PrimitiveDateTime::new(date, time).assume_offset(offset),
+            precision,
+        })
+    }
+
+    /// `None` unless it is in the years 1 to 9999.
+    pub(crate) fn of_unix_nanos(nanos: i128, precision: Unit) -> Option<Timestamp> {
+        OffsetDateTime::from_unix_timestamp_nanos(nanos)
+            .ok()
+            .filter(|time| time.year() > 0)
+            .map(|time| Timestamp { time, precision })
+    }
+
+    pub(crate) fn unix_nanos(self) -> i128 {
+        self.time.unix_timestamp_nanos()
+    }
+
+    pub(crate) fn part(self, unit: Unit) -> i64 {
+        let time = self.time;
+        match unit {
+            Unit::Year => time.year().into(),
+            Unit::Month => u8::from(time.month()).into(),
+            Unit::Day => time.day().into(),
+            Unit::Hour => time.hour().into(),
+            Unit::Minute => time.minute().into(),
+            Unit::Second => time.second().into(),
+            Unit::ZoneHour => time.offset().whole_hours().into(),
+            Unit::ZoneMinute => time.offset().minutes_past_hour().into(),
+        }
+    }
+
+    fn months(self) -> i64 {
+        self.part(Unit::Year) * 12 + self.part(Unit::Month) - 1
+    }
+
+    /// A day that the new month lacks becomes its last one.
+    pub(crate) fn add(self, count: i64, unit: Unit) -> Option<Timestamp> {
+        let time = match unit.seconds() {
+            Some(seconds) => self.time.checked_add(Duration::seconds(count.checked_mul(seconds)?))?,
+            None => {
+                let months = self.months().checked_add(count.checked_mul(if unit == Unit::Year {
+                    12
+                } else {
+                    1
+                })?)?;
+                let (year, month) = (
+                    i32::try_from(months.div_euclid(12)).ok()?,
+                    Month::try_from(months.rem_euclid(12) as u8 + 1).ok()?,
+                );
+                self.time.replace_date(
+                    Date::from_calendar_date(year, month, self.time.day().min(month.length(year))).ok()?,
+                )
+            }
+        };
+        (time.year() > 0).then_some(Timestamp { time, precision: self.precision.max(unit) })
+    }
+
+    /// How many whole units `later` is after it.
+    pub(crate) fn until(self, later: Timestamp, unit: Unit) -> Option<i64> {
+        if let Some(seconds) = unit.seconds() {
+            return ((later.unix_nanos() - self.unix_nanos()) / (i128::from(seconds) * 1_000_000_000))
+                .try_into()
+                .ok();
+        }
+        let later = Timestamp { time: later.time.checked_to_offset(self.time.offset())?, ..later };
+        let (months, within) =
+            (later.months() - self.months(), |of: Timestamp| (of.time.day(), of.time.time()));
+        let is_short = within(later).cmp(&within(self)) as i64 == -months.signum();
+        Some((months - if is_short { months.signum() } else { 0 }) / if unit == Unit::Year { 12 } else { 1 })
+    }
+}
+
+impl Display for Timestamp {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        let pattern = match (self.precision, self.time.nanosecond()) {
+            (Unit::Year, _) => "yyyy'T'",
+            (Unit::Month, _) => "yyyy-MM'T'",
+            (Unit::Day, _) => "yyyy-MM-dd'T'",
+            (Unit::Hour | Unit::Minute, _) => "yyyy-MM-dd'T'HH:mmXXX",
+            (_, 0) => "yyyy-MM-dd'T'HH:mm:ssXXX",
+            (_, nanos) if nanos.is_multiple_of(1_000_000) => "yyyy-MM-dd'T'HH:mm:ss.SSSXXX",
+            (_, nanos) if nanos.is_multiple_of(1000) => "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
+            _ => "yyyy-MM-dd'T'HH:mm:ss.SSSSSSSSSXXX",
+        };
+        out.write_str(&format(self.time, pattern).map_err(|_| fmt::Error)?)
+    }
+}

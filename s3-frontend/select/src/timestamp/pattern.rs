@@ -1,0 +1,59 @@
+//! The patterns of `TO_STRING`.
+
+use crate::error::{Code, Result};
+use time::OffsetDateTime;
+
+/// A letter that is repeated more often than this means nothing.
+const REPEATS_MAX: usize = 9;
+
+pub(crate) fn format(time: OffsetDateTime, pattern: &str) -> Result<String> {
+    let invalid = |why: String| Code::EvaluatorInvalidTimestampFormatPattern.because(why);
+    let (mut out, mut letters, mut is_quoted) = (String::new(), pattern.chars().peekable(), false);
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\'' if letters.next_if_eq(&'\'').is_some() => out.push('\''),
+            '\'' => is_quoted = !is_quoted,
+            _ if is_quoted || !letter.is_ascii_alphabetic() => out.push(letter),
+            _ => {
+                let count = 1 + std::iter::from_fn(|| letters.next_if_eq(&letter)).count();
+                let field = field(time, letter, count).filter(|_| count <= REPEATS_MAX);
+                out += &field.ok_or_else(|| {
+                    invalid(format!("The pattern cannot have {}.", letter.to_string().repeat(count)))
+                })?;
+            }
+        }
+    }
+    if is_quoted { Err(invalid("A quote in the pattern is not closed.".to_owned())) } else { Ok(out) }
+}
+
+fn field(time: OffsetDateTime, letter: char, count: usize) -> Option<String> {
+    let number = |number: u8| format!("{number:0count$}");
+    let month = || time.month().to_string();
+    Some(match (letter, count) {
+        ('y', 2) => format!("{:02}", time.year() % 100),
+        ('y', _) => format!("{:0count$}", time.year()),
+        ('M', 1..=2) => number(time.month().into()),
+        ('M', 3) => month()[..3].to_owned(),
+        ('M', 4) => month(),
+        ('M', 5) => month()[..1].to_owned(),
+        ('d', 1..=2) => number(time.day()),
+        ('a', 1) => if time.hour() < 12 { "AM" } else { "PM" }.to_owned(),
+        ('h', 1..=2) => number((time.hour() + 11) % 12 + 1),
+        ('H', 1..=2) => number(time.hour()),
+        ('m', 1..=2) => number(time.minute()),
+        ('s', 1..=2) => number(time.second()),
+        ('S', _) => format!("{:09}", time.nanosecond()).get(..count)?.to_owned(),
+        ('n', 1) => time.nanosecond().to_string(),
+        ('X', 1..=5) if time.offset().is_utc() => "Z".to_owned(),
+        ('X' | 'x', 1..=5) => {
+            let (offset, colon) = (time.offset(), if count == 3 || count == 5 { ":" } else { "" });
+            let hours =
+                format!("{}{:02}", if offset.is_negative() { '-' } else { '+' }, offset.whole_hours().abs());
+            match offset.minutes_past_hour().abs() {
+                0 if count == 1 => hours,
+                minutes => format!("{hours}{colon}{minutes:02}"),
+            }
+        }
+        _ => return None,
+    })
+}

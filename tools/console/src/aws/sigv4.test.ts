@@ -56,3 +56,15 @@ test("the secret key of a session is the one that the server computes", () => {
   const expected = "b2d711e3f9dc38a6262c937bf55f4a46191e8e001f844a16c7215c18aa8b04ab";
   assert.equal(derivedSecret("secret", "ASIA1"), expected);
 });
+
+test("a parameter is signed before one whose name begins with its own, as by botocore", () => {
+  const query = Object.entries({ "select-type": "2", select: "" });
+  const headers = signHeaders(
+    { method: "GET", host, path: "/", query, headers: {} },
+    emptyHash,
+    credentials,
+    scope,
+    now,
+  );
+  assert.equal(signature(headers), "43a1851867f0f365393abe0c3290c33d4779d9ee15f6ab48338b853c9221b685");
+});

@@ -117,7 +117,9 @@ function canonical({ method, path, query, headers }: RequestToSign, payloadHash:
   const lower = Object.fromEntries(Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value]));
   const names = headerNames(headers);
   const lines = names.map(name => `${name}:${(lower[name] ?? "").trim().replace(/ +/g, " ")}\n`);
-  const encoded = query.map(([name, value]) => `${uriEncode(name)}=${uriEncode(value)}`).sort();
+  // Sorted by name first: `select` is before `select-type`. A space is less than all encoded characters, and "=" is not.
+  const sorted = query.map(([name, value]) => `${uriEncode(name)} ${uriEncode(value)}`).sort();
+  const encoded = sorted.map(pair => pair.replace(" ", "="));
   return [method, path, encoded.join("&"), lines.join(""), names.join(";"), payloadHash].join("\n");
 }
 

@@ -1,11 +1,13 @@
 // `npm test` bundles and runs this file.
 import "./test_browser";
+import "./aws/event_stream.test";
 import "./aws/sigv4.test";
 import "./ui/draft.test";
 import "./ui/errors.test";
 import "./ui/format.test";
 import "./s3/names.test";
 import "./s3/objects.test";
+import "./s3/select.test";
 import "./s3/settings.test";
 import "./s3/uploads.test";
 import "./admin/activity.test";
@@ -14,6 +16,7 @@ import "./pages/objects/arrange.test";
 import "./pages/objects/csv.test";
 import "./pages/objects/new_names.test";
 import "./pages/objects/parquet.test";
+import "./pages/objects/query_result.test";
 import "./pages/objects/text.test";
 import "./policy/check.test";
 import "./policy/questions.test";

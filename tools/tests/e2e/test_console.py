@@ -4,6 +4,7 @@ BUCKETS_CONSOLE_DIST names a folder with a built console (`npm run build` in too
 the one in bucketsd. Everything else comes from the node.
 """
 
+import gzip
 import http.client
 import json
 import os
@@ -1148,6 +1149,99 @@ def test_parquet_files_are_shown(page, server, s3, bucket):
     expect(page.get_by_role("row", name="green 5")).to_be_visible()
 
 
+def open_query(page, bucket, key, version=None):
+    page.evaluate("name => location.hash = name", f"#/buckets/{bucket}?object={key}" + (f"&version={version}" if version else ""))
+    details = page.get_by_role("dialog", name=key)
+    details.get_by_role("tab", name="Query").click()
+    expect(details.get_by_label("SQL")).to_have_value("SELECT * FROM S3Object s LIMIT 100")
+    return details
+
+
+def run_query(details, sql=None):
+    if sql:
+        details.get_by_label("SQL").fill(sql)
+    details.get_by_role("button", name="Run").click()
+
+
+def test_a_query_shows_a_table(page, server, s3, bucket):
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    content = gzip.compress('city\t2024\n<b>Zürich</b>\t7\n#1, Bern\t"two\nlines"\n'.encode())
+    old = s3.put_object(Bucket=bucket, Key="cities.tsv.gz", Body=content)["VersionId"]
+    s3.put_object(Bucket=bucket, Key="cities.tsv.gz", Body=gzip.compress(b"city\nnewer\n"))
+    s3.put_object(Bucket=bucket, Key="events", Body=b'{"id": 9007199254740993, "at": {"x": [1]}}\n{"id": null}\n')
+    s3.upload_file(REPOSITORY / "tools/console/src/pages/objects/two_rows.parquet", bucket, "colors.parquet")
+    sign_in(page, server.access_key, server.secret_key)
+    expect(page.get_by_role("navigation")).to_be_visible()
+
+    details = open_query(page, bucket, "cities.tsv.gz", old)
+    run_query(details)
+    expect(details.locator("th, td")).to_have_text(["city", "2024", "<b>Zürich</b>", "7", "#1, Bern", "two lines"])
+    expect(details.get_by_role("status")).to_have_text(f"2 rows. Scanned {len(content)} B of {len(content)} B.")
+    details.get_by_role("combobox", name="First line").click()
+    page.get_by_role("option", name="Data").click()
+    details.get_by_label("SQL").fill("SELECT _2 FROM S3Object WHERE _1 < 'd' AND _1 > 'b'")
+    page.keyboard.press("Control+Enter")
+    expect(details.locator("th, td")).to_have_text(["_2", "2024"])
+
+    details = open_query(page, bucket, "events")
+    details.get_by_role("combobox", name="Format").click()
+    page.get_by_role("option", name="JSON lines").click()
+    run_query(details)
+    expect(details.locator("th, td")).to_have_text(["id", "at", "9007199254740993", '{"x":[1]}', "null", ""])
+
+    details = open_query(page, bucket, "colors.parquet")
+    run_query(details)
+    expect(details.get_by_role("row", name="green 5")).to_be_visible()
+
+
+@pytest.mark.long
+def test_a_query_that_does_not_complete_says_why(page, server, s3, bucket):
+    # The server has sent results before it reads the last row.
+    numbers = b"".join(b"%d,%b\n" % (number, b"x" * 900) for number in range(6000))
+    s3.put_object(Bucket=bucket, Key="numbers.csv", Body=b"n,text\n" + numbers + b"many,\n")
+    sign_in(page, server.access_key, server.secret_key)
+    expect(page.get_by_role("navigation")).to_be_visible()
+    details = open_query(page, bucket, "numbers.csv")
+    status, rows = details.get_by_role("status"), details.locator("tbody tr")
+
+    with page.expect_response("**/numbers.csv?select*") as answer:
+        run_query(details, "SELECT * FROM S3Object WHERE")
+    assert answer.value.status == 400
+    with pytest.raises(s3.exceptions.ClientError) as refused:
+        formats = {"ExpressionType": "SQL", "InputSerialization": {"CSV": {}}, "OutputSerialization": {"JSON": {}}}
+        s3.select_object_content(Bucket=bucket, Key="numbers.csv", Expression="SELECT * FROM S3Object WHERE", **formats)
+    expect(details.get_by_role("alert")).to_contain_text(refused.value.response["Error"]["Message"])
+
+    with page.expect_response("**/numbers.csv?select*") as answer:
+        run_query(details, "SELECT * FROM S3Object WHERE CAST(n AS INT) < 500")
+    assert answer.value.status == 200
+    expect(details.get_by_role("alert")).to_contain_text("many")
+    expect(status).to_contain_text("Failed after 500 rows.")
+
+    run_query(details, "SELECT n FROM S3Object")
+    expect(status).to_contain_text("The first 1,000 rows. There are more")
+    expect(rows).to_have_count(1000)
+
+    # The request gets no answer.
+    page.route("**/numbers.csv?select*", lambda route: None)
+    with page.expect_request("**/numbers.csv?select*"):
+        run_query(details)
+    expect(details.get_by_role("progressbar")).to_be_attached()
+    with page.expect_event("requestfailed", lambda request: "?select" in request.url):
+        details.get_by_role("button", name="Cancel").click()
+    expect(status).to_have_text("Cancelled after 0 rows.")
+    with page.expect_request("**/numbers.csv?select*"):
+        run_query(details)
+    with page.expect_event("requestfailed", lambda request: "?select" in request.url):
+        details.get_by_role("tab", name="Versions").click()
+    details.get_by_role("tab", name="Query").click()
+    page.unroute("**/numbers.csv?select*")
+
+    page.route("**/numbers.csv?select*", lambda route: route.fulfill(body=""))
+    run_query(details)
+    expect(details.get_by_role("alert")).to_contain_text("The answer ended before the query did.")
+
+
 def test_a_node_that_is_needed_is_only_drained_anyway(page, server):
     sign_in(page, server.access_key, server.secret_key)
     go(page, "Nodes and disks")
@@ -1226,9 +1320,10 @@ def test_a_site_is_added_limited_and_removed(page):
         act("Change", {"Limit per second": "50 MiB"}, "Save")
         expect(page.get_by_text("/s from each node")).to_be_visible()
         assert east.others()["west"]["bytesPerSecondMax"] == 50 * MIB
-        page.evaluate(AXE.read_text())
-        assert barriers(page, "light", WCAG) == []
         west.kill()
         expect(page.get_by_text("away for")).to_be_visible()
+        expect(page.get_by_role("note").first).to_be_visible()
+        page.evaluate(AXE.read_text())
+        assert barriers(page, "light", WCAG) == []
         act("Remove", {"to confirm": "west"}, "Remove")
         expect(page.get_by_text("No other sites")).to_be_visible()

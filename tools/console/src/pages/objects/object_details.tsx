@@ -16,6 +16,7 @@ import { ShareLink } from "./share_link";
 import { useHead } from "./use_head";
 import { Versions } from "./versions";
 
+const Query = lazy(() => import("./query"));
 const TransferEntries = lazy(() => import("./transfer_entries"));
 
 interface ObjectDetailsProps {
@@ -97,6 +98,7 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
       <Tabs key={`${key} ${versionId}`} value={shown} onChange={setTab} keepMounted={false}>
         <TabList shown={shown}>
           <Tabs.Tab value="preview">Preview</Tabs.Tab>
+          <Tabs.Tab value="query">Query</Tabs.Tab>
           <Tabs.Tab value="properties">Properties</Tabs.Tab>
           <Tabs.Tab value="versions">Versions</Tabs.Tab>
           <Tabs.Tab value="lock">Protection</Tabs.Tab>
@@ -110,6 +112,11 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
         )}
         {head.error && !isDeleted && <ErrorNotice error={head.error} what="read this object" />}
         <Tabs.Panel value="preview">{head.data && <Preview name={name} head={head.data} />}</Tabs.Panel>
+        <Tabs.Panel value="query">
+          <Suspense fallback={<Skeleton h={200} />}>
+            {head.data && <Query name={name} size={head.data.size} />}
+          </Suspense>
+        </Tabs.Panel>
         <Tabs.Panel value="properties">{head.data && <Properties name={name} head={head.data} />}</Tabs.Panel>
         <Tabs.Panel value="versions">
           <Versions name={name} onChange={onChange} onRestore={onRestore} />

@@ -45,7 +45,7 @@ impl Read for Fed {
 
 enum Decoder {
     Plain(Fed),
-    Gzip(flate2::bufread::MultiGzDecoder<Fed>),
+    Gzip(Box<flate2::bufread::MultiGzDecoder<Fed>>),
     Bzip2(bzip2::bufread::MultiBzDecoder<Fed>),
     Zstd(zstd::Decoder<'static, Fed>),
 }
@@ -100,7 +100,7 @@ impl Text {
         let decoder = match compression {
             _ if size == 0 => Decoder::Plain(fed),
             Compression::None => Decoder::Plain(fed),
-            Compression::Gzip => Decoder::Gzip(flate2::bufread::MultiGzDecoder::new(fed)),
+            Compression::Gzip => Decoder::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(fed))),
             Compression::Bzip2 => Decoder::Bzip2(bzip2::bufread::MultiBzDecoder::new(fed)),
             Compression::Zstd => {
                 let mut decoder = zstd::Decoder::with_buffer(fed).map_err(|error| undecodable(&error))?;

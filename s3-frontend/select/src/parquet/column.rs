@@ -8,6 +8,7 @@ use ::parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reade
 use ::parquet::data_type::DataType;
 use ::parquet::file::metadata::ColumnChunkMetaData;
 use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, PoisonError};
 
 /// Records that are decoded at once.
@@ -38,12 +39,10 @@ impl Batch {
         let mut values = Vec::new();
         self.definitions.clear();
         self.repetitions.clear();
-        let read = reader.read_records(
-            RECORDS_AT_ONCE,
-            Some(&mut self.definitions),
-            Some(&mut self.repetitions),
-            &mut values,
-        );
+        let levels = (Some(&mut self.definitions), Some(&mut self.repetitions));
+        let read = || reader.read_records(RECORDS_AT_ONCE, levels.0, levels.1, &mut values);
+        // The library's decoders panic at some damage. The reader is not used after an error.
+        let read = catch_unwind(AssertUnwindSafe(read)).map_err(|_| invalid("a page is damaged."))?;
         self.left = 0..read.map_err(unwrapped)?.2;
         self.values = values.into_iter().map(Stored::from).collect();
         Ok(())

@@ -21,6 +21,7 @@ pub struct ReplicationTargetInfo {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
+#[expect(clippy::large_enum_variant, reason = "a request has one")]
 pub enum ReplicationTargetChange {
     /// The bucket is tried first, and must have versioning. A target with this name and location gets the new keys.
     Add { name: String, location: RemoteLocation, keys: RemoteKeys },

@@ -76,7 +76,10 @@ pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<E
             let change = ReplicationTargetChange::Add { name: name.clone(), location, keys };
             server.connect()?.change_replication_target(&change)?;
             out.show(&Confirmation::Created(&name), |out| {
-                writeln!(out, "target {name} works: {shown}; replication rules can name it as arn:aws:s3:::{name}")
+                writeln!(
+                    out,
+                    "target {name} works: {shown}; replication rules can name it as arn:aws:s3:::{name}"
+                )
             })
         }
         TargetCommand::List(server) => {

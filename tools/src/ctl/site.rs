@@ -100,7 +100,9 @@ fn bytes_per_second(text: &str) -> Result<u64, String> {
         return Ok(0);
     }
     match text.parse().map_err(|error: ByteSizeError| error.to_string())? {
-        ByteSize(0) => Err("copying cannot be paused; write a size with a unit, such as 50MiB, or off".to_owned()),
+        ByteSize(0) => {
+            Err("copying cannot be paused; write a size with a unit, such as 50MiB, or off".to_owned())
+        }
         ByteSize(bytes) => Ok(bytes),
     }
 }
@@ -123,13 +125,18 @@ pub(super) fn run(command: SiteCommand, out: &mut Output<'_>) -> Result<Exit, Ct
         SiteCommand::Update { name, url, bandwidth, server } => {
             let request = SiteRequest::Update { name: name.clone(), url, bytes_per_second_max: bandwidth };
             server.connect()?.change_sites(&request)?;
-            out.show(&Confirmation::Changed(&name), |out| writeln!(out, "site {name} changed, for what this one sends to it"))
+            out.show(&Confirmation::Changed(&name), |out| {
+                writeln!(out, "site {name} changed, for what this one sends to it")
+            })
         }
         SiteCommand::Compare { name, server } => {
             let client = server.connect()?;
             client.change_sites(&SiteRequest::Compare { name })?;
             out.show(&client.sites()?, |out| {
-                writeln!(out, "the comparison runs in the background; `bucketsctl site status --wait` follows it")
+                writeln!(
+                    out,
+                    "the comparison runs in the background; `bucketsctl site status --wait` follows it"
+                )
             })
         }
         SiteCommand::Remove { names, consent, server } => {
@@ -138,7 +145,9 @@ pub(super) fn run(command: SiteCommand, out: &mut Output<'_>) -> Result<Exit, Ct
                 "Nothing more is copied to or from {shown}, not even what waits. A removed site must be emptied before it is added again."
             ))?;
             client.change_sites(&SiteRequest::Remove { names })?;
-            out.show(&Confirmation::Removed(&shown), |out| writeln!(out, "removed {shown}; no data was deleted"))
+            out.show(&Confirmation::Removed(&shown), |out| {
+                writeln!(out, "removed {shown}; no data was deleted")
+            })
         }
     }
 }
@@ -166,7 +175,10 @@ fn add(args: AddArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let site = NewSite { name: name.clone(), url, access_key: remote_access_key, secret_key };
     client.change_sites(&SiteRequest::Add { own, sites: vec![site] })?;
     out.show(&Confirmation::Created(&name), |out| {
-        writeln!(out, "site {name} added; existing data is being copied, which `bucketsctl site status --wait` follows")
+        writeln!(
+            out,
+            "site {name} added; existing data is being copied, which `bucketsctl site status --wait` follows"
+        )
     })
 }
 
@@ -206,7 +218,9 @@ fn wait_for_all(client: &AdminClient, limit: Duration) -> Result<Sites, CtlError
                 show_progress(&lines.collect::<Vec<_>>().join("; "));
             }
             // Partitions have no leader for a moment after a start.
-            Err(error @ AdminClientError::Refused { status: 503, .. }) if !is_late => show_progress(&error.to_string()),
+            Err(error @ AdminClientError::Refused { status: 503, .. }) if !is_late => {
+                show_progress(&error.to_string())
+            }
             Err(error) => break Err(error.into()),
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -244,7 +258,10 @@ pub(super) fn summary(site: &OtherSite) -> String {
 
 fn compared(SiteComparison { bucket, keys, sent_keys, sent_bytes, failed_keys }: &SiteComparison) -> String {
     let failed = if *failed_keys == 0 { String::new() } else { format!(", {failed_keys} failed") };
-    format!("at the bucket {bucket}, keys: {keys} compared, {sent_keys} sent ({}){failed}", ByteSize(*sent_bytes))
+    format!(
+        "at the bucket {bucket}, keys: {keys} compared, {sent_keys} sent ({}){failed}",
+        ByteSize(*sent_bytes)
+    )
 }
 
 fn write_status(out: &mut dyn Write, sites: &Sites) -> io::Result<()> {
@@ -256,7 +273,8 @@ fn write_status(out: &mut dyn Write, sites: &Sites) -> io::Result<()> {
     table(&sites.others).write(out)?;
     for site in &sites.others {
         let name = &site.address.name;
-        if let Some(comparison) = site.comparison.as_ref().filter(|comparison| !comparison.bucket.is_empty()) {
+        if let Some(comparison) = site.comparison.as_ref().filter(|comparison| !comparison.bucket.is_empty())
+        {
             writeln!(out, "the comparison with {name} is {}", compared(comparison))?;
         }
         for problem in &site.problems {
@@ -270,7 +288,8 @@ fn write_status(out: &mut dyn Write, sites: &Sites) -> io::Result<()> {
 }
 
 fn table(others: &[OtherSite]) -> Table {
-    let mut table = Table::new(&["SITE", "URL", "STATE", ">BEHIND", ">CHANGES", ">DATA", ">LIMIT", "COMPARED"]);
+    let mut table =
+        Table::new(&["SITE", "URL", "STATE", ">BEHIND", ">CHANGES", ">DATA", ">LIMIT", "COMPARED"]);
     let ago = |then_ms| format!("{} ago", duration(unix_ms().saturating_sub(then_ms) / 1000));
     for site in others {
         table.row(vec![
@@ -280,7 +299,8 @@ fn table(others: &[OtherSite]) -> Table {
             duration(site.behind_seconds),
             site.behind_changes.to_string(),
             ByteSize(site.behind_bytes).to_string(),
-            site.bytes_per_second_max.map_or_else(|| "-".to_owned(), |bytes| format!("{}/s", ByteSize(bytes))),
+            site.bytes_per_second_max
+                .map_or_else(|| "-".to_owned(), |bytes| format!("{}/s", ByteSize(bytes))),
             site.compared_unix_ms.map_or_else(|| "not yet".to_owned(), ago),
         ]);
     }

@@ -404,6 +404,7 @@ impl<'a> Search<'a> {
             }
             WriteCondition::IfUnchanged(_)
             | WriteCondition::IfSame { .. }
+            | WriteCondition::IfNewest { .. }
             | WriteCondition::IfModified { .. } => {
                 unreachable!("not used by these clients")
             }

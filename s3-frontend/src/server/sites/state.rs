@@ -1,7 +1,7 @@
 //! What one core remembers for the work between sites.
 
 use buckets_engine::api::IdentityRecords;
-use buckets_env::Instant;
+use buckets_env::{FairLock, Instant};
 use buckets_ring::id::BucketId;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ pub(crate) struct SiteState {
     /// See [`super::survey::fingerprint`].
     pub(super) fingerprint: OfRecords<u64>,
     /// Held while buckets, identities or what is known of them change.
-    pub(super) changing: futures::lock::Mutex<()>,
+    pub(super) changing: FairLock,
     /// Whether all identities are known to agree with each other.
     pub(super) is_mended: Cell<bool>,
     /// Since when these identities refer to removed ones, as people are told.

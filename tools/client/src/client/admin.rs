@@ -210,7 +210,10 @@ impl AdminClient {
     }
 
     /// Adds or removes a target of replication.
-    pub fn change_replication_target(&self, change: &ReplicationTargetChange) -> Result<(), AdminClientError> {
+    pub fn change_replication_target(
+        &self,
+        change: &ReplicationTargetChange,
+    ) -> Result<(), AdminClientError> {
         let client = self.clone().with_answer_timeout(REMOTE_CHANGE_TIMEOUT);
         client.send("POST", REPLICATION_TARGETS_PATH, &[], &to_json(change)).map(drop)
     }

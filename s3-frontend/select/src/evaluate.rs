@@ -16,6 +16,10 @@ pub(crate) trait Record {
     /// One of [`crate::query::Query::columns`].
     fn column(&self, at: usize) -> Result<Value<'_>>;
     fn whole(&self) -> Result<Value<'_>>;
+    /// The bytes that were parsed for these since the last call.
+    fn take_work(&self) -> u64 {
+        0
+    }
 }
 
 /// For expressions that need no record.
@@ -117,6 +121,7 @@ impl<'a> Evaluator<'a> {
             Expr::Aggregate(at) => self.aggregates.get(*at).map_or(Value::Null, Value::borrowed),
             Expr::Path(column, steps) => {
                 let mut value = column.map_or_else(|| self.record.whole(), |at| self.record.column(at))?;
+                self.spend(self.record.take_work())?;
                 if !steps.is_empty() {
                     self.spend(value.weight())?;
                     value = steps.iter().try_fold(value, follow)?;

@@ -19,7 +19,7 @@ pub(crate) const STEP_WORK: u64 = 4 << 20;
 pub(crate) const STEP_OUTPUT_BYTES: usize = 256 << 10;
 /// Compressed input may grow by this factor, which is more than gzip can, and by so many bytes more.
 pub(crate) const EXPANSION_MAX: u64 = 1100;
-pub(crate) const EXPANSION_BYTES: u64 = 16 << 20;
+const EXPANSION_BYTES: u64 = 16 << 20;
 /// The window of Zstandard is at most 2 to the power of this.
 pub(crate) const ZSTD_WINDOW_LOG_MAX: u32 = 25;
 /// Of the footer of a Parquet file.
@@ -30,4 +30,9 @@ pub(crate) const TEXT_MEMORY_BYTES: u64 = 16 << 20;
 /// What a query of a Parquet file with `size` bytes may hold: the needed columns of a row group, and the pages that are being read.
 pub(crate) fn parquet_memory_bytes(size: u64) -> u64 {
     size.saturating_mul(100).clamp(64 << 20, 256 << 20)
+}
+
+/// How many bytes of text, or records of Parquet, so many stored bytes may stand for.
+pub(crate) fn expanded_max(bytes: u64) -> u64 {
+    bytes.saturating_mul(EXPANSION_MAX).saturating_add(EXPANSION_BYTES)
 }

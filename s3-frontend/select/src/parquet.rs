@@ -10,7 +10,7 @@ mod types;
 
 use crate::error::{Code, Result};
 use crate::evaluate::Record;
-use crate::limits::{FOOTER_BYTES_MAX, parquet_memory_bytes};
+use crate::limits::{EXPANSION_MAX, FOOTER_BYTES_MAX, expanded_max, parquet_memory_bytes};
 use crate::query::Query;
 use crate::run::{Next, Run};
 use crate::value::Value;
@@ -111,13 +111,14 @@ impl Reader {
                 self.group.columns = file.open_columns(std::mem::take(&mut self.wanted), &self.budget)?;
             } else {
                 (self.group.rows, self.number) = (self.group.rows - 1, self.number + 1);
-                let (before, mut bytes) = (self.budget.processed(), 0);
+                self.budget.begin_record();
+                let mut bytes = 0;
                 let values: Result<Vec<_>> =
                     file.fields.iter().map(|field| field.read(&mut self.group.columns, &mut bytes)).collect();
                 values
                     .and_then(|values| run.add(&Row { file, values }))
                     .map_err(|error| error.in_record(self.number))?;
-                run.spend((self.budget.processed() - before) as usize + bytes);
+                run.spend(self.budget.of_record() as usize + bytes);
             }
         }
     }
@@ -184,6 +185,10 @@ impl Reader {
         if rows == 0 || !may_match || !self.range.contains(&starts?.into_iter().min().unwrap_or(0)) {
             self.number = self.number.saturating_add(rows);
             return Ok(work + WORK_OF_COLUMN * group.num_columns());
+        }
+        if self.number.saturating_add(rows) > expanded_max(self.size) {
+            let why = format!("The file claims more than {EXPANSION_MAX} records for each of its bytes.");
+            return Err(Code::OverMaxParquetBlockSize.because(why));
         }
         let needed = file
             .fields

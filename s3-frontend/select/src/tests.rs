@@ -184,3 +184,13 @@ fn try_deep_sql() {
         }
     }
 }
+
+#[test]
+fn parsing_a_member_again_counts_as_work() {
+    let (sql, record) = (
+        format!("SELECT 1 IN (a{}) FROM S3Object", ", a".repeat(5000)),
+        format!("{{\"a\":[{}]}}", " ".repeat(20_000)),
+    );
+    let error = run_in_pieces(&sql, LINES, record.as_bytes(), usize::MAX).unwrap_err();
+    assert_eq!(error.code, Code::UnsupportedSqlOperation);
+}

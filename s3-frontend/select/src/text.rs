@@ -1,7 +1,7 @@
 //! The text of an object in CSV or JSON: decompressed, without a byte order mark, from the start of a scan range on.
 
 use crate::error::{Code, Error, Result};
-use crate::limits::{EXPANSION_BYTES, EXPANSION_MAX, ZSTD_WINDOW_LOG_MAX};
+use crate::limits::{EXPANSION_MAX, ZSTD_WINDOW_LOG_MAX, expanded_max};
 use crate::request::Compression;
 use crate::run::{Next, Run};
 use bytes::{Buf, Bytes};
@@ -179,9 +179,7 @@ impl Text {
             (self.unread.end + count, self.processed + count as u64, count == 0);
         // It takes about ten times as long as the others.
         run.spend(if matches!(self.decoder, Decoder::Bzip2(_)) { 10 * count } else { count });
-        if self.processed
-            > self.decoder.fed().rest.start.saturating_mul(EXPANSION_MAX).saturating_add(EXPANSION_BYTES)
-        {
+        if self.processed > expanded_max(self.decoder.fed().rest.start) {
             return Err(Code::InvalidCompressionFormat.because(format!(
                 "The object is more than {EXPANSION_MAX} times as large when it is decompressed."
             )));

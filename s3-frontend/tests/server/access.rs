@@ -1594,6 +1594,11 @@ fn a_key_that_is_ignored_fulfils_no_condition_on_sse_c() {
         let request = |method, target| with_key(Request::new(method, target), SSE_C);
         alice.send(request("PUT", "/bucket/own").body("content")).await.expect(200);
         alice.send(request("GET", "/bucket/own")).await.expect(200);
+        let query = "<SelectRequest><Expression>SELECT * FROM S3Object</Expression><ExpressionType>SQL</ExpressionType>\
+            <InputSerialization><CSV/></InputSerialization><OutputSerialization><CSV/></OutputSerialization></SelectRequest>";
+        let result = alice.send(request("POST", "/bucket/own?select").body(query)).await.expect(200);
+        assert!(String::from_utf8_lossy(&result.body).contains("content\n"));
+        alice.post("/bucket/plain?select", query).await.expect_error(403, "AccessDenied");
         for (method, target) in [("GET", "/bucket?archive=tar"), ("DELETE", "/bucket/plain")] {
             alice.send(request(method, target)).await.expect_error(403, "AccessDenied");
         }

@@ -11,6 +11,7 @@ use serde::Deserializer;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt::{self, Formatter};
 use std::ops::Range;
 
@@ -79,7 +80,8 @@ pub(super) fn text_of(json: &str) -> Result<Cow<'_, str>> {
 }
 
 /// `json` is valid, and has no spaces around it.
-fn value_of(json: &str, depth: usize) -> Result<Value<'_>> {
+fn value_of<'a>(json: &'a str, depth: usize, work: &Cell<u64>) -> Result<Value<'a>> {
+    work.set(work.get() + json.len() as u64);
     if depth > DEPTH_MAX {
         return Err(Code::JSONParsingError.because(format!("It is nested more than {DEPTH_MAX} times.")));
     }
@@ -89,7 +91,9 @@ fn value_of(json: &str, depth: usize) -> Result<Value<'_>> {
         Some(first @ (b't' | b'f')) => Value::Bool(*first == b't'),
         Some(b'[') => {
             let items: Vec<&RawValue> = serde_json::from_str(json).map_err(|error| invalid(&error))?;
-            Value::List(items.into_iter().map(|item| value_of(item.get(), depth + 1)).collect::<Result<_>>()?)
+            Value::List(
+                items.into_iter().map(|item| value_of(item.get(), depth + 1, work)).collect::<Result<_>>()?,
+            )
         }
         Some(b'{') => {
             let mut members = Vec::new();
@@ -97,7 +101,7 @@ fn value_of(json: &str, depth: usize) -> Result<Value<'_>> {
             Value::Object(
                 members
                     .into_iter()
-                    .map(|(name, text)| Ok((name, value_of(text, depth + 1)?)))
+                    .map(|(name, text)| Ok((name, value_of(text, depth + 1, work)?)))
                     .collect::<Result<_>>()?,
             )
         }
@@ -135,23 +139,28 @@ impl Members {
             return Err(name.is_ambiguous());
         }
         run.spend(count);
-        run.add(&Row { json, members: &self.0 })
+        run.add(&Row { json, members: &self.0, work: Cell::new(0) })
     }
 }
 
 struct Row<'a> {
     json: Option<&'a str>,
     members: &'a [Option<Range<usize>>],
+    work: Cell<u64>,
 }
 
 impl Record for Row<'_> {
     fn column(&self, at: usize) -> Result<Value<'_>> {
         self.json
             .zip(self.members[at].clone())
-            .map_or(Ok(Value::Missing), |(json, range)| value_of(&json[range], 1))
+            .map_or(Ok(Value::Missing), |(json, range)| value_of(&json[range], 1, &self.work))
     }
 
     fn whole(&self) -> Result<Value<'_>> {
-        self.json.map_or(Ok(Value::Missing), |json| value_of(json, 0))
+        self.json.map_or(Ok(Value::Missing), |json| value_of(json, 0, &self.work))
+    }
+
+    fn take_work(&self) -> u64 {
+        self.work.take()
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Budget {
     all: u64,
     left: AtomicU64,
     processed: AtomicU64,
+    /// The same when the last record was begun.
+    before_record: AtomicU64,
 }
 
 /// Memory that is given back with the drop.
@@ -35,11 +37,20 @@ impl Drop for Held {
 
 impl Budget {
     pub(super) fn new(bytes: u64) -> Arc<Budget> {
-        Arc::new(Budget { all: bytes, left: bytes.into(), processed: 0.into() })
+        Arc::new(Budget { all: bytes, left: bytes.into(), processed: 0.into(), before_record: 0.into() })
     }
 
     pub(super) fn processed(&self) -> u64 {
         self.processed.load(Relaxed)
+    }
+
+    pub(super) fn begin_record(&self) {
+        self.before_record.store(self.processed(), Relaxed);
+    }
+
+    /// What was decompressed since then.
+    pub(super) fn of_record(&self) -> u64 {
+        self.processed() - self.before_record.load(Relaxed)
     }
 
     pub(super) fn take(self: &Arc<Self>, bytes: u64) -> Result<Held> {
@@ -198,6 +209,10 @@ impl Pages {
             }
         };
         self.budget.processed.fetch_add(page.buffer().len() as u64, Relaxed);
+        if self.budget.of_record() > self.budget.all {
+            let why = format!("Its pages have more than {} MiB.", self.budget.all >> 20);
+            return Err(Code::OverMaxParquetBlockSize.because(why));
+        }
         if encoding == Encoding::DELTA_BYTE_ARRAY {
             return Err(Code::UnsupportedParquetType.because("A column has the encoding DELTA_BYTE_ARRAY."));
         }

@@ -3,7 +3,7 @@
 use super::column::Column;
 use super::damage::invalid;
 use super::types::Meaning;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::value::Value;
 use ::parquet::basic::{ConvertedType, Repetition};
@@ -135,9 +135,13 @@ impl Field {
                 let pairs = entries.into_iter().filter_map(|entry| {
                     let Value::Object(both) = entry else { return None };
                     let mut both = both.into_iter().map(|(_, value)| value);
-                    Some((both.next()?.into_text(), both.next().unwrap_or(Value::Null)))
+                    Some(match both.next()? {
+                        Value::List(_) | Value::Object(_) => Err(Code::UnsupportedParquetType
+                            .because("The keys of a map are lists, structs or maps.")),
+                        key => Ok((key.into_text(), both.next().unwrap_or(Value::Null))),
+                    })
                 });
-                Value::Object(pairs.collect())
+                Value::Object(pairs.collect::<Result<_>>()?)
             }
         };
         *bytes += VALUE_BYTES;

@@ -94,7 +94,6 @@ fn has_effect(name: KeyName, call: &Call<'_>) -> bool {
                     Operation::CompleteMultipartUpload
                         | Operation::DeleteObject
                         | Operation::RenameObject
-                        | Operation::SelectObjectContent
                         | Operation::UploadPart
                         | Operation::UploadPartCopy
                 )
@@ -120,6 +119,7 @@ fn has_effect(name: KeyName, call: &Call<'_>) -> bool {
                         | Operation::HeadObject
                         | Operation::ListParts
                         | Operation::RenameObject
+                        | Operation::SelectObjectContent
                         | Operation::UploadPart
                         | Operation::UploadPartCopy
                 )

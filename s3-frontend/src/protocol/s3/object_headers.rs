@@ -49,8 +49,8 @@ pub(crate) const FAILED: &str = "FAILED";
 pub(crate) const OWN_HEADERS: &str = "x-buckets-";
 /// Which version of the other deployment the copy is of. Other servers of S3 ignore it.
 pub(crate) const SOURCE_VERSION: &str = "x-buckets-source-version";
-/// Only in responses to other deployments, if a client has written the object or the delete marker here: when, in Unix milliseconds, then a
-/// space and the id of the bucket.
+/// For readers that ask as replication does, if a client has written the object or the delete marker here: when, in Unix milliseconds, then a
+/// space and the id of the bucket, which is no secret.
 pub(crate) const WRITTEN: &str = "x-buckets-written";
 /// In requests of other deployments, besides a condition on the ETag: the newest version or delete marker must have this id.
 pub(crate) const IF_NEWEST: &str = "x-buckets-if-newest";

@@ -287,7 +287,7 @@ impl<'a> Replicator<'a> {
         }
         let refused_ms_max = if change.is_of_job { REFUSED_TO_JOB_MS_MAX } else { REFUSED_MS_MAX };
         match (kind, change.refused_unix_ms) {
-            (FailureKind::Passing, _) if !change.is_of_job => return Err(why),
+            (FailureKind::Passing, _) if !change.is_of_job || upload.is_some() => return Err(why),
             (FailureKind::NotUnderstood, _)
                 if change.kind == ChangeKind::Write && !change.omits_checksums =>
             {
@@ -298,6 +298,10 @@ impl<'a> Replicator<'a> {
             (_, Some(since)) if now.saturating_sub(since) < refused_ms_max => return Err(why),
             (_, Some(_)) if self.remote.is_bucket_usable().await => {}
             _ => return Ok(Attempt::Rest(Change { refused_unix_ms: Some(now), ..change.clone() })),
+        }
+        // Its successor may be at work on the upload.
+        if !confirm_lead().await {
+            return Err(why);
         }
         self.remote.abort(upload).await;
         Ok(Attempt::GivenUp(why))
@@ -337,8 +341,10 @@ impl<'a> Replicator<'a> {
     /// Whether what the key has there stays instead of a change.
     async fn is_outdated(&self, change: &Change, newest: &HttpResponse) -> Result<bool, Failure> {
         if newest.status != 200 {
-            // A job also copies objects that were restored here.
-            return Ok(change.kind == ChangeKind::Write && !change.is_of_job && is_newer(newest, change));
+            // A job also copies objects that were restored here, so only a deletion after it counts.
+            let modified_unix_ms = change.modified_unix_ms.filter(|_| !change.is_of_job);
+            let change = Change { modified_unix_ms, ..change.clone() };
+            return Ok(change.kind == ChangeKind::Write && is_newer(newest, &change));
         }
         if change.is_of_job {
             return Ok(!self.is_copy_of_older(change, newest).await?);

@@ -1,0 +1,144 @@
+"""S3 Select beside a real MinIO's: the answers are the same but for the listed differences, and `mc sql` prints the same."""
+
+import gzip
+import subprocess
+import sys
+
+import pytest
+from botocore.exceptions import ClientError
+
+from bucketsd import ACCESS_KEY, BINARIES, DATA, REPOSITORY, SECRET_KEY, clean_environment
+from other_stores import run_minio
+from programs import program
+from select_requests import AS_JSON, CSV, LINES, PARQUET, stored
+from select_tables import Table
+from test_select_files import CLEAN, CLEAN_LINES, PEOPLE, QUERY, READABLE
+
+pytestmark = pytest.mark.long
+
+FORMS = {"csv": CSV, "json": LINES, "parquet": PARQUET}
+# Of a table without nulls, with which MinIO has rules of its own.
+QUERIES = [
+    "SELECT s.id, s.name, s.city FROM S3Object s",
+    "SELECT s.id FROM S3Object s LIMIT 5",
+    'SELECT s."city" AS place FROM S3Object s WHERE s.id < 10',
+    "SELECT s.id FROM S3Object s WHERE s.city = 'Zürich' OR s.amount > 90",
+    "SELECT s.id FROM S3Object s WHERE NOT s.city != 'Oslo' AND s.ratio >= 20.5",
+    "SELECT s.id FROM S3Object s WHERE s.amount BETWEEN 10 AND 40",
+    "SELECT s.id FROM S3Object s WHERE s.amount NOT BETWEEN 10 AND 40",
+    "SELECT s.id FROM S3Object s WHERE s.city IN ('Lima', 'kyiv')",
+    "SELECT s.id FROM S3Object s WHERE s.city LIKE '_s%'",
+    "SELECT s.id FROM S3Object s WHERE s.city IS NOT NULL",
+    "SELECT s.id FROM S3Object s WHERE CAST(s.flag AS BOOL) = TRUE",
+    "SELECT CAST(s.amount AS INT) * 2 + 1, CAST(s.id AS INT) % 7, CAST(s.id AS INT) / 7 FROM S3Object s",
+    "SELECT CAST(s.ratio AS FLOAT) / 4 FROM S3Object s",
+    "SELECT CAST(s.id AS STRING) FROM S3Object s",
+    "SELECT UPPER(s.city), LOWER(s.name), CHAR_LENGTH(s.city) FROM S3Object s",
+    "SELECT TRIM(s.name), TRIM(LEADING 'a' FROM s.name), SUBSTRING(s.city, 2, 3), SUBSTRING(s.city FROM 2) FROM S3Object s",
+    "SELECT COALESCE(s.city, 'none') FROM S3Object s",
+    "SELECT COUNT(*), COUNT(s.city), SUM(s.amount), MIN(s.amount), MAX(s.amount), AVG(s.amount) FROM S3Object s",
+    "SELECT COUNT(*) FROM S3Object s WHERE s.id > 1000",
+]
+TIME = "CAST(s.seen AS TIMESTAMP)"
+# What MinIO does instead, and in which formats. For all of these, test_select_answers.py compares our answers with DuckDB's.
+DIFFERENCES = {
+    f"SELECT EXTRACT(YEAR FROM {TIME}), EXTRACT(HOUR FROM {TIME}) FROM S3Object s": ("takes the times for integers", ["parquet"]),
+    f"SELECT DATE_DIFF(hour, CAST('1960T' AS TIMESTAMP), {TIME}) FROM S3Object s": ("takes the times for integers", ["parquet"]),
+    f"SELECT s.id FROM S3Object s WHERE {TIME} > CAST('2020-06-01T' AS TIMESTAMP)": ("takes the times for integers", ["parquet"]),
+    "SELECT s.price FROM S3Object s": ("drops the point of decimals", ["parquet"]),
+    "SELECT s.big FROM S3Object s": ("rounds large integers", ["json", "parquet"]),
+    "SELECT SUM(s.price) FROM S3Object s": ("adds decimals as floats", FORMS),
+    "SELECT SUM(s.amount) FROM S3Object s WHERE s.id > 1000": ("says 0 rather than null", FORMS),
+    "SELECT NULLIF(s.city, 'Oslo') FROM S3Object s": ("keeps the equal text", FORMS),
+    "SELECT s.id FROM S3Object s WHERE s.name LIKE '%!%%' ESCAPE '!'": ("finds nothing", FORMS),
+    "SELECT MIN(s.city) FROM S3Object s": ("refuses", FORMS),
+    "SELECT s.id FROM S3Object s WHERE s.city <> 'Oslo'": ("refuses", FORMS),
+    "SELECT s.id FROM S3Object s WHERE s.city NOT IN ('Lima', 'kyiv')": ("refuses", FORMS),
+    "SELECT s.city || '!' FROM S3Object s": ("refuses", FORMS),
+    "SELECT CASE WHEN s.amount > 50 THEN 'much' ELSE 'little' END FROM S3Object s": ("refuses", FORMS),
+    "SELECT CAST(s.price AS DECIMAL) FROM S3Object s": ("refuses", FORMS),
+    f"SELECT TO_STRING({TIME}, 'yyyy') FROM S3Object s": ("refuses", FORMS),
+}
+# MinIO refuses these files.
+UNREADABLE_FOR_MINIO = {
+    "byte order mark",
+    "byte order mark before a quote",
+    "CR",
+    "empty lines",
+    "comments",
+    "other comments",
+    "capital header",
+    "lines with a byte order mark",
+    "indented values",
+}
+
+
+@pytest.fixture(scope="module")
+def minio_url(tmp_path_factory):
+    with run_minio(program("minio"), tmp_path_factory.mktemp("minio"), MINIO_API_SELECT_PARQUET="on") as (url, _):
+        yield url
+
+
+@pytest.fixture
+def both(server, s3, bucket, minio_url):
+    """Stores an object here and at MinIO."""
+    minio = server.client(ACCESS_KEY, SECRET_KEY, endpoint=minio_url)
+    minio.create_bucket(Bucket=bucket)
+    return lambda data, form, key="queried": [stored(client, bucket, data, form, key) for client in (s3, minio)]
+
+
+def answer(queried, sql):
+    """The records, or `None` for a refusal."""
+    try:
+        result = queried.select(sql, AS_JSON)
+    except ClientError:
+        return None
+    return None if result.code else result.records
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_queries(both, form):
+    table = Table(0, nulls=0)
+    ours, theirs = both({"csv": table.csv(), "json": table.json_lines(), "parquet": table.parquet("COMPRESSION snappy")}[form], FORMS[form])
+    differing = {sql for sql in [*QUERIES, *DIFFERENCES] if ours.records(sql) != answer(theirs, sql)}
+    assert differing == {sql for sql, (_, forms) in DIFFERENCES.items() if form in forms}
+
+
+def test_saved_files(both):
+    answers = {name: [answer(queried, QUERY) for queried in both(text, form)] for name, (text, form) in READABLE.items()}
+    assert answers == {name: [PEOPLE, None if name in UNREADABLE_FOR_MINIO else PEOPLE] for name in READABLE}
+
+
+def test_mc_sql(server, bucket, both, minio_url, tmp_path):
+    files = {"people.csv": CLEAN, "people.csv.gz": gzip.compress(CLEAN.encode()), "people.json": CLEAN_LINES}
+    files |= {"semicolons.csv": CLEAN.replace(",", ";"), "table.parquet": Table(0, nulls=0).parquet("COMPRESSION snappy")}
+    for key, data in files.items():
+        both(data, None, key)
+    environment = clean_environment() | {"HOME": str(tmp_path), "MC_HOST_minio": minio_url.replace("//", f"//{ACCESS_KEY}:{SECRET_KEY}@")}
+    environment["MC_HOST_ours"] = server.endpoint.replace("//", f"//{server.access_key}:{server.secret_key}@")
+
+    def sql(alias, key, query, *flags):
+        command = [program("mc"), "sql", "--query", query, *flags, f"{alias}/{bucket}/{key}"]
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60)
+        return done.stdout + done.stderr
+
+    adults = "SELECT s.name, s.city FROM S3Object s WHERE s.age > 17"
+    for arguments, printed in [
+        (("people.csv", adults), "Ada,Zürich\n"),
+        (("people.csv.gz", adults), "Ada,Zürich\n"),
+        (("people.csv", adults, "--json-output", "rd=\\n"), '{"name":"Ada","city":"Zürich"}\n'),
+        (("semicolons.csv", adults, "--csv-input", "fd=;,fh=USE", "--csv-output", "fd=|"), "Ada|Zürich\n"),
+        (("people.json", adults), '{"name":"Ada","city":"Zürich"}\n'),
+        (("table.parquet", "SELECT COUNT(*) FROM S3Object"), "120\n"),
+    ]:
+        assert [sql(alias, *arguments) for alias in ("ours", "minio")] == [printed] * 2, arguments
+    assert "no function SQRT" in sql("ours", "people.csv", "SELECT SQRT(age) FROM S3Object")
+    assert "'Ada' is no number" in sql("ours", "people.csv", "SELECT SUM(name) FROM S3Object")
+
+
+def test_the_benchmark_runs():
+    """It checks the answers of both servers."""
+    # Without this, the benchmark would install it.
+    program("minio")
+    done = subprocess.run([sys.executable, REPOSITORY / "benches/select_speed.py", BINARIES, DATA, "1"], capture_output=True, text=True)
+    assert done.returncode == 0 and done.stdout.count("MB per CPU second") == 4, done.stdout + done.stderr

@@ -170,7 +170,7 @@ fn settings_that_were_never_changed_are_those_of_s3() {
             Some("FULL_CONTROL")
         );
         client.put("/bucket/key?acl", "<A/>").await.expect_error(400, "MalformedACLError");
-        client.post("/bucket/key?select&select-type=2", "<A/>").await.expect_error(501, "NotImplemented");
+        client.post("/bucket/key?select&select-type=2", "<A/>").await.expect_error(400, "MalformedXML");
         client.get("/bucket?inventory&id=daily").await.expect_error(404, "NoSuchConfiguration");
         client.delete("/bucket?metrics&id=all").await.expect_error(404, "NoSuchConfiguration");
         client.put("/bucket?notification", "<NotificationConfiguration/>").await.expect(200);

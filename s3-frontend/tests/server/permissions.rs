@@ -3,8 +3,9 @@
 use crate::access::{policy_of, tags_of_bucket, user};
 use crate::client::Request;
 use crate::fixture::with_options;
+use crate::replication::{RULES, options_with_target};
 use crate::sts::holder;
-use buckets_s3::server::{Options, operation_actions};
+use buckets_s3::server::operation_actions;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,6 +22,10 @@ fn requests() -> Vec<(&'static str, &'static str, Request)> {
         let document = format!("<Delete><Object><Key>key</Key>{details}</Object></Delete>");
         ("DeleteObjects", actions, Request::new("POST", "/bucket?delete").body(document))
     };
+    let with_existing = RULES.replace("arn:aws:s3:::backup", "arn:minio:replication::backup:photos").replace(
+        "</Rule>",
+        "<ExistingObjectReplication><Status>Enabled</Status></ExistingObjectReplication></Rule>",
+    );
     let hold = "<LegalHold><Status>ON</Status></LegalHold>";
     let tagging = "<Tagging><TagSet/></Tagging>";
     let control = |actions, method, parameters: &str, body: &str| {
@@ -131,6 +136,11 @@ fn requests() -> Vec<(&'static str, &'static str, Request)> {
         request("ListenBucketNotification", "ListenBucketNotification", "GET", "/bucket?events=none"),
         request("GetBucketReplication", "GetReplicationConfiguration", "GET", "/bucket?replication"),
         request("PutBucketReplication", "PutReplicationConfiguration", "PUT", "/bucket?replication"),
+        (
+            "PutBucketReplication",
+            "PutReplicationConfiguration admin:StartBatchJob",
+            Request::new("PUT", "/bucket?replication").body(with_existing),
+        ),
         request("DeleteBucketReplication", "PutReplicationConfiguration", "DELETE", "/bucket?replication"),
         request("ListObjects", "ListBucket", "GET", "/bucket"),
         request("ListObjectsV2", "ListBucket", "GET", "/bucket?list-type=2"),
@@ -304,7 +314,7 @@ fn with_headers() -> Vec<(&'static str, String, Request)> {
 
 #[test]
 fn every_operation_needs_exactly_its_permissions() {
-    with_options(0, Options::default(), |fixture| async move {
+    with_options(0, options_with_target(), |fixture| async move {
         let mut root = fixture.client().await;
         root.put("/bucket", "").await.expect(200);
         root.send(Request::new("PUT", "/bucket/tagged").header("x-amz-tagging", "a=b")).await.expect(200);

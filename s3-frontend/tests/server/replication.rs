@@ -157,7 +157,7 @@ impl Other {
     }
 }
 
-const RULES: &str = "<ReplicationConfiguration><Role/><Rule><Status>Enabled</Status><Prefix/><Destination>\
+pub(crate) const RULES: &str = "<ReplicationConfiguration><Role/><Rule><Status>Enabled</Status><Prefix/><Destination>\
     <Bucket>arn:aws:s3:::backup</Bucket></Destination></Rule></ReplicationConfiguration>";
 
 /// Asks which parts the upload has.
@@ -192,6 +192,11 @@ fn options(other: &Arc<Other>) -> Options {
     };
     let targets = BTreeMap::from([("backup".to_owned(), target)]);
     Options { replication: Some(Replication { targets, http: other.clone() }), ..Options::default() }
+}
+
+/// With a target for [`RULES`].
+pub(crate) fn options_with_target() -> Options {
+    options(&Arc::default())
 }
 
 /// Runs a test with a bucket that keeps versions, on a server that has another one as a target.

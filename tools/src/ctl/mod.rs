@@ -206,7 +206,7 @@ enum Command {
     /// Buckets in the file get exactly the settings in the file: all others are removed, unless a bucket has no `settings` at all.
     /// Accounts, buckets, policies, groups, roles and users that are not in the file do not change.
     Apply(configuration::ApplyArgs),
-    /// Copy buckets and users from MinIO or its drives, or buckets from any S3 server
+    /// Copy from MinIO or its drives, or from any other S3 server
     ///
     /// Run it again until it has little left to copy: each time, it only copies what is missing. Then stop the applications that write to the
     /// source, and run it a last time with --finish. "Migrating from MinIO" in docs/minio.md has all steps.

@@ -34,6 +34,8 @@ pub(crate) struct Reader {
     bytes: Vec<u8>,
     ends: Vec<usize>,
     filled: (usize, usize),
+    /// Where the fields of a record without quotes end.
+    delimiters: Vec<usize>,
     /// Of the last record that was begun.
     number: u64,
 }
@@ -83,6 +85,7 @@ impl Reader {
             bytes: vec![0; 4 << 10],
             ends: vec![0; 64],
             filled: (0, 0),
+            delimiters: Vec::new(),
             number: 0,
         })
     }
@@ -135,9 +138,33 @@ impl Reader {
                 (Place::BetweenRecords, Some(first)) if Some(*first) == self.options.comment => {
                     self.place = Place::InSkippedLine
                 }
-                (Place::BetweenRecords, _) => (self.place, self.number) = (Place::InRecord, self.number + 1),
+                (Place::BetweenRecords, _) => {
+                    self.number += 1;
+                    match self.add_plain(unread, run).map_err(|error| error.in_record(self.number))? {
+                        Some(count) => text.consume(count),
+                        None => self.place = Place::InRecord,
+                    }
+                }
             }
         }
+    }
+
+    /// Adds the record at the start of `input` if it is all there and has no quote, which is faster than the parser. Returns its length.
+    fn add_plain(&mut self, input: &[u8], run: &mut Run) -> Result<Option<usize>> {
+        let (one, other) = self.options.record_delimiter.map_or((b'\n', b'\r'), |end| (end, end));
+        let found = memchr::memchr3(one, other, self.options.quote.unwrap_or(one), input);
+        // So short a record is within all limits.
+        let Some(end) =
+            found.filter(|end| *end < COLUMNS_MAX && self.ends_record(input[*end]) && !self.expects_header)
+        else {
+            return Ok(None);
+        };
+        self.delimiters.clear();
+        self.delimiters.extend(memchr::memchr_iter(self.options.field_delimiter, &input[..end]));
+        self.delimiters.push(end);
+        let text = str::from_utf8(&input[..end]).map_err(|_| Error::not_utf8())?;
+        run.add(&Row { text, ends: &self.delimiters, gap: 1, names: &self.names, columns: &self.columns })?;
+        Ok(Some(end + 1))
     }
 
     /// Parses up to the end of the record, and returns how much that was.
@@ -176,7 +203,7 @@ impl Reader {
             return Ok(());
         }
         let text = str::from_utf8(&self.bytes[..bytes]).map_err(|_| Error::not_utf8())?;
-        let row = Row { text, ends: &self.ends[..ends], names: &self.names, columns: &self.columns };
+        let row = Row { text, ends: &self.ends[..ends], gap: 0, names: &self.names, columns: &self.columns };
         if !is_header {
             return run.add(&row);
         }
@@ -190,6 +217,8 @@ impl Reader {
 struct Row<'a> {
     text: &'a str,
     ends: &'a [usize],
+    /// The bytes between two fields.
+    gap: usize,
     names: &'a [String],
     columns: &'a [usize],
 }
@@ -197,7 +226,7 @@ struct Row<'a> {
 impl Row<'_> {
     fn field(&self, at: usize) -> Result<Value<'_>> {
         let Some(end) = self.ends.get(at) else { return Ok(Value::Missing) };
-        let start = at.checked_sub(1).map_or(0, |before| self.ends[before]);
+        let start = at.checked_sub(1).map_or(0, |before| self.ends[before] + self.gap);
         self.text.get(start..*end).map(|text| Value::Text(Cow::Borrowed(text))).ok_or_else(Error::not_utf8)
     }
 }

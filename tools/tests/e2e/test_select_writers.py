@@ -1,0 +1,102 @@
+"""S3 Select of Parquet as Arrow writes it, and so pandas: its encodings, kinds of pages and nested types differ from DuckDB's."""
+
+import datetime
+import decimal
+import io
+import json
+
+import pyarrow
+import pyarrow.parquet
+import pytest
+
+from select_requests import ALL, COUNT, PARQUET, stored
+
+ROWS = 700
+SMALL_PAGES = {"data_page_size": 300, "write_batch_size": 16, "row_group_size": 250}
+NO_DICTIONARY = SMALL_PAGES | {"use_dictionary": False}
+OPTIONS = {
+    "defaults": {},
+    "small pages": SMALL_PAGES,
+    "a dictionary that gets full": SMALL_PAGES | {"dictionary_pagesize_limit": 200},
+    "no dictionary": NO_DICTIONARY | {"compression": "none"},
+    "format 1.0": SMALL_PAGES | {"version": "1.0", "compression": "gzip"},
+    "pages of version 2": SMALL_PAGES | {"data_page_version": "2.0", "compression": "zstd"},
+    "plain pages of version 2": NO_DICTIONARY | {"data_page_version": "2.0"},
+    "deltas": NO_DICTIONARY | {"column_encoding": {"id": "DELTA_BINARY_PACKED", "text": "DELTA_LENGTH_BYTE_ARRAY"}},
+    "split floats": NO_DICTIONARY | {"use_byte_stream_split": ["half"]},
+    "as for Spark": SMALL_PAGES | {"flavor": "spark", "use_compliant_nested_type": False},
+    "decimals as integers": SMALL_PAGES | {"store_decimal_as_integer": True},
+    "checksums and an index": SMALL_PAGES | {"write_page_checksum": True, "write_page_index": True},
+    "no statistics": SMALL_PAGES | {"write_statistics": False},
+}
+SCHEMA = pyarrow.schema(
+    {
+        "id": pyarrow.int64(),
+        "text": pyarrow.string(),
+        "kind": pyarrow.dictionary(pyarrow.int8(), pyarrow.string()),
+        "half": pyarrow.float64(),
+        "odd": pyarrow.bool_(),
+        "price": pyarrow.decimal128(12, 2),
+        "seen": pyarrow.timestamp("ms", "UTC"),
+        "lists": pyarrow.list_(pyarrow.list_(pyarrow.int32())),
+        "place": pyarrow.struct({"city": pyarrow.string(), "codes": pyarrow.list_(pyarrow.int16())}),
+        "tags": pyarrow.map_(pyarrow.string(), pyarrow.int64()),
+        "nothing": pyarrow.null(),
+    }
+)
+
+
+def row(at):
+    """Each column but the first is null in other rows."""
+    values = {
+        "text": f"größe {at:04}",
+        "kind": "abc"[at % 3],
+        "half": at - 100.5,
+        "odd": at % 2 == 1,
+        "price": decimal.Decimal(at * 37 - 999).scaleb(-2),
+        "seen": datetime.datetime(1969, 12, 1, 1, 2, 3, 456000, datetime.UTC) + datetime.timedelta(days=at),
+        "lists": [[at, None], [], None][: at % 4],
+        "place": {"city": f"city {at % 5}" if at % 6 else None, "codes": [1, -2][: at % 3]},
+        "tags": {f"key {key}": key or None for key in range(at % 3)},
+        "nothing": None,
+    }
+    return {"id": at} | {name: value if at % (7 + place) else None for place, (name, value) in enumerate(values.items())}
+
+
+def in_result(record):
+    seen = record["seen"] and record["seen"].isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return record | {"seen": seen, "half": json.loads(json.dumps(record["half"]), parse_float=decimal.Decimal)}
+
+
+def written(s3, bucket, table, **options):
+    file = io.BytesIO()
+    pyarrow.parquet.write_table(table, file, **options)
+    return stored(s3, bucket, file.getvalue(), PARQUET)
+
+
+@pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.long] if options else []) for name, options in OPTIONS.items()])
+def test_all_values_come_back(s3, bucket, name):
+    rows = [row(at) for at in range(ROWS)]
+    queried = written(s3, bucket, pyarrow.Table.from_pylist(rows, SCHEMA), **OPTIONS[name])
+    assert queried.records() == [in_result(record) for record in rows]
+    for condition, holds in {
+        "s.id BETWEEN 249 AND 250": lambda record: record["id"] in (249, 250),
+        "s.text >= 'größe 0499'": lambda record: (record["text"] or "") >= "größe 0499",
+        "s.price < 0": lambda record: (record["price"] or 0) < 0,
+        "s.seen < TO_TIMESTAMP('1970T')": lambda record: record["seen"] and record["seen"].year < 1970,
+    }.items():
+        found = queried.records(f"SELECT s.id FROM S3Object s WHERE {condition}")
+        assert found == [{"id": record["id"]} for record in rows if holds(record)], condition
+
+
+def test_a_map_with_nested_keys_is_refused(s3, bucket):
+    maps = pyarrow.array([[([1], 2)]], pyarrow.map_(pyarrow.list_(pyarrow.int8()), pyarrow.int8()))
+    written(s3, bucket, pyarrow.table({"a": maps})).select().assert_failed("UnsupportedParquetType", "keys of a map")
+
+
+def test_far_more_records_than_bytes_are_refused(s3, bucket):
+    count = 20_000_000
+    table = pyarrow.table({"a": pyarrow.nulls(count)})
+    queried = written(s3, bucket, table, row_group_size=count, max_rows_per_page=count)
+    for query in (ALL, COUNT):
+        queried.select(query).assert_failed("OverMaxParquetBlockSize", "records for each of its bytes")

@@ -622,6 +622,9 @@ def test_a_snapshot_is_taken_restored_forked_and_removed(page, server, s3, bucke
 
     act("Take snapshot", {"Name": "before"}, "Take")
     s3.delete_object(Bucket=bucket, Key="kept")
+    page.get_by_role("link", name="Browse").click()
+    expect(page.get_by_role("link", name="kept")).to_be_visible()
+    page.get_by_role("link", name=f"snapshot of {bucket}").click()
     act("Restore", {"to confirm": bucket}, "Restore objects")
     assert s3.get_object(Bucket=bucket, Key="kept")["Body"].read() == b"old"
     act("Fork", {"Name of the new bucket": f"{bucket}-fork"}, "Create fork")
@@ -1327,3 +1330,40 @@ def test_a_site_is_added_limited_and_removed(page):
         assert barriers(page, "light", WCAG) == []
         act("Remove", {"to confirm": "west"}, "Remove")
         expect(page.get_by_text("No other sites")).to_be_visible()
+
+
+@pytest.mark.long
+def test_a_bucket_is_only_emptied_if_it_can_be_deleted(page, server, s3, bucket):
+    fork, gateway = f"{bucket}-fork", f"{bucket}-gateway"
+    with deployments("store") as (store,):
+        store.client().create_bucket(Bucket="theirs")
+        store.client().put_object(Bucket="theirs", Key="kept", Body=b"theirs")
+        keys = ("--remote-access-key", store.access_key, "--remote-secret-file", store.secret_file)
+        server.control("gateway", "add", gateway, "--remote-endpoint", store.endpoint, "--bucket", "theirs", *keys, check=True)
+        s3.put_object(Bucket=bucket, Key="kept", Body=b"ours")
+        server.control("bucket", "fork", bucket, fork, check=True)
+        sign_in(page, server.access_key, server.secret_key)
+        go(page, "Buckets")
+        page.get_by_label("Search by name").fill(bucket)
+        for name, kind in ((fork, "fork"), (gateway, "gateway")):
+            expect(page.get_by_role("row").filter(has_text=name).get_by_text(kind, exact=True)).to_be_visible()
+        dialog = page.get_by_role("dialog")
+
+        def delete(name, refusal=None):
+            page.get_by_role("button", name=f"Actions for {name}", exact=True).click()
+            page.get_by_role("menuitem", name="Delete").click()
+            dialog.get_by_label("Delete all objects").check()
+            dialog.get_by_label("to confirm").fill(name)
+            dialog.get_by_role("button", name="Delete bucket").click()
+            if refusal:
+                expect(dialog.get_by_role("alert")).to_contain_text(refusal)
+                dialog.get_by_role("button", name="Cancel").click()
+            expect(dialog).to_be_hidden()
+
+        delete(gateway, "bucketsctl gateway remove")
+        assert store.keys("theirs") == ["kept"]
+        server.control("gateway", "remove", gateway, check=True)
+    delete(bucket, "The bucket has snapshots")
+    delete(fork)
+    assert fork not in [found["Name"] for found in s3.list_buckets()["Buckets"]]
+    assert s3.get_object(Bucket=bucket, Key="kept")["Body"].read() == b"ours"

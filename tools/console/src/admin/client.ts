@@ -13,6 +13,7 @@ import type {
   LiveRequests,
   LogWarning,
   Quota,
+  ReplicationTargetInfo,
   ServerInfo,
   SharingInfo,
   SiteRequest,
@@ -96,6 +97,7 @@ export function changeScrubs(change: "start" | "pause" | "resume"): Promise<{ un
   return call("scrub", { method: "POST", body: JSON.stringify(change) });
 }
 
+export const getReplicationTargets = () => call<ReplicationTargetInfo[]>("replication/targets");
 export const getSites = () => call<Sites>("sites");
 
 export function changeSites(change: SiteRequest): Promise<void> {

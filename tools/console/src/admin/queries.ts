@@ -12,6 +12,7 @@ import {
   getUsage,
   getUsageHistory,
 } from "./client";
+import type { ServerInfo } from "./types";
 
 const INFO = queryOptions({
   queryKey: ["info"],
@@ -25,16 +26,27 @@ export function useInfo() {
   return useQuery({ ...INFO, refetchInterval: unlessRefused(3000) });
 }
 
-/** How many things need attention, without mere notes. Every page shows it, so it is rarely asked. */
+/** For pages that are about something else, so it is rarely asked. Undefined if the user may not see it. */
+function usePartOfInfo<T>(select: (info: ServerInfo) => T): T | undefined {
+  const enabled = useMay()?.("ServerInfo") ?? false;
+  return useQuery({ ...INFO, select, refetchInterval: unlessRefused(30_000), enabled }).data;
+}
+
+/** How many things need attention, without mere notes. */
 export function useConcernCount(): number {
-  const isAllowed = useMay()?.("ServerInfo") ?? false;
-  const { data } = useQuery({
-    ...INFO,
-    select: ({ attention }) => attention.filter(({ severity }) => severity !== "note").length,
-    refetchInterval: unlessRefused(30_000),
-    enabled: isAllowed,
-  });
-  return data ?? 0;
+  return usePartOfInfo(({ attention }) => attention.filter(({ severity }) => severity !== "note").length) ?? 0;
+}
+
+export function useRemoteStores() {
+  return usePartOfInfo(({ remotes }) => remotes);
+}
+
+/** Those of the sets and tiers that take objects. */
+export function useStorageClasses() {
+  return usePartOfInfo(({ sets, remotes }) => [
+    ...new Set(sets.flatMap(set => (set.state === "active" && set.class) || [])),
+    ...remotes.filter(({ kind, isBeingEmptied }) => kind === "tier" && !isBeingEmptied).map(({ name }) => name),
+  ]);
 }
 
 /** Of all buckets. With thousands of them, all partitions have a lot to add up, so they are rarely asked. */
@@ -52,8 +64,8 @@ export function useSharing() {
   return useQuery({ queryKey: ["sharing"], queryFn: getSharing, refetchInterval: unlessRefused(120_000), enabled });
 }
 
-export function useUsage(bucket: string) {
-  return useQuery({ queryKey: ["usage", bucket], queryFn: () => getUsage(bucket) });
+export function useUsage(bucket: string, isWanted = true) {
+  return useQuery({ queryKey: ["usage", bucket], queryFn: () => getUsage(bucket), enabled: isWanted });
 }
 
 /** Of a bucket, or of all of them. There is a new sample every hour. */

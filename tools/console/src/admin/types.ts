@@ -370,6 +370,14 @@ export interface BucketUsage {
   compression: Compression;
   deduplication: boolean;
   forkOf: ForkSource | null;
+  isGateway: boolean;
+}
+
+/** A bucket of another server that replication rules can name. */
+export interface ReplicationTargetInfo {
+  name: string;
+  /** Why it cannot be used. */
+  failure: string | null;
 }
 
 export interface ForkSource {

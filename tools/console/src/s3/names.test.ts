@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pathOf, pathOfBucket } from "./names";
+import { bucketOfSnapshot, pathOf, pathOfBucket, snapshotOfBucket } from "./names";
 
 test("paths are those of objects and buckets, never of the admin API", () => {
   assert.equal(pathOf({ bucket: "photos", key: "2026/a b.jpg" }), "/photos/2026/a b.jpg");
@@ -16,4 +16,12 @@ test("paths are those of objects and buckets, never of the admin API", () => {
   for (const name of refused) assert.throws(() => pathOf(name), JSON.stringify(name));
   for (const bucket of ["buckets", "buckets/admin/v1/info", "photos?delete", ""])
     assert.throws(() => pathOfBucket(bucket), bucket);
+});
+
+test("a snapshot is read as a bucket, unless that name is too long", () => {
+  const name = bucketOfSnapshot("photos", "1798620117522000040");
+  assert.equal(name, "photos--snapshot-1798620117522000040");
+  assert.deepEqual(snapshotOfBucket(name), { bucket: "photos", taken: new Date(1798620117522) });
+  assert.equal(snapshotOfBucket("photos--snapshot-2026"), undefined);
+  assert.equal(bucketOfSnapshot("a".repeat(34), "1798620117522000040"), undefined);
 });

@@ -16,6 +16,18 @@ export function bucketNameProblem(name: string): string | undefined {
   return undefined;
 }
 
+/** The bucket as which a snapshot is read; undefined if that name would be too long. */
+export function bucketOfSnapshot(bucket: string, version: string): string | undefined {
+  const name = `${bucket}--snapshot-${version}`;
+  return bucketNameProblem(name) ? undefined : name;
+}
+
+/** The reverse of `bucketOfSnapshot`. A version is a time in nanoseconds. */
+export function snapshotOfBucket(name: string): { bucket: string; taken: Date } | undefined {
+  const [, bucket, unixMs] = name.match(/^(.+)--snapshot-(\d{13})\d{6}$/) ?? [];
+  return bucket ? { bucket, taken: new Date(Number(unixMs)) } : undefined;
+}
+
 /** Throws if the name is not one of a bucket: the path could belong to the admin API. */
 export function pathOfBucket(bucket: string): string {
   const problem = bucketNameProblem(bucket);

@@ -99,6 +99,9 @@ export interface ObjectHead {
   metadata: Record<string, string>;
   /** Cache-Control, Content-Disposition, Content-Encoding, Content-Language and Expires, as far as they are set. */
   contentHeaders: Record<string, string>;
+  storageClass: string;
+  /** `PENDING`, `COMPLETED`, `FAILED` or `REPLICA`, if a replication rule applies. */
+  replication?: string;
   encryption?: string;
   retention?: Retention;
   hasLegalHold: boolean;
@@ -153,6 +156,8 @@ export async function headObject(name: ObjectName): Promise<ObjectHead> {
     versionId: of("x-amz-version-id"),
     metadata: Object.fromEntries(metadata.map(([header, value]) => [header.slice(prefix.length), value])),
     contentHeaders: Object.fromEntries(present),
+    storageClass: of("x-amz-storage-class") ?? "STANDARD",
+    replication: of("x-amz-replication-status"),
     encryption: of("x-amz-server-side-encryption"),
     retention: mode && retainedUntil ? { mode, until: new Date(retainedUntil) } : undefined,
     hasLegalHold: of("x-amz-object-lock-legal-hold") === "ON",

@@ -6,6 +6,7 @@ import { ServiceError } from "../aws/request";
 const MESSAGES: Record<string, string> = {
   SignatureDoesNotMatch: "The secret key is wrong, or a proxy does not pass on the Host header.",
   InvalidClientTokenId: "There is no such access key.",
+  BucketAlreadyOwnedByYou: "There is already a bucket with this name.",
   PreconditionFailed: "Somebody else has changed the object in the meantime.",
 };
 

@@ -3,6 +3,7 @@ import type { ComponentType } from "react";
 import { goTo, pageLink } from "../../router";
 import { Page } from "../../ui/page";
 import { TabList } from "../../ui/tab_list";
+import { BucketKindNote } from "../buckets/bucket_kind";
 import { BucketsLink, ObjectsButton } from "../buckets/bucket_links";
 import { AccessSettings } from "./access_settings";
 import { CorsSettings } from "./cors_settings";
@@ -28,6 +29,7 @@ export default function BucketSettings({ bucket, section = "general" }: { bucket
   const Content = SECTIONS[section]?.content ?? GeneralSettings;
   return (
     <Page title={bucket} above={<BucketsLink />} actions={<ObjectsButton bucket={bucket} />}>
+      <BucketKindNote bucket={bucket} />
       <Tabs
         value={section in SECTIONS ? section : "general"}
         onChange={value => goTo(pageLink(["buckets", bucket, "settings", value ?? "general"]))}

@@ -1,16 +1,25 @@
 import { Text, TextInput } from "@mantine/core";
 import { useState } from "react";
 import { removeSnapshot, restoreSnapshot, takeSnapshot } from "../../admin/client";
+import type { SnapshotInfo } from "../../admin/types";
 import { forkBucket } from "../../s3/buckets";
 import { ActionModal } from "../../ui/action_modal";
-import { plural } from "../../ui/format";
+import { formatDate, plural } from "../../ui/format";
 import { useClosed } from "../../ui/use_closed";
 
 interface DialogProps {
   bucket: string;
-  /** Its version. */
-  snapshot: string;
+  snapshot: SnapshotInfo;
   onClose: () => void;
+}
+
+/** The dialog covers the row that was chosen. */
+function Chosen({ snapshot: { name, createdUnixMs } }: { snapshot: SnapshotInfo }) {
+  return (
+    <Text size="sm" fw={500} style={{ overflowWrap: "anywhere" }}>
+      {name || "Without a name"}, taken {formatDate(new Date(createdUnixMs))}
+    </Text>
+  );
 }
 
 export function TakeSnapshot({ bucket, onClose }: Omit<DialogProps, "snapshot">) {
@@ -40,9 +49,10 @@ export function ForkSnapshot({ bucket, snapshot, onClose }: DialogProps) {
       title={`Fork ${bucket}`}
       action="Create fork"
       isDisabled={!name.trim()}
-      onConfirm={() => forkBucket(name.trim(), bucket, snapshot)}
+      onConfirm={() => forkBucket(name.trim(), bucket, snapshot.version)}
       onClose={onClose}
     >
+      <Chosen snapshot={snapshot} />
       <Text size="sm">
         A new bucket begins with the objects of this snapshot. Neither sees later writes to the other.
       </Text>
@@ -62,9 +72,10 @@ export function RemoveSnapshot({ bucket, snapshot, onClose }: DialogProps) {
       title="Remove this snapshot?"
       action="Remove snapshot"
       isDangerous
-      onConfirm={() => removeSnapshot(bucket, snapshot)}
+      onConfirm={() => removeSnapshot(bucket, snapshot.version)}
       onClose={onClose}
     >
+      <Chosen snapshot={snapshot} />
       <Text size="sm">Objects that only this snapshot holds are gone for good.</Text>
     </ActionModal>
   );
@@ -78,7 +89,7 @@ export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
     let after: string | null = null;
     let [done, failed, firstFailure] = [0, 0, ""];
     do {
-      const page = await restoreSnapshot(bucket, { snapshot, prefix, after });
+      const page = await restoreSnapshot(bucket, { snapshot: snapshot.version, prefix, after });
       const failures = page.changes.filter(({ error }) => error);
       firstFailure ||= failures[0] ? `${failures[0].key}: ${failures[0].error}` : "";
       failed += failures.length;
@@ -98,6 +109,7 @@ export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
       onConfirm={restore}
       onClose={onClose}
     >
+      <Chosen snapshot={snapshot} />
       <Text size="sm">
         Objects that have changed since are replaced, and those that were added are deleted. To be able to undo it, take
         another snapshot first.

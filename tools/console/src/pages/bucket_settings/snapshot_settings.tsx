@@ -2,8 +2,9 @@ import { Button, Group, Select, Stack, Switch, Table, Text } from "@mantine/core
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { getSnapshots, scheduleSnapshots } from "../../admin/client";
-import { useUsage } from "../../admin/queries";
 import type { SnapshotInfo, SnapshotSchedule } from "../../admin/types";
+import { pageLink } from "../../router";
+import { bucketOfSnapshot } from "../../s3/names";
 import { Allowed } from "../../ui/allowed";
 import { CountInput } from "../../ui/count_input";
 import { ErrorNotice } from "../../ui/error_notice";
@@ -12,13 +13,18 @@ import { Section } from "../../ui/section";
 import { Setting } from "./setting";
 import { ForkSnapshot, RemoveSnapshot, RestoreSnapshot, TakeSnapshot } from "./snapshot_dialogs";
 
-const INTERVALS = [900, 3600, 6 * 3600, 86_400, 7 * 86_400];
+const INTERVALS = new Map([
+  [900, "15 minutes"],
+  [3600, "hour"],
+  [6 * 3600, "6 hours"],
+  [86_400, "day"],
+  [7 * 86_400, "week"],
+]);
 const DAILY: SnapshotSchedule = { everySeconds: 86_400, keep: 7 };
 const DIALOGS = { Restore: RestoreSnapshot, Fork: ForkSnapshot, Remove: RemoveSnapshot };
 
 export function SnapshotSettings({ bucket }: { bucket: string }) {
   const { data, error, refetch } = useQuery({ queryKey: ["snapshots", bucket], queryFn: () => getSnapshots(bucket) });
-  const source = useUsage(bucket).data?.forkOf;
   const [isTaking, setTaking] = useState(false);
   const take = (
     <Allowed to="ManageSnapshots">
@@ -29,18 +35,17 @@ export function SnapshotSettings({ bucket }: { bucket: string }) {
     <Stack>
       <Section
         title="Snapshots"
-        about={`The objects at one moment, without copying them. S3 clients read one as the bucket ${bucket}--snapshot-NAME, or with its version.`}
+        about={`The objects at one moment, without copying them. Each holds what was replaced or deleted until the next one. S3 clients read one as the bucket ${bucket}--snapshot-NAME, or with its version.`}
         actions={take}
       >
         {error && <ErrorNotice error={error} what="see the snapshots" retry={refetch} />}
-        {source && <Text size="sm">This bucket is a fork of {source.bucket}.</Text>}
         {data?.snapshots.length === 0 && <Text size="sm">There are no snapshots.</Text>}
         {data && data.snapshots.length > 0 && (
           <Table.ScrollContainer minWidth={720} type="native" tabIndex={0}>
             <Table aria-label="Snapshots">
               <Table.Thead>
                 <Table.Tr>
-                  {["Taken", "Name", "Version", "Holds", "Forks", "Actions"].map(title => (
+                  {["Taken, and version", "Name", "Holds", "Forks", "Actions"].map(title => (
                     <Table.Th key={title}>{title}</Table.Th>
                   ))}
                 </Table.Tr>
@@ -65,15 +70,25 @@ export function SnapshotSettings({ bucket }: { bucket: string }) {
 function SnapshotRow({ bucket, snapshot }: { bucket: string; snapshot: SnapshotInfo }) {
   const [open, setOpen] = useState<keyof typeof DIALOGS>();
   const Dialog = open && DIALOGS[open];
+  const readAs = bucketOfSnapshot(bucket, snapshot.version);
   return (
     <Table.Tr>
-      <Table.Td>{formatDate(new Date(snapshot.createdUnixMs))}</Table.Td>
+      <Table.Td style={{ whiteSpace: "nowrap" }}>
+        {formatDate(new Date(snapshot.createdUnixMs))}
+        <Text size="xs" c="dimmed">
+          {snapshot.version}
+        </Text>
+      </Table.Td>
       <Table.Td>{snapshot.name}</Table.Td>
-      <Table.Td>{snapshot.version}</Table.Td>
-      <Table.Td>{formatBytes(snapshot.heldBytes)}</Table.Td>
+      <Table.Td style={{ whiteSpace: "nowrap" }}>{formatBytes(snapshot.heldBytes)}</Table.Td>
       <Table.Td>{snapshot.forks.join(", ")}</Table.Td>
       <Table.Td>
         <Group gap="xs" wrap="nowrap">
+          {readAs && (
+            <Button component="a" href={pageLink(["buckets", readAs])} size="compact-sm" variant="default">
+              Browse
+            </Button>
+          )}
           {(["Restore", "Fork", "Remove"] as const).map(action => (
             <Allowed key={action} to={action === "Fork" ? "ForkBucket" : "ManageSnapshots"}>
               <Button size="compact-sm" variant="default" onClick={() => setOpen(action)}>
@@ -82,7 +97,7 @@ function SnapshotRow({ bucket, snapshot }: { bucket: string; snapshot: SnapshotI
             </Allowed>
           ))}
         </Group>
-        {Dialog && <Dialog bucket={bucket} snapshot={snapshot.version} onClose={() => setOpen(undefined)} />}
+        {Dialog && <Dialog bucket={bucket} snapshot={snapshot} onClose={() => setOpen(undefined)} />}
       </Table.Td>
     </Table.Tr>
   );
@@ -110,9 +125,9 @@ function ScheduleSetting({ bucket }: { bucket: string }) {
             <Group>
               <Select
                 label="Every"
-                data={[...new Set([...INTERVALS, schedule.everySeconds])].map(seconds => ({
+                data={[...new Set([...INTERVALS.keys(), schedule.everySeconds])].map(seconds => ({
                   value: String(seconds),
-                  label: formatDuration(seconds),
+                  label: INTERVALS.get(seconds) ?? formatDuration(seconds),
                 }))}
                 allowDeselect={false}
                 value={String(schedule.everySeconds)}

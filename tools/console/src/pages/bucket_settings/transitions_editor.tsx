@@ -1,4 +1,5 @@
-import { Button, Group, Stack, TextInput } from "@mantine/core";
+import { Button, Group, Stack, Text, TextInput } from "@mantine/core";
+import { useStorageClasses } from "../../admin/queries";
 import type { Transition } from "../../s3/lifecycle";
 import { CountInput } from "../../ui/count_input";
 
@@ -9,6 +10,7 @@ interface TransitionsEditorProps {
 
 /** The steps of a lifecycle rule that change the storage class. */
 export function TransitionsEditor({ steps, onChange }: TransitionsEditorProps) {
+  const classes = useStorageClasses();
   const add = (isOfOldVersions: boolean) => onChange([...steps, { isOfOldVersions, storageClass: "", afterDays: 30 }]);
   const change = (step: Transition, fields: Partial<Transition>) =>
     onChange(steps.map(other => (other === step ? { ...step, ...fields } : other)));
@@ -35,6 +37,13 @@ export function TransitionsEditor({ steps, onChange }: TransitionsEditorProps) {
           </Button>
         </Group>
       ))}
+      {steps.length > 0 && classes && (
+        <Text size="sm" c="dimmed">
+          {classes.length > 0
+            ? `Storage classes of sets and tiers: ${classes.join(", ")}`
+            : "There is no other storage class yet. Add one with “bucketsctl tier add” or “bucketsctl set add --class”."}
+        </Text>
+      )}
       <Group gap="xs">
         <Button size="xs" variant="default" onClick={() => add(false)}>
           Move objects

@@ -15,6 +15,7 @@ import { Section } from "../../ui/section";
 import { SortHeader } from "../../ui/sort_header";
 import { type Sorting, sortRows } from "../../ui/sorting";
 import { useFirst } from "../../ui/use_first";
+import { BucketKindBadge } from "./bucket_kind";
 import { CreateBucket } from "./create_bucket";
 import { DeleteBucket } from "./delete_bucket";
 
@@ -143,6 +144,7 @@ function BucketRow({ row, hasUsage, onDelete }: { row: Row; hasUsage: boolean; o
           <TextLink href={pageLink(["buckets", name])} style={{ fontWeight: 600 }}>
             {name}
           </TextLink>
+          {usage && <BucketKindBadge usage={usage} />}
         </Group>
       </Table.Td>
       {hasUsage && <Table.Td className="numeric wide-only">{usage && formatCount(usage.objects)}</Table.Td>}

@@ -81,6 +81,9 @@ function Job({ job }: { job: BatchJob }) {
           <Text size="sm" c="dimmed">
             {text}. Started {formatAge(new Date(startedUnixMs))}.
           </Text>
+          {state === "paused" && "migrate" in job.task.action && (
+            <Text size="sm">Resume it only when nothing writes to the former server any more.</Text>
+          )}
           {why && (
             <Text size="sm" c={state === "running" ? "dimmed" : "red"}>
               {why}

@@ -8,7 +8,8 @@ import type { PlannedChange } from "../../ui/topology_dialog";
 
 const NEW_SET = "new";
 
-const LOCAL_NEXT = " Before you restart bucketsd, add them to “disks” in its configuration.";
+const LOCAL_NEXT =
+  " Before you restart bucketsd, add them to the folders in its command, or to “disks” in its configuration.";
 
 interface AddDisksProps {
   info: ServerInfo;
@@ -22,6 +23,10 @@ export function AddDisks({ info, onPlan, onClose }: AddDisksProps) {
   const [text, setText] = useState("");
   const [target, setTarget] = useState(String(active[0]?.set ?? NEW_SET));
   const disks = parseDiskTokens(text);
+  const hasNodes = info.nodes.length > 0;
+  // Without a cluster file, any disk that is in service tells the command about the deployment.
+  const present = active.flatMap(set => set.disks).find(disk => disk.condition === "ok")?.path ?? "/mnt/disk1";
+  const deployment = hasNodes ? "--cluster /etc/buckets/cluster.toml" : `--disks '${present}'`;
   const plan = () => {
     if (!disks) return;
     const isLocal = disks.some(disk => !disk.endpoint.includes("://"));
@@ -48,15 +53,18 @@ export function AddDisks({ info, onPlan, onClose }: AddDisksProps) {
         <Stack>
           <List type="ordered" size="sm" spacing="sm">
             <List.Item>
-              On each machine with new disks, mount them and format them. The command only accepts empty disks:
-              <Copyable text="bucketsctl disk prepare '/mnt/disk{5...8}' --cluster /etc/buckets/cluster.toml" />
+              On{" "}
+              {hasNodes ? "each machine with new disks, mount them" : "the machine of this node, mount the new disks"}{" "}
+              and format them. The command only accepts empty disks:
+              <Copyable text={`bucketsctl disk prepare '/mnt/disk{5...8}' ${deployment}`} />
+              {hasNodes && "“bucketsd server” has that file in each of its folders, as .buckets.sys/cluster.toml."}
             </List.Item>
-            <List.Item>On a new machine, start bucketsd.</List.Item>
+            {hasNodes && <List.Item>On a new machine, start bucketsd.</List.Item>}
             <List.Item>Paste the output of the command here: one line for each disk.</List.Item>
           </List>
           <Textarea
             label="Prepared disks"
-            placeholder="381f6ae1-…,4398046511104@http://node4:9100/mnt/disk1"
+            placeholder={`381f6ae1-…,4398046511104@${hasNodes ? "http://node4:9100" : ""}/mnt/disk5`}
             classNames={{ input: "code-input" }}
             autosize
             minRows={3}

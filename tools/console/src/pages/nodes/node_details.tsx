@@ -9,7 +9,7 @@ import { Copyable } from "../../ui/copy";
 import { checkUnchanged } from "../../ui/draft";
 import { ErrorNotice } from "../../ui/error_notice";
 import { Facts } from "../../ui/facts";
-import { capitalize, formatCount, formatDuration } from "../../ui/format";
+import { capitalize, formatCount, formatDuration, plural } from "../../ui/format";
 import { unlessRefused } from "../../ui/queries";
 import { SaveBar } from "../../ui/save_bar";
 import { SidePanel } from "../../ui/side_panel";
@@ -62,7 +62,7 @@ export function NodeDetails({ info, name, onPlan, onClose }: NodeDetailsProps) {
             ["Version", node.version ?? "unknown"],
             ["Running for", node.uptimeSeconds === null ? undefined : formatDuration(node.uptimeSeconds)],
             ["Round trip", roundTrip(node)],
-            ["Leads", node.leads === null ? "unknown" : `${formatCount(node.leads)} partitions`],
+            ["Leads", node.leads === null ? "unknown" : plural(node.leads, "partition")],
             ["Clock", clockText(node)],
             [
               "Connections",

@@ -3,17 +3,19 @@ import { notifications } from "@mantine/notifications";
 import { useQuery } from "@tanstack/react-query";
 import { lazy, Suspense, useEffect, useRef, useState } from "react";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
+import { snapshotOfBucket } from "../../s3/names";
 import type { ObjectEntry } from "../../s3/objects";
 import { isPublic } from "../../s3/protection";
 import { addUploads } from "../../s3/uploads";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
-import { plural } from "../../ui/format";
+import { formatDate, plural } from "../../ui/format";
 import { ChevronDown, FileUp, FolderPlus, FolderUp, Search, Upload } from "../../ui/icons";
 import { Page } from "../../ui/page";
 import { Section } from "../../ui/section";
 import { ariaSort, SortButton } from "../../ui/sort_header";
 import { VirtualRows } from "../../ui/virtual_rows";
+import { BucketKindNote } from "../buckets/bucket_kind";
 import { BucketsLink, SettingsButton } from "../buckets/bucket_links";
 import { objectBeside } from "./arrange";
 import { CreateFolder } from "./create_folder";
@@ -39,12 +41,14 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
   const folderView = useFolder({ bucket, prefix, find, withVersions });
   const { entries, reload } = folderView;
   const [selected, setSelected] = useState<ReadonlyMap<string, Entry>>(new Map());
+  const snapshot = snapshotOfBucket(bucket);
   // Users who may not see the policy are not told.
   const access = useQuery({
     queryKey: ["public", bucket],
     queryFn: () => isPublic(bucket),
     staleTime: 60_000,
     retry: false,
+    enabled: !snapshot,
   });
   const lastToggled = useRef<string>(undefined);
   const [isNaming, setNaming] = useState(false);
@@ -98,15 +102,28 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
         )
       }
       actions={
-        <>
-          <SettingsButton bucket={bucket} />
-          <Button variant="default" leftSection={<FolderPlus size={16} />} onClick={() => setNaming(true)}>
-            New folder
-          </Button>
-          <UploadButton onFiles={upload} />
-        </>
+        !snapshot && (
+          <>
+            <SettingsButton bucket={bucket} />
+            <Button variant="default" leftSection={<FolderPlus size={16} />} onClick={() => setNaming(true)}>
+              New folder
+            </Button>
+            <UploadButton onFiles={upload} />
+          </>
+        )
       }
     >
+      {snapshot ? (
+        <Text size="sm">
+          A{" "}
+          <TextLink href={pageLink(["buckets", snapshot.bucket, "settings", "snapshots"])}>
+            snapshot of {snapshot.bucket}
+          </TextLink>
+          , taken {formatDate(snapshot.taken)}. It cannot be changed.
+        </Text>
+      ) : (
+        <BucketKindNote bucket={bucket} />
+      )}
       <DropArea onFiles={upload}>
         <Section p={0} className="section objects">
           <Group p="md" justify="space-between" gap="sm">

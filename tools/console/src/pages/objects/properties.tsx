@@ -5,7 +5,7 @@ import type { ObjectHead } from "../../s3/objects";
 import { Copyable } from "../../ui/copy";
 import { checkUnchanged } from "../../ui/draft";
 import { Facts } from "../../ui/facts";
-import { formatBytes, formatCount, formatDate } from "../../ui/format";
+import { formatBytes, formatDate, plural } from "../../ui/format";
 import { PairsEditor } from "../../ui/pairs_editor";
 import { SaveBar } from "../../ui/save_bar";
 import { TagsEditor } from "../../ui/tags_editor";
@@ -13,6 +13,12 @@ import { useDraft } from "../../ui/use_draft";
 import { useHead } from "./use_head";
 
 const TAGS_MAX = 10;
+const REPLICATION: Record<string, string> = {
+  PENDING: "waits to be copied",
+  COMPLETED: "copied to all targets",
+  FAILED: "a target has refused it, or has something newer",
+  REPLICA: "a copy from another deployment",
+};
 
 export function Properties({ name, head }: { name: ObjectName; head: ObjectHead }) {
   return (
@@ -21,10 +27,12 @@ export function Properties({ name, head }: { name: ObjectName; head: ObjectHead 
         facts={[
           ["Name", name.key],
           ["Address", <Copyable key="address" text={`s3://${name.bucket}/${name.key}`} />],
-          ["Size", `${formatBytes(head.size)} (${formatCount(head.size)} bytes)`],
+          ["Size", `${formatBytes(head.size)} (${plural(head.size, "byte")})`],
           ["Modified", formatDate(head.modified)],
           ["ETag", head.etag],
           ["Version", head.versionId],
+          ["Storage class", head.storageClass],
+          ["Replication", head.replication && (REPLICATION[head.replication] ?? head.replication)],
           ["Encryption", head.encryption],
           ["Expires", head.expiration?.match(/expiry-date="([^"]+)"/)?.[1]],
           ...Object.entries(head.contentHeaders).map(([header, value]): [string, string] => [header, value]),

@@ -33,7 +33,7 @@ function PageLink({ concern: { isJob, disk, node } }: { concern: Concern }) {
   if (isJob) return <TextLink href={pageLink(["jobs"])}>Background work</TextLink>;
   if (disk !== null) return <TextLink href={pageLink(["nodes"], { disk: String(disk) })}>Show the disk</TextLink>;
   if (node !== null) return <TextLink href={pageLink(["nodes"], { node })}>Show the node</TextLink>;
-  return <TextLink href={pageLink(["nodes"])}>Nodes and disks</TextLink>;
+  return null;
 }
 
 function Item({ concern }: { concern: Concern }) {

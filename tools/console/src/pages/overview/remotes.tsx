@@ -45,5 +45,7 @@ function aboutRemote({ kind, usage, cache }: RemoteInfo): string {
   const size = usage ? formatBytes(usage.bytes) : "an unknown size";
   if (kind === "gateway") return `Gateway bucket, ${size} of ${formatBytes(cache?.bytes ?? 0)} cached`;
   if (kind !== "migration") return `Tier, ${size} stored`;
-  return `Being migrated, ${size} to fetch${usage?.changes ? `, ${plural(usage.changes, "change")} to mirror` : ""}`;
+  // Keys that the job has not reached are not counted, so 0 does not mean that all is here.
+  const toFetch = usage?.bytes ? `, at least ${size} to fetch` : "";
+  return `Being migrated${toFetch}${usage?.changes ? `, ${plural(usage.changes, "change")} to mirror` : ""}`;
 }

@@ -49,7 +49,7 @@ export default function SitesPage() {
       ))}
       {data?.own && data.localBuckets.length > 0 && (
         <Text size="sm" c="dimmed">
-          These buckets are not copied: {data.localBuckets.join(", ")}
+          Forks, gateway buckets and buckets that are being migrated are not copied: {data.localBuckets.join(", ")}
         </Text>
       )}
       {isAdding && data && <AddSite isSite={data.own !== null} onClose={() => setAdding(false)} />}

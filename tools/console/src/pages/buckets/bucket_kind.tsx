@@ -1,0 +1,42 @@
+/** Gateway buckets, forks and buckets that are being migrated: their usage counts only a part of what they show. */
+
+import { Badge, Text } from "@mantine/core";
+import { useMay, useRemoteStores, useUsage } from "../../admin/queries";
+import type { BucketUsage, RemoteInfo } from "../../admin/types";
+
+interface Kind {
+  label: string;
+  about: string;
+}
+
+function kindOf(bucket: string, usage?: BucketUsage, remotes?: RemoteInfo[]): Kind | undefined {
+  if (usage?.isGateway) {
+    return {
+      label: "gateway",
+      about: "A gateway bucket: uploads and deletions change a remote store. Its usage counts only the cache.",
+    };
+  }
+  if (usage?.forkOf) {
+    return { label: "fork", about: `A fork of ${usage.forkOf.bucket}. Its usage counts only what was written to it.` };
+  }
+  if (remotes?.some(({ kind, name }) => kind === "migration" && name === bucket)) {
+    return { label: "migrating", about: "Being migrated from another server. Its usage counts only what has arrived." };
+  }
+  return undefined;
+}
+
+export function BucketKindBadge({ usage }: { usage: BucketUsage }) {
+  const kind = kindOf(usage.name, usage, useRemoteStores());
+  if (!kind) return null;
+  return (
+    <Badge size="sm" color="gray" variant="light" title={kind.about} style={{ flexShrink: 0 }}>
+      {kind.label}
+    </Badge>
+  );
+}
+
+export function BucketKindNote({ bucket }: { bucket: string }) {
+  const usage = useUsage(bucket, useMay()?.("DataUsageInfo") ?? false).data;
+  const kind = kindOf(bucket, usage, useRemoteStores());
+  return kind ? <Text size="sm">{kind.about}</Text> : null;
+}

@@ -290,15 +290,17 @@ def test_an_outdated_drive_is_outvoted(written, drives, node):
     assert list(files(drives, "d?/[hp]*/**/*")) == [drives / "d1/plain/removed/xl.meta"]
 
 
-def test_a_misplaced_shard_does_not_stand_in_for_a_rotten_one(drives, node):
+@pytest.mark.parametrize(("rotten", "cause"), [([0], "do not fit together"), ([0, 5], "do not have its ETag")])
+def test_a_misplaced_shard_does_not_stand_in_for_a_rotten_one(drives, node, rotten, cause):
     shards = list(drives.glob("d?/bodies/parts/*/part.2"))
     # The first four shards have the data. The position of each drive's follows from the name of the key.
     first = zlib.crc32(b"bodies/parts") + 1
     shards = {(first + int(path.relative_to(drives).parts[0][1]) - 1) % 6: path for path in shards}
     shutil.copy(shards[5], shards[4])
-    rot(shards[0], 300_000)
+    for shard in rotten:
+        rot(shards[shard], 300_000)
     _, messages = from_disks(drives, node, "--bucket", "bodies", *FREE, status=1)
-    assert list(messages) == ["bodies/parts"] and "do not fit together" in messages["bodies/parts"]
+    assert list(messages) == ["bodies/parts"] and cause in messages["bodies/parts"]
     assert all(path.exists() for path in shards.values())
 
 
@@ -313,6 +315,21 @@ def test_older_drives_do_not_replace_what_was_freed(drives, node):
     assert list(messages) == ["plain/replaced"] and "a newer one" in messages["plain/replaced"]
     assert node.client().get_object(Bucket="plain", Key="replaced")["Body"].read() == b"of another MinIO"
     assert len(list(drives.glob("d?/plain/replaced/xl.meta"))) == 6
+
+
+def test_older_drives_do_not_hide_a_version_that_was_freed(tmp_path, node):
+    newer, older = tmp_path / "newer", tmp_path / "older"
+    newer.mkdir()
+    with run_minio(program("minio"), newer) as (url, _):
+        client = client_of(url)
+        client.create_bucket(Bucket="history", ObjectLockEnabledForBucket=True)
+        client.put_object(Bucket="history", Key="k", Body=b"first")
+        shutil.copytree(newer, older, ignore=shutil.ignore_patterns("tmp"))
+        client.put_object(Bucket="history", Key="k", Body=b"second")
+    from_disks(newer, node, *FREE, patterns=["minio"])
+    _, messages = from_disks(older, node, patterns=["minio"], status=1)
+    assert list(messages) == ["history/k"] and "a newer one" in messages["history/k"]
+    assert node.client().get_object(Bucket="history", Key="k")["Body"].read() == b"second"
 
 
 def test_what_cannot_be_read_is_reported_and_stays_whole(written, drives, node):

@@ -33,7 +33,7 @@ const KEPT_HEADERS: [&str; 6] = [
     KMS_KEY,
     "x-amz-website-redirect-location",
 ];
-const ENCRYPTION: &str = "x-amz-server-side-encryption";
+pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
 pub(super) const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 /// The name of the original. Every copy has it.
 const MIGRATED_FROM: &str = "x-buckets-migrated-from";

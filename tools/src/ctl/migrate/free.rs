@@ -8,7 +8,7 @@
 
 use super::Migration;
 use super::compare::plan;
-use super::copy::{KMS_KEY, Links, kept_headers};
+use super::copy::{ENCRYPTION, KMS_KEY, Links, kept_headers};
 use super::drive_reader::{TAGGING, unreadable};
 use super::source::Reader;
 use crate::ctl::configuration::SourceBucket;
@@ -69,6 +69,10 @@ impl<'a> Migration<'a> {
         if let Some(name) = differing_header(&expected, &found) {
             return Err(unreadable(format!("its copy has another {name}")));
         }
+        // Without a spare shard, nothing else shows a misplaced one: the bytes below would be wrong on both sides.
+        if expected.header(ENCRYPTION).is_none() && differ_in_content(&original.etag, &copy.etag) {
+            return Err(unreadable("its bytes on the drives do not have its ETag, and nor has its copy"));
+        }
         let tags = |header: Option<(String, String)>| -> BTreeSet<String> {
             header.iter().flat_map(|(_, tags)| tags.split('&')).map(str::to_owned).collect()
         };
@@ -82,6 +86,13 @@ impl<'a> Migration<'a> {
             false => Err(unreadable("its copy has other bytes")),
         }
     }
+}
+
+/// Whether two ETags differ although they are of the same number of parts.
+fn differ_in_content(one: &str, other: &str) -> bool {
+    one.split_once('-')
+        .zip(other.split_once('-'))
+        .is_some_and(|(one, other)| one.1 == other.1 && one.0 != other.0)
 }
 
 /// The name of a header that a copy should have got from its original, and does not have.

@@ -138,7 +138,7 @@ impl<'a> Migration<'a> {
         let step = plan(&there, &here, self.may_delete);
         self.tally.keys.fetch_add(u64::from(pass == Pass::Everything || step != Ok(None)), Ordering::Relaxed);
         // The drives are outdated, or those of another MinIO. The original of the copy may have been freed.
-        if matches!(self.source, Source::Drives(_)) && !bucket.has_versions() && here.has_newer_than(&there) {
+        if matches!(self.source, Source::Drives(_)) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
         }
         Ok(step?.map(|step| (step, here.current().map(|current| current.etag.clone()))))

@@ -178,5 +178,8 @@ def test_mc_sets_up_changes_and_ends_replication(sides, tmp_path):
     assert len(added()) == 2
     mc("rm", "here/logs", "--id", "too")
     assert added() == [rule["Destination"]["Bucket"].split(":")[4]]
+    # The rules of other buckets are looked at, too.
+    versioned("unrelated", node, other)
+    mc("add", "here/unrelated", "--remote-bucket", f"{remote}/unrelated")
     mc("rm", "here/logs", "--all", "--force")
     assert added() == []

@@ -7,6 +7,8 @@ use crate::protocol::s3::boolean::is_true;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::tags::Tags;
 use buckets_engine::api::{ObjectHeaders, REPLICATION_PENDING, REPLICATION_TO, STORAGE_CLASS, TAGGING};
+use buckets_ring::id::BucketId;
+use ring::digest::{SHA256, digest};
 use std::borrow::Cow;
 
 /// The standard headers that are stored with an object.
@@ -50,12 +52,18 @@ pub(crate) const OWN_HEADERS: &str = "x-buckets-";
 /// Which version of the other deployment the copy is of. Other servers of S3 ignore it.
 pub(crate) const SOURCE_VERSION: &str = "x-buckets-source-version";
 /// For readers that ask as replication does, if a client has written the object or the delete marker here: when, in Unix milliseconds, then a
-/// space and the id of the bucket, which is no secret.
+/// space and the [`tie_breaker`] of the bucket.
 pub(crate) const WRITTEN: &str = "x-buckets-written";
 /// In requests of other deployments, besides a condition on the ETag: the newest version or delete marker must have this id.
 pub(crate) const IF_NEWEST: &str = "x-buckets-if-newest";
 /// Its value for a key that has none.
 pub(crate) const NO_VERSION: &str = "none";
+
+/// Puts two buckets in an order. It hides the id: whoever knows that can choose keys that are all in one partition.
+pub(crate) fn tie_breaker(bucket: BucketId) -> String {
+    let hash = digest(&SHA256, format!("written {bucket}").as_bytes());
+    hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+}
 
 /// Names the version on another server that `bucketsctl migrate` has copied. Copies of the copy do not have it.
 pub(crate) const MIGRATED_FROM: &str = "x-buckets-migrated-from";

@@ -12,7 +12,7 @@ use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::names::Resource;
 use crate::protocol::s3::replication::ReplicationRules;
 use crate::server::call::Call;
-use crate::server::op::bucket_notification::present_rules;
+use crate::server::op::bucket_notification::{present_rules, rules_in};
 use crate::server::replication::stored_targets::StoredTarget;
 use crate::server::replication::target::{RemoteObject, ReplicationTarget};
 use crate::server::request_body::RequestBody;
@@ -160,7 +160,8 @@ pub(super) async fn remove(call: &Call<'_>, name: &str) -> AdminResult<()> {
     };
     call.note_details(|| json!({ "removeReplicationTarget": { "name": name } }));
     for bucket in buckets.iter().filter(|bucket| bucket.settings.notification.is_some()) {
-        if rules_of(call, &bucket.name).await?.arn_of(name).is_some() {
+        let (rules, _) = rules_in(&call.store, &bucket.name).await?;
+        if rules.replication.is_some_and(|rules| rules.arn_of(name).is_some()) {
             return conflict(format!(
                 "a replication rule of the bucket {} names the target {name}",
                 bucket.name

@@ -8,6 +8,7 @@ use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{BucketDocument, DocumentId, SettingsChange};
+use buckets_engine::object::store::Store;
 use std::time::Duration;
 
 /// How often a change is tried while others change the rules of the bucket.
@@ -56,7 +57,14 @@ pub(crate) async fn put_bucket_notification(
 pub(crate) async fn present_rules(call: &Call<'_>) -> S3Result<(NotificationRules, Option<DocumentId>)> {
     // The admin API asks without a decision about the bucket.
     let store = call.allowed_store().unwrap_or_else(|_| call.store.clone());
-    let text = store.document(call.bucket(), BucketDocument::Notification).await?;
+    rules_in(&store, call.bucket()).await
+}
+
+pub(crate) async fn rules_in(
+    store: &Store,
+    bucket: &str,
+) -> S3Result<(NotificationRules, Option<DocumentId>)> {
+    let text = store.document(bucket, BucketDocument::Notification).await?;
     let Some(text) = text else { return Ok(Default::default()) };
     let rules = serde_json::from_slice(&text);
     let rules = rules.map_err(|error| Code::InternalError.with_message(error.to_string()))?;

@@ -100,7 +100,10 @@ pub(super) fn is_missing(error: &S3Error) -> bool {
 
 /// The value of [`WRITTEN`].
 fn written(call: &Call<'_>, unix_ms: u64) -> String {
-    format!("{unix_ms} {}", call.look_at_bucket(|bucket| bucket.id.to_string()).unwrap_or_default())
+    format!(
+        "{unix_ms} {}",
+        call.look_at_bucket(|bucket| object_headers::tie_breaker(bucket.id)).unwrap_or_default()
+    )
 }
 
 /// Tells another deployment when a client has created the delete marker that an error names.

@@ -29,7 +29,7 @@ use crate::protocol::json::to_json;
 use crate::protocol::limits::{CLOCK_SKEW_SECONDS_MAX, PUT_BYTES_MAX};
 use crate::protocol::s3::object_headers::{
     COMPLETED, FAILED, IF_NEWEST, MIGRATED_FROM, NO_VERSION, ORIGINAL, REPLICATION_STATUS, SOURCE_VERSION,
-    WRITTEN, header_of,
+    WRITTEN, header_of, tie_breaker,
 };
 use crate::protocol::s3::replication::{ReplicationRule, ReplicationRules};
 use crate::protocol::s3::tags::Tags;
@@ -617,14 +617,14 @@ fn conditions(newest: &HttpResponse) -> Result<Vec<(String, String)>, Failure> {
 }
 
 /// Whether a client has written or deleted an object there after a change was made here. The other side compares the same two times, so
-/// exactly one of two changes is newer. In a tie the ids of the buckets decide: unlike those of versions, they decide the same way for all
+/// exactly one of two changes is newer. In a tie the buckets decide: unlike the ids of versions, they decide the same way for all
 /// versions of one millisecond.
 fn is_newer(newest: &HttpResponse, change: &Change) -> bool {
     let own_unix_ms = change.modified_unix_ms.unwrap_or(change.unix_ms);
     if let Some((unix_ms, bucket)) = newest.header(WRITTEN).and_then(|written| written.split_once(' '))
         && let Ok(unix_ms) = unix_ms.parse::<u64>()
     {
-        return (unix_ms, bucket) > (own_unix_ms, change.bucket().to_string().as_str());
+        return (unix_ms, bucket) > (own_unix_ms, tie_breaker(change.bucket()).as_str());
     }
     // Earlier builds tell only the second.
     let modified = newest.header("last-modified").and_then(date::parse_http_date);
@@ -655,13 +655,14 @@ mod tests {
             let change = serde_json::json!({
                 "bucket": bucket, "key": "key", "kind": "write", "size": 1, "unix_ms": 9000, "modified_unix_ms": own_ms,
             });
-            let written = format!("{unix_ms} {}", BucketId::from_bytes([other; 16]));
+            let written = format!("{unix_ms} {}", tie_breaker(BucketId::from_bytes([other; 16])));
             let newest = HttpResponse { headers: vec![(WRITTEN.to_owned(), written)], ..Default::default() };
             !is_newer(&newest, &Change::read(change.to_string().as_bytes()).unwrap())
         };
-        for (earlier, later) in [((999, 2), (1000, 1)), ((1001, 2), (1002, 1)), ((1001, 1), (1001, 2))] {
+        for (earlier, later) in [((999, 2), (1000, 1)), ((999, 1), (1000, 2)), ((1001, 2), (1002, 1))] {
             assert!(wins(later, earlier) && !wins(earlier, later), "{earlier:?} {later:?}");
         }
+        assert_ne!(wins((1001, 1), (1001, 2)), wins((1001, 2), (1001, 1)));
     }
 
     #[test]

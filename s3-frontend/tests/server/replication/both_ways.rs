@@ -5,6 +5,7 @@ use crate::client::Request;
 use crate::fixture::{ACCESS_KEY, SECRET_KEY, VERSIONED};
 use crate::sites::world::World;
 use buckets_admin_api::{REPLICATION_TARGETS_PATH, RemoteKeys, RemoteLocation, ReplicationTargetChange};
+use buckets_env::sim::sweep;
 use serde_json::json;
 
 fn two_deployments(seed: u64) -> World {
@@ -102,7 +103,7 @@ fn the_later_of_two_changes_stays_on_both_sides() {
 /// Clients write while copies are on their way, and often the same content.
 #[test]
 fn both_sides_end_with_the_last_of_random_changes() {
-    for seed in 0..3 {
+    sweep(0..3, |seed| {
         let world = two_deployments(seed);
         let mut rng = world.simulation.rng();
         let mut expected = Vec::new();
@@ -121,7 +122,7 @@ fn both_sides_end_with_the_last_of_random_changes() {
             let found = [0, 1].map(|side| current(&world, side, &key.to_string()));
             assert_eq!(found, [last.clone(), last], "seed {seed}, key {key}");
         }
-    }
+    });
 }
 
 /// The ETag is the same as when the other side looked, or the key is absent again.
@@ -153,6 +154,7 @@ fn a_copy_covers_nothing_that_its_sender_has_not_seen() {
     }
     // Clients are not told the time.
     change(&world, 0, "key", Some("x"));
-    assert!(world.send(0, replica("HEAD")).header("x-buckets-written").is_some());
+    let id = world.node(0).run(0, |_| async { world.fixtures[0].store.bucket("bucket").await.unwrap().id });
+    assert!(!world.send(0, replica("HEAD")).header("x-buckets-written").unwrap().contains(&id.to_string()));
     assert_eq!(world.get(0, "/bucket/key").header("x-buckets-written"), None);
 }

@@ -130,22 +130,28 @@ pub(crate) async fn change_rules(call: &Call<'_>, body: &mut RequestBody<'_>) ->
         return resync(call).await;
     }
     let before = rules_of(call, call.bucket()).await?;
-    let response = op::perform(call, body).await?;
     if call.operation == Operation::DeleteBucketReplication {
+        let response = op::perform(call, body).await?;
         for target in targets_of(call, call.bucket()) {
             // It stays if the sender may not remove targets, or if another bucket uses it.
             drop(replication_targets::remove(call, &target.name).await);
         }
-    } else if rules_of(call, call.bucket()).await?.asks_for_more_existing_objects(&before) {
+        return Ok(response);
+    }
+    // Also a request that fails may have set the rules. Its repetition would find nothing new in them.
+    let response = op::perform(call, body).await;
+    if rules_of(call, call.bucket()).await?.asks_for_more_existing_objects(&before) {
         copy_existing(call).await.map_err(|error| {
-            error.code.with_message(format!(
+            // SDKs would repeat the request after a 503.
+            let code = if error.code == Code::AccessDenied { error.code } else { Code::InvalidRequest };
+            code.with_message(format!(
                 "The rules are set, but existing objects are not copied; run `bucketsctl batch replicate {}`. {}",
                 call.bucket(),
                 error.message
             ))
         })?;
     }
-    Ok(response)
+    response
 }
 
 /// `mc replicate resync start`.

@@ -4,10 +4,10 @@ mod random;
 pub mod world;
 
 use crate::client::Request;
-use crate::fixture::{DAY, VERSIONED};
+use crate::fixture::{ACCESS_KEY, DAY, SECRET_KEY, VERSIONED};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_admin_api::SiteRequest;
+use buckets_admin_api::{NewSite, SiteRequest};
 use md5::{Digest, Md5};
 use serde_json::json;
 use world::{World, name_of};
@@ -345,6 +345,57 @@ fn conflicts_that_no_rule_can_decide_are_reported_and_allow_nothing() {
     world.identities(1, &put_policy).expect(204);
     world.expect_equal(0..2);
     world.send_as(1, ("backup", "secret-of-default"), Request::new("GET", "/plain")).expect(200);
+}
+
+#[test]
+fn a_site_whose_url_for_the_other_leads_to_itself_says_so_and_loses_nothing() {
+    let world = World::new(0, 2, 1000);
+    world.put(0, "/plain", "").expect(200);
+    let url = |site: usize| format!("http://{}:9000", world.node(site).ip());
+    let new = NewSite {
+        name: name_of(1),
+        url: url(1),
+        access_key: ACCESS_KEY.into(),
+        secret_key: SECRET_KEY.into(),
+    };
+    // As with 127.0.0.1.
+    let added =
+        world.change(0, &SiteRequest::Add { own: Some((name_of(0), url(1))), sites: vec![new] }).expect(409);
+    let expected = format!("site1 cannot reach site0 at {}: another deployment answers at its URL", url(1));
+    assert!(added.text().contains(&expected), "{}", added.text());
+    world.put(1, "/other", "").expect(200);
+    world.write(1, "/other/key", "body");
+    world.wait(120_000);
+    let status = json!(world.status(1)).to_string();
+    assert!(status.contains("another deployment answers at its URL"), "{status}");
+    let update = SiteRequest::Update { name: name_of(0), url: Some(url(0)), bytes_per_second_max: None };
+    world.change(1, &update).expect(204);
+    world.expect_equal(0..2);
+    world.get(1, "/plain").expect(200);
+    assert_eq!(world.get(0, "/other").elements("Key"), ["key"]);
+}
+
+#[test]
+fn adding_a_site_again_replaces_its_key() {
+    let world = two_sites(1000);
+    let key = |site: usize| {
+        let records = world.fixtures[site].store.newer_identities(&Default::default()).unwrap();
+        let access_key =
+            |name: &&String| name.starts_with(&buckets_identity::access_key_record("buckets-site-"));
+        records.keys().filter(access_key).cloned().collect::<Vec<_>>()
+    };
+    world.write(0, "/plain/before", "body");
+    let former = key(0);
+    world.add(0, [1]).expect(204);
+    assert!(
+        key(0).len() == 1 && key(0) != former && key(0) == key(1),
+        "{former:?} {:?} {:?}",
+        key(0),
+        key(1)
+    );
+    world.write(1, "/plain/after", "body");
+    world.expect_equal(0..2);
+    assert_eq!(world.get(0, "/plain").elements("Key"), ["after", "before"]);
 }
 
 #[test]

@@ -23,6 +23,9 @@ use std::time::Duration;
 
 /// The route, inside the bucket name that is kept for the admin API.
 pub(crate) const PEER_KEY: &str = "admin/v1/sites/peer";
+/// The header with the id of the deployment that a message is for. Two sites have the same key in both directions, so one whose URL for the
+/// other leads to itself would take its own answers for deliveries. The first builds with sites neither send nor read it.
+pub(super) const RECEIVER: &str = "x-buckets-receiver";
 /// The longest message or answer.
 pub(super) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// For the answer to a message without a large body.
@@ -74,6 +77,8 @@ pub(super) struct Channel<'a> {
     pub(super) shared: &'a Shared,
     target: ReplicationTarget,
     seal: Seal,
+    /// See [`RECEIVER`]; not known before it has joined.
+    receiver: Option<String>,
     /// The number of the site, and its limit.
     limit: Option<(u8, NonZeroU64)>,
 }
@@ -118,6 +123,7 @@ impl<'a> Channel<'a> {
             shared,
             target: target_at(url, access_key, secret_key)?,
             seal: Seal::new(secret_key),
+            receiver: None,
             limit: None,
         })
     }
@@ -128,7 +134,8 @@ impl<'a> Channel<'a> {
             record.and_then(|record| shared.store.decrypt_secret(&site.access_key, &sealed_secret(&record)?));
         let secret = secret.ok_or("the key for that site is gone: repeat `bucketsctl site add`")?;
         let limit = site.bytes_per_second_max.and_then(NonZeroU64::new).map(|limit| (site.number, limit));
-        Ok(Channel { limit, ..Channel::at(shared, &site.address.url, &site.access_key, &secret)? })
+        let receiver = Some(site.address.deployment_id.clone());
+        Ok(Channel { receiver, limit, ..Channel::at(shared, &site.address.url, &site.access_key, &secret)? })
     }
 
     /// Sends a message, whatever the limit of bandwidth is.
@@ -174,12 +181,21 @@ impl<'a> Channel<'a> {
         let sealed = self.seal.close(&self.shared.env, &[], to_json(message));
         let head = [&(sealed.len() as u32).to_le_bytes()[..], &sealed].concat().into();
         let body = Body::Message { head, object, throttle };
+        let headers = self.receiver.iter().map(|id| (RECEIVER.to_owned(), id.clone())).collect();
         let mut response =
-            remote.with_answers_up_to(MESSAGE_BYTES_MAX).exchange("POST", vec![], vec![], body).await?;
+            remote.with_answers_up_to(MESSAGE_BYTES_MAX).exchange("POST", vec![], headers, body).await?;
         match response.status {
             200 => {}
             404 | 405 | 501 => return Err("it is not Buckets, or runs a version without sites".into()),
-            _ => return Err(response.failure().why.into()),
+            _ => {
+                let why = response.failure().why;
+                let is_key = ["SignatureDoesNotMatch", "InvalidAccessKeyId"]
+                    .iter()
+                    .find(|code| why.starts_with(*code));
+                return Err(is_key
+                    .map_or(why, |code| format!("it does not accept the keys ({code})"))
+                    .into());
+            }
         }
         let text = self
             .seal

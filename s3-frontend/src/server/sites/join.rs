@@ -24,6 +24,8 @@ const NAME_BYTES_MAX: usize = 63;
 const BYTES_PER_SECOND_MIN: u64 = 100_000;
 /// For a site to note that one was removed. It learns that from the others, too.
 const REMOVED_TIMEOUT: Duration = Duration::from_secs(5);
+/// For a site to reach another one. Less than the site that has asked for this waits.
+const REACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// For this deployment to forget the group that it has just left.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Names that a refusal lists.
@@ -78,7 +80,9 @@ pub(crate) async fn change(shared: &Shared, request: SiteRequest) -> Result<(), 
                     bytes_per_second_max.or(site.bytes_per_second_max).filter(|limit| *limit > 0);
                 Ok(())
             })
-            .await
+            .await?;
+            // What went to the former URL may not have arrived there.
+            compare_all(shared, others.filter(|site| url.is_some() && site.number == number)).await
         }
         SiteRequest::Compare { name } => {
             let own = group.as_ref().map_or("", |group| &group.own.address.name);
@@ -283,7 +287,35 @@ async fn add(shared: &Shared, own: Option<(String, String)>, sites: &[NewSite]) 
             ));
         }
     }
-    Ok(())
+    check_ways_back(shared).await
+}
+
+/// Fails if another site cannot reach one of the group. Nothing would be copied between these two, in either direction.
+async fn check_ways_back(shared: &Shared) -> Result<(), ObjectError> {
+    let others = Group::of(shared).map(|group| group.others).unwrap_or_default();
+    let ask = async |site: &Site| {
+        let why = Channel::to(shared, site).ok()?.ask::<Option<String>>(&Message::Reach).await.ok()??;
+        let name = &site.address.name;
+        Some(format!(
+            "the sites are joined, but {name} cannot reach {why}; copying starts when it can. To correct the URL, run \
+             `bucketsctl site update NAME --url URL` at {name}"
+        ))
+    };
+    join_all(others.iter().map(ask)).await.into_iter().flatten().next().map_or(Ok(()), refused)
+}
+
+/// The first of the other sites that does not answer at its URL, and why.
+pub(super) async fn unreached(shared: &Shared, group: &Group) -> Option<String> {
+    let try_site = async |site: &Site| {
+        let described = async { Channel::to(shared, site)?.ask::<Description>(&Message::Describe).await };
+        let why = match shared.env.timeout(REACH_TIMEOUT, described).await {
+            Some(Ok(_)) => return None,
+            Some(Err(failure)) => failure.why,
+            None => "it does not answer".to_owned(),
+        };
+        Some(format!("{} at {}: {why}", site.address.name, site.address.url))
+    };
+    join_all(group.others.iter().map(try_site)).await.into_iter().flatten().next()
 }
 
 /// Records a group, or its new sites.

@@ -14,6 +14,8 @@ pub(super) enum Message {
     Describe,
     /// Nothing.
     Join(Membership),
+    /// Why the receiver cannot reach one of its other sites; `None` if it reaches all. The first builds with sites do not know it.
+    Reach,
     /// These sites were removed. Nothing.
     Removed(BTreeSet<u8>),
     /// The digests of the sender's groups of items, with the removals since a time. [`Differences`] from a group on.
@@ -28,6 +30,23 @@ pub(super) enum Message {
     Compare { bucket: NamedBucket, after: String, until: Option<String>, digest: u64 },
     /// About one key.
     Key { bucket: NamedBucket, key: String, about: AboutKey },
+}
+
+impl Message {
+    /// Whether it changes nothing at the receiver.
+    pub(super) fn only_reads(&self) -> bool {
+        match self {
+            Message::Join(_) | Message::Removed(_) => false,
+            Message::Key { about, .. } => matches!(about, AboutKey::Entries(_) | AboutKey::Find(_)),
+            Message::Describe
+            | Message::Reach
+            | Message::Survey { .. }
+            | Message::Items(_)
+            | Message::Behind
+            | Message::Waits { .. }
+            | Message::Compare { .. } => true,
+        }
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]

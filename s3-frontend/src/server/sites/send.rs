@@ -58,6 +58,7 @@ pub(crate) async fn deliver(
     };
     match sent.await {
         Ok(()) => Ok(()),
+        Err(Failure { why, is_lasting: false }) if change.key.is_empty() => Err(why),
         Err(Failure { why, is_lasting: false }) => Err(format!("{}: {why}", change.key)),
         // Each comparison reports it.
         Err(Failure { why, is_lasting: true }) => {

@@ -1,6 +1,6 @@
 //! Answers the messages of other sites.
 
-use super::channel::{Channel, MESSAGE_BYTES_MAX, Seal};
+use super::channel::{Channel, MESSAGE_BYTES_MAX, RECEIVER, Seal};
 use super::group::{Group, Site};
 use super::message::{AboutKey, Differences, Failure, Message, NamedBucket};
 use super::send::Sender;
@@ -48,7 +48,11 @@ pub(crate) async fn serve(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resu
     let text = seal
         .open(&[], &mut sealed)
         .ok_or_else(|| Code::InvalidRequest.with_message("This route is for other sites."))?;
-    let answer = match (serde_json::from_slice(text), sender) {
+    let is_misdirected = call.header(RECEIVER).is_some_and(|id| id != call.store.deployment_id());
+    let message = serde_json::from_slice::<Message>(text);
+    call.notes.only_reads.set(message.as_ref().ok().map(Message::only_reads));
+    let answer = match (message, sender) {
+        _ if is_misdirected => Err("another deployment answers at its URL".into()),
         (Err(_), _) => Err("it runs a version that cannot read the request".into()),
         (Ok(Message::Describe), _) => {
             join::describe(call).await.map(|found| json!(found)).map_err(Failure::from)
@@ -81,6 +85,7 @@ async fn answer(
 ) -> Result<Value, Failure> {
     Ok(match message {
         Message::Describe | Message::Join(_) => unreachable!("answered by the caller"),
+        Message::Reach => json!(join::unreached(call, group).await),
         Message::Removed(numbers) => join::remove(call, &numbers).await.map(|()| Value::Null)?,
         Message::Survey { digests, since_unix_ms, from } => {
             json!(Differences {

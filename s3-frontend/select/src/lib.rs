@@ -68,7 +68,9 @@ impl Select {
         let input = match &request.input {
             Format::Csv(options) => Input::Csv(text()?, Box::new(csv::Reader::new(options, &query)?)),
             Format::Json { is_lines } => Input::Json(text()?, json::Reader::new(*is_lines)),
-            Format::Parquet => Input::Parquet(Box::new(parquet::Reader::new(size, range))),
+            Format::Parquet => {
+                Input::Parquet(Box::new(parquet::Reader::new(size, range, request.memory_bytes(size))))
+            }
         };
         let is_csv = matches!(input, Input::Csv(..));
         Ok(Select { run: Run::new(query, request.output, is_csv), input, scanned: 0 })

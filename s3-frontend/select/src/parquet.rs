@@ -10,7 +10,7 @@ mod types;
 
 use crate::error::{Code, Result};
 use crate::evaluate::Record;
-use crate::limits::{EXPANSION_MAX, FOOTER_BYTES_MAX, expanded_max, parquet_memory_bytes};
+use crate::limits::{EXPANSION_MAX, FOOTER_BYTES_MAX, expanded_max};
 use crate::query::Query;
 use crate::run::{Next, Run};
 use crate::value::Value;
@@ -61,12 +61,12 @@ struct Group {
 }
 
 impl Reader {
-    pub(crate) fn new(size: u64, range: Range<u64>) -> Reader {
+    pub(crate) fn new(size: u64, range: Range<u64>, memory_bytes: u64) -> Reader {
         let wanted = vec![(size.saturating_sub(TAIL_BYTES)..size, Vec::new())];
         Reader {
             size,
             range,
-            budget: Budget::new(parquet_memory_bytes(size)),
+            budget: Budget::new(memory_bytes),
             wanted,
             file: None,
             group: Group::default(),

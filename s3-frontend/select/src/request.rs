@@ -16,6 +16,8 @@ pub struct Request {
     scan_range: (Option<u64>, Option<u64>),
     /// Whether the client wants to be told how far the query is.
     pub has_progress: bool,
+    /// What the node has for all its queries. A query of Parquet makes do with that.
+    pub memory_bytes_max: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -78,7 +80,7 @@ impl Request {
     /// About the most memory that the query of an object with `size` bytes holds.
     pub fn memory_bytes(&self, size: u64) -> u64 {
         match (&self.input, self.compression) {
-            (Format::Parquet, _) => parquet_memory_bytes(size),
+            (Format::Parquet, _) => parquet_memory_bytes(size).min(self.memory_bytes_max),
             (_, Compression::Zstd) => TEXT_MEMORY_BYTES + (1 << ZSTD_WINDOW_LOG_MAX),
             _ => TEXT_MEMORY_BYTES,
         }
@@ -260,6 +262,7 @@ impl RequestReader {
             output: self.output()?,
             scan_range,
             has_progress: self.is_on("RequestProgress/Enabled")?,
+            memory_bytes_max: u64::MAX,
         })
     }
 }

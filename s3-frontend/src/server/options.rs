@@ -222,6 +222,8 @@ pub struct Limits {
     /// Memory that responses take until clients have read them, in bytes: documents (pages of listings) and lists of an object's parts, each of
     /// more than 64 KiB; over it 503 `SlowDown`. An ordinary page takes 400 KB. One caller alone gets at most four fifths.
     pub response_bytes_max: usize,
+    /// Memory for the queries of S3 Select on all cores of the node together, in bytes; further queries wait.
+    pub query_bytes_max: u64,
     /// For a request's head, from its first byte to its last.
     pub head_timeout: Duration,
     /// Between requests of a connection.
@@ -253,6 +255,7 @@ impl Default for Limits {
             busy_caller_percent_min: 10,
             document_bytes_max: 32 << 20,
             response_bytes_max: 128 << 20,
+            query_bytes_max: 768 << 20,
             head_timeout: Duration::from_secs(15),
             idle_timeout: Duration::from_secs(75),
             body_timeout: Duration::from_secs(30),

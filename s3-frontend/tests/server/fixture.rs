@@ -292,6 +292,7 @@ pub fn small_limits() -> Limits {
         busy_caller_percent_min: 10,
         document_bytes_max: 200 << 10,
         response_bytes_max: 1 << 20,
+        query_bytes_max: 768 << 20,
         head_timeout: Duration::from_secs(5),
         idle_timeout: Duration::from_secs(20),
         body_timeout: Duration::from_secs(10),

@@ -10,6 +10,8 @@ use buckets_s3::server::Limits;
 
 /// With little memory, each list of free buffers keeps at most one part in so many of a core's memory.
 const FREE_BUFFERS_SHARE: usize = 64;
+/// With little memory, the queries of S3 Select get one part in so many of it.
+const QUERY_SHARE: u64 = 4;
 /// With less memory, the buffers of sockets do not grow: 190 uploads at once took 300 MiB there.
 const GROWING_SOCKETS_BYTES_MIN: u64 = 1 << 30;
 /// Their size then. Those of all requests take at most a quarter of the memory.
@@ -69,6 +71,7 @@ pub(super) fn limits(sizing: &Sizing, cores: usize) -> Limits {
         in_flight_max: sizing.of_core(usual.in_flight_max, cores),
         document_bytes_max: sizing.of_core(usual.document_bytes_max, cores),
         response_bytes_max: sizing.of_core(usual.response_bytes_max, cores),
+        query_bytes_max: sizing.memory_bytes().map_or(usual.query_bytes_max, |bytes| bytes / QUERY_SHARE),
         ..usual
     }
 }

@@ -10,9 +10,12 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import zstandard
 
 import damage
 from bucketsd import TARGET, Bucketsd, run, wait_until
+from select_requests import COUNT, NO_HEADER, PARQUET, compressed, stored
+from select_tables import database, parquet_of
 from wire import Wire
 
 MIB = 1 << 20
@@ -230,6 +233,22 @@ def test_a_node_sizes_itself_by_its_control_group():
         assert node.metric("buckets_cores") == 1
         said = "with 256 MiB of memory, caches get 32 MiB"
         assert said in node.concessions() and said in node.log()
+
+
+@pytest.mark.long
+def test_queries_keep_within_256_mib():
+    large = parquet_of(database(), f"SELECT repeat('x', {100 * MIB}) AS a, '{random.randbytes(2 * MIB).hex()}' AS b", "COMPRESSION zstd")
+    # The whole window is used.
+    window = zstandard.ZstdCompressionParameters(window_log=25)
+    text = zstandard.ZstdCompressor(compression_params=window).compress((random.randbytes(100_000).hex() + "\n").encode() * 200)
+    with Server() as node, limited(node):
+        s3 = node.start().client(retries=10)
+        s3.create_bucket(Bucket=BUCKET)
+        stored(s3, BUCKET, large, PARQUET).select().assert_failed("OverMaxParquetBlockSize", "64 MiB")
+        queried = stored(s3, BUCKET, text, compressed(NO_HEADER, "ZSTD"))
+        with ThreadPoolExecutor(12) as pool:
+            assert set(pool.map(lambda _: queried.select(COUNT).text, range(24))) == {"200\n"}
+        node.check_alive()
 
 
 @pytest.mark.long

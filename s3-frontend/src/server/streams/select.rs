@@ -17,10 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Of all queries of a node.
-const MEMORY_BYTES_MAX: u64 = 768 << 20;
-/// A query counts for at least this. So there are fewer of them than computations that one sender may have waiting.
-const QUERY_BYTES_MIN: u64 = MEMORY_BYTES_MAX / 12;
+/// Of a node. They are fewer than the computations that one sender may have waiting.
+const QUERIES_MAX: u64 = 12;
 /// How long a query waits for others to end, and how often it looks.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const WAIT_STEP: Duration = Duration::from_millis(20);
@@ -36,9 +34,11 @@ struct Reserved {
 
 impl Reserved {
     async fn wait_for(shared: &Shared, bytes: u64) -> S3Result<Reserved> {
-        let (of_node, bytes) = (shared.options.usage.query_bytes.clone(), bytes.max(QUERY_BYTES_MIN));
+        let max = shared.options.limits.query_bytes_max;
+        let (of_node, bytes) =
+            (shared.options.usage.query_bytes.clone(), bytes.clamp(max / QUERIES_MAX, max));
         let deadline = shared.env.now().after(WAIT_MAX);
-        let added = |used: u64| Some(used + bytes).filter(|sum| *sum <= MEMORY_BYTES_MAX);
+        let added = |used: u64| Some(used + bytes).filter(|sum| *sum <= max);
         while of_node.fetch_update(Ordering::Relaxed, Ordering::Relaxed, added).is_err() {
             if shared.env.now() >= deadline {
                 return Err(too_many());
@@ -93,9 +93,10 @@ impl SelectStream {
     /// Fails if the SQL is not valid.
     pub(crate) async fn begin(
         shared: &Shared,
-        request: Request,
+        mut request: Request,
         object: ObjectRanges,
     ) -> S3Result<SelectStream> {
+        request.memory_bytes_max = shared.options.limits.query_bytes_max;
         let (size, has_progress) = (object.size, request.has_progress);
         let memory = Reserved::wait_for(shared, request.memory_bytes(size)).await?;
         let unix_ms = shared.env.unix_millis();

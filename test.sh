@@ -263,24 +263,25 @@ sweep() {
     say "$((goal - seeds)) new seeds; what fails is added to $failures"
     while [ "$seeds" -lt "$goal" ]; do
         if [ $# -gt 0 ]; then
-            run_new_seeds 10 "$@"
+            run_new_seeds 10 --test all --test server -- "$@"
         else
             # About half of the time is for those in which all kinds of faults meet.
-            run_new_seeds 24 faults::
-            run_new_seeds 1 --skip faults::
+            run_new_seeds 24 --test all -- faults::
+            run_new_seeds 1 --test all -- --skip faults::
+            run_new_seeds 10 --test server -- sites::random random_changes
         fi
     done
     rm "$progress"
 }
 
-# run_new_seeds TIMES ARGUMENT...: runs the tests that the arguments select with so many times their usual number of seeds.
+# run_new_seeds TIMES ARGUMENT...: runs the tests that the arguments of `cargo test` select with so many times their usual number of seeds.
 run_new_seeds() {
     times="$1"
     shift
     start=$(date +%s)
     first=$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')
     BUCKETS_SIM_FIRST_SEED="$first" BUCKETS_SIM_TIMES="$times" nice -n 19 cargo test --profile fuzz --locked --workspace \
-        --no-fail-fast --test all -- --nocapture --skip real --skip encrypted "$@" >"$log" 2>&1
+        --no-fail-fast "$@" --nocapture --skip real --skip encrypted >"$log" 2>&1
     grep -E "replay with|the smallest plan that still fails|^BUCKETS_SIM_SEED=|didn't exit successfully" "$log" | tee -a "$failures"
     # The last of these lines of each test: "NAME: 100 of 100 seeds, ..."
     ran=$(sed -n 's/^\(.* \)\{0,1\}\([^ ]*\): \([0-9]*\) of [0-9]* seeds, .*/\2 \3/p' "$log" |
@@ -316,7 +317,7 @@ done
 say "building"
 if [ "$stage" = sweep ]; then
     # It runs for hours: a build that takes longer and is several times as fast pays.
-    cargo test --locked --workspace --profile fuzz --test all --no-run || die "the build failed"
+    cargo test --locked --workspace --profile fuzz --test all --test server --no-run || die "the build failed"
     sweep "$@"
     exit
 fi

@@ -1,7 +1,7 @@
 //! Objects over erasure sets: metadata partitions, chunk routing, object operations.
 //!
 //! The path of a PUT: `object::put` reads the body, `chunk::write` encodes it and writes the chunks, `partition`
-//! decides and replicates the manifest. `core` knows which core owns what, `exchange` carries requests between cores.
+//! decides and replicates the manifest. `core` knows which core owns what, `net` carries requests between cores.
 
 pub mod api;
 #[cfg(feature = "bench")]

@@ -170,7 +170,7 @@ pub enum PlanError {
     },
     /// The last set cannot be removed.
     #[error(
-        "set {0} is the only active set, so its partitions cannot move anywhere; add another set first (bucketsctl set add)"
+        "set {0} is the only active set without a storage class, so its partitions cannot move anywhere; add another set first (bucketsctl set add)"
     )]
     LastSet(u16),
     /// There are too few partitions for the new disks.

@@ -57,9 +57,10 @@ impl AdminClientError {
 
 /// Code and message of an S3 error in XML, which is the answer to a wrong signature. Missing elements get defaults.
 pub(crate) fn s3_error(body: &[u8]) -> AdminError {
-    let reason = match body.is_empty() {
-        true => "the server gave no reason",
-        false => "this is not the answer of an S3 server; check the address",
+    let reason = match body {
+        [] => "the server gave no reason",
+        _ if body.starts_with(b"This port speaks HTTPS") => "this port speaks HTTPS: use an https:// URL",
+        _ => "this is not the answer of an S3 server; check the address",
     };
     AdminError {
         code: element(body, "Code").unwrap_or_else(|| "UnknownError".to_owned()),

@@ -58,13 +58,56 @@ pub(crate) fn parse_url(setting: &str, url: &str) -> Result<Url, IntegrationsErr
     })
 }
 
-/// An error with its causes: the first one alone is "error sending request".
+/// An error with its causes, in words for an operator.
 pub(crate) fn causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        text = format!("{text}: {cause}");
-        next = cause.source();
+    let texts = std::iter::successors(Some(error), |&error| error.source()).map(ToString::to_string);
+    let said: Vec<String> = texts.filter_map(in_plain_words).collect();
+    if said.is_empty() { error.to_string() } else { said.join(": ") }
+}
+
+/// One of the causes that the libraries name. `None`: it says only which of their layers has passed the error on.
+fn in_plain_words(cause: String) -> Option<String> {
+    Some(match cause.as_str() {
+        "error sending request" | "client error (SendRequest)" | "tcp connect error" | "dns error" => {
+            return None;
+        }
+        "client error (Connect)" => "cannot connect".to_owned(),
+        "received corrupt message of type InvalidContentType" => "it does not speak HTTPS".to_owned(),
+        // The second is the error if a trusted CA has the same name.
+        "invalid peer certificate: UnknownIssuer" | "invalid peer certificate: BadSignature" => {
+            format!("{cause}; see \"Trust a CA of your own\" in docs/tls.md")
+        }
+        _ => cause,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    fn failure_of(url: String) -> String {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let sent = runtime.block_on(async { client(Duration::from_secs(60)).unwrap().get(url).send().await });
+        causes(&sent.unwrap_err().without_url())
     }
-    text
+
+    #[test]
+    fn failed_connections_are_told_in_plain_words() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = std::thread::spawn(move || {
+            let (mut connection, _) = listener.accept().unwrap();
+            drop(listener);
+            connection.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+            drop(connection.read_to_end(&mut Vec::new()));
+        });
+        assert_eq!(failure_of(format!("https://{address}")), "cannot connect: it does not speak HTTPS");
+        server.join().unwrap();
+        assert_eq!(
+            failure_of(format!("http://{address}")),
+            "cannot connect: Connection refused (os error 111)"
+        );
+    }
 }

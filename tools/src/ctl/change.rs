@@ -77,7 +77,7 @@ impl ChangeArgs {
                 )?,
                 TopologyChange::AddDisks { .. } if moves.moves.is_empty() => writeln!(
                     out,
-                    "the new disks first take over the chunks of lost disks, and get their share when no other data moves and there is \
+                    "the new disks first take over the chunks of any lost disks, and get their share when no other data moves and there is \
                      enough space"
                 )?,
                 TopologyChange::LoseDisks { .. } if moves.moves.is_empty() => {

@@ -151,8 +151,8 @@ pub(super) fn overview(remotes: &[RemoteInfo]) -> Table {
         let state = if remote.failure.is_some() { "failing".to_owned() } else { state(remote) };
         let data = match (remote.kind, remote.usage.map_or(0, |usage| usage.changes)) {
             (RemoteKind::Gateway, _) => "cached".to_owned(),
-            (RemoteKind::Migration, 0) => "to fetch".to_owned(),
-            (RemoteKind::Migration, changes) => format!("to fetch, {changes} changes to mirror"),
+            (RemoteKind::Migration, 0) => "found to fetch".to_owned(),
+            (RemoteKind::Migration, changes) => format!("found to fetch, {changes} changes to mirror"),
             (RemoteKind::Tier | RemoteKind::Unknown, _) => "stored".to_owned(),
         };
         table.row(vec![

@@ -118,7 +118,7 @@ pub enum DaemonError {
     #[error(transparent)]
     Lock(#[from] LockError),
     #[error(
-        "the disks of this machine belong to a deployment of {0} nodes: start with --cluster FILE instead of --disks"
+        "the disks of this machine belong to a deployment of {0} nodes: start with --cluster FILE, and without --disks"
     )]
     HasNodes(usize),
     #[error(
@@ -424,8 +424,10 @@ fn network(cluster: &NodeCluster, map: &Arc<NodeMap>, tls: Option<Tls>) -> Resul
 }
 
 fn start_log(config: &NodeConfig, trace: Arc<Trace>) -> Result<(), DaemonError> {
-    let filter = tracing_subscriber::EnvFilter::try_new(&config.log_level)
-        .map_err(|error| DaemonError::Log(error.to_string()))?;
+    // That crate logs each refused certificate without naming the server. Its callers report them.
+    let filter =
+        tracing_subscriber::EnvFilter::try_new(format!("rustls_platform_verifier=off,{}", config.log_level))
+            .map_err(|error| DaemonError::Log(error.to_string()))?;
     let style = match config.log_format {
         LogFormat::Json => LogStyle::Json,
         LogFormat::Human if std::io::stderr().is_terminal() => LogStyle::Coloured,

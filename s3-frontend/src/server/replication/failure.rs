@@ -108,6 +108,9 @@ impl HttpResponse {
         let code = self.element("Error/Code");
         let why = match &code {
             Some(code) => format!("{code}: {}", self.element("Error/Message").unwrap_or_default()),
+            None if self.body.starts_with(b"This port speaks HTTPS") => {
+                "it speaks HTTPS: use an https:// URL".to_owned()
+            }
             None => format!("it answers with status {}", self.status),
         };
         let kind = match (self.status, code.as_deref()) {

@@ -57,6 +57,11 @@ pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<E
                 "the locations and keys of tiers and gateway buckets are left out; in another deployment, add them before `bucketsctl apply`",
             );
         }
+        if client.replication_targets().is_ok_and(|all| all.iter().any(|target| !target.is_configured)) {
+            note(
+                "the targets of replication are left out; in another deployment, add them before `bucketsctl apply`",
+            );
+        }
         let accounts = accounts(&client)?;
         if accounts.is_empty() {
             note_denied("the settings of the account, and all other accounts");

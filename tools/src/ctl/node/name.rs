@@ -66,8 +66,8 @@ pub(in crate::ctl) fn name(args: NameArgs, out: &mut Output<'_>) -> Result<Exit,
             .map_err(|error| CtlError::NotWritten { path: path.clone(), error })?;
     }
     let next = format!(
-        "restart bucketsd here with --cluster {} --node {} instead of --disks (and with --master-keys if --dev created that file); then \
-         copy these files to the machines that will join (\"Add nodes\" in docs/scaling.md)",
+        "restart bucketsd here with --cluster {} --node {} instead of --disks (`bucketsd server` keeps its folders; add \
+         --master-keys if --dev created that file); then copy these files to the machines that will join (\"Add nodes\" in docs/scaling.md)",
         path.display(),
         node.name()
     );

@@ -2,7 +2,7 @@
 
 use super::answer::{NOT_IMPLEMENTED, Refusal};
 
-const BATCH: &str = "Use `bucketsctl batch` to delete, copy, move, restore or tag many objects.";
+const BATCH: &str = "Use `bucketsctl batch` to delete, copy, move, restore, tag or replicate many objects.";
 const CONFIGURATION: &str =
     "Settings are in the configuration of bucketsd, not in the deployment: see docs/configuration.md.";
 const DISKS: &str =

@@ -40,7 +40,7 @@ fn many_clients_of_a_node_make_it_read_an_object_at_most_twice() {
                 let mut reading = Box::pin(read_range(&stores[client as usize % 2], range.clone()));
                 // The first ones begin the reads, and go away at any moment.
                 if client < 4 {
-                    env.timeout(Duration::from_micros(50 << (client + seed)), reading.as_mut()).await;
+                    env.timeout(Duration::from_micros(50 << (client + seed % 4)), reading.as_mut()).await;
                     return;
                 }
                 assert!(reading.await == body[range.start as usize..range.end as usize]);

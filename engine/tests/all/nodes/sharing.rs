@@ -300,8 +300,8 @@ fn equal_parts_of_one_account_are_stored_once() {
     sweep(0..2, |seed| {
         run(seed, async |_, nodes, env| {
             let store = nodes.store(&env, 0, 0).await;
-            // With the second seed, they are spread first.
-            let content = Content { len: LARGE.len + seed * SPREAD_BYTES_MIN, ..LARGE };
+            // With odd seeds, they are spread first.
+            let content = Content { len: LARGE.len + seed % 2 * SPREAD_BYTES_MIN, ..LARGE };
             let encrypted = Content { seed: 8, ..content };
             let mut objects = Vec::new();
             for (bucket, owner) in

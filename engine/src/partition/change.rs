@@ -139,6 +139,10 @@ impl Change {
         }
     }
 
+    pub(super) fn tells_sites(&self) -> bool {
+        !self.for_sites.is_empty()
+    }
+
     /// Adds chunks to remove, in one row for all parts of a version.
     pub(super) fn add_garbage(&mut self, object: ObjectId, parts: &[Part]) {
         if !parts.is_empty() {

@@ -376,6 +376,19 @@ fn a_site_whose_url_for_the_other_leads_to_itself_says_so_and_loses_nothing() {
 }
 
 #[test]
+fn a_write_that_loses_to_a_removal_goes_although_no_comparison_has_told_of_that() {
+    let world = two_sites(0);
+    world.node(0).jump_wall_clock(300_000);
+    world.isolate(0);
+    world.write(0, "/plain/key", "deleted");
+    world.delete(0, "/plain/key").expect(204);
+    world.settle(0..2);
+    world.write(1, "/plain/key", "with an earlier stamp");
+    world.expect_equal(0..2);
+    world.get(1, "/plain/key").expect(404);
+}
+
+#[test]
 fn adding_a_site_again_replaces_its_key() {
     let world = two_sites(1000);
     let key = |site: usize| {

@@ -115,13 +115,14 @@ impl Key<'_> {
         kind: SiteChangeKind,
     ) {
         let Some(sites) = open.settings.sites() else { return };
-        let what = SiteChange {
-            bucket: self.bucket,
-            key: self.key.to_owned(),
-            kind,
-            unix_ms: self.core.wall_unix_ms(),
-        };
-        change.tell_sites(sites.others.iter().copied().filter(|site| Some(*site) != open.from_site), &what);
+        change.tell_sites(
+            sites.others.iter().copied().filter(|site| Some(*site) != open.from_site),
+            &self.change_for_sites(kind),
+        );
+    }
+
+    pub(in crate::partition) fn change_for_sites(&self, kind: SiteChangeKind) -> SiteChange {
+        SiteChange { bucket: self.bucket, key: self.key.to_owned(), kind, unix_ms: self.core.wall_unix_ms() }
     }
 
     pub(in crate::partition) fn put_removal(&self, change: &mut Change, removed: &RemovedVersion) {

@@ -36,7 +36,7 @@ async fn open_for(key: Key<'_>, lead: &Lead, from: u8) -> Result<OpenBucket, Ref
 }
 
 async fn commit(key: Key<'_>, lead: &Lead, open: &OpenBucket, change: &mut Change) -> Result<(), Refusal> {
-    if change.batch.is_empty() {
+    if change.batch.is_empty() && !change.tells_sites() {
         return key.core.confirm_leader(key.group, lead.term).await;
     }
     next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::Versions).await?;
@@ -70,8 +70,13 @@ pub(super) async fn version(
     let null = if manifest.is_null { key.version(VersionId::Null).await? } else { None };
     let removed = key.removal(if manifest.is_null { NULL_REMOVAL } else { manifest.order }).await?;
     let own = key.at_order(manifest.order).await?;
-    let is_outdated = null.as_ref().is_some_and(|null| null.manifest.order > manifest.order)
-        || removed.is_some_and(|removed| removed.covers(manifest.order, &manifest.sharing.stamps().lock));
+    let covering = removed.filter(|removed| removed.covers(manifest.order, &manifest.sharing.stamps().lock));
+    let is_outdated =
+        covering.is_some() || null.as_ref().is_some_and(|null| null.manifest.order > manifest.order);
+    // Comparisons leave out the removals of keys that neither site has, so the sender may never have heard of this one.
+    if let Some(removed) = covering {
+        change.tell_sites([from].into_iter(), &key.change_for_sites(SiteChangeKind::Removed(removed)));
+    }
     if own.is_some() || is_outdated {
         let chunks = |manifest: &Manifest| manifest.parts().first().map(|part| part.object);
         let has_other_chunks = chunks(&manifest)

@@ -290,7 +290,7 @@ def test_an_outdated_drive_is_outvoted(written, drives, node):
     assert list(files(drives, "d?/[hp]*/**/*")) == [drives / "d1/plain/removed/xl.meta"]
 
 
-@pytest.mark.parametrize(("rotten", "cause"), [([0], "do not fit together"), ([0, 5], "do not have its ETag")])
+@pytest.mark.parametrize(("rotten", "cause"), [([0], "do not fit together"), ([0, 5], "has another ETag")])
 def test_a_misplaced_shard_does_not_stand_in_for_a_rotten_one(drives, node, rotten, cause):
     shards = list(drives.glob("d?/bodies/parts/*/part.2"))
     # The first four shards have the data. The position of each drive's follows from the name of the key.
@@ -317,19 +317,24 @@ def test_older_drives_do_not_replace_what_was_freed(drives, node):
     assert len(list(drives.glob("d?/plain/replaced/xl.meta"))) == 6
 
 
-def test_older_drives_do_not_hide_a_version_that_was_freed(tmp_path, node):
+@pytest.mark.parametrize("deleted", [None, "first", "second"])
+def test_older_drives_do_not_undo_a_version_that_was_freed(tmp_path, node, deleted):
     newer, older = tmp_path / "newer", tmp_path / "older"
     newer.mkdir()
     with run_minio(program("minio"), newer) as (url, _):
         client = client_of(url)
         client.create_bucket(Bucket="history", ObjectLockEnabledForBucket=True)
-        client.put_object(Bucket="history", Key="k", Body=b"first")
-        shutil.copytree(newer, older, ignore=shutil.ignore_patterns("tmp"))
-        client.put_object(Bucket="history", Key="k", Body=b"second")
+        for body in ("first", "second"):
+            client.put_object(Bucket="history", Key="k", Body=body.encode())
+            if body == deleted:
+                client.delete_object(Bucket="history", Key="k")
+            if body == "first":
+                shutil.copytree(newer, older, ignore=shutil.ignore_patterns("tmp"))
     from_disks(newer, node, *FREE, patterns=["minio"])
+    before = shown(node.client(), "history")
     _, messages = from_disks(older, node, patterns=["minio"], status=1)
     assert list(messages) == ["history/k"] and "a newer one" in messages["history/k"]
-    assert node.client().get_object(Bucket="history", Key="k")["Body"].read() == b"second"
+    assert shown(node.client(), "history") == before and len(before["k"]) == 2 + (deleted == "second")
 
 
 def test_what_cannot_be_read_is_reported_and_stays_whole(written, drives, node):

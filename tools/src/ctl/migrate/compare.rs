@@ -89,11 +89,12 @@ impl Key {
         })
     }
 
-    /// Whether the current object is a copy of one that was written after that of `source`.
+    /// Whether the newest object is a copy of one that was written after all of `source`. Either may be below a delete marker.
     pub(super) fn has_newer_than(&self, source: &Key) -> bool {
-        self.current().zip(source.current()).is_some_and(|(copy, original)| {
+        let newest = source.objects.last().map_or("", |original| original.last_modified.as_str());
+        self.objects.last().is_some_and(|copy| {
             let written = copy.migrated_from.as_deref().and_then(|name| name.split('/').nth(1));
-            written.is_some_and(|written| written > original.last_modified.as_str())
+            written.is_some_and(|written| written > newest)
         })
     }
 

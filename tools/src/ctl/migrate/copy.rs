@@ -327,7 +327,7 @@ fn etag_of_parts(etags: &[String]) -> String {
 }
 
 /// Whether ETags depend on a key, and not only on the body.
-fn has_kms_key(found: &Response) -> bool {
+pub(super) fn has_kms_key(found: &Response) -> bool {
     found.header(ENCRYPTION).is_some_and(|method| method.starts_with("aws:kms"))
 }
 

@@ -8,7 +8,7 @@
 
 use super::Migration;
 use super::compare::plan;
-use super::copy::{ENCRYPTION, KMS_KEY, Links, kept_headers};
+use super::copy::{ENCRYPTION, KMS_KEY, Links, has_kms_key, kept_headers};
 use super::drive_reader::{TAGGING, unreadable};
 use super::source::Reader;
 use crate::ctl::configuration::SourceBucket;
@@ -70,8 +70,13 @@ impl<'a> Migration<'a> {
             return Err(unreadable(format!("its copy has another {name}")));
         }
         // Without a spare shard, nothing else shows a misplaced one: the bytes below would be wrong on both sides.
-        if expected.header(ENCRYPTION).is_none() && differ_in_content(&original.etag, &copy.etag) {
-            return Err(unreadable("its bytes on the drives do not have its ETag, and nor has its copy"));
+        if expected.header(ENCRYPTION).is_none()
+            && !has_kms_key(&found)
+            && differ_in_content(&original.etag, &copy.etag)
+        {
+            return Err(unreadable(
+                "its copy has another ETag: it is damaged on the drives, or one of the two servers makes ETags without MD5",
+            ));
         }
         let tags = |header: Option<(String, String)>| -> BTreeSet<String> {
             header.iter().flat_map(|(_, tags)| tags.split('&')).map(str::to_owned).collect()

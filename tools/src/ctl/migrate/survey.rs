@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 
 const LEFTOVERS: &str = "some drives have a version that was deleted or never completed; it is not copied, and the files of this key stay";
-const NEWER_HERE: &str = "the object here is a copy of a newer one than these drives have; to replace it, delete it here, then run the command again";
+const NEWER_HERE: &str = "the object here is a copy of a newer one than these drives have; to replace it, delete that version here, then run the command again";
 
 /// Which listings are compared.
 #[derive(Clone, Copy, PartialEq)]
@@ -138,7 +138,7 @@ impl<'a> Migration<'a> {
         let step = plan(&there, &here, self.may_delete);
         self.tally.keys.fetch_add(u64::from(pass == Pass::Everything || step != Ok(None)), Ordering::Relaxed);
         // The drives are outdated, or those of another MinIO. The original of the copy may have been freed.
-        if matches!(self.source, Source::Drives(_)) && here.has_newer_than(&there) {
+        if matches!(self.source, Source::Drives(_)) && step != Ok(None) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
         }
         Ok(step?.map(|step| (step, here.current().map(|current| current.etag.clone()))))

@@ -36,9 +36,13 @@ pub(super) async fn change(call: &Call<'_>, request: SiteRequest) -> AdminResult
         SiteRequest::Compare { .. } => Action::SiteReplicationResync,
     };
     check_deployment(call, action)?;
+    let is_add = matches!(request, SiteRequest::Add { .. });
     Box::pin(sites::change(call, request)).await?;
     tracing::info!(by = call.caller_name(), change = %accepted, "an administrator changed the sites");
     call.note_details(|| accepted);
+    if is_add {
+        Box::pin(sites::check_ways_back(call)).await?;
+    }
     Ok(())
 }
 

@@ -287,11 +287,11 @@ async fn add(shared: &Shared, own: Option<(String, String)>, sites: &[NewSite]) 
             ));
         }
     }
-    check_ways_back(shared).await
+    Ok(())
 }
 
 /// Fails if another site cannot reach one of the group. Nothing would be copied between these two, in either direction.
-async fn check_ways_back(shared: &Shared) -> Result<(), ObjectError> {
+pub(crate) async fn check_ways_back(shared: &Shared) -> Result<(), ObjectError> {
     let others = Group::of(shared).map(|group| group.others).unwrap_or_default();
     let ask = async |site: &Site| {
         let why = Channel::to(shared, site).ok()?.ask::<Option<String>>(&Message::Reach).await.ok()??;

@@ -27,7 +27,7 @@ mod worker;
 
 pub(crate) use channel::PEER_KEY;
 pub(crate) use fetch::fetch_missing;
-pub(crate) use join::change;
+pub(crate) use join::{change, check_ways_back};
 pub(crate) use send::deliver;
 pub(crate) use serve::serve;
 pub(crate) use state::SiteState;

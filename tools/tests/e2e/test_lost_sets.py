@@ -126,6 +126,8 @@ def test_one_of_three_sets_is_enough_to_continue() -> None:
         numbers = [str(disk["number"]) for disk in lost]
         advice = f"bucketsctl recover --accept-loss {' '.join(numbers)}\n"
         wait_until(lambda: advice in server.control("info").stdout, tell=lambda: server.control("info"))
+        # Empty disks are noticed at once, while the others may still be reading their logs.
+        wait_until(lambda: all(disk["condition"] == "ok" for disk in server.info()["sets"][2]["disks"]), 60, server.info)
         assert "all requests fail" in server.control("info").stdout
         assert server.control("recover", *numbers).returncode == 1
         report = server.directory / "lost.jsonl"

@@ -24,7 +24,7 @@ const NAME_BYTES_MAX: usize = 63;
 const BYTES_PER_SECOND_MIN: u64 = 100_000;
 /// For a site to note that one was removed. It learns that from the others, too.
 const REMOVED_TIMEOUT: Duration = Duration::from_secs(5);
-/// For a site to reach another one. Less than the site that has asked for this waits.
+/// For a site to reach another one. Shorter than the timeout of the site that has asked.
 const REACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// For this deployment to forget the group that it has just left.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -291,6 +291,7 @@ async fn add(shared: &Shared, own: Option<(String, String)>, sites: &[NewSite]) 
 }
 
 /// Fails if another site cannot reach one of the group. Nothing would be copied between these two, in either direction.
+/// A site that gives no answer, such as an older build, is passed over: `bucketsctl site status` shows its problems.
 pub(crate) async fn check_ways_back(shared: &Shared) -> Result<(), ObjectError> {
     let others = Group::of(shared).map(|group| group.others).unwrap_or_default();
     let ask = async |site: &Site| {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Of a node. They are fewer than the computations that one sender may have waiting.
+/// Queries of a node at a time. They are fewer than the computations that one sender may have waiting.
 const QUERIES_MAX: u64 = 12;
 /// How long a query waits for others to end, and how often it looks.
 const WAIT_MAX: Duration = Duration::from_secs(20);

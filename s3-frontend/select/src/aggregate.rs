@@ -29,15 +29,17 @@ impl Accumulator {
             Aggregate::Count => self.count += i64::from(!value.is_absent()),
             Aggregate::Sum | Aggregate::Average => {
                 let Some(number) = value.number()? else { return Ok(()) };
-                let sum = match (&self.value, number) {
-                    // It may need more than 64 bits.
-                    (Value::Number(Number::Int(sum)), Number::Int(int)) if sum.checked_add(int).is_none() => {
-                        Number::Decimal(i128::from(*sum) + i128::from(int), 0)
-                    }
-                    (Value::Number(sum), _) => sum.apply(Arithmetic::Add, number)?,
-                    _ => number,
-                };
-                (self.value, self.count) = (Value::Number(sum), self.count + 1);
+                match (&mut self.value, number) {
+                    (Value::Number(Number::Int(sum)), Number::Int(int)) => match sum.checked_add(int) {
+                        Some(added) => *sum = added,
+                        None => {
+                            self.value = Value::Number(Number::Decimal(i128::from(*sum) + i128::from(int), 0))
+                        }
+                    },
+                    (Value::Number(sum), _) => *sum = sum.apply(Arithmetic::Add, number)?,
+                    (empty, _) => *empty = Value::Number(number),
+                }
+                self.count += 1;
             }
             Aggregate::Minimum | Aggregate::Maximum
                 if value.is_absent() || self.is_untyped && value.is_blank() => {}

@@ -18,6 +18,12 @@ pub(crate) enum Type {
 
 /// An empty text becomes null, because that is how CSV says it.
 pub(crate) fn cast(value: Value<'_>, to: Type) -> Result<Value<'_>> {
+    // The most frequent cast needs no arithmetic in 128 bits.
+    if let (Value::Text(text), Type::Int) = (&value, to)
+        && let Ok(int) = text.parse()
+    {
+        return Ok(Value::int(int));
+    }
     let number = || match value {
         Value::Bool(value) => Ok(Some(Number::Int(value.into()))),
         _ => value.number(),
@@ -70,6 +76,9 @@ pub(crate) fn order(left: &Value<'_>, right: &Value<'_>) -> Result<Option<Orderi
 
 /// `None` if that is unknown. Values of different types differ.
 pub(crate) fn are_equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
+    if let (Value::Text(left), Value::Text(right)) = (left, right) {
+        return Some(left == right);
+    }
     match order(left, right) {
         Ok(Some(order)) => Some(order.is_eq()),
         _ if left.is_blank() || right.is_blank() => None,

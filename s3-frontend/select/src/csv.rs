@@ -28,13 +28,12 @@ pub(crate) struct Reader {
     expects_header: bool,
     /// From the header.
     names: Vec<String>,
-    /// The position of each of [`Query::columns`].
-    columns: Vec<usize>,
+    columns: Columns,
     /// The fields of the record without their quotes, and where each ends. `filled`: how much of both is in use.
     bytes: Vec<u8>,
     ends: Vec<usize>,
     filled: (usize, usize),
-    /// Where the fields of a record without quotes end.
+    /// Where the needed fields of a record without quotes end.
     delimiters: Vec<usize>,
     /// Of the last record that was begun.
     number: u64,
@@ -62,8 +61,21 @@ fn position_of(name: &Name, names: Option<&[String]>) -> Result<usize> {
     }
 }
 
-fn positions(query: &Query, names: Option<&[String]>) -> Result<Vec<usize>> {
-    query.columns.iter().map(|name| position_of(name, names)).collect()
+#[derive(Default)]
+struct Columns {
+    /// Of each of [`Query::columns`].
+    positions: Vec<usize>,
+    /// The query looks at no field after so many.
+    fields_needed: usize,
+}
+
+impl Columns {
+    fn of(query: &Query, names: Option<&[String]>) -> Result<Columns> {
+        let positions =
+            query.columns.iter().map(|name| position_of(name, names)).collect::<Result<Vec<_>>>()?;
+        let named = positions.iter().max().map_or(0, |last| last + 1);
+        Ok(Columns { positions, fields_needed: if query.needs_all { usize::MAX } else { named } })
+    }
 }
 
 impl Reader {
@@ -81,7 +93,11 @@ impl Reader {
             place: Place::BetweenRecords,
             expects_header: options.header != Header::None,
             names: Vec::new(),
-            columns: if options.header == Header::Use { Vec::new() } else { positions(query, None)? },
+            columns: if options.header == Header::Use {
+                Columns::default()
+            } else {
+                Columns::of(query, None)?
+            },
             bytes: vec![0; 4 << 10],
             ends: vec![0; 64],
             filled: (0, 0),
@@ -160,7 +176,8 @@ impl Reader {
             return Ok(None);
         };
         self.delimiters.clear();
-        self.delimiters.extend(memchr::memchr_iter(self.options.field_delimiter, &input[..end]));
+        let delimiters = memchr::memchr_iter(self.options.field_delimiter, &input[..end]);
+        self.delimiters.extend(delimiters.take(self.columns.fields_needed));
         self.delimiters.push(end);
         let text = str::from_utf8(&input[..end]).map_err(|_| Error::not_utf8())?;
         run.add(&Row { text, ends: &self.delimiters, gap: 1, names: &self.names, columns: &self.columns })?;
@@ -209,7 +226,7 @@ impl Reader {
         }
         self.names =
             (0..ends).map(|at| Ok(row.field(at)?.into_text().into_owned())).collect::<Result<_>>()?;
-        self.columns = positions(&run.query, Some(&self.names))?;
+        self.columns = Columns::of(&run.query, Some(&self.names))?;
         Ok(())
     }
 }
@@ -220,7 +237,7 @@ struct Row<'a> {
     /// The bytes between two fields.
     gap: usize,
     names: &'a [String],
-    columns: &'a [usize],
+    columns: &'a Columns,
 }
 
 impl Row<'_> {
@@ -233,7 +250,7 @@ impl Row<'_> {
 
 impl Record for Row<'_> {
     fn column(&self, at: usize) -> Result<Value<'_>> {
-        self.field(self.columns[at])
+        self.field(self.columns.positions[at])
     }
 
     fn whole(&self) -> Result<Value<'_>> {

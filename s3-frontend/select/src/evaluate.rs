@@ -1,9 +1,10 @@
 //! The value of an expression for one record, with the three truth values of SQL.
 
-use crate::cast::{are_equal, order};
+use crate::cast::{are_equal, cast, order};
 use crate::error::{Code, Result};
-use crate::functions;
+use crate::functions::{self, Function};
 use crate::limits::RECORD_WORK_MAX;
+use crate::number::Arithmetic;
 use crate::query::{Comparison, Expr, Step};
 use crate::value::Value;
 use std::cell::Cell;
@@ -115,37 +116,23 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Moving a value costs as much as finding a field, so the result is never unpacked and packed again.
     pub(crate) fn value(&self, expr: &'a Expr) -> Result<Value<'a>> {
-        let value = match expr {
-            Expr::Literal(value) => value.borrowed(),
-            Expr::Aggregate(at) => self.aggregates.get(*at).map_or(Value::Null, Value::borrowed),
-            Expr::Path(column, steps) => {
-                let mut value = column.map_or_else(|| self.record.whole(), |at| self.record.column(at))?;
-                self.spend(self.record.take_work())?;
-                if !steps.is_empty() {
-                    self.spend(value.weight())?;
-                    value = steps.iter().try_fold(value, follow)?;
-                }
-                value
-            }
-            Expr::Arithmetic(operation, both) => {
-                match self.value(&both[0])?.number()?.zip(self.value(&both[1])?.number()?) {
-                    Some((left, right)) => Value::Number(left.apply(*operation, right)?),
-                    None => Value::Null,
-                }
-            }
+        let result = match expr {
+            Expr::Literal(value) => Ok(value.borrowed()),
+            Expr::Aggregate(at) => Ok(self.aggregates.get(*at).map_or(Value::Null, Value::borrowed)),
+            Expr::Path(Some(at), steps) if steps.is_empty() => self.record.column(*at),
+            Expr::Path(column, steps) => self.path(*column, steps),
+            Expr::Arithmetic(operation, both) => self.arithmetic(*operation, both),
+            Expr::Cast(to, value) => self.value(value).and_then(|value| cast(value, *to)),
             Expr::Case(compared, cases, otherwise) => {
-                self.case(compared.as_deref(), cases, otherwise.as_deref())?
+                self.case(compared.as_deref(), cases, otherwise.as_deref())
             }
             Expr::Coalesce(all) => {
                 let mut values = all.iter().map(|one| self.value(one));
-                values.find(|value| !value.as_ref().is_ok_and(Value::is_absent)).unwrap_or(Ok(Value::Null))?
+                values.find(|value| !value.as_ref().is_ok_and(Value::is_absent)).unwrap_or(Ok(Value::Null))
             }
-            Expr::Call(function, arguments) => {
-                let argument = |at: usize| arguments.get(at).map(|argument| self.value(argument)).transpose();
-                let arguments = (argument(0)?.unwrap_or(Value::Null), argument(1)?, argument(2)?);
-                functions::call(*function, arguments, &|work| self.spend(work))?
-            }
+            Expr::Call(function, arguments) => self.call(*function, arguments),
             Expr::Not(_)
             | Expr::And(_)
             | Expr::Or(_)
@@ -153,10 +140,33 @@ impl<'a> Evaluator<'a> {
             | Expr::Between(_)
             | Expr::In(..)
             | Expr::IsNull(_)
-            | Expr::IsMissing(_) => self.truth(expr)?.map_or(Value::Null, Value::Bool),
+            | Expr::IsMissing(_) => self.truth(expr).map(|truth| truth.map_or(Value::Null, Value::Bool)),
         };
-        self.spend(WORK_OF_OPERATION + value.weight())?;
-        Ok(value)
+        if let Ok(value) = &result {
+            self.spend(WORK_OF_OPERATION + value.weight() + self.record.take_work())?;
+        }
+        result
+    }
+
+    fn path(&self, column: Option<usize>, steps: &[Step]) -> Result<Value<'a>> {
+        let value = column.map_or_else(|| self.record.whole(), |at| self.record.column(at))?;
+        if !steps.is_empty() {
+            self.spend(value.weight())?;
+        }
+        steps.iter().try_fold(value, follow)
+    }
+
+    fn arithmetic(&self, operation: Arithmetic, [left, right]: &'a [Expr; 2]) -> Result<Value<'a>> {
+        match self.value(left)?.number()?.zip(self.value(right)?.number()?) {
+            Some((left, right)) => left.apply(operation, right).map(Value::Number),
+            None => Ok(Value::Null),
+        }
+    }
+
+    fn call(&self, function: Function, arguments: &'a [Expr]) -> Result<Value<'a>> {
+        let argument = |at: usize| arguments.get(at).map(|argument| self.value(argument)).transpose();
+        let arguments = (argument(0)?.unwrap_or(Value::Null), argument(1)?, argument(2)?);
+        functions::call(function, arguments, &|work| self.spend(work))
     }
 
     fn case(

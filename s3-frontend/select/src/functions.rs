@@ -1,6 +1,6 @@
 //! The functions of SQL that take values and return one. If an argument is absent, so is the result.
 
-use crate::cast::{Type, are_equal, cast};
+use crate::cast::are_equal;
 use crate::error::{Code, Error, Result};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::number::Number;
@@ -10,7 +10,6 @@ use std::borrow::Cow;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Function {
-    Cast(Type),
     CharLength,
     Concat,
     DateAdd(Unit),
@@ -61,7 +60,6 @@ pub(crate) fn call<'a>(
     let other = second.as_ref().unwrap_or(&Value::Null);
     let out_of_range = || Code::EvaluatorInvalidArguments.because("The time is not in the years 1 to 9999.");
     let result = match function {
-        Function::Cast(to) => return cast(first, to),
         Function::NullIf => (are_equal(&first, other) != Some(true)).then_some(first),
         _ if first.is_absent() || second.iter().chain(&third).any(Value::is_absent) => None,
         Function::CharLength => Some(Value::int(text(&first)?.chars().count() as i64)),

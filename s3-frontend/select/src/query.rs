@@ -1,5 +1,6 @@
 //! A query after its SQL was read.
 
+use crate::cast::Type;
 use crate::error::{Code, Error};
 use crate::functions::Function;
 use crate::number::Arithmetic;
@@ -126,6 +127,7 @@ pub(crate) enum Expr {
     IsNull(Box<Expr>),
     IsMissing(Box<Expr>),
     Arithmetic(Arithmetic, Box<[Expr; 2]>),
+    Cast(Type, Box<Expr>),
     /// What is compared with each `WHEN`, these with their results, and the `ELSE`.
     Case(Option<Box<Expr>>, Vec<[Expr; 2]>, Option<Box<Expr>>),
     Coalesce(Vec<Expr>),

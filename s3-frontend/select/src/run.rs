@@ -75,9 +75,10 @@ impl Run {
         let (query, evaluator) = (&*self.query, Evaluator::new(record, &[]));
         if query.filter.as_ref().map_or(Ok(Some(true)), |filter| evaluator.truth(filter))? == Some(true) {
             for ((_, argument), accumulator) in query.aggregates.iter().zip(&mut self.accumulators) {
-                accumulator.add(
-                    argument.as_ref().map_or(Ok(Value::Bool(true)), |argument| evaluator.value(argument))?,
-                )?;
+                accumulator.add(match argument {
+                    Some(argument) => evaluator.value(argument)?,
+                    None => Value::Bool(true),
+                })?;
             }
             if query.aggregates.is_empty() {
                 write(query, &evaluator, RecordWriter::new(&self.output, &mut self.out))?;

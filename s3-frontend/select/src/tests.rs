@@ -80,6 +80,22 @@ fn saved_files_give_the_answer_of_the_clean_one() {
 }
 
 #[test]
+fn fields_are_the_same_whatever_follows_them() {
+    let object = b"a,b,c,d\n1,2,3,4,5\n6,7\n8\n";
+    assert_eq!(run("SELECT b, a FROM S3Object", CSV, object).unwrap(), "2,1\n7,6\n,8\n");
+    assert_eq!(run("SELECT * FROM S3Object WHERE a = 1", CSV, object).unwrap(), "1,2,3,4,5\n");
+    assert_eq!(run("SELECT COUNT(*) FROM S3Object", CSV, object).unwrap(), "3\n");
+    assert_eq!(run("SELECT a FROM S3Object", CSV, b"a,b\n1,\xe4\n"), Err(Code::InvalidTextEncoding));
+}
+
+#[test]
+fn a_sum_of_integers_may_need_more_than_64_bits() {
+    let object = format!("a\n{}\n+1\n 2 \n", i64::MAX);
+    let sum = run("SELECT SUM(CAST(a AS INT)) FROM S3Object", CSV, object.as_bytes());
+    assert_eq!(sum.unwrap(), "9223372036854775810\n");
+}
+
+#[test]
 fn a_path_finds_the_records_of_a_document() {
     let document =
         br#" {"skip": [{"rows": "]}\""}], "rows": [{"n": 1}, {"n": 20}, {}]} {"rows": [{"n": 300}]}"#;

@@ -320,10 +320,11 @@ impl Lowering {
             }
             "CAST" => {
                 expect(1..=3)?;
-                return Ok(Expr::Call(
-                    Function::Cast(type_named(word, &arguments[1..])?),
-                    self.all(&arguments[..1])?,
-                ));
+                return Ok(Expr::Cast(type_named(word, &arguments[1..])?, self.boxed(&arguments[0])?));
+            }
+            "TO_TIMESTAMP" => {
+                expect(1..=1)?;
+                return Ok(Expr::Cast(Type::Timestamp, self.boxed(&arguments[0])?));
             }
             "CHAR_LENGTH" | "CHARACTER_LENGTH" => (Function::CharLength, 1..=1),
             "DATE_ADD" => (Function::DateAdd(unit(Unit::Second)?), 2..=2),
@@ -333,7 +334,6 @@ impl Lowering {
             "NULLIF" => (Function::NullIf, 2..=2),
             "SUBSTRING" => (Function::Substring, 2..=3),
             "TO_STRING" => (Function::ToString, 2..=2),
-            "TO_TIMESTAMP" => (Function::Cast(Type::Timestamp), 1..=1),
             "TRIM" => (Function::Trim { start: word != "TRAILING", end: word != "LEADING" }, 1..=2),
             "UPPER" => (Function::Upper, 1..=1),
             LIST => return Err(unsupported("an operator right after the list of IN")),

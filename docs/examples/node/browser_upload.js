@@ -18,6 +18,7 @@ const escapeHtml = text => text.replace(/[&<>"]/g, char => `&#${char.charCodeAt(
 async function form(doneUrl) {
   const post = await createPresignedPost(s3, {
     Bucket,
+    // biome-ignore lint/suspicious/noTemplateCurlyInString: the server puts in the name of the file
     Key: "uploads/${filename}",
     Fields: { success_action_redirect: doneUrl },
     Conditions: [["content-length-range", 0, FILE_BYTES_MAX]],

@@ -1332,14 +1332,31 @@ def test_a_site_is_added_limited_and_removed(page):
         expect(page.get_by_text("No other sites")).to_be_visible()
 
 
+def add_gateway(server, name, store):
+    store.client().create_bucket(Bucket="theirs")
+    keys = ("--remote-access-key", store.access_key, "--remote-secret-file", store.secret_file)
+    server.control("gateway", "add", name, "--remote-endpoint", store.endpoint, "--bucket", "theirs", *keys, check=True)
+
+
+@pytest.mark.long
+def test_a_gateway_bucket_is_offered_only_what_it_can_have(page, server, bucket_name):
+    with deployments("store") as (store,):
+        add_gateway(server, bucket_name, store)
+        sign_in(page, server.access_key, server.secret_key)
+        go(page, "Buckets")
+        page.goto(f"{page.url}/{bucket_name}/settings/lifecycle")
+        expect(page.get_by_role("tab")).to_have_text(["General", "Access", "CORS", "Website"])
+        expect(page.get_by_role("heading", name="Request limits")).to_be_visible()
+        expect(page.get_by_role("heading", name=re.compile("Versioning|Object lock|Quota|encryption|Deduplication"))).to_have_count(0)
+        server.control("gateway", "remove", bucket_name, check=True)
+
+
 @pytest.mark.long
 def test_a_bucket_is_only_emptied_if_it_can_be_deleted(page, server, s3, bucket):
     fork, gateway = f"{bucket}-fork", f"{bucket}-gateway"
     with deployments("store") as (store,):
-        store.client().create_bucket(Bucket="theirs")
+        add_gateway(server, gateway, store)
         store.client().put_object(Bucket="theirs", Key="kept", Body=b"theirs")
-        keys = ("--remote-access-key", store.access_key, "--remote-secret-file", store.secret_file)
-        server.control("gateway", "add", gateway, "--remote-endpoint", store.endpoint, "--bucket", "theirs", *keys, check=True)
         s3.put_object(Bucket=bucket, Key="kept", Body=b"ours")
         server.control("bucket", "fork", bucket, fork, check=True)
         sign_in(page, server.access_key, server.secret_key)

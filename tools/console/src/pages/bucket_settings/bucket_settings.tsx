@@ -3,7 +3,7 @@ import type { ComponentType } from "react";
 import { goTo, pageLink } from "../../router";
 import { Page } from "../../ui/page";
 import { TabList } from "../../ui/tab_list";
-import { BucketKindNote } from "../buckets/bucket_kind";
+import { BucketKindNote, useIsGateway } from "../buckets/bucket_kind";
 import { BucketsLink, ObjectsButton } from "../buckets/bucket_links";
 import { AccessSettings } from "./access_settings";
 import { CorsSettings } from "./cors_settings";
@@ -25,23 +25,25 @@ const SECTIONS: Record<string, { label: string; content: ComponentType<{ bucket:
   website: { label: "Website", content: WebsiteSettings },
 };
 
+const NOT_OF_GATEWAYS = ["lifecycle", "snapshots", "notifications", "replication"];
+
 export default function BucketSettings({ bucket, section = "general" }: { bucket: string; section?: string }) {
-  const Content = SECTIONS[section]?.content ?? GeneralSettings;
+  const hidden = useIsGateway(bucket) ? NOT_OF_GATEWAYS : [];
+  const offered = Object.entries(SECTIONS).filter(([name]) => !hidden.includes(name));
+  const shown = offered.some(([name]) => name === section) ? section : "general";
+  const Content = SECTIONS[shown]?.content ?? GeneralSettings;
   return (
     <Page title={bucket} above={<BucketsLink />} actions={<ObjectsButton bucket={bucket} />}>
       <BucketKindNote bucket={bucket} />
-      <Tabs
-        value={section in SECTIONS ? section : "general"}
-        onChange={value => goTo(pageLink(["buckets", bucket, "settings", value ?? "general"]))}
-      >
-        <TabList shown={section}>
-          {Object.entries(SECTIONS).map(([name, { label }]) => (
+      <Tabs value={shown} onChange={value => goTo(pageLink(["buckets", bucket, "settings", value ?? "general"]))}>
+        <TabList shown={shown}>
+          {offered.map(([name, { label }]) => (
             <Tabs.Tab key={name} value={name}>
               {label}
             </Tabs.Tab>
           ))}
         </TabList>
-        <Tabs.Panel value={section in SECTIONS ? section : "general"} pt="lg">
+        <Tabs.Panel value={shown} pt="lg">
           <Content key={bucket} bucket={bucket} />
         </Tabs.Panel>
       </Tabs>

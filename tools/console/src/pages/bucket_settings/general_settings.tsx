@@ -19,6 +19,7 @@ import { LimitsFields } from "../../ui/limits_fields";
 import { QuotaFields } from "../../ui/quota_fields";
 import { Section } from "../../ui/section";
 import { TagsEditor } from "../../ui/tags_editor";
+import { useIsGateway } from "../buckets/bucket_kind";
 import { CompressionSetting } from "./compression_setting";
 import { DeduplicationSetting } from "./deduplication_setting";
 import { Setting } from "./setting";
@@ -27,28 +28,12 @@ const TAGS_MAX = 50;
 const UsageChart = lazy(() => import("../../ui/usage_chart"));
 
 export function GeneralSettings({ bucket }: { bucket: string }) {
+  const isGateway = useIsGateway(bucket);
   return (
     <Stack>
-      <Setting
-        bucket={bucket}
-        title="Versioning"
-        about="Old versions of overwritten or deleted objects are kept and can be restored. They use space."
-        what="the versioning"
-        load={getVersioning}
-        save={(name, value) => setVersioning(name, value === "enabled")}
-      >
-        {(value, set, saved) => (
-          <Switch
-            label={value === "enabled" ? "Versions are kept" : "Versions are not kept"}
-            checked={value === "enabled"}
-            onChange={event => set(event.currentTarget.checked ? "enabled" : saved === "enabled" ? "suspended" : saved)}
-          />
-        )}
-      </Setting>
-      <ObjectLockSetting bucket={bucket} />
-      <Allowed to="SetBucketQuota">
-        <QuotaSetting bucket={bucket} />
-      </Allowed>
+      {!isGateway && <VersioningSetting bucket={bucket} />}
+      {!isGateway && <ObjectLockSetting bucket={bucket} />}
+      <Allowed to="SetBucketQuota">{!isGateway && <QuotaSetting bucket={bucket} />}</Allowed>
       <Allowed to="DataUsageInfo">
         <Section title="Usage" about="The total size of all objects and versions.">
           <Suspense fallback={<Skeleton h={170} />}>
@@ -56,43 +41,10 @@ export function GeneralSettings({ bucket }: { bucket: string }) {
           </Suspense>
         </Section>
       </Allowed>
-      <Setting
-        bucket={bucket}
-        title="Default encryption"
-        about="For uploads that do not choose their own encryption. Existing objects do not change."
-        what="the default encryption"
-        load={getEncryption}
-        save={setEncryption}
-      >
-        {(value, set) => (
-          <Group align="flex-end">
-            <Select
-              aria-label="Encryption"
-              value={value.algorithm}
-              onChange={algorithm => algorithm && set({ ...value, algorithm: algorithm as typeof value.algorithm })}
-              data={[
-                { value: "none", label: "None" },
-                { value: "AES256", label: "SSE-S3: keys of the deployment" },
-                { value: "aws:kms", label: "SSE-KMS: a key with a name" },
-                { value: "aws:kms:dsse", label: "DSSE-KMS: the same, in two layers" },
-              ]}
-              allowDeselect={false}
-              w={280}
-            />
-            {value.algorithm.startsWith("aws:kms") && (
-              <TextInput
-                placeholder="Name of the key (optional)"
-                aria-label="Name of the key"
-                value={value.keyId}
-                onChange={event => set({ ...value, keyId: event.currentTarget.value })}
-              />
-            )}
-          </Group>
-        )}
-      </Setting>
+      {!isGateway && <EncryptionSetting bucket={bucket} />}
       <Allowed to="ConfigUpdate">
         <CompressionSetting bucket={bucket} />
-        <DeduplicationSetting bucket={bucket} />
+        {!isGateway && <DeduplicationSetting bucket={bucket} />}
         <Setting<RateLimits>
           bucket={bucket}
           title="Request limits"
@@ -110,6 +62,66 @@ export function GeneralSettings({ bucket }: { bucket: string }) {
         <TagsEditor path={pathOfBucket(bucket)} max={TAGS_MAX} />
       </Section>
     </Stack>
+  );
+}
+
+function VersioningSetting({ bucket }: { bucket: string }) {
+  return (
+    <Setting
+      bucket={bucket}
+      title="Versioning"
+      about="Old versions of overwritten or deleted objects are kept and can be restored. They use space."
+      what="the versioning"
+      load={getVersioning}
+      save={(name, value) => setVersioning(name, value === "enabled")}
+    >
+      {(value, set, saved) => (
+        <Switch
+          label={value === "enabled" ? "Versions are kept" : "Versions are not kept"}
+          checked={value === "enabled"}
+          onChange={event => set(event.currentTarget.checked ? "enabled" : saved === "enabled" ? "suspended" : saved)}
+        />
+      )}
+    </Setting>
+  );
+}
+
+function EncryptionSetting({ bucket }: { bucket: string }) {
+  return (
+    <Setting
+      bucket={bucket}
+      title="Default encryption"
+      about="For uploads that do not choose their own encryption. Existing objects do not change."
+      what="the default encryption"
+      load={getEncryption}
+      save={setEncryption}
+    >
+      {(value, set) => (
+        <Group align="flex-end">
+          <Select
+            aria-label="Encryption"
+            value={value.algorithm}
+            onChange={algorithm => algorithm && set({ ...value, algorithm: algorithm as typeof value.algorithm })}
+            data={[
+              { value: "none", label: "None" },
+              { value: "AES256", label: "SSE-S3: keys of the deployment" },
+              { value: "aws:kms", label: "SSE-KMS: a key with a name" },
+              { value: "aws:kms:dsse", label: "DSSE-KMS: the same, in two layers" },
+            ]}
+            allowDeselect={false}
+            w={280}
+          />
+          {value.algorithm.startsWith("aws:kms") && (
+            <TextInput
+              placeholder="Name of the key (optional)"
+              aria-label="Name of the key"
+              value={value.keyId}
+              onChange={event => set({ ...value, keyId: event.currentTarget.value })}
+            />
+          )}
+        </Group>
+      )}
+    </Setting>
   );
 }
 

@@ -35,8 +35,16 @@ export function BucketKindBadge({ usage }: { usage: BucketUsage }) {
   );
 }
 
+function useUsageIfAllowed(bucket: string): BucketUsage | undefined {
+  return useUsage(bucket, useMay()?.("DataUsageInfo") ?? false).data;
+}
+
+/** False for users who may not see the usage. */
+export function useIsGateway(bucket: string): boolean {
+  return useUsageIfAllowed(bucket)?.isGateway ?? false;
+}
+
 export function BucketKindNote({ bucket }: { bucket: string }) {
-  const usage = useUsage(bucket, useMay()?.("DataUsageInfo") ?? false).data;
-  const kind = kindOf(bucket, usage, useRemoteStores());
+  const kind = kindOf(bucket, useUsageIfAllowed(bucket), useRemoteStores());
   return kind ? <Text size="sm">{kind.about}</Text> : null;
 }

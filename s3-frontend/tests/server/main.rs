@@ -39,6 +39,7 @@ mod permissions;
 mod presigned;
 mod quotas;
 mod replication;
+mod select;
 mod sites;
 mod slow_requests;
 mod sts;

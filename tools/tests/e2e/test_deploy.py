@@ -105,7 +105,8 @@ def test_the_service_for_the_health_of_disks_may_open_them():
 
 def test_a_reload_needs_no_other_program_than_the_shell():
     command = shlex.split(settings_of("bucketsd.service")["ExecReload"].replace("$$", "$"))
-    with subprocess.Popen(["sleep", "60"]) as service:
+    # Under nohup, it would inherit that the signal is ignored.
+    with subprocess.Popen(["sleep", "60"], preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL)) as service:
         subprocess.run(command, env={"PATH": "/nowhere", "MAINPID": str(service.pid)}, check=True)
         assert service.wait() == -signal.SIGHUP
 

@@ -1,12 +1,14 @@
 """Each way of docs/install.md gives programs that serve outside of the checkout. Those of the other architecture run in qemu-user."""
 
 import json
+import shutil
 import subprocess
+import tempfile
 
 import pytest
 
 import releases
-from bucketsd import REPOSITORY
+from bucketsd import REPOSITORY, TARGET
 from releases import CPUS, FOREIGN, check_installation, emulator, output_of, released
 
 pytestmark = releases.MARKS
@@ -71,7 +73,19 @@ def test_a_build_without_npm_fails_unless_the_console_is_declined(tmp_path):
     assert build(PROFILE="debug").returncode == 0
 
 
-def test_cargo_installs_the_last_commit_with_the_console(tmp_path):
+@pytest.fixture
+def target_with_dependencies():
+    """Cargo takes the files of `--git` for unchanged, and would use our crates as any other commit has left them."""
+    with tempfile.TemporaryDirectory(prefix="install-", dir=TARGET) as target:
+        if (TARGET / "release").exists():
+            shutil.copytree(TARGET / "release", f"{target}/release", symlinks=True, ignore=shutil.ignore_patterns("*buckets*"))
+        yield target
+
+
+def test_cargo_installs_the_last_commit_with_the_console(tmp_path, target_with_dependencies):
     command = ["cargo", "install", "--locked", "--git", REPOSITORY.as_uri(), "buckets-programs", "bucketsbench", "--root", tmp_path]
-    output_of(*command, cwd=tmp_path, env=releases.build_environment())
+    environment = releases.build_environment() | {"CARGO_TARGET_DIR": target_with_dependencies, "CARGO_TERM_COLOR": "never"}
+    built = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert built.returncode == 0, built.stderr[-5000:]
+    assert "Compiling buckets-engine " in built.stderr and "Compiling buckets-tools " in built.stderr
     check_installation(tmp_path / "bin", [])

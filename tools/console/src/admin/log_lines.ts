@@ -15,7 +15,7 @@ export interface LogLine {
 /** The newest ones first. */
 export function logLines(warnings: LogWarning[]): LogLine[] {
   // Each line begins with its time, and all times have the same length.
-  const sorted = warnings.toSorted((a, b) => (a.text < b.text ? 1 : a.text > b.text ? -1 : 0));
+  const sorted = [...warnings].sort((a, b) => (a.text < b.text ? 1 : a.text > b.text ? -1 : 0));
   return sorted.map(({ node, text: line }) => {
     const [, time, level, text] = line.match(/^(\S+Z) (WARN|ERROR) [\w:]+: (.*)$/s) ?? [];
     return { node, line, time: time ? new Date(time) : undefined, isError: level === "ERROR", text: text ?? line };

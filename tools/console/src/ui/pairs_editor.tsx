@@ -13,7 +13,7 @@ interface PairsEditorProps {
 
 /** Names and values, such as tags and metadata. */
 export function PairsEditor({ pairs, onChange, noun, max = Infinity }: PairsEditorProps) {
-  const set = (index: number, pair: Pairs[number]) => onChange(pairs.with(index, pair));
+  const set = (index: number, pair: Pairs[number]) => onChange(pairs.map((old, at) => (at === index ? pair : old)));
   return (
     <Stack gap="xs">
       {pairs.map(([name, value], index) => (
@@ -37,7 +37,7 @@ export function PairsEditor({ pairs, onChange, noun, max = Infinity }: PairsEdit
             variant="subtle"
             color="gray"
             aria-label={`Remove ${noun} ${index + 1}`}
-            onClick={() => onChange(pairs.toSpliced(index, 1))}
+            onClick={() => onChange(pairs.filter((_, at) => at !== index))}
           >
             <Trash2 size={16} />
           </ActionIcon>

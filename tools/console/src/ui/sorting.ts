@@ -12,5 +12,5 @@ export function sortRows<Row, Name extends string>(
 ): Row[] {
   const key = keys[by];
   const compare = (a: Row, b: Row) => (key(a) < key(b) ? -1 : key(a) > key(b) ? 1 : 0);
-  return rows.toSorted((a, b) => (isDescending ? compare(b, a) : compare(a, b)));
+  return [...rows].sort((a, b) => (isDescending ? compare(b, a) : compare(a, b)));
 }

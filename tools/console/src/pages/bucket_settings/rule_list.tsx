@@ -21,13 +21,13 @@ export function RuleList<Rule>({ rules, onChange, newRule, empty, children }: Ru
         <Paper key={index} withBorder p="md" bg="transparent">
           <Group align="flex-start" wrap="nowrap">
             <Stack flex={1} gap="sm" style={{ minWidth: 0 }}>
-              {children(rule, next => onChange(rules.with(index, next)))}
+              {children(rule, next => onChange(rules.map((old, at) => (at === index ? next : old))))}
             </Stack>
             <ActionIcon
               variant="subtle"
               color="gray"
               aria-label={`Remove rule ${index + 1}`}
-              onClick={() => onChange(rules.toSpliced(index, 1))}
+              onClick={() => onChange(rules.filter((_, at) => at !== index))}
             >
               <Trash2 size={16} />
             </ActionIcon>

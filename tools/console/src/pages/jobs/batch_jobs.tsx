@@ -29,7 +29,7 @@ export function BatchSection() {
   const { data, error } = useBatchJobs();
   const [shown, setShown] = useState(JOBS_SHOWN);
   const [isStarting, setStarting] = useState(false);
-  const newest = data?.toSorted((one, other) => other.startedUnixMs - one.startedUnixMs) ?? [];
+  const newest = [...(data ?? [])].sort((one, other) => other.startedUnixMs - one.startedUnixMs);
   return (
     <Section
       title="Batch jobs"

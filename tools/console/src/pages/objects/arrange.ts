@@ -46,7 +46,7 @@ export function sortEntries(entries: Entry[], sorting: Sorting<Column>): Entry[]
   const folders = entries.filter(entry => "folder" in entry);
   const objects = entries.flatMap(entry => ("object" in entry ? [entry.object] : []));
   return [
-    ...(sorting.by === "name" ? folders.toReversed() : folders),
+    ...(sorting.by === "name" ? [...folders].reverse() : folders),
     ...sortRows(objects, KEYS, sorting).map(object => ({ object })),
   ];
 }

@@ -42,19 +42,31 @@ pub(crate) enum Aggregate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) text: String,
-    pub(crate) is_quoted: bool,
+    is_quoted: bool,
+    is_ascii: bool,
 }
 
 impl Name {
+    pub(crate) fn new(text: String, is_quoted: bool) -> Name {
+        Name { is_ascii: text.is_ascii(), text, is_quoted }
+    }
+
+    /// This is asked for each member of each record of JSON, and the length mostly decides.
+    #[inline]
     pub(crate) fn fits(&self, field: &str) -> bool {
+        match self.is_quoted {
+            true => self.text == field,
+            false if self.is_ascii => self.text.eq_ignore_ascii_case(field),
+            false => self.has_letters_of(field),
+        }
+    }
+
+    #[inline(never)]
+    fn has_letters_of(&self, field: &str) -> bool {
         fn lower(text: &str) -> impl Iterator<Item = char> {
             text.chars().flat_map(char::to_lowercase)
         }
-        match self.is_quoted {
-            true => self.text == field,
-            false if self.text.is_ascii() => self.text.eq_ignore_ascii_case(field),
-            false => lower(&self.text).eq(lower(field)),
-        }
+        lower(&self.text).eq(lower(field))
     }
 
     /// Which of these fields it names. Fails if that is not clear.

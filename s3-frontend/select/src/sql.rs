@@ -30,7 +30,7 @@ fn alias(parser: &mut Parser<'_>) -> Result<Option<Name>, ParserError> {
     match parser.peek_token().token {
         Token::Word(word) if !is_reserved(&word) => {
             parser.next_token();
-            Ok(Some(Name { is_quoted: word.quote_style.is_some(), text: word.value }))
+            Ok(Some(Name::new(word.value, word.quote_style.is_some())))
         }
         _ if has_as => parser.expected("a name", parser.peek_token()),
         _ => Ok(None),
@@ -91,7 +91,7 @@ pub(crate) fn parse(sql: &str, is_json: bool, unix_ms: u64) -> Result<Query> {
     let Statement { list, from: (table, alias), filter, limit } =
         statement(&mut parser).map_err(syntax_error)?;
     let from = path_of_table(&table, is_json)?;
-    let unquoted = |text: &str| Name { text: text.to_owned(), is_quoted: false };
+    let unquoted = |text: &str| Name::new(text.to_owned(), false);
     let aliases = match (alias, from.last()) {
         (Some(alias), _) => vec![alias],
         (None, Some(Step::Field(last))) => vec![last.clone()],

@@ -89,6 +89,14 @@ fn fields_are_the_same_whatever_follows_them() {
 }
 
 #[test]
+fn case_matters_only_in_quoted_names() {
+    // The capital sharp s is one byte longer than the small one.
+    let record = r#"{"City": 1, "GRÖẞE": 2}"#.as_bytes();
+    let sql = r#"SELECT s.city, s."City", s."city", s.größe, s."größe" FROM S3Object s"#;
+    assert_eq!(run(sql, LINES, record).unwrap(), "1,1,,2,\n");
+}
+
+#[test]
 fn a_sum_of_integers_may_need_more_than_64_bits() {
     let object = format!("a\n{}\n+1\n 2 \n", i64::MAX);
     let sum = run("SELECT SUM(CAST(a AS INT)) FROM S3Object", CSV, object.as_bytes());

@@ -62,7 +62,7 @@ pub(super) fn steps(expr: &ast::Expr) -> Result<Option<Vec<Step>>> {
     let Some((PATH, all)) = call_of(expr) else { return Ok(None) };
     let step = |step: &ast::Expr| match (step, literal_of(step)) {
         (ast::Expr::Identifier(name), _) => {
-            Ok(Step::Field(Name { text: name.value.clone(), is_quoted: name.quote_style.is_some() }))
+            Ok(Step::Field(Name::new(name.value.clone(), name.quote_style.is_some())))
         }
         (_, Some(ast::Value::Placeholder(all))) => {
             Ok(if all == ALL_FIELDS { Step::AllFields } else { Step::AllItems })

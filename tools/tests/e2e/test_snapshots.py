@@ -186,6 +186,16 @@ def test_a_fork_is_written_and_discarded(server, ctl, s3, source):
     assert_same(read(s3, source, "changed"), LARGE)
 
 
+def test_a_refused_removal_names_the_snapshots_before_the_bucket_is_emptied(server, ctl, s3, source):
+    assert "batch delete" in server.control("bucket", "remove", source).stderr
+    ctl("bucket", "fork", source, f"{source}-fork")
+    with refused(409, "BucketNotEmpty") as refusal:
+        s3.delete_bucket(Bucket=source)
+    assert "has snapshots" in refusal.answer["Error"]["Message"]
+    advice = server.control("bucket", "remove", source).stderr
+    assert f"snapshot list {source}" in advice and "batch delete" not in advice
+
+
 def test_the_policy_of_a_bucket_applies_to_its_snapshots(server, ctl, s3, source):
     ctl("snapshot", "create", source, "all")
     created = json.loads(ctl("user", "add", source, "--policy", "readwrite", "--json"))

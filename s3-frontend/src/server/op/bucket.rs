@@ -18,10 +18,11 @@ pub(crate) async fn head_bucket(call: &Call<'_>) -> S3Result<Response> {
 }
 
 pub(crate) async fn delete_bucket(call: &Call<'_>) -> S3Result<Response> {
+    let sharing = call.allowed_bucket()?.info.settings.sharing.clone();
+    let has_snapshots = sharing.is_some_and(|sharing| !sharing.snapshots.is_empty());
     if force_delete::is_requested(call) {
         call.allowed_bucket()?.info.settings.check_has_no_remote()?;
-        let sharing = call.allowed_bucket()?.info.settings.sharing.clone();
-        if sharing.is_some_and(|sharing| !sharing.snapshots.is_empty()) {
+        if has_snapshots {
             return Err(ObjectError::has_snapshots().into());
         }
         force_delete::delete_all(call).await?;
@@ -32,6 +33,11 @@ pub(crate) async fn delete_bucket(call: &Call<'_>) -> S3Result<Response> {
     }
     let has_versions = call.allowed_bucket()?.info.settings.versioning != Versioning::Off;
     match call.allowed_store()?.delete_bucket(call.bucket()).await {
+        // Emptying it would not be enough.
+        Err(ObjectError::BucketNotEmpty) if has_snapshots => Err(Code::BucketNotEmpty.with_message(
+            "The bucket you tried to delete is not empty, and has snapshots. \
+             You must delete its forks, its snapshots and all versions in the bucket.",
+        )),
         // To most clients it looks empty.
         Err(ObjectError::BucketNotEmpty) if has_versions => Err(Code::BucketNotEmpty.with_message(
             "The bucket you tried to delete is not empty. You must delete all versions in the bucket.",

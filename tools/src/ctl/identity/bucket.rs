@@ -320,18 +320,21 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
         }
         BucketCommand::Remove(RemoveArgs { name, discard_fork: false, server }) => {
             let client = server.connect()?;
-            let is_fork = || find(&client, &name).is_ok_and(|bucket| bucket.fork_of.is_some());
             match client.send("DELETE", &format!("/{}", escape_path(&name)), &[], b"") {
-                Err(AdminClientError::Refused { code, .. }) if code == "BucketNotEmpty" && is_fork() => {
-                    return Err(CtlError::Other(format!(
-                        "{name} is a fork that is not empty; to remove it anyway: bucketsctl bucket remove {name} --discard-fork"
-                    )));
-                }
                 Err(AdminClientError::Refused { code, .. }) if code == "BucketNotEmpty" => {
-                    return Err(CtlError::Other(format!(
-                        "{name} is not empty; to delete all objects in it, with their old versions: \
-                         bucketsctl batch delete {name} --all-versions"
-                    )));
+                    return Err(CtlError::Other(match find(&client, &name) {
+                        Ok(bucket) if bucket.snapshots > 0 => format!(
+                            "{name} is not empty, and has snapshots; first remove them and their forks: \
+                             bucketsctl snapshot list {name}"
+                        ),
+                        Ok(bucket) if bucket.fork_of.is_some() => format!(
+                            "{name} is a fork that is not empty; to remove it anyway: bucketsctl bucket remove {name} --discard-fork"
+                        ),
+                        _ => format!(
+                            "{name} is not empty; to delete all objects in it, with their old versions: \
+                             bucketsctl batch delete {name} --all-versions"
+                        ),
+                    }));
                 }
                 removed => removed?,
             };

@@ -11,7 +11,8 @@ use crate::core::Core;
 use crate::core::event_queue::EventWork;
 use crate::net::message::Refusal;
 use crate::records::manifest::{
-    Body, ChunkOwner, GarbageRecord, Manifest, Part, Placement, RepairRecord, RepairWork, encode_number,
+    Body, ChunkOwner, GarbageRecord, Lending, Manifest, PackedAt, Part, Placement, RepairRecord, RepairWork,
+    encode_number,
 };
 use crate::records::rows;
 use crate::stats::counters::count;
@@ -50,7 +51,7 @@ pub(super) struct Change {
     event_bytes: usize,
     /// Whether the events are added even if too many wait: an earlier change has made sure that there is room.
     pub(super) adds_all_events: bool,
-    /// What packs need not keep any more: for each of them one of the versions whose bodies it had, and the size of all.
+    /// What packs need not keep any more: for each of them an id for one of these bodies, and the size of all.
     released: BTreeMap<ObjectId, (ObjectId, u64)>,
     /// The garbage rows in the batch.
     garbage: Vec<ObjectId>,
@@ -157,16 +158,24 @@ impl Change {
                 let record = GarbageRecord { parts: Vec::new(), version: None, kept: Some((**kept).clone()) };
                 self.put_garbage(version.object, &record);
             }
-            // Several buckets may have taken over the same id.
-            Body::Chunked(parts) if MIGRATED_ORDERS.contains(&version.order) => {
-                let row = parts
-                    .iter()
-                    .take(1)
-                    .fold(version.object, |id, first| rows::within(BucketId(first.object.0), id));
-                self.add_unneeded_parts(row, version.object, parts.clone());
+            // Several keys may have taken over the same id. A kept body does not say whether it was migrated, and its version may return.
+            Body::Chunked(_)
+                if MIGRATED_ORDERS.contains(&version.order)
+                    || version.sharing.lending == Lending::OnlyLent =>
+            {
+                self.add_former_body(version);
             }
             _ => self.add_garbage(version.object, version.parts()),
         }
+    }
+
+    /// Adds all parts of a record whose id may get a garbage row later. The row is named after a part, which becomes garbage only once.
+    pub(super) fn add_former_body(&mut self, record: &Manifest) {
+        let parts: Vec<Part> = record.parts().iter().filter(|part| !part.is_gap()).cloned().collect();
+        let Some(first) = parts.first() else { return };
+        // Inverted, because a part may have the id of its version.
+        let row = ObjectId::from_bytes(first.object.as_bytes().map(|byte| !byte));
+        self.add_unneeded_parts(row, record.object, parts);
     }
 
     fn put_garbage(&mut self, object: ObjectId, record: &GarbageRecord) {
@@ -204,8 +213,10 @@ impl Change {
 
     /// Adds that a pack need not keep the body of this version, which takes so many bytes there. The row for it is added at the end: bodies
     /// that were written at the same time are often in one pack, and are deleted at the same time, too.
-    pub(super) fn release(&mut self, pack: ObjectId, version: ObjectId, bytes: u64) {
-        self.released.entry(pack).or_insert((version, 0)).1 += bytes;
+    pub(super) fn release(&mut self, at: PackedAt, version: ObjectId, bytes: u64) {
+        // A pack may have several bodies with the id of one migrated version.
+        let body = ObjectId::from_bytes((version.0.as_u128() ^ u128::from(at.offset) << 96).to_be_bytes());
+        self.released.entry(at.pack).or_insert((body, 0)).1 += bytes;
     }
 
     /// Adds new parts that a record of the batch refers to.

@@ -107,7 +107,11 @@ pub(super) fn schedule(
 
 /// Adds a row `C`.
 pub(super) fn enqueue(change: &mut Change, owner: &ChunkOwner, queue: Option<RemoteId>, due_unix_ms: u64) {
-    let queued = Queued { queue, due_unix_ms, id: rows::within(owner.bucket, owner.version) };
+    let queued = Queued {
+        queue,
+        due_unix_ms,
+        id: rows::within_key(owner.bucket, owner.key.as_bytes(), owner.version),
+    };
     change.batch.put(queued.row(Queued::TO_MOVE), owner.encode());
 }
 

@@ -13,7 +13,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace};
 use crate::net::message::Refusal;
-use crate::records::manifest::{Manifest, ManifestSummary};
+use crate::records::manifest::{Manifest, ManifestSummary, PackedAt};
 use crate::records::rows;
 use crate::stats::verified::WrongUsage;
 use crate::times;
@@ -73,7 +73,7 @@ async fn correct_next(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     }
     for pack in packs {
         // Cleaning looks only at packs with a row `y`. No version has the id of a pack, so this replaces no other row.
-        change.release(pack, pack, 0);
+        change.release(PackedAt { pack, offset: 0 }, pack, 0);
     }
     change.commit(core, group, lead.term).await
 }

@@ -206,10 +206,9 @@ impl Key<'_> {
             current => current.map(|_| None),
         };
         // Where row `w` is for most versions, and for migrated ones.
-        for any_order in [0, MIGRATED_ORDERS.start] {
-            let Some(order) = self.read_order(&rows::order_of(self.bucket, object, any_order)).await? else {
-                continue;
-            };
+        let rows_for = |any_order| rows::orders_of(self.bucket, self.key.as_bytes(), object, any_order);
+        for row in rows_for(0).chain(rows_for(MIGRATED_ORDERS.start)) {
+            let Some(order) = self.read_order(&row).await? else { continue };
             // Without the key's latch, another version may have the number meanwhile.
             if let Some(manifest) =
                 self.read_manifest(&self.noncurrent_row(order)).await?.filter(|found| found.object == object)
@@ -514,7 +513,9 @@ impl Key<'_> {
         let order = || encode_number(version.order);
         change.usage(self.bucket).noncurrent_versions += 1;
         change.batch.put(self.noncurrent_row(version.order), version.encode());
-        change.batch.put(rows::order_of(self.bucket, version.object, version.order), order());
+        for row in rows::orders_of(self.bucket, self.key.as_bytes(), version.object, version.order) {
+            change.batch.put(row, order());
+        }
         if version.is_null {
             change.batch.put(self.null_row(), order());
         }
@@ -524,7 +525,9 @@ impl Key<'_> {
     fn delete_noncurrent(&self, change: &mut Change, version: &Manifest) {
         change.usage(self.bucket).noncurrent_versions -= 1;
         change.batch.delete(self.noncurrent_row(version.order));
-        change.batch.delete(rows::order_of(self.bucket, version.object, version.order));
+        for row in rows::orders_of(self.bucket, self.key.as_bytes(), version.object, version.order) {
+            change.batch.delete(row);
+        }
         if version.is_null {
             change.batch.delete(self.null_row());
         }
@@ -546,8 +549,8 @@ impl Key<'_> {
     pub(super) fn free_small_body(&self, change: &mut Change, version: &Manifest) {
         match version.body {
             _ if version.is_to_be_packed() => change.batch.delete(self.body_row(version.order)),
-            Body::Packed(PackedAt { pack, .. }) => {
-                change.release(pack, version.object, self.bytes_in_pack(version));
+            Body::Packed(at) => {
+                change.release(at, version.object, self.bytes_in_pack(version));
             }
             Body::Inline | Body::Chunked(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => {}
         }
@@ -594,7 +597,7 @@ impl Key<'_> {
         };
         let Some(mut version) = version.filter(is_same) else { return Ok(false) };
         self.free_small_body(change, &version.manifest);
-        change.add_garbage_of(&version.manifest);
+        change.add_former_body(&version.manifest);
         version.manifest.move_to_pack(to);
         self.rewrite(change, &version);
         Ok(true)

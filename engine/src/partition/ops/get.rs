@@ -14,6 +14,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 
 /// How often a read begins again because the body is not where the manifest said.
 const BODY_ATTEMPTS: u32 = 10;
@@ -171,7 +172,8 @@ async fn inline_body(
         return Ok(Some(Bytes::new()));
     }
     // What is read twice may be read often.
-    let cached = was_cached.then(|| core.caches.blocks.borrow_mut().body(manifest.object)).flatten();
+    let cached_as = was_cached.then(|| cache_id(bucket, key, manifest));
+    let cached = cached_as.and_then(|id| core.caches.blocks.borrow_mut().body(id));
     if cached.is_some() {
         return Ok(cached);
     }
@@ -180,10 +182,21 @@ async fn inline_body(
     // The two rows are read separately, so the body must be checked to belong to this version.
     let body = body.filter(|body| body.starts_with(manifest.object.as_bytes()));
     let body = body.map(|body| body.slice(16..));
-    if let Some(body) = body.as_ref().filter(|_| was_cached) {
-        core.caches.blocks.borrow_mut().insert_body(manifest.object, body);
+    if let Some((id, body)) = cached_as.zip(body.as_ref()) {
+        core.caches.blocks.borrow_mut().insert_body(id, body);
     }
     Ok(body)
+}
+
+/// The id under which an inline body is cached. The id of its version is not enough: a former server may use it for other bytes, and a version
+/// that returns from another site is compressed and encrypted anew.
+fn cache_id(bucket: BucketId, key: &str, manifest: &Manifest) -> ObjectId {
+    let sealed = manifest.encryption.as_ref().map_or(&[][..], |key| &key.sealed);
+    let seed = xxh3_64_with_seed(key.as_bytes(), xxh3_64_with_seed(sealed, 0));
+    let numbers = u128::from(manifest.modified_unix_ms) << 64 | u128::from(manifest.small_len());
+    let fields =
+        [*bucket.as_bytes(), *manifest.object.as_bytes(), manifest.etag.digest, numbers.to_le_bytes()];
+    ObjectId::from_bytes(xxh3_128_with_seed(fields.as_flattened(), seed).to_le_bytes())
 }
 
 /// The manifest of a pack; `None` if it was removed, or another partition owns it.

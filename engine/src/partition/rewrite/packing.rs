@@ -327,10 +327,11 @@ impl<'a> Packer<'a> {
                 let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
                 let bytes = u64::from(entry.len) + PackEntry::bytes(&entry.key) as u64;
                 size += bytes;
-                match key.move_body(change, entry, from, PackedAt { pack, offset: entry.offset }).await? {
+                let to = PackedAt { pack, offset: entry.offset };
+                match key.move_body(change, entry, from, to).await? {
                     true => bodies += 1,
                     // Cleaning looks only at packs with a row `y`, and this one may be sparse already.
-                    false => change.release(pack, entry.version, bytes),
+                    false => change.release(to, entry.version, bytes),
                 }
                 core.env.yield_if_needed().await;
             }

@@ -58,11 +58,14 @@ pub(in crate::partition) async fn take_rows(
             let version = |value: &Option<Bytes>| {
                 ManifestSummary::decode(value.as_ref().filter(|_| kind == b'v')?).ok()
             };
+            let key = rows::parse_version(&row).map(|(key, _)| key).unwrap_or_default();
             if let Some(old) = version(&before) {
-                batch.delete(rows::order_of(bucket, old.object, old.order));
+                rows::orders_of(bucket, &key, old.object, old.order).for_each(|row| batch.delete(row));
             }
             if let Some(new) = version(&value) {
-                batch.put(rows::order_of(bucket, new.object, new.order), encode_number(new.order));
+                for row in rows::orders_of(bucket, &key, new.object, new.order) {
+                    batch.put(row, encode_number(new.order));
+                }
             }
         }
         match value {

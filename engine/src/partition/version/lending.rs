@@ -16,6 +16,7 @@ use crate::records::manifest::{Body, Lending, Loan, Manifest, Part};
 use crate::records::rows;
 use buckets_ring::id::ObjectId;
 use std::ops::{Bound, Range};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The record that has the body of a version.
 pub(in crate::partition) enum Home {
@@ -259,7 +260,8 @@ impl Key<'_> {
 }
 
 fn only_lent(mut manifest: Manifest) -> Manifest {
-    manifest.order = manifest.object.0.as_u64_pair().1 | 1 << 63;
+    // Hashed, because the UUIDs of a former server may have one half in common.
+    manifest.order = xxh3_64(manifest.object.as_bytes()) | 1 << 63;
     manifest.sharing.lending = Lending::OnlyLent;
     manifest
 }

@@ -5,10 +5,16 @@ use crate::api::{MIGRATED_ORDERS, RemoteId};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// An id that differs between buckets. Those of migrated versions may be the same in several.
-pub(crate) fn within(bucket: BucketId, version: ObjectId) -> ObjectId {
+fn within(bucket: BucketId, version: ObjectId) -> ObjectId {
     ObjectId::from_bytes((bucket.0.as_u128() ^ version.0.as_u128()).to_be_bytes())
+}
+
+/// An id that also differs between the keys of a bucket: S3 promises unique version ids only within a key.
+pub(crate) fn within_key(bucket: BucketId, key: &[u8], version: ObjectId) -> ObjectId {
+    ObjectId::from_bytes((within(bucket, version).0.as_u128() ^ xxh3_128(key)).to_be_bytes())
 }
 
 /// A row `C` or `E`: something that is due at a time. Each remote store has a queue of its own, so that none waits for another.
@@ -64,7 +70,16 @@ pub(crate) fn mirror_sums(remote: RemoteId) -> Bytes {
     preserved_sums(remote.bucket_of_changes(), 0)
 }
 
-/// The row `w` of a version.
-pub(crate) fn order_of(bucket: BucketId, version: ObjectId, order: u64) -> Bytes {
-    version_order(if MIGRATED_ORDERS.contains(&order) { within(bucket, version) } else { version })
+/// The rows `w` of a version. A migrated version has two: older releases know only the first, which another key may overwrite or delete.
+pub(crate) fn orders_of(
+    bucket: BucketId,
+    key: &[u8],
+    version: ObjectId,
+    order: u64,
+) -> impl Iterator<Item = Bytes> + use<> {
+    let ids = match MIGRATED_ORDERS.contains(&order) {
+        true => [Some(within(bucket, version)), Some(within_key(bucket, key, version))],
+        false => [Some(version), None],
+    };
+    ids.into_iter().flatten().map(version_order)
 }

@@ -18,7 +18,7 @@ use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
 use crate::partition;
 use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, find_kept, find_pack, too_many_lenders};
 use crate::partition::retain_reads::{self, Reading};
-use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, SealedKey};
+use crate::records::manifest::{Body, ChunkOwner, ExpectedLender, Manifest, PackedAt, SealedKey};
 use crate::stats::counters::count;
 use buckets_env::panics::never_contain;
 use buckets_ring::id::{BucketId, ObjectId};
@@ -322,12 +322,18 @@ impl Source {
         core: &Rc<Core>,
         lender: &ChunkOwner,
         range: &Range<u64>,
+        expected: Option<ExpectedLender>,
     ) -> Result<Source, ObjectError> {
         for _ in 0..KEPT_ATTEMPTS {
             let found = borrowing::find(core, PartitionOp::GetKept { owner: lender.clone() }).await?;
             let Some((manifest, mut small)) = found.filter(|(manifest, _)| manifest.has_range(range)) else {
                 break;
             };
+            if expected.is_some_and(|expected| !expected.matches(&manifest)) {
+                return Err(ObjectError::Internal(
+                    "another object has replaced the body of this copy".into(),
+                ));
+            }
             if locate_chunks(core, &manifest, &mut small, true).await? {
                 return Source::of(core, (manifest, small), || Rc::new(lender.clone()));
             }
@@ -372,6 +378,7 @@ impl Source {
                         }
                         _ => queue.push_back(Segment::Borrowed {
                             lender: Box::new(borrowed.lender.clone()),
+                            expected: ExpectedLender::of_part(&manifest, part),
                             range,
                             depth,
                         }),
@@ -454,6 +461,7 @@ enum Segment {
     Other(LocalBoxStream<'static, Result<BodyBlock, ObjectError>>),
     Borrowed {
         lender: Box<ChunkOwner>,
+        expected: Option<ExpectedLender>,
         range: Range<u64>,
         /// See [`Source::segments`].
         depth: u8,
@@ -561,8 +569,8 @@ impl BodyStream {
                 None => return Ok(None),
                 Some(Segment::EndOfLender { .. }) => {}
                 Some(Segment::Borrowed { depth: LENDERS_MAX.., .. }) => return Err(too_many_lenders()),
-                Some(Segment::Borrowed { lender, range, depth }) => {
-                    let source = Box::pin(Source::of_lender(&self.core, &lender, &range)).await?;
+                Some(Segment::Borrowed { lender, expected, range, depth }) => {
+                    let source = Box::pin(Source::of_lender(&self.core, &lender, &range, expected)).await?;
                     let mut first = VecDeque::new();
                     let (next, reading) = source.segments(range, depth + 1, &mut first);
                     first.extend(reading.map(|_reading| Segment::EndOfLender { _reading }));

@@ -128,9 +128,11 @@ pub(super) async fn find(
     let key = Key { core, group, view, bucket: owner.bucket, key: &owner.key };
     let position = |version: &Manifest| version.parts().iter().position(|part| part.object == object);
     let no_version = match key.version_of_write(owner.version).await {
-        Ok(Some(version)) => {
-            return Ok(position(&version.manifest).map(|at| Found::OfVersion(Box::new(version), at)));
-        }
+        Ok(Some(version)) => match position(&version.manifest) {
+            Some(at) => return Ok(Some(Found::OfVersion(Box::new(version), at))),
+            // It may shadow a kept body.
+            None => Ok(None),
+        },
         // If the record of another version is damaged, what is kept is still found.
         none => none.map(|_| None),
     };

@@ -11,6 +11,7 @@
 mod lending;
 mod preserved;
 mod remote;
+mod returning;
 mod sites;
 
 pub(super) use lending::Home;
@@ -584,16 +585,14 @@ impl Key<'_> {
             change.batch.put(row, moved);
             return Ok(true);
         }
-        let version = match self.version_with_body(copied.version).await {
+        let version = match self.version_with_body(copied.version, |found| found.body == *from).await {
             // The others do not wait for it.
             Err(refusal) if is_damage(&refusal) => None,
             version => version?,
         };
         let is_same = |FoundVersion { manifest, .. }: &FoundVersion| {
             // The chunks of an object that is being renamed may belong to the new version already.
-            manifest.body == *from
-                && manifest.small_len() == u64::from(copied.len)
-                && !manifest.is_being_renamed
+            manifest.small_len() == u64::from(copied.len) && !manifest.is_being_renamed
         };
         let Some(mut version) = version.filter(is_same) else { return Ok(false) };
         self.free_small_body(change, &version.manifest);

@@ -1,6 +1,7 @@
 //! Deployments that keep each other equal.
 
 mod random;
+mod returning;
 pub mod world;
 
 use crate::client::Request;

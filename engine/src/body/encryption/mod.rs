@@ -147,6 +147,7 @@ const SALT_BYTES: usize = 16;
 const SEALED_KEY_BYTES: usize = SALT_BYTES + 32 + TAG_BYTES as usize;
 
 /// The key of a version, for its parts.
+#[derive(PartialEq, Eq)]
 pub(crate) struct DataKey {
     key: Key,
     /// That of the second layer, if there is one.

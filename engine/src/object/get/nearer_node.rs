@@ -29,7 +29,7 @@ impl ObjectReader {
                 return self.nearer_node_of(source, &range);
             };
             range = borrowed.offset + within.start..borrowed.offset + within.end;
-            lent = Some(Source::of_lender(&self.core, &borrowed.lender, &range).await.ok()?);
+            lent = Some(Source::of_lender(&self.core, &borrowed.lender, &range, None).await.ok()?);
         }
         None
     }

@@ -14,6 +14,7 @@ use crate::digest::BodyDigest;
 use crate::net::message::{PartitionOp, Refusal, Reply, SiteOp};
 use crate::object::put::{BodyWriter, Stored, commit, is_compressed, leave_at};
 use crate::object::store::Store;
+use crate::partition::borrowing::find_kept;
 use crate::partition::classes::Place;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, SealedKey, UploadRecord};
 use crate::stats::counters::count;
@@ -63,6 +64,10 @@ impl Receiver<'_> {
             return Err(ObjectError::Unsupported("this version cannot be sent with its body".into()));
         }
         let mut manifest = self.manifest_of(version);
+        if manifest.is_null {
+            // No client sees this id, and no parts are gathered under it.
+            manifest.object = ObjectId::from_random(self.store.core.env.random_id());
+        }
         let owner = ChunkOwner::of_version(self.bucket.id, self.key, manifest.object);
         let (data_key, sealed) = self.new_key(version, &owner).await?.unzip();
         let stored = self.write(version, &manifest, &owner, data_key.as_ref(), body).await?;
@@ -143,14 +148,23 @@ impl Receiver<'_> {
         manifest
     }
 
-    /// What was not encrypted there is encrypted as the bucket says here.
+    /// What was not encrypted there is encrypted as the bucket says here. A version that returns gets the data key of its kept body, because
+    /// copies and snapshots will read the new body with that key.
     async fn new_key(
         self,
         version: &SiteVersion,
         owner: &ChunkOwner,
     ) -> Result<Option<(DataKey, SealedKey)>, ObjectError> {
+        let core = &self.store.core;
+        if owner.version == version.own_id()
+            && let Some(kept) = find_kept(core, owner).await?
+        {
+            let Some(sealed) = &kept.encryption else { return Ok(None) };
+            let sealed_for = kept.sealed_owner(owner.bucket, &owner.key);
+            return core.renamed_data_key(sealed, [&sealed_for, owner], None).await.map(Some);
+        }
         match self.store.encryption_for(&self.bucket.name, version.encryption()) {
-            Some(encryption) => self.store.core.new_data_key(&encryption, owner).await.map(Some),
+            Some(encryption) => core.new_data_key(&encryption, owner).await.map(Some),
             None => Ok(None),
         }
     }
@@ -169,7 +183,7 @@ impl Receiver<'_> {
         let home =
             homes::for_new_body(core, &manifest.headers, Some(length), is_large, || core.env.random_u64());
         homes::check_reserve(core, home.as_ref(), self.bucket.id, self.key)?;
-        // Caches and packs know an inline body by the id of its version, which may have been here before, with another key.
+        // Packs know an inline body by the id of its version, which may have been here before, with another key.
         let is_inline =
             is_whole && (length == 0 || key.is_none() && length <= core.map.inline_bytes_max as u64);
         let writer = BodyWriter {

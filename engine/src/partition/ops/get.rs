@@ -6,7 +6,7 @@ use crate::net::message::{Answer, ReadFrom, Refusal, Reply, SmallBody};
 use crate::partition::bucket::bucket_exists;
 use crate::partition::scan::{decoded, read_row};
 use crate::partition::version::{Key, deleted};
-use crate::records::manifest::{Body, Manifest, PackedAt};
+use crate::records::manifest::{Body, ExpectedLender, Manifest, PackedAt};
 use crate::records::rows;
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -89,15 +89,16 @@ async fn small_body(
     })
 }
 
-/// As [`get`], for the version with the id of this write or for what is kept of it. `None` if it is gone.
+/// As [`get`], for the record that [`Key::lender`] finds. `None` if it is gone.
 pub(super) async fn get_home(
     key: Key<'_>,
     version: ObjectId,
+    seen: Option<&Manifest>,
     with_body: bool,
 ) -> Result<Option<(Manifest, Option<SmallBody>)>, Refusal> {
     for _ in 0..BODY_ATTEMPTS {
         let before = key.view.applied();
-        let Some(home) = key.home(version).await? else { return Ok(None) };
+        let Some(home) = key.lender(version, seen).await? else { return Ok(None) };
         match if with_body { small_body(key, home.manifest(), false).await? } else { Some(None) } {
             Some(body) => return Ok(Some((home.into_manifest(), body))),
             None if key.view.applied() != before => {}
@@ -123,7 +124,8 @@ pub(in crate::partition) async fn get_at(
         Some((seen, is_preserved))
             if seen.size > 0 && (*is_preserved || seen.body == Body::Inline || with_body) =>
         {
-            get_home(key, seen.object, with_body).await?
+            let home = get_home(key, seen.object, Some(seen), with_body).await?;
+            home.filter(|(home, _)| ExpectedLender::of_whole(seen).matches(home))
         }
         Some((seen, _)) => {
             let is_empty = seen.body == Body::Inline && with_body;

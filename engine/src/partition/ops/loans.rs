@@ -29,8 +29,13 @@ pub(in crate::partition) async fn lend(
     // Another rename would pass such a body on.
     let may_lend = |body: &Manifest| !matches!(body.body, Body::Renamed(_)) && body.has_range(&loan.range);
     let home = key.home(lender.version).await?.filter(|home| may_lend(home.manifest()));
+    let home = home.ok_or(ObjectError::NoSuchKey)?;
+    if key.shadows_other_body(&home).await? {
+        // The bytes are copied instead.
+        return Err(ObjectError::NoSuchKey.into());
+    }
     let mut change = with_new_loan(core, lender, id);
-    key.lend(&mut change, home.ok_or(ObjectError::NoSuchKey)?, id, loan);
+    key.lend(&mut change, home, id, loan);
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Done)
 }
@@ -101,7 +106,7 @@ pub(in crate::partition) async fn get_lent(
         read_row(core, &view, group, &row).await?.ok_or(ObjectError::NoSuchKey)?;
     }
     let key = Key { core, group, view: &view, bucket: lender.bucket, key: &lender.key };
-    let (manifest, small) = get_home(key, lender.version, true).await?.ok_or(ObjectError::NoSuchKey)?;
+    let (manifest, small) = get_home(key, lender.version, None, true).await?.ok_or(ObjectError::NoSuchKey)?;
     Ok(Reply::Object(Arc::new(manifest), small))
 }
 

@@ -60,6 +60,7 @@ pub(in crate::partition) async fn begin(
     let key = Key { core, group, view: &lead.view, bucket, key: &rename.from };
     let manifest = key.current().await?.ok_or(ObjectError::NoSuchKey)?;
     check_not_being_renamed(&manifest)?;
+    key.check_nothing_kept(manifest.object).await?;
     if let Some(rules) = open.settings.notification
         && (!core.options.drops_events || open.settings.feed.is_some())
         && !core.partitions.events.has_room(group, lead.term, bucket, rules)

@@ -5,6 +5,7 @@
 //!   only asked for their bodies. So a deleted object never comes back.
 //! - Nobody else writes to the former server, and only keys with a row `G` are mirrored to it. So taking over shows to nobody.
 //! - Older versions come first, and the current one is in the batch with the row `G`. An attempt that is repeated leaves out those that are there.
+//! - No version gets an id under which a body is kept from an earlier migration. Its copies must not depend on the former server again.
 
 use crate::api::{
     BucketSettings, DefaultEncryption, ETag, ETagKind, Encryption, LABELLED_CLASSES, MIGRATED_ORDERS,
@@ -38,6 +39,8 @@ const PART_BYTES_MAX: u64 = 5 << 30;
 
 /// A version, with what has to be written for it.
 struct Migrated {
+    /// The ids that an earlier attempt may have given it.
+    ids: [ObjectId; 2],
     manifest: Manifest,
     inline: Option<Bytes>,
     /// The record of its body there.
@@ -65,10 +68,11 @@ pub(in crate::partition) async fn take_over(
         listed = versions_there(core, &remote, key, settings.versioning).await?;
     }
     let mut batches = listed.chunks(VERSIONS_AT_ONCE).rev().peekable();
+    let is_one_batch = listed.len() <= VERSIONS_AT_ONCE;
     let mut has_any = false;
     loop {
         let described = stream::iter(batches.next().unwrap_or_default().iter().rev())
-            .map(|version| describe(own, &remote, &settings, version));
+            .map(|version| describe(own, &remote, &settings, version, is_one_batch));
         let versions: Vec<Option<Migrated>> = described.buffered(VERSIONS_AT_ONCE).try_collect().await?;
         let (versions, is_last): (Vec<_>, _) =
             (versions.into_iter().flatten().collect(), batches.peek().is_none());
@@ -122,23 +126,31 @@ async fn versions_there(
     }
 }
 
+/// The usual id of a version of the former server, and an id that no other migration gives it.
+fn ids_for(Key { bucket, key, .. }: Key<'_>, remote: &Remote, id: &str) -> [ObjectId; 2] {
+    let derived = || uuid::Uuid::new_v5(&bucket.0, format!("{id}\0{key}").as_bytes());
+    let usual = uuid::Uuid::try_parse(id).ok().filter(|uuid| uuid.to_string() == id).unwrap_or_else(derived);
+    [usual, uuid::Uuid::new_v5(&usual, &remote.id().0.to_le_bytes())].map(ObjectId)
+}
+
 /// `None` if the former server does not have it.
 async fn describe(
     own: Key<'_>,
     remote: &Remote,
     settings: &BucketSettings,
     listed: &RemoteVersion,
+    is_one_batch: bool,
 ) -> Result<Option<Migrated>, Refusal> {
     let Key { core, bucket, key, .. } = own;
     let id = listed.id.as_deref().unwrap_or("null");
-    let derived = || uuid::Uuid::new_v5(&bucket.0, format!("{id}\0{key}").as_bytes());
-    let object = ObjectId(
-        uuid::Uuid::try_parse(id).ok().filter(|uuid| uuid.to_string() == id).unwrap_or_else(derived),
-    );
+    let ids @ [usual, of_migration] = ids_for(own, remote, id);
+    // The version `null` may have other bytes in each migration. But an older release that continues after a batch knows only the usual id.
+    let needs_new_id = id == "null" && is_one_batch || own.kept(usual).await?.is_some();
+    let object = if needs_new_id { of_migration } else { usual };
     let marker =
         Manifest { is_null: id == "null", ..Manifest::delete_marker(object, listed.modified_unix_ms) };
     if listed.is_delete_marker {
-        return Ok(Some(Migrated { manifest: marker, inline: None, remote: None }));
+        return Ok(Some(Migrated { ids, manifest: marker, inline: None, remote: None }));
     }
     let body_bytes_max = REQUEST_BYTES_MIN.min(core.map.inline_bytes_max as u64);
     let describe = RemoteRequest::Describe {
@@ -196,6 +208,7 @@ async fn describe(
         ..marker
     };
     Ok(Some(Migrated {
+        ids,
         manifest,
         inline: inline.map(|body| [object.as_bytes(), &body[..]].concat().into()),
         remote,
@@ -236,12 +249,14 @@ async fn add(
         || newest.as_ref().is_some_and(|newest| !MIGRATED_ORDERS.contains(&newest.order));
     let first = if open.settings.versioning == Versioning::Off { 0 } else { MIGRATED_ORDERS.start };
     let (mut order, count) = (newest.map_or(first, |newest| newest.order + 1), versions.len());
-    for (at, Migrated { mut manifest, inline, remote: record }) in
+    for (at, Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record }) in
         versions.into_iter().enumerate().filter(|_| !has_own)
     {
-        if own.version_of_write(manifest.object).await?.is_some() {
+        if own.version_of_write(usual).await?.is_some() || own.version_of_write(of_migration).await?.is_some()
+        {
             continue;
         }
+        own.check_nothing_kept(manifest.object).await?;
         let owner = ChunkOwner::of_version(bucket, key, manifest.object);
         if let Some(mut record) = record {
             let lender = lender_beside(core, remote.id().bucket(), &owner);

@@ -34,7 +34,7 @@ use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::scan::{is_damage, next_row, read_rows};
 use crate::partition::version::Key;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt};
+use crate::records::manifest::{Body, ChunkOwner, Lending, Manifest, PackEntry, PackedAt};
 use crate::records::rows;
 use crate::stats::counters::count;
 use crate::times;
@@ -244,7 +244,9 @@ impl<'a> Packer<'a> {
                 };
                 let PackEntry { bucket, ref key, version, .. } = entry;
                 let versions = Key { core, group, view: &view, bucket, key };
-                let found = match versions.version_with_body(version).await {
+                let has_row =
+                    |found: &Manifest| rows::inline_body(bucket, key.as_bytes(), found.order) == row;
+                let found = match versions.version_with_body(version, has_row).await {
                     // The others do not wait for it.
                     Err(refusal) if is_damage(&refusal) => continue,
                     found => found?,
@@ -255,6 +257,12 @@ impl<'a> Packer<'a> {
                 };
                 core.env.yield_if_needed().await;
                 let Some(manifest) = found.map(|found| found.manifest).filter(is_old) else { continue };
+                // The version that shadows this body would be pointed to it.
+                if manifest.sharing.lending == Lending::OnlyLent
+                    && matches!(versions.version_of_write(version).await, Ok(Some(_)))
+                {
+                    continue;
+                }
                 let body = match manifest.parts() {
                     [part] => {
                         let owner = ChunkOwner { bucket, key: key.clone(), version, upload: None };
@@ -372,8 +380,7 @@ impl<'a> Packer<'a> {
                 core.partitions.latches.lock(group, rows::object(entry.bucket, entry.key.as_bytes())).await;
             let lead = core.lead(group)?;
             let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
-            let version = key.version_with_body(entry.version).await?;
-            if let Some(version) = version.filter(|version| version.manifest.body == *from) {
+            if let Some(version) = key.version_with_body(entry.version, |found| found.body == *from).await? {
                 let mut change = Change::default();
                 key.make_inline(&mut change, version, body);
                 change.commit(core, group, lead.term).await?;

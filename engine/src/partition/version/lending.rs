@@ -12,7 +12,7 @@ use crate::api::RemoteId;
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::scan::{is_damage, next_row};
-use crate::records::manifest::{Body, Lending, Loan, Manifest, Part};
+use crate::records::manifest::{Lending, Loan, Manifest, Part};
 use crate::records::rows;
 use buckets_ring::id::ObjectId;
 use std::ops::{Bound, Range};
@@ -66,18 +66,20 @@ impl Key<'_> {
         Ok(None)
     }
 
-    /// A version whose small body may move, or such a body that is kept for loans. [`Key::rewrite`] writes both.
+    /// A version whose small body may move, or such a body that is kept for loans, if it `has_body`. [`Key::rewrite`] writes both.
     pub(in crate::partition) async fn version_with_body(
         &self,
         version: ObjectId,
+        has_body: impl Fn(&Manifest) -> bool,
     ) -> Result<Option<FoundVersion>, Refusal> {
-        Ok(match self.home(version).await? {
-            Some(Home::Version(found)) => Some(found),
-            Some(Home::Kept(manifest)) if manifest.sharing.lending == Lending::OnlyLent => {
-                Some(FoundVersion { manifest, is_current: false })
-            }
-            Some(Home::Kept(_)) | None => None,
-        })
+        let kept = match self.home(version).await? {
+            Some(Home::Version(found)) if has_body(&found.manifest) => return Ok(Some(found)),
+            // It may shadow a kept body.
+            Some(Home::Version(_)) => self.kept(version).await?,
+            home => home.map(Home::into_manifest),
+        };
+        let kept = kept.filter(|kept| kept.sharing.lending == Lending::OnlyLent && has_body(kept));
+        Ok(kept.map(|manifest| FoundVersion { manifest, is_current: false }))
     }
 
     /// Writes a record again after a change that does not affect its identity.
@@ -139,7 +141,8 @@ impl Key<'_> {
         if ended.is_empty() {
             return Ok(());
         }
-        if self.kept(version).await.is_err_and(|refusal| is_damage(&refusal)) {
+        let kept = self.kept(version).await;
+        if kept.as_ref().is_err_and(is_damage) {
             // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
             if self.needed_parts(version, &[], &ended).await?.is_none() {
                 change.batch.delete(self.kept_row(version));
@@ -147,15 +150,16 @@ impl Key<'_> {
             }
             return Ok(());
         }
-        match self.home(version).await? {
-            Some(Home::Kept(kept)) if kept.sharing.lending == Lending::OnlyLent => {
-                change.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
-                self.keep_needed(change, kept, &ended).await?;
-            }
-            Some(home) if self.needed_parts(version, &[], &ended).await?.is_none() => {
-                self.set_lending(change, home, Lending::None);
-            }
-            Some(_) | None => {}
+        // Both apply if a version shadows a kept body.
+        if let Some(kept) = kept?.filter(|kept| kept.sharing.lending == Lending::OnlyLent) {
+            change.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
+            self.keep_needed(change, kept, &ended).await?;
+        }
+        if let Some(home) = self.lender(version, None).await?
+            && home.manifest().sharing.lending == Lending::Lent
+            && self.needed_parts(version, &[], &ended).await?.is_none()
+        {
+            self.set_lending(change, home, Lending::None);
         }
         Ok(())
     }
@@ -168,6 +172,7 @@ impl Key<'_> {
         removed: &Manifest,
         is_preserved: bool,
     ) -> Result<(), Refusal> {
+        self.remove_shadowed(change, removed).await?;
         let kept = only_lent(Manifest { is_being_renamed: false, headers: Vec::new(), ..removed.clone() });
         // What was kept for a renamed object has no such row, and a later version may have its order.
         if removed.is_to_be_packed()
@@ -197,15 +202,7 @@ impl Key<'_> {
             None => kept.placed_parts().filter(|(_, part)| !part.is_gap()).map(|(place, _)| place).collect(),
         };
         let Some(needed) = self.needed_parts(kept.object, &places, ended).await? else {
-            change.batch.delete(self.kept_row(kept.object));
-            // Also if the erasure code has changed since it was written.
-            change.batch.delete(self.body_row(kept.order));
-            self.free_small_body(change, &kept);
-            self.free_remote_body(change, &kept);
-            if let Body::Chunked(parts) = &mut kept.body {
-                parts.retain(|part| !part.is_gap());
-            }
-            change.add_garbage_of(&kept);
+            self.free_kept(change, &kept);
             return Ok(());
         };
         self.note_sparse(change, &mut kept, &needed);
@@ -228,6 +225,16 @@ impl Key<'_> {
         change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
         change.batch.put(self.kept_row(kept.object), kept.encode());
         Ok(())
+    }
+
+    /// Removes a body that was kept for loans, and adds it to the garbage.
+    pub(super) fn free_kept(&self, change: &mut Change, kept: &Manifest) {
+        change.batch.delete(self.kept_row(kept.object));
+        // Also if the erasure code has changed since it was written.
+        change.batch.delete(self.body_row(kept.order));
+        self.free_small_body(change, kept);
+        self.free_remote_body(change, kept);
+        change.add_garbage_of(kept);
     }
 
     /// For each of these ascending ranges of a body, whether a loan other than `ended` has bytes of it. `None` if there is no such loan at all.

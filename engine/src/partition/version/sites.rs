@@ -248,19 +248,8 @@ impl Key<'_> {
     }
 
     /// Forgets the removal of a version that returns, because its lock was changed elsewhere meanwhile.
-    pub(in crate::partition) async fn revive(
-        &self,
-        change: &mut Change,
-        removed: &RemovedVersion,
-        version: ObjectId,
-    ) -> Result<(), Refusal> {
-        // Both name it by its id.
-        if self.kept(version).await?.is_some() || self.read(&rows::garbage(version)).await?.is_some() {
-            let why = "a version that was removed here returns with a new lock, but its former body is still in use";
-            return Err(ObjectError::Unavailable(why.into()).into());
-        }
+    pub(in crate::partition) fn revive(&self, change: &mut Change, removed: &RemovedVersion) {
         change.batch.delete(self.removal_row(removed.place()));
-        Ok(())
     }
 
     /// Writes a delete marker in place of one with the same order, which a lifecycle rule has written here.

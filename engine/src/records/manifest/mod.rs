@@ -9,9 +9,9 @@ mod sites;
 mod v1;
 
 pub use remote::{Extent, RemoteBody, RemoteForm};
-pub(crate) use remote::{PIECE_BYTES, piece_key};
-pub(crate) use sharing::SHARED_PARTS;
+pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix};
 pub use sharing::{Borrowed, Lending, Loan, Sharing};
+pub(crate) use sharing::{ExpectedLender, SHARED_PARTS};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
 
 use crate::api::{

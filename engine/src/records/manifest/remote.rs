@@ -112,7 +112,12 @@ impl RemoteBody {
 
 /// The key of a piece in a tier. Deployments may share one.
 pub(crate) fn piece_key(deployment: DeploymentId, body: ObjectId, number: u64) -> String {
-    format!("{deployment}/{body}/{number}")
+    format!("{}{number}", piece_prefix(deployment, body))
+}
+
+/// What the keys of all pieces of a body begin with.
+pub(crate) fn piece_prefix(deployment: DeploymentId, body: ObjectId) -> String {
+    format!("{deployment}/{body}/")
 }
 
 impl Manifest {

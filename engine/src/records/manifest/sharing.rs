@@ -1,7 +1,7 @@
 //! What records say about bytes that several of them share.
 
 use super::{BadRecord, ChunkOwner, Manifest, Part, Placement, decode_versioned, v1};
-use crate::api::{ChangeStamps, ETag};
+use crate::api::{ChangeStamps, ETag, RemoteId};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
@@ -63,6 +63,42 @@ pub struct Loan {
     pub range: Range<u64>,
     /// The record with the borrowed part. `None`: the snapshots of the same key.
     pub borrower: Option<ChunkOwner>,
+}
+
+/// What a borrower knows of the version that it borrows from. Older releases have stored other bytes under the ids of some lenders, and a read
+/// must not return these.
+#[derive(Clone, Copy)]
+pub(crate) struct ExpectedLender {
+    is_encrypted: bool,
+    /// The ETag and the size, if the borrower is a copy of the whole version.
+    whole: Option<(ETag, u64)>,
+}
+
+impl ExpectedLender {
+    /// For a copy of a whole version, or for what a snapshot sees of it.
+    pub(crate) fn of_whole(copy: &Manifest) -> ExpectedLender {
+        ExpectedLender { is_encrypted: copy.encryption.is_some(), whole: Some((copy.etag, copy.size)) }
+    }
+
+    /// `None` unless the part borrows from a version. Other lenders have random ids, and no metadata.
+    pub(crate) fn of_part(borrower: &Manifest, part: &Part) -> Option<ExpectedLender> {
+        let Borrowed { lender, shown_sizes, .. } = part.borrowed.as_deref()?;
+        if lender.is_single_part() || RemoteId::of_bucket(lender.bucket).is_some() {
+            return None;
+        }
+        let mut expected = ExpectedLender::of_whole(borrower);
+        let may_be_copied_part = borrower.etag.parts() > 0 && shown_sizes.is_empty();
+        if may_be_copied_part || part.body_len() != borrower.size {
+            expected.whole = None;
+        }
+        Some(expected)
+    }
+
+    pub(crate) fn matches(&self, lender: &Manifest) -> bool {
+        let may_have_grown = |size| lender.size > size && lender.etag.parts() > 1;
+        self.is_encrypted == lender.encryption.is_some()
+            && self.whole.is_none_or(|(etag, size)| lender.etag == etag || may_have_grown(size))
+    }
 }
 
 impl Loan {

@@ -17,7 +17,7 @@ use crate::partition::{latch, next_check};
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord, UploadRecord};
 use crate::records::rows;
-use buckets_ring::id::UploadId;
+use buckets_ring::id::{ObjectId, UploadId};
 use bytes::Bytes;
 
 pub(super) fn row(key: Key<'_>, upload: UploadId) -> Bytes {
@@ -49,7 +49,10 @@ pub(super) async fn add(
             return Err(ObjectError::Unavailable("another request has begun the same copy".into()).into());
         }
         None => {
-            check_encrypted(&open.settings, begun.encryption.as_ref())?;
+            // A version that returns is encrypted as its kept body is.
+            if key.kept(ObjectId::of_upload(upload)).await?.is_none() {
+                check_encrypted(&open.settings, begun.encryption.as_ref())?;
+            }
             begun.begun_clock_ms = upload_clock_ms(core, lead, group).await?;
             change.batch.put(row(key, upload), begun.encode());
             change.batch.put(rows::upload_by_age(begun.begun_clock_ms, upload), row(key, upload));

@@ -93,6 +93,7 @@ pub(super) async fn version(
         return if has_other_chunks { Err(ObjectError::PreconditionFailed.into()) } else { Ok(Reply::Done) };
     }
     let owner = ChunkOwner::of_version(bucket, key.key, manifest.object);
+    let kept = key.kept(manifest.object).await?;
     let lacking = match (parts, upload) {
         (Some(sizes), Some(upload)) => {
             gather::complete(key, upload, sizes, &mut manifest, &mut change).await?
@@ -102,7 +103,8 @@ pub(super) async fn version(
         }
         (Some(_), None) => vec![1],
         (None, _) => {
-            if !manifest.is_delete_marker() {
+            // A version that returns is encrypted as its kept body is.
+            if !manifest.is_delete_marker() && kept.is_none() {
                 check_encrypted(&open.settings, manifest.encryption.as_ref())?;
             }
             abandoned_parts::check_not_abandoned(core, group, lead, manifest.parts()).await?;
@@ -114,8 +116,16 @@ pub(super) async fn version(
     if !lacking.is_empty() {
         return Ok(Reply::Lacking(lacking));
     }
+    if !Box::pin(key.claim_id(&mut change, &mut manifest, kept)).await? {
+        if let Some(upload) = upload {
+            multipart::remove(core, group, bucket, key.key, upload).await?;
+        }
+        let why =
+            "a version that was removed here returns, and must be sent again to get its former data key";
+        return Err(ObjectError::Unavailable(why.into()).into());
+    }
     if let Some(removed) = removed.filter(|removed| removed.order == manifest.order) {
-        key.revive(&mut change, &removed, manifest.object).await?;
+        key.revive(&mut change, &removed);
     }
     if let Some(null) = &null {
         check_removable(core, lead, group, &null.manifest.lock, false).await?;

@@ -178,10 +178,10 @@ impl Packer<'_> {
                 let PackEntry { bucket, key, version, offset, .. } = &entry;
                 let versions = Key { core, group, view: &view, bucket: *bucket, key };
                 let latch = core.partitions.latches.lock(group, rows::object(*bucket, key.as_bytes())).await;
-                let version = versions.version_with_body(*version).await?;
+                let here = Body::Packed(PackedAt { pack, offset: *offset });
+                let version = versions.version_with_body(*version, |found| found.body == here).await?;
                 drop(latch);
-                let is_here = Body::Packed(PackedAt { pack, offset: *offset });
-                if version.is_some_and(|version| version.manifest.body == is_here) {
+                if version.is_some() {
                     needed.push(entry);
                 }
                 core.env.yield_if_needed().await;

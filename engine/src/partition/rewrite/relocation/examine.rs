@@ -45,6 +45,10 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
     let Some(home) = key.home(owner.version).await? else {
         return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
     };
+    // A small body is fetched by its id, which would give the shadowed one.
+    if home.manifest().parts().is_empty() && key.shadows_other_body(&home).await? {
+        return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
+    }
     let (is_version, manifest) = (matches!(home, Home::Version(_)), home.into_manifest());
     if manifest.is_being_renamed {
         return Ok(None);

@@ -1,0 +1,119 @@
+//! A version that returns from another site has the id under which its former body may still be kept, for copies and snapshots.
+//!
+//! What must hold:
+//! - All that is stored under a key and an id has the same plain bytes and the same data key. Borrowers depend on nothing else.
+//! - The new body replaces the kept one, and gets its loans in the same batch. The kept parts do not move back to the version: a scan for needed
+//!   chunks reads versions first, and would miss them.
+//! - Older releases have added such versions beside the kept body, which is then *shadowed*. It stays readable, and is never overwritten.
+
+use super::{Home, Key};
+use crate::api::ObjectError;
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::records::manifest::{Lending, Manifest};
+use crate::records::rows;
+use buckets_ring::id::ObjectId;
+
+/// Whether a body is kept only for loans, and has the plain bytes of this version.
+fn is_former_body(kept: &Manifest, version: &Manifest) -> bool {
+    kept.sharing.lending == Lending::OnlyLent && kept.etag == version.etag && kept.size == version.size
+}
+
+/// Whether the borrowers of a shadowed body can read this version instead.
+fn is_interchangeable(kept: &Manifest, version: &Manifest) -> bool {
+    is_former_body(kept, version) && kept.encryption == version.encryption
+}
+
+const ID_IN_USE: &str = "an earlier object with the same id is kept for its copies, its snapshots or its new name; remove these first";
+
+fn id_in_use() -> Refusal {
+    ObjectError::Conflict(ID_IN_USE.into()).into()
+}
+
+impl Key<'_> {
+    /// Prepares the insertion of a version from another site. Returns false if its body must be written again, with the data key of `kept`.
+    pub(in crate::partition) async fn claim_id(
+        &self,
+        change: &mut Change,
+        version: &mut Manifest,
+        kept: Option<Manifest>,
+    ) -> Result<bool, Refusal> {
+        if self.version_of_write(version.object).await?.is_some() {
+            return Err(
+                ObjectError::Unsupported("the key has another version with the same id here".into()).into()
+            );
+        }
+        // The next removal would overwrite that row. And whoever still reads the former body may be about to borrow it.
+        if self.read(&rows::garbage(version.object)).await?.is_some() {
+            let why = "a version that was removed here returns, but its former body is not freed yet";
+            return Err(ObjectError::Unavailable(why.into()).into());
+        }
+        let Some(kept) = kept else { return Ok(true) };
+        if !is_former_body(&kept, version) {
+            // The sender reports this error, and goes on with other objects.
+            return Err(ObjectError::Unsupported(ID_IN_USE.into()).into());
+        }
+        let data_key = async |of: &Manifest| match &of.encryption {
+            Some(sealed) => {
+                self.core.data_key(sealed, &of.sealed_owner(self.bucket, self.key), None).await.map(Some)
+            }
+            None => Ok(None),
+        };
+        if data_key(&kept).await? != data_key(version).await? {
+            return Ok(false);
+        }
+        self.remove_kept(change, &kept);
+        version.sharing.lending = Lending::Lent;
+        Ok(true)
+    }
+
+    fn remove_kept(&self, change: &mut Change, kept: &Manifest) {
+        change.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
+        self.free_kept(change, kept);
+    }
+
+    /// The record that borrowers mean by this id, or the snapshot that has `seen` it. That is [`Key::home`], unless a body is shadowed.
+    pub(in crate::partition) async fn lender(
+        &self,
+        id: ObjectId,
+        seen: Option<&Manifest>,
+    ) -> Result<Option<Home>, Refusal> {
+        let home = self.home(id).await?;
+        let Some(Home::Version(version)) = &home else { return Ok(home) };
+        let is_meant = |record: &Manifest| match seen {
+            Some(seen) => seen.etag == record.etag && seen.encryption == record.encryption,
+            None => record.sharing.lending != Lending::None,
+        };
+        if is_meant(&version.manifest) {
+            return Ok(home);
+        }
+        let shadowed = self.kept(id).await?.filter(|kept| seen.is_none() || is_meant(kept));
+        Ok(shadowed.map(Home::Kept).or(home))
+    }
+
+    /// Whether a version shadows a body that its own cannot replace. Nobody could tell which of the two a new loan means.
+    pub(in crate::partition) async fn shadows_other_body(&self, home: &Home) -> Result<bool, Refusal> {
+        let Home::Version(version) = home else { return Ok(false) };
+        let kept = self.kept(version.manifest.object).await?;
+        Ok(kept.is_some_and(|kept| !is_interchangeable(&kept, &version.manifest)))
+    }
+
+    /// Fails if a body is kept under this id.
+    pub(in crate::partition) async fn check_nothing_kept(&self, id: ObjectId) -> Result<(), Refusal> {
+        if self.kept(id).await?.is_some() { Err(id_in_use()) } else { Ok(()) }
+    }
+
+    /// Makes room for keeping the body of a removed version. Fails if a shadowed body is still needed.
+    pub(super) async fn remove_shadowed(
+        &self,
+        change: &mut Change,
+        removed: &Manifest,
+    ) -> Result<(), Refusal> {
+        match self.kept(removed.object).await? {
+            Some(kept) if is_interchangeable(&kept, removed) => self.remove_kept(change, &kept),
+            Some(kept) if kept != *removed => return Err(id_in_use()),
+            Some(_) | None => {}
+        }
+        Ok(())
+    }
+}

@@ -236,6 +236,8 @@ pub(crate) const REST_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const SECOND_LOOK_AFTER: Duration = Duration::from_millis(100);
 /// Maximum time to count a bucket in one snapshot. Shorter than the timeout of the request.
 pub(crate) const COUNT_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long a verification waits for a remote store or a key service.
+pub(crate) const VERIFY_SERVICE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a replica may take to apply what another one has applied.
 pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const APPLY_CHECK_INTERVAL: Duration = Duration::from_millis(5);

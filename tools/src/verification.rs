@@ -129,10 +129,10 @@ fn verify_once<V: Verifier>(
     verify_records(verifier, &plan, &mut unreferenced, &mut report, &mut |report| {
         progress(report, &plan, listed.elapsed());
     })?;
-    if report.unverified.is_empty() && report.damaged_records.is_empty() {
+    if report.verdict() != Verdict::AtRisk {
         unreferenced.count(verifier, &plan, &mut report)?;
     } else {
-        // Other records may refer to them.
+        // Other records may refer to them, or they are the bytes of an object that cannot be read.
         report.compared = 0.0;
     }
     report.seconds = began.elapsed().as_secs();
@@ -404,6 +404,8 @@ mod tests {
         is_repaired: bool,
         /// Disk 0 has a chunk of no object, on its second page.
         has_stray: bool,
+        /// A copy has lost the record of its lender.
+        has_lost_copy: bool,
     }
 
     const OBJECT: ObjectId = ObjectId(uuid::Uuid::from_bytes([7; 16]));
@@ -435,7 +437,14 @@ mod tests {
                 VerifyRequest::Records { groups, .. } => {
                     let chunks = if self.is_repaired { Vec::new() } else { vec![(0, 0), (1, 1)] };
                     let part = PlacedPart { object: OBJECT, chunks };
+                    let lost = || BadObject {
+                        object: "copy".to_owned(),
+                        needed_chunks: 1,
+                        present_chunks: 0,
+                        unreachable_chunks: 0,
+                    };
                     let found = |position: &VerifyPosition| VerifiedRecords {
+                        bad_objects: self.has_lost_copy.then(lost).into_iter().collect(),
                         referenced: position.group.as_partition().map(|_| part.clone()).into_iter().collect(),
                         ..VerifiedRecords::default()
                     };
@@ -455,6 +464,13 @@ mod tests {
         let Ok((_, report)) = verify(&Deployment::default(), usize::MAX, &mut |_, _, _| ());
         assert_eq!((report.unreferenced_chunks, report.unreferenced_bytes, report.compared), (1, 5, 1.0));
         assert_eq!(report.verdict(), Verdict::Degraded);
+    }
+
+    #[test]
+    fn no_chunk_is_called_unreferenced_while_an_object_cannot_be_read() {
+        let deployment = Deployment { has_stray: true, has_lost_copy: true, ..Deployment::default() };
+        let Ok((_, report)) = verify(&deployment, usize::MAX, &mut |_, _, _| ());
+        assert_eq!((report.verdict(), report.unreferenced_chunks), (Verdict::AtRisk, 0));
     }
 
     #[test]

@@ -185,9 +185,19 @@ pub(super) async fn give_back(core: &Rc<Core>, parts: &[Part], silent: &Silent) 
     ended.buffer_unordered(LENDERS_AT_ONCE).fold(true, async |all, has_ended| all && has_ended).await
 }
 
-/// The parts with chunks that a body needs, which is not its own. `None` if a loan, a record or a range is missing on the way.
-pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option<Vec<Part>>, Refusal> {
-    let (mut stored, mut bodies) = (Vec::new(), vec![body.clone()]);
+/// What a body needs.
+#[derive(Default)]
+pub(super) struct Behind {
+    /// The parts with chunks.
+    pub(super) stored: Vec<Part>,
+    /// The borrowed parts on the way, each with the record of its lender.
+    pub(super) borrowed: Vec<(Part, Arc<Manifest>)>,
+}
+
+/// Follows a body that other records have to its chunks. `None` if a loan, a record or a range is missing on the way.
+pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option<Behind>, Refusal> {
+    let mut behind = Behind::default();
+    let mut bodies = vec![body.clone()];
     for _ in 0..LENDERS_MAX {
         let mut borrowed = Vec::new();
         for body in std::mem::take(&mut bodies) {
@@ -196,7 +206,7 @@ pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option
                 Body::Packed(at) => find_pack(core, at.pack).await?,
                 Body::Chunked(parts) => {
                     let (own, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| part.size > 0);
-                    stored.extend(own);
+                    behind.stored.extend(own);
                     borrowed.extend(others);
                     continue;
                 }
@@ -205,21 +215,26 @@ pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option
             let Some(next) = next else { return Ok(None) };
             bodies.push(next.body.clone());
         }
-        let found =
-            stream::iter(by_lender(borrowed.iter())).map(|(lender, parts)| lent_body(core, lender, parts));
-        for body in found.buffer_unordered(LENDERS_AT_ONCE).collect::<Vec<_>>().await {
-            let Some(body) = body? else { return Ok(None) };
+        let found = stream::iter(by_lender(borrowed.iter()))
+            .map(async |(lender, parts)| (lent_body(core, lender, &parts).await, parts));
+        for (lent, parts) in found.buffer_unordered(LENDERS_AT_ONCE).collect::<Vec<_>>().await {
+            let Some((lender, body)) = lent? else { return Ok(None) };
+            behind.borrowed.extend(parts.into_iter().map(|part| (part.clone(), lender.clone())));
             bodies.push(body);
         }
         if bodies.is_empty() {
-            return Ok(Some(stored));
+            return Ok(Some(behind));
         }
     }
     Err(too_many_lenders().into())
 }
 
-/// What these parts need of the body of their lender.
-async fn lent_body(core: &Rc<Core>, lender: &ChunkOwner, parts: Vec<&Part>) -> Result<Option<Body>, Refusal> {
+/// The record of a lender, and what these parts need of its body.
+async fn lent_body(
+    core: &Rc<Core>,
+    lender: &ChunkOwner,
+    parts: &[&Part],
+) -> Result<Option<(Arc<Manifest>, Body)>, Refusal> {
     let get =
         PartitionOp::GetLent { lender: lender.clone(), ids: parts.iter().map(|part| part.object).collect() };
     let Some((manifest, _)) = find(core, get).await? else { return Ok(None) };
@@ -234,5 +249,6 @@ async fn lent_body(core: &Rc<Core>, lender: &ChunkOwner, parts: Vec<&Part>) -> R
     if ranges.iter().any(|range| range.end > manifest.size) || needed.iter().any(Part::is_gap) {
         return Ok(None);
     }
-    Ok(Some(if needed.is_empty() { manifest.body.clone() } else { Body::Chunked(needed) }))
+    let body = if needed.is_empty() { manifest.body.clone() } else { Body::Chunked(needed) };
+    Ok(Some((manifest, body)))
 }

@@ -133,7 +133,12 @@ fn write_text(out: &mut dyn Write, report: &Report, plan: &VerifyPlan) -> io::Re
     }
     write_objects(out, report)?;
     write_others(out, report)?;
-    if report.compared < 1.0 {
+    if report.verdict() == Verdict::AtRisk && report.compared == 0.0 {
+        writeln!(
+            out,
+            "chunks without an object were not searched for: they may belong to what is named above"
+        )?;
+    } else if report.compared < 1.0 {
         let percent = report.compared * 100.0;
         writeln!(
             out,

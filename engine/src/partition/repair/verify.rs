@@ -16,6 +16,7 @@
 //! - Uploads are read before versions, then what is kept of renamed versions, and garbage last, as chunks move between them. So every chunk
 //!   that a record has referred to before the verification is referred to when it is read, or removed by then.
 
+mod readable;
 mod references_both_ways;
 
 use super::replicas;
@@ -43,6 +44,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 const PAGE_PARTS_MAX: usize = 512;
+
+/// A part in a remote store counts as this many, because the store takes longer to answer than a disk.
+const REMOTE_PART_WEIGHT: usize = 8;
 
 const GARBAGE: &[u8] = b"g";
 
@@ -175,18 +179,16 @@ impl Verify<'_> {
             let owner = ChunkOwner { bucket, key, version: manifest.object, upload: None };
             match &manifest.body {
                 Body::Packed(PackedAt { pack, .. }) => packed.push((*pack, owner.clone())),
-                Body::Renamed(_) => borrowed.push((manifest.body.clone(), owner.clone())),
-                Body::Chunked(all) if all.iter().any(|part| part.borrowed.is_some()) => {
-                    let others: Vec<Part> =
-                        all.iter().filter(|part| part.borrowed.is_some()).cloned().collect();
-                    lenders += others.len();
-                    borrowed.push((Body::Chunked(others), owner.clone()));
-                }
                 Body::Inline if manifest.size > 0 => inline.push((manifest.order, owner.clone())),
-                Body::Inline | Body::Chunked(_) | Body::Remote(_) | Body::Deleted => {}
+                Body::Inline | Body::Chunked(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => {}
             }
             let with_chunks = manifest.parts().iter().filter(|part| part.size > 0);
             parts.extend(with_chunks.map(|part| (owner.clone(), part.clone())));
+            if let Some(dependent) = without_own_bytes(manifest) {
+                let weight = |part: &Part| if part.remote().is_some() { REMOTE_PART_WEIGHT } else { 1 };
+                lenders += dependent.parts().iter().map(weight).sum::<usize>().max(1);
+                borrowed.push((dependent, owner));
+            }
             core.env.yield_if_needed().await;
         }
 
@@ -220,7 +222,7 @@ impl Verify<'_> {
         self.chunks_of(&parts).await?;
         self.bodies_of(inline).await?;
         self.packs_of(packed).await?;
-        self.are_lent(borrowed).await
+        self.are_readable(borrowed).await
     }
 
     /// The chunks that this partition keeps for renamed objects and for loans.
@@ -469,6 +471,16 @@ impl Verify<'_> {
             count((part.placement.missing | chunks.lacking | chunks.damaged) & !missing);
         self.page.silent_chunks += count(chunks.silent);
     }
+}
+
+/// A version with only what it borrows as its body. `None` if it needs neither another record nor a key.
+fn without_own_bytes(mut version: Manifest) -> Option<Manifest> {
+    match &mut version.body {
+        Body::Renamed(_) => return Some(version),
+        Body::Chunked(parts) => parts.retain(|part| part.borrowed.is_some()),
+        own => *own = Body::Inline,
+    }
+    (version.encryption.is_some() || !version.parts().is_empty()).then_some(version)
 }
 
 /// Some of the records that cannot be decoded, in the partitions that this core leads: the bucket, and what that means.

@@ -1,80 +1,48 @@
 //! Verifies that each borrowed body has its loans and its chunks, and that each loan has its borrower.
 
+use super::readable::{ReadCheck, Unreadable};
 use super::{GARBAGE, Verify, damaged_record};
-use crate::chunk::{Shortage, find_chunks};
-use crate::core::Core;
 use crate::net::message::Refusal;
-use crate::partition::borrowing::{Silent, chunks_behind};
 use crate::partition::lifecycle::old_loans::{ASKED_AT_ONCE, end_if_unused};
 use crate::partition::references::Found;
-use crate::partition::scan::{is_damage, read_page, read_row};
+use crate::partition::scan::{read_page, read_row};
 use crate::partition::version::Key;
-use crate::records::manifest::{Body, ChunkOwner, Loan, Manifest, Part};
+use crate::records::manifest::{Body, ChunkOwner, ExpectedLender, Loan, Manifest};
 use crate::records::rows;
-use crate::stats::verified::{BadPart, DamagedRecord, VerifyFrom};
+use crate::stats::verified::{DamagedRecord, VerifyFrom};
 use crate::times;
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 /// Rows that one page has: a request to another partition may be needed for each.
 const PAGE_ROWS: usize = 128;
 
-/// What keeps a body from being read that other records have.
-async fn shortage_of(core: &Rc<Core>, body: &Body, silent: &Silent) -> Option<Shortage> {
-    let missing = |silent| Some(Shortage { needed: 1, present: 0, silent });
-    let (first, count) = match body {
-        Body::Renamed(kept) => (Some(&**kept), 1),
-        Body::Chunked(parts) => {
-            (parts.iter().find_map(|part| Some(&part.borrowed.as_ref()?.lender)), parts.len())
-        }
-        _ => (None, 1),
-    };
-    let first = first.map(|lender| core.map.group_for(lender.bucket, &lender.key));
-    if first.is_some_and(|first| silent.borrow().contains(&first)) {
-        return missing(1);
-    }
-    let timeout = times::QUESTION_TIMEOUT * (1 + count as u32 / 2048);
-    match core.env.timeout(timeout, chunks_behind(core, body)).await {
-        Some(Ok(Some(parts))) => {
-            let found = find_chunks(core, parts.iter()).await;
-            parts.iter().zip(found).find_map(|(part, chunks)| chunks.shortage(part))
-        }
-        Some(Ok(None)) => missing(0),
-        // A record cannot be decoded.
-        Some(Err(refusal)) if is_damage(&refusal) => missing(0),
-        _ => {
-            silent.borrow_mut().extend(first);
-            missing(1)
-        }
-    }
-}
-
 impl Verify<'_> {
-    /// Verifies that other partitions keep these bodies of versions, and that they can be read.
-    pub(super) async fn are_lent(&mut self, borrowed: Vec<(Body, ChunkOwner)>) -> Result<(), Refusal> {
-        let (core, group, silent) = (self.core, self.group, &Silent::default());
-        let found = stream::iter(borrowed)
-            .map(async |(body, owner)| (shortage_of(core, &body, silent).await, body, owner));
+    /// Verifies that these versions have their data keys, and that what they borrow is kept and can be read.
+    pub(super) async fn are_readable(
+        &mut self,
+        versions: Vec<(Manifest, ChunkOwner)>,
+    ) -> Result<(), Refusal> {
+        let (core, group, check) = (self.core, self.group, &ReadCheck::new(self.core));
+        let found = stream::iter(versions)
+            .map(async |(seen, owner)| (check.object(&owner, &seen).await, seen, owner));
         let mut found = found.buffer_unordered(ASKED_AT_ONCE);
-        while let Some((shortage, body, owner)) = found.next().await {
-            let Some(Shortage { needed, present, silent }) = shortage else { continue };
+        while let Some((checked, seen, owner)) = found.next().await {
+            core.env.yield_if_needed().await;
+            let Err(unreadable) = checked else { continue };
             let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
             // If it still has the same parts, it has needed them all the time.
-            let is_same = |now: &Manifest| match &body {
-                Body::Chunked(parts) => {
-                    let ids: BTreeSet<ObjectId> = now.parts().iter().map(|part| part.object).collect();
-                    parts.iter().all(|part: &Part| ids.contains(&part.object))
-                }
-                _ => true,
+            let is_same = |now: &Manifest| {
+                let ids: BTreeSet<ObjectId> = now.parts().iter().map(|part| part.object).collect();
+                seen.parts().iter().all(|part| ids.contains(&part.object))
             };
             if let Some(version) =
                 key.version_of_write(owner.version).await?.filter(|now| is_same(&now.manifest))
             {
-                let what = Found::OfVersion(Box::new(version), 0).describe(&owner);
-                self.page.bad_parts.push(BadPart { bucket: owner.bucket, what, needed, present, silent });
+                let name = Found::OfVersion(Box::new(version), 0).describe(&owner);
+                self.page.bad_parts.push(unreadable.of_object(owner.bucket, name));
             }
         }
         Ok(())
@@ -112,10 +80,17 @@ impl Verify<'_> {
 
     /// Verifies that one page of the objects that only snapshots see can be read.
     pub(super) async fn preserved(&mut self, from: Bytes) -> Result<(), Refusal> {
-        let (core, group, view, silent) = (self.core, self.group, self.lead.view.clone(), &Silent::default());
-        let (page, next) =
+        let (core, group, view) = (self.core, self.group, self.lead.view.clone());
+        let check = ReadCheck::new(core);
+        let began = core.env.now();
+        let (page, mut next) =
             read_page(core, &self.lead, group, from..rows::of_kind(b'O').end, PAGE_ROWS).await?;
-        for (row, record) in page {
+        for (at, (row, record)) in page.into_iter().enumerate() {
+            // Remote stores may be slow, and the page must end before its request times out.
+            if at > 0 && core.env.now().since(began) >= times::VERIFY_SERVICE_TIMEOUT {
+                next = Some(row);
+                break;
+            }
             let (Some(bucket), Some((key, until))) = (rows::parse_bucket(&row), rows::parse_preserved(&row))
             else {
                 continue;
@@ -125,28 +100,48 @@ impl Verify<'_> {
                 continue;
             };
             let name = String::from_utf8_lossy(&key);
-            let shortage = async || {
-                let loan = rows::loan(bucket, &key, seen.object, Loan::id_of_snapshots(until));
-                let home = Key { core, group, view: &view, bucket, key: &name }.home(seen.object).await?;
-                let is_lent = read_row(core, &view, group, &loan).await?.is_some();
-                Ok::<_, Refusal>(
-                    match home.filter(|home| is_lent && home.manifest().has_range(&(0..seen.size))) {
-                        Some(home) => shortage_of(core, &home.manifest().body, silent).await,
-                        None => Some(Shortage { needed: 1, present: 0, silent: 0 }),
-                    },
-                )
-            };
+            let key = Key { core, group, view: &view, bucket, key: &name };
             // Twice, because its parts may have been written again in between.
             if seen.size > 0
-                && shortage().await?.is_some()
-                && let Some(Shortage { needed, present, silent }) = shortage().await?
+                && check_preserved(&check, key, &seen, until).await?.is_err()
+                && let Err(unreadable) = check_preserved(&check, key, &seen, until).await?
                 && read_row(core, &view, group, &row).await?.is_some()
             {
                 let what = format!("{}, in a snapshot", name.escape_debug());
-                self.page.bad_parts.push(BadPart { bucket, what, needed, present, silent });
+                self.page.bad_parts.push(unreadable.of_object(bucket, what));
             }
         }
         self.page.next = Some(VerifyFrom::row(next.unwrap_or(Bytes::from_static(GARBAGE))));
         Ok(())
     }
+}
+
+/// Checks an object that snapshots see until this epoch.
+async fn check_preserved(
+    check: &ReadCheck<'_>,
+    key: Key<'_>,
+    seen: &Manifest,
+    until: u64,
+) -> Result<Result<(), Unreadable>, Refusal> {
+    let loan = rows::loan(key.bucket, key.key.as_bytes(), seen.object, Loan::id_of_snapshots(until));
+    let Some(home) = key.lender(seen.object, Some(seen)).await? else {
+        return Ok(Err(Unreadable::missing(false)));
+    };
+    let home = home.into_manifest();
+    if read_row(key.core, key.view, key.group, &loan).await?.is_none()
+        || !home.has_range(&(0..seen.size))
+        || home.body == Body::Inline && !key.has_body(home.object, home.order).await?
+    {
+        return Ok(Err(Unreadable::missing(false)));
+    }
+    let owner = ChunkOwner::of_version(key.bucket, key.key, seen.object);
+    let checked = async {
+        let has_other_key = seen.encryption != home.encryption
+            && check.data_key(&owner, seen).await? != check.data_key(&owner, &home).await?;
+        if has_other_key || !ExpectedLender::of_whole(seen).matches(&home) {
+            return Err(Unreadable::replaced());
+        }
+        check.object(&owner, &home).await
+    };
+    Ok(checked.await)
 }

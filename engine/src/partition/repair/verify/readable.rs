@@ -1,0 +1,239 @@
+//! Checks what a GET needs beside the record of an object: its data key, its lenders, their chunks, and its bytes in remote stores.
+//!
+//! What must hold:
+//! - One page of a verification waits only once for a partition, a remote store or a key that does not answer.
+//! - A tool that verifies the disks of stopped nodes has neither master keys nor remote stores. It does not report them as missing.
+
+use crate::api::{EncryptionScheme, ObjectError, RemoteId, RemoteListing, RemoteRequest};
+use crate::body::encryption::DataKey;
+use crate::chunk::{Shortage, find_chunks};
+use crate::core::Core;
+use crate::partition::borrowing::{Behind, Silent, chunks_behind};
+use crate::partition::lifecycle::old_loans::ASKED_AT_ONCE;
+use crate::partition::scan::is_damage;
+use crate::records::manifest::{
+    Body, ChunkOwner, ExpectedLender, Manifest, PIECE_BYTES, Part, RemoteBody, RemoteForm, piece_key,
+    piece_prefix,
+};
+use crate::records::packages;
+use crate::stats::verified::BadPart;
+use crate::times;
+use buckets_ring::id::{BucketId, ObjectId};
+use futures::lock::Mutex;
+use futures::{StreamExt, TryStreamExt, stream};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// As in S3.
+const LISTED_PIECES_MAX: usize = 1000;
+
+/// Why an object cannot be read.
+pub(super) struct Unreadable {
+    shortage: Shortage,
+    /// Follows the name of the object. Empty if the numbers of chunks say it all.
+    why: String,
+}
+
+impl Unreadable {
+    /// `is_silent`: what does not answer may still have it.
+    pub(super) fn missing(is_silent: bool) -> Unreadable {
+        Unreadable {
+            shortage: Shortage { needed: 1, present: 0, silent: is_silent.into() },
+            why: String::new(),
+        }
+    }
+
+    pub(super) fn replaced() -> Unreadable {
+        Unreadable {
+            why: ", whose body another object has replaced".to_owned(),
+            ..Unreadable::missing(false)
+        }
+    }
+
+    /// `error` is `None` after a timeout.
+    fn failed(what: &str, error: Option<ObjectError>) -> Unreadable {
+        let is_silent = matches!(error, None | Some(ObjectError::Unavailable(_) | ObjectError::SlowDown));
+        let error = error.map_or_else(|| "no answer".to_owned(), |error| error.to_string());
+        Unreadable { why: format!(", whose {what} ({error})"), ..Unreadable::missing(is_silent) }
+    }
+
+    pub(super) fn of_object(self, bucket: BucketId, name: String) -> BadPart {
+        let Shortage { needed, present, silent } = self.shortage;
+        BadPart { bucket, what: name + &self.why, needed, present, silent }
+    }
+}
+
+/// The keys and sizes of the pieces of a body in a tier.
+type Pieces = BTreeMap<String, u64>;
+
+/// The checks of one page.
+pub(super) struct ReadCheck<'a> {
+    core: &'a Rc<Core>,
+    silent_groups: Silent,
+    silent_stores: RefCell<BTreeSet<RemoteId>>,
+    silent_keys: RefCell<Vec<EncryptionScheme>>,
+    /// Many small objects share one body in a tier. The first of them lists it.
+    listed: RefCell<BTreeMap<ObjectId, Rc<Mutex<Pieces>>>>,
+}
+
+impl ReadCheck<'_> {
+    pub(super) fn new(core: &Rc<Core>) -> ReadCheck<'_> {
+        ReadCheck {
+            core,
+            silent_groups: Silent::default(),
+            silent_stores: RefCell::default(),
+            silent_keys: RefCell::default(),
+            listed: RefCell::default(),
+        }
+    }
+
+    fn is_offline(&self) -> bool {
+        !self.core.options.maintains
+    }
+
+    /// Checks the data key of an object, and all that its body refers to.
+    pub(super) async fn object(&self, owner: &ChunkOwner, object: &Manifest) -> Result<(), Unreadable> {
+        let Behind { stored, borrowed } = self.behind(&object.body).await?;
+        let found = find_chunks(self.core, stored.iter()).await;
+        if let Some(shortage) = stored.iter().zip(found).find_map(|(part, chunks)| chunks.shortage(part)) {
+            return Err(Unreadable { shortage, why: String::new() });
+        }
+        let data_key = self.data_key(owner, object).await?;
+        let checked =
+            stream::iter(&borrowed).map(|(part, lender)| self.loan(object, data_key.as_ref(), part, lender));
+        checked.buffer_unordered(ASKED_AT_ONCE).try_collect().await
+    }
+
+    async fn behind(&self, body: &Body) -> Result<Behind, Unreadable> {
+        let core = self.core;
+        let (first, count) = match body {
+            Body::Renamed(kept) => (Some(&**kept), 1),
+            Body::Chunked(parts) => {
+                (parts.iter().find_map(|part| Some(&part.borrowed.as_ref()?.lender)), parts.len())
+            }
+            _ => (None, 1),
+        };
+        let first = first.map(|lender| core.map.group_for(lender.bucket, &lender.key));
+        if first.is_some_and(|first| self.silent_groups.borrow().contains(&first)) {
+            return Err(Unreadable::missing(true));
+        }
+        let timeout = times::QUESTION_TIMEOUT * (1 + count as u32 / 2048);
+        match core.env.timeout(timeout, chunks_behind(core, body)).await {
+            Some(Ok(behind)) => behind.ok_or_else(|| Unreadable::missing(false)),
+            // A record cannot be decoded.
+            Some(Err(refusal)) if is_damage(&refusal) => Err(Unreadable::missing(false)),
+            _ => {
+                self.silent_groups.borrow_mut().extend(first);
+                Err(Unreadable::missing(true))
+            }
+        }
+    }
+
+    /// `None` if the record has none, or if this node is not meant to decrypt it.
+    pub(super) async fn data_key(
+        &self,
+        owner: &ChunkOwner,
+        record: &Manifest,
+    ) -> Result<Option<DataKey>, Unreadable> {
+        let core = self.core;
+        let Some(sealed) = &record.encryption else { return Ok(None) };
+        if matches!(sealed.scheme, EncryptionScheme::Customer { .. }) || self.is_offline() {
+            return Ok(None);
+        }
+        let failed = |error| Err(Unreadable::failed("data key cannot be decrypted", error));
+        if self.silent_keys.borrow().contains(&sealed.scheme) {
+            return failed(None);
+        }
+        let sealed_for = record.sealed_owner(owner.bucket, &owner.key);
+        match core.env.timeout(times::VERIFY_SERVICE_TIMEOUT, core.data_key(sealed, &sealed_for, None)).await
+        {
+            Some(Ok(key)) => Ok(Some(key)),
+            Some(Err(error)) => failed(Some(error)),
+            None => {
+                self.silent_keys.borrow_mut().push(sealed.scheme.clone());
+                failed(None)
+            }
+        }
+    }
+
+    /// Checks that a lender has the bytes that an object means by a borrowed part.
+    async fn loan(
+        &self,
+        object: &Manifest,
+        data_key: Option<&DataKey>,
+        part: &Part,
+        lender: &Manifest,
+    ) -> Result<(), Unreadable> {
+        let Some(borrowed) = &part.borrowed else { return Ok(()) };
+        if let Some(expected) = ExpectedLender::of_part(object, part) {
+            let of_lender = self.data_key(&borrowed.lender, lender).await.ok().flatten();
+            let has_other_key = data_key.zip(of_lender).is_some_and(|(own, of_lender)| *own != of_lender);
+            if has_other_key || !expected.matches(lender) {
+                return Err(Unreadable::replaced());
+            }
+        }
+        let Some((store, body)) = part.remote().zip(lender.remote()) else { return Ok(()) };
+        if self.is_offline() {
+            return Ok(());
+        }
+        let failed = |error| Unreadable::failed("body cannot be read from its remote store", error);
+        if self.silent_stores.borrow().contains(&store) {
+            return Err(failed(None));
+        }
+        let asked =
+            self.remote_range(store, lender.object, body, borrowed.offset..borrowed.offset + part.body_len());
+        let Some(answer) = self.core.env.timeout(times::VERIFY_SERVICE_TIMEOUT, asked).await else {
+            self.silent_stores.borrow_mut().insert(store);
+            return Err(failed(None));
+        };
+        answer.map_err(|error| failed(Some(error)))
+    }
+
+    /// Fails unless a remote store has this range of a plain body.
+    async fn remote_range(
+        &self,
+        store: RemoteId,
+        id: ObjectId,
+        body: &RemoteBody,
+        range: Range<u64>,
+    ) -> Result<(), ObjectError> {
+        let core = self.core;
+        let remote = core.remote(store).await?;
+        if let RemoteForm::Native { key, version, token, .. } = body.form.clone() {
+            let read = RemoteRequest::Read { key, version, token: Some(token), range: 0..1 };
+            return remote.ask(core, read).await.map(drop);
+        }
+        let pieces = self.listed.borrow_mut().entry(id).or_default().clone();
+        let mut pieces = pieces.lock().await;
+        if pieces.is_empty() {
+            let mut listed = Pieces::new();
+            loop {
+                let listing = RemoteListing {
+                    prefix: piece_prefix(core.map.deployment, id),
+                    after: listed.keys().next_back().cloned(),
+                    max_keys: LISTED_PIECES_MAX,
+                    ..RemoteListing::default()
+                };
+                let (entries, has_more) = remote.list(core, listing).await?;
+                listed.extend(entries.into_iter().filter_map(|entry| Some((entry.text, entry.object?.size))));
+                if !has_more {
+                    break;
+                }
+            }
+            *pieces = listed;
+        }
+        let bytes = body.tier_bytes();
+        let is_there = |number: u64| {
+            let size = PIECE_BYTES.min(bytes - number * PIECE_BYTES);
+            pieces.get(&piece_key(core.map.deployment, id, number)) == Some(&size)
+        };
+        let extents = body.placed().filter(|(place, ..)| place.start < range.end && range.start < place.end);
+        let mut needed = extents.flat_map(|(_, start, extent)| {
+            let stored = packages::stored_range(&(start..start + extent.size), bytes);
+            stored.start / PIECE_BYTES..stored.end.div_ceil(PIECE_BYTES)
+        });
+        if needed.all(is_there) { Ok(()) } else { Err(ObjectError::NoSuchKey) }
+    }
+}

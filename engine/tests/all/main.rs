@@ -27,6 +27,7 @@ mod renames;
 mod scale;
 mod scrub;
 mod seen_versions;
+mod shadowed_bodies;
 mod single_disk;
 mod uploads;
 mod verify;

@@ -2,6 +2,7 @@
 
 mod gateways;
 mod migration;
+mod repeated_ids;
 
 use super::{DAY, LARGE, check, check_nothing_stays, copy, delete, put};
 use crate::joins::stored_part_ids;
@@ -362,5 +363,24 @@ fn intelligent_objects_go_down_without_reads_and_up_with_one() {
         wait_for_places(nodes, &store, IN_TIER).await;
         check(&store, BUCKET, "key", Some(content)).await;
         wait_for_places(nodes, &store, ON_DISKS).await;
+    });
+}
+
+#[test]
+fn a_verification_names_the_objects_that_a_tier_cannot_return() {
+    run(0, async |nodes, _, store| {
+        store.add_tier("COLD", Cloud::access()).await.unwrap();
+        put(&store, BUCKET, "key", with_class("COLD", LARGE)).await;
+        wait_for_places(nodes, &store, IN_TIER).await;
+        copy(&store, (BUCKET, "key"), (BUCKET, "copy")).await.unwrap();
+        super::snapshot(&store, BUCKET).await.unwrap();
+        delete(&store, BUCKET, "key").await;
+        check_clean(&verify(&store).await);
+        let silent = async || Vec::from_iter(verify(&store).await.0.bad_parts.iter().map(|bad| bad.silent));
+        nodes.cloud.state().mood = Mood::Hanging;
+        assert_eq!(silent().await, [1, 1]);
+        nodes.cloud.state().mood = Mood::Working;
+        nodes.cloud.state().objects.clear();
+        assert_eq!(silent().await, [0, 0]);
     });
 }

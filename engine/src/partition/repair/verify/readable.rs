@@ -8,6 +8,7 @@ use crate::api::{EncryptionScheme, ObjectError, RemoteId, RemoteListing, RemoteR
 use crate::body::encryption::DataKey;
 use crate::chunk::{Shortage, find_chunks};
 use crate::core::Core;
+use crate::core::remotes::Remote;
 use crate::partition::borrowing::{Behind, Silent, chunks_behind};
 use crate::partition::lifecycle::old_loans::ASKED_AT_ONCE;
 use crate::partition::scan::is_damage;
@@ -19,13 +20,14 @@ use crate::records::packages;
 use crate::stats::verified::BadPart;
 use crate::times;
 use buckets_ring::id::{BucketId, ObjectId};
-use futures::lock::Mutex;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
+/// Pieces of one body that are read at the same time. If more are needed, a listing saves requests.
+const PIECES_AT_ONCE: usize = 8;
 /// As in S3.
 const LISTED_PIECES_MAX: usize = 1000;
 
@@ -65,17 +67,12 @@ impl Unreadable {
     }
 }
 
-/// The keys and sizes of the pieces of a body in a tier.
-type Pieces = BTreeMap<String, u64>;
-
 /// The checks of one page.
 pub(super) struct ReadCheck<'a> {
     core: &'a Rc<Core>,
     silent_groups: Silent,
     silent_stores: RefCell<BTreeSet<RemoteId>>,
     silent_keys: RefCell<Vec<EncryptionScheme>>,
-    /// Many small objects share one body in a tier. The first of them lists it.
-    listed: RefCell<BTreeMap<ObjectId, Rc<Mutex<Pieces>>>>,
 }
 
 impl ReadCheck<'_> {
@@ -85,7 +82,6 @@ impl ReadCheck<'_> {
             silent_groups: Silent::default(),
             silent_stores: RefCell::default(),
             silent_keys: RefCell::default(),
-            listed: RefCell::default(),
         }
     }
 
@@ -205,35 +201,48 @@ impl ReadCheck<'_> {
             let read = RemoteRequest::Read { key, version, token: Some(token), range: 0..1 };
             return remote.ask(core, read).await.map(drop);
         }
-        let pieces = self.listed.borrow_mut().entry(id).or_default().clone();
-        let mut pieces = pieces.lock().await;
-        if pieces.is_empty() {
-            let mut listed = Pieces::new();
-            loop {
-                let listing = RemoteListing {
-                    prefix: piece_prefix(core.map.deployment, id),
-                    after: listed.keys().next_back().cloned(),
-                    max_keys: LISTED_PIECES_MAX,
-                    ..RemoteListing::default()
-                };
-                let (entries, has_more) = remote.list(core, listing).await?;
-                listed.extend(entries.into_iter().filter_map(|entry| Some((entry.text, entry.object?.size))));
-                if !has_more {
-                    break;
-                }
-            }
-            *pieces = listed;
-        }
         let bytes = body.tier_bytes();
-        let is_there = |number: u64| {
-            let size = PIECE_BYTES.min(bytes - number * PIECE_BYTES);
-            pieces.get(&piece_key(core.map.deployment, id, number)) == Some(&size)
-        };
         let extents = body.placed().filter(|(place, ..)| place.start < range.end && range.start < place.end);
-        let mut needed = extents.flat_map(|(_, start, extent)| {
+        let numbers = extents.flat_map(|(_, start, extent)| {
             let stored = packages::stored_range(&(start..start + extent.size), bytes);
             stored.start / PIECE_BYTES..stored.end.div_ceil(PIECE_BYTES)
         });
-        if needed.all(is_there) { Ok(()) } else { Err(ObjectError::NoSuchKey) }
+        let piece = |number| {
+            (piece_key(core.map.deployment, id, number), PIECE_BYTES.min(bytes - number * PIECE_BYTES))
+        };
+        let mut pieces: BTreeMap<String, u64> = numbers.map(piece).collect();
+        // One is always read: a store may list what it does not return. It may also return what it does not list yet.
+        let first = pieces.pop_first();
+        if pieces.len() >= PIECES_AT_ONCE {
+            self.remove_listed(&remote, id, &mut pieces).await?;
+        }
+        let last_bytes = stream::iter(first.into_iter().chain(pieces)).map(async |(key, size)| {
+            let read = RemoteRequest::Read { key, version: None, token: None, range: size - 1..size };
+            remote.bytes_of(remote.ask(core, read).await?, 1).map(drop)
+        });
+        last_bytes.buffer_unordered(PIECES_AT_ONCE).try_collect().await
+    }
+
+    /// Removes from the keys and sizes of the pieces of a body those that its tier lists.
+    async fn remove_listed(
+        &self,
+        tier: &Remote,
+        body: ObjectId,
+        pieces: &mut BTreeMap<String, u64>,
+    ) -> Result<(), ObjectError> {
+        let prefix = piece_prefix(self.core.map.deployment, body);
+        let mut listing = RemoteListing { prefix, max_keys: LISTED_PIECES_MAX, ..RemoteListing::default() };
+        loop {
+            let (entries, has_more) = tier.list(self.core, listing.clone()).await?;
+            for entry in entries {
+                if pieces.get(&entry.text).copied() == entry.object.map(|object| object.size) {
+                    pieces.remove(&entry.text);
+                }
+                listing.after = Some(entry.text);
+            }
+            if !has_more {
+                return Ok(());
+            }
+        }
     }
 }

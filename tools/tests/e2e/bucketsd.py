@@ -310,11 +310,9 @@ class Bucketsd:
         return not (info["moves"] or info["waitingDisks"] or partitions["splitsLeft"] or partitions["unevenSets"])
 
     def resident_bytes(self):
-        """Resident memory of the process."""
-        for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines():
-            if line.startswith("VmRSS:"):
-                return int(line.split()[1]) * 1024
-        raise AssertionError("no VmRSS")
+        """Resident memory of the process, without the pages of its program, which depend on the build and the page cache."""
+        status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
+        return (int(status["VmRSS"].split()[0]) - int(status["RssFile"].split()[0])) * 1024
 
     def cpu_share(self, seconds):
         """The part of a core that the process uses."""

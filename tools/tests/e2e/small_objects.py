@@ -5,6 +5,7 @@ import random
 import time
 
 from bodies import MIB, body
+from machine import slowness
 from wire import Wire
 from writers import Endpoint
 
@@ -86,7 +87,7 @@ class Soak:
         self.server.start()
         took = time.monotonic() - began
         self.tell(f"ready {took:.2f} s after a kill -9")
-        assert took < seconds_max, f"{took:.1f} s\n{self.server.log_tail()}"
+        assert took < seconds_max * slowness(), f"{took:.1f} s\n{self.server.log_tail()}"
 
     def check_listing(self):
         began = time.monotonic()

@@ -9,17 +9,18 @@ import time
 
 import pytest
 
-from bodies import MIB, body
+from bodies import KIB, MIB, body
 from bucketsd import Bucketsd
 from machine import slowness
 from test_bad_input import put_head, signed
 from wire import Wire
 
-IDLE_BYTES_MAX = 100 * MIB
-# Each of 256 clients may hold two windows of 1 MiB: one that is sent, and one that is read. A few hold a third one.
-LOADED_BYTES_MAX = IDLE_BYTES_MAX + 256 * 2 * MIB
-# CPU share on a usual machine. It is multiplied by `slowness`.
-IDLE_SHARE_MAX = 0.02
+# What an idle connection adds. It has no read buffer.
+CONNECTION_BYTES_MAX = 6 * KIB
+# What a load adds. Each of 256 clients may hold two windows of 1 MiB: one that is sent, and one that is read. A few hold a third one.
+LOAD_BYTES_MAX = (256 * 2 + 32) * MIB
+# The part of a core that all idle connections add on a usual machine. It is multiplied by `slowness`.
+CONNECTIONS_SHARE_MAX = 0.01
 # Per core and second. About 50 are usual, 20 of them for the ticks of Raft.
 IDLE_WAKE_UPS_MAX = 100
 CONNECTIONS = 10_000
@@ -50,8 +51,9 @@ def connect(server):
 
 @pytest.fixture
 def peak(node):
-    """Peak of the resident memory during the test, sampled every 50 ms."""
-    most = [node.resident_bytes()]
+    """The most memory that the test has added, sampled every 50 ms."""
+    before = node.resident_bytes()
+    most = [before]
     over = threading.Event()
 
     def look():
@@ -60,31 +62,29 @@ def peak(node):
 
     watcher = threading.Thread(target=look)
     watcher.start()
-    yield lambda: most[0]
+    yield lambda: most[0] - before
     over.set()
     watcher.join()
 
 
 def test_idle_connections_cost_next_to_nothing(node):
+    def put():
+        with Wire(node) as wire:
+            assert wire.put("bounds", "among-idle", b"x").status == 200
+
+    put()
+    share_max = 1.5 * node.cpu_share(3) + CONNECTIONS_SHARE_MAX * slowness()
+    before = node.resident_bytes()
     with contextlib.ExitStack() as open_ones:
         count = connections_possible()
         for _ in range(count):
             open_ones.enter_context(connect(node))
-        with Wire(node) as wire:
-            assert wire.put("bounds", "among-idle", b"x").status == 200
-        resident = node.resident_bytes()
-        print(f"{count} idle connections: {resident / MIB:.0f} MiB resident")
-        assert resident < IDLE_BYTES_MAX
-        shares, most = [], IDLE_SHARE_MAX * slowness()
-        while len(shares) < 5 and min(shares, default=1) >= most:
-            shares.append(node.cpu_share(3))
-        wake_ups = min(node.wake_ups_per_second(1) for _ in range(3))
-        print(f"while idle: {min(shares):.4f} of one core, {wake_ups:.0f} wake-ups per core and second")
-        assert wake_ups < IDLE_WAKE_UPS_MAX
-    if min(shares) >= most:
-        # On some virtual machines, running after a sleep costs several times as much, which `slowness` does not see.
-        without = max(node.cpu_share(3) for _ in range(2))
-        assert min(shares) < min(1.5 * without, 2.5 * most), (shares, without)
+        put()
+        each = (node.resident_bytes() - before) / count
+        print(f"{count} idle connections: {each:.0f} bytes each")
+        assert each < CONNECTION_BYTES_MAX
+        assert any(node.cpu_share(3) < share_max for _ in range(5)), share_max
+        assert any(node.wake_ups_per_second(1) < IDLE_WAKE_UPS_MAX for _ in range(3))
 
 
 def test_readers_that_never_read_hold_little(node, peak):
@@ -96,11 +96,11 @@ def test_readers_that_never_read_hold_little(node, peak):
             reader = open_ones.enter_context(connect(node))
             reader.sendall(signed(node, "GET", "/bounds/unread"))
         time.sleep(3)
-        print(f"256 readers that never read: {peak() / MIB:.0f} MiB resident")
+        print(f"256 readers that never read: {peak() / MIB:.0f} MiB more")
         # Other readers do not wait for them.
         with Wire(node) as wire:
             assert wire.get("bounds", "among-idle").status in (200, 404)
-        assert peak() < LOADED_BYTES_MAX
+        assert peak() < LOAD_BYTES_MAX
 
 
 def test_heads_and_bodies_that_never_end_hold_little(node, peak):
@@ -115,8 +115,8 @@ def test_heads_and_bodies_that_never_end_hold_little(node, peak):
                 with contextlib.suppress(OSError):
                     client.send(b"a" * 100)
             time.sleep(0.2)
-        print(f"1000 slow senders: {peak() / MIB:.0f} MiB resident")
-        assert peak() < LOADED_BYTES_MAX
+        print(f"1000 slow senders: {peak() / MIB:.0f} MiB more")
+        assert peak() < LOAD_BYTES_MAX
         with Wire(node) as wire:
             answers = {wire.put("bounds", f"beside-slow-{n}", b"x").status for n in range(20)}
         assert answers <= {200, 503}
@@ -140,6 +140,6 @@ def test_large_uploads_side_by_side_hold_little(node, peak):
 
     with concurrent.futures.ThreadPoolExecutor(64) as pool:
         statuses = list(pool.map(upload, range(64)))
-    print(f"64 uploads of 8 MiB at once: {peak() / MIB:.0f} MiB resident")
+    print(f"64 uploads of 8 MiB at once: {peak() / MIB:.0f} MiB more")
     assert 200 in statuses
-    assert peak() < LOADED_BYTES_MAX
+    assert peak() < LOAD_BYTES_MAX

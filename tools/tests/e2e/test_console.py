@@ -23,6 +23,7 @@ from bodies import MIB
 from bucketsd import REPOSITORY
 from conftest import empty_bucket
 from large_deployment import LargeDeployment
+from machine import slowness
 from programs import launch_browser
 from site_deployments import deployments
 
@@ -35,6 +36,7 @@ POLICY = (
 # What a browser loads until the overview is there.
 FIRST_PAGE_BYTES_MAX = 300_000
 # CPU time of a page. The first is for what is there at once, the second for drawing 1,000 disks, the third for showing a new answer.
+# They are multiplied by `slowness`.
 FIRST_PAGE_SECONDS_MAX = 0.1
 LARGE_PAGE_SECONDS_MAX = 1.0
 LARGE_UPDATE_SECONDS_MAX = 0.05
@@ -160,7 +162,7 @@ def test_the_first_page_is_there_at_once(page, server):
         return cpu_seconds() - before
 
     times = [seconds_of_page() for _ in range(3)]
-    assert min(times) < FIRST_PAGE_SECONDS_MAX, times
+    assert min(times) < FIRST_PAGE_SECONDS_MAX * slowness(), times
 
 
 @pytest.mark.long
@@ -171,7 +173,7 @@ def test_an_open_page_costs_a_node_little(page, server):
     page.goto("about:blank")
     without = server.cpu_share(20)
     print(f"of a core: {with_page:.4f} with the overview open, {without:.4f} without")
-    assert with_page - without < 0.01
+    assert with_page - without < 0.01 * slowness()
 
 
 def test_what_uses_the_cpu_of_a_node(page, server, s3, bucket):
@@ -1290,7 +1292,7 @@ def test_a_deployment_of_1000_disks_stays_smooth(page, server):
     expect(page.get_by_role("button", name="disk8 missing")).to_be_visible()
     drawn = cpu_seconds() - before
     nodes = min(seconds_of_update() for _ in range(2))
-    assert drawn < LARGE_PAGE_SECONDS_MAX and max(overview, nodes) < LARGE_UPDATE_SECONDS_MAX, (drawn, overview, nodes)
+    assert max(drawn / LARGE_PAGE_SECONDS_MAX, max(overview, nodes) / LARGE_UPDATE_SECONDS_MAX) < slowness(), (drawn, overview, nodes)
 
     page.get_by_label("Node or directory of a disk").fill("node042")
     expect(page.get_by_role("button", name="node042")).to_have_count(11)

@@ -72,10 +72,14 @@ def test_those_who_ask_often_share_an_answer(node):
         with Wire(node) as wire:
             return json.loads(wire.request("GET", "/buckets/admin/v1/activity", query).body)["ageMs"]
 
-    assert age_ms() < 100
+    def assert_new_answer():
+        began = time.monotonic()
+        assert age_ms() <= (time.monotonic() - began) * 1000 + 1
+
+    assert_new_answer()
     time.sleep(0.1)
     assert all(age_ms(("maxAgeMs", "60000")) >= 100 for _ in range(4))
-    assert age_ms() < 100
+    assert_new_answer()
 
 
 def ask(server, method, objects):

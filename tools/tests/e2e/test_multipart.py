@@ -8,7 +8,6 @@ import pytest
 from bodies import MIB, assert_same, body, md5
 from bucketsd import Bucketsd
 from errors import refused
-from machine import slowness
 
 PART = 5 * MIB
 
@@ -339,14 +338,12 @@ def test_a_part_copy_beyond_its_source(s3, bucket):
         )
 
 
-def test_completing_a_large_upload_moves_no_data(s3, bucket):
-    """The duration of a completion does not depend on the size of the object."""
-    import time
-
+def test_completing_a_large_upload_moves_no_data(server, s3, bucket):
+    before = server.metric("buckets_disk_block_write_bytes_total")
     upload_id = begin(s3, bucket)
     parts = [upload(s3, bucket, upload_id, number, body(10 * MIB, number)) for number in range(1, 11)]
-    began = time.monotonic()
+    uploaded = server.metric("buckets_disk_block_write_bytes_total")
     complete(s3, bucket, upload_id, parts)
-    took = time.monotonic() - began
-    assert took < 2 * slowness(), f"{took:.2f} s"
+    # Background work may write, too.
+    assert server.metric("buckets_disk_block_write_bytes_total") - uploaded < (uploaded - before) / 2
     assert s3.head_object(Bucket=bucket, Key="k")["ContentLength"] == 100 * MIB

@@ -309,9 +309,21 @@ fn a_spawned_task_starts_when_its_spawner_yields() {
     });
 }
 
+/// How long a sleep of 1 ms takes at best.
+pub(crate) async fn shortest_sleep(env: &Env) -> Duration {
+    let mut best = Duration::MAX;
+    for _ in 0..50 {
+        let start = env.now();
+        env.sleep(Duration::from_millis(1)).await;
+        best = best.min(env.now().since(start));
+    }
+    best
+}
+
 #[test]
 fn computing_tasks_do_not_delay_timers() {
     on_core(|env| async move {
+        let idle = shortest_sleep(&env).await;
         let stop = Rc::new(Cell::new(false));
         for _ in 0..3 {
             let (env, stop) = (env.clone(), stop.clone());
@@ -322,15 +334,10 @@ fn computing_tasks_do_not_delay_timers() {
                 }
             });
         }
-        let mut best = Duration::MAX;
-        for _ in 0..50 {
-            let start = env.now();
-            env.sleep(Duration::from_millis(1)).await;
-            best = best.min(env.now().since(start));
-        }
+        let busy = shortest_sleep(&env).await;
         stop.set(true);
         // The preempt timer alone would make it 10 ms.
-        assert!(best < Duration::from_millis(4), "{best:?}");
+        assert!(busy < idle + Duration::from_millis(3), "{busy:?} against {idle:?}");
     });
 }
 

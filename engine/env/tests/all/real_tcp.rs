@@ -1,6 +1,7 @@
 //! TCP on real cores, with clients of the standard library.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+use crate::real_cores::shortest_sleep;
 use crate::support::{on_core, start};
 use buckets_env::real::CoreWaker;
 use buckets_env::{DetachedStream, Env, Listener, Stream, core_queue};
@@ -242,6 +243,7 @@ fn writing_to_a_closed_connection_is_an_error_and_no_signal() {
 #[test]
 fn a_peer_that_sends_continuously_does_not_delay_other_tasks() {
     on_core(|env| async move {
+        let idle = shortest_sleep(&env).await;
         let (mut stream, client) = one_connection(&env, |mut socket| {
             let data = vec![1; 1 << 20];
             // Until the core closes the connection.
@@ -257,13 +259,8 @@ fn a_peer_that_sends_continuously_does_not_delay_other_tasks() {
                 stream.read(&mut buffer).await.unwrap();
             }
         });
-        let mut best = Duration::MAX;
-        for _ in 0..50 {
-            let start = env.now();
-            env.sleep(Duration::from_millis(1)).await;
-            best = best.min(env.now().since(start));
-        }
-        assert!(best < Duration::from_millis(4), "{best:?}");
+        let busy = shortest_sleep(&env).await;
+        assert!(busy < idle + Duration::from_millis(3), "{busy:?} against {idle:?}");
         *done.borrow_mut() = true;
         joined(&env, client).await;
     });

@@ -1,12 +1,12 @@
 //! `bucketsctl migrate --from-disks`: finds the drives of MinIO, and refuses them if reading or freeing them is not safe.
 
+use super::running_minio::{self, DriveUse};
 use crate::ctl::CtlError;
 use crate::ctl::target::variable;
 use crate::text::escape::tell;
 use buckets_minio_drives::{Drives, StaticKey};
 use buckets_ring::endpoint::expand_pattern;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 const KEY_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
@@ -25,11 +25,6 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
     }
     let drives =
         Drives::open(&paths, static_key(key_file)?).map_err(|error| CtlError::Other(error.to_string()))?;
-    if let Some(process) = running_minio(&drives) {
-        return Err(CtlError::Other(format!(
-            "MinIO is running on these drives, as process {process}; stop it, or migrate from its URL"
-        )));
-    }
     drives
         .skipped()
         .iter()
@@ -39,6 +34,23 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
         tell(format_args!("bucketsctl: {found} of MinIO's {expected} drives were found"));
     }
     Ok(drives)
+}
+
+/// Fails if a MinIO uses the drives. If they are to be freed, it also fails if one may use them.
+pub(super) fn check_stopped(drives: &Drives, is_freed: bool) -> Result<(), CtlError> {
+    match running_minio::find(Path::new("/proc"), drives.roots()) {
+        DriveUse::Unused => Ok(()),
+        DriveUse::Used { process } => Err(CtlError::Other(format!(
+            "MinIO is running on these drives, as process {process}; stop it, or migrate from its URL"
+        ))),
+        DriveUse::Unknown { why } if is_freed => Err(CtlError::Other(format!(
+            "MinIO may be running on these drives: {why}; stop it, or leave out --free-source"
+        ))),
+        DriveUse::Unknown { why } => {
+            tell(format_args!("bucketsctl: MinIO may be running on these drives: {why}"));
+            Ok(())
+        }
+    }
 }
 
 /// Fails if the drives do not show all keys, or not all of their versions.
@@ -72,51 +84,4 @@ fn static_key(file: Option<&Path>) -> Result<Option<StaticKey>, CtlError> {
         CtlError::Other(format!("{origin} does not have the form NAME:KEY, with a key of 32 bytes in Base64"))
     };
     StaticKey::parse(&text).map(Some).ok_or_else(invalid)
-}
-
-/// The ID of a MinIO on this machine that was started with one of the drives. MinIO holds no lock that would tell.
-fn running_minio(drives: &Drives) -> Option<String> {
-    let identity = |folder: &Path| fs::metadata(folder).ok().map(|found| (found.dev(), found.ino()));
-    let ours: Vec<_> = drives.roots().filter_map(identity).collect();
-    let uses_ours = |process: &PathBuf| {
-        folders_of_minio(process).iter().any(|folder| {
-            // In a container, it has another root. That of another user cannot be seen.
-            let base = process.join(if folder.starts_with('/') { "root" } else { "cwd" });
-            let found = match base.exists() {
-                true => identity(&base.join(folder.trim_start_matches('/'))),
-                false => identity(Path::new(folder)),
-            };
-            found.is_some_and(|found| ours.contains(&found))
-        })
-    };
-    let process = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).find(uses_ours)?;
-    Some(process.file_name()?.to_string_lossy().into_owned())
-}
-
-/// The words of its command line and of `MINIO_VOLUMES` as paths, if this folder of `/proc` is that of `minio server`.
-fn folders_of_minio(process: &Path) -> Vec<String> {
-    let words = |file: &str| -> Vec<String> {
-        let text = fs::read(process.join(file)).unwrap_or_default();
-        text.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect()
-    };
-    let mut arguments = words("cmdline");
-    let is_minio = arguments
-        .first()
-        .and_then(|program| program.rsplit('/').next())
-        .is_some_and(|name| name.starts_with("minio"));
-    if !is_minio || !arguments.iter().any(|word| word == "server") {
-        return Vec::new();
-    }
-    for volumes in words("environ").iter().filter_map(|variable| variable.strip_prefix("MINIO_VOLUMES=")) {
-        arguments.extend(volumes.split_whitespace().map(str::to_owned));
-    }
-    let path = |word: &String| match word.split_once("://") {
-        Some((_, rest)) => rest.find('/').map(|at| rest[at..].to_owned()),
-        None => Some(word.clone()),
-    };
-    arguments
-        .iter()
-        .filter_map(path)
-        .flat_map(|pattern| expand_pattern(&pattern).unwrap_or_default())
-        .collect()
 }

@@ -15,6 +15,7 @@ mod free;
 mod from_disks;
 mod keys;
 mod live;
+mod running_minio;
 mod source;
 mod survey;
 
@@ -189,6 +190,7 @@ impl TaskArgs {
     fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
         let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
             let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
+            from_disks::check_stopped(&drives, self.free_source)?;
             if self.free_source || !self.ignore_problems {
                 from_disks::check_complete(&drives, self.free_source)?;
             }

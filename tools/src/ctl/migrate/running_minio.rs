@@ -1,0 +1,172 @@
+//! Finds out whether a MinIO on this machine uses some drives. MinIO holds no lock that would tell.
+//!
+//! What must hold: the folders of a MinIO are only known if its command line and its environment name all of them. A file that it has read at its
+//! start proves nothing, because that may have been changed since.
+
+use buckets_ring::endpoint::expand_pattern;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::{fs, io};
+
+/// They replace the folders of the command line.
+const FOLDER_VARIABLES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
+/// They name a file that can replace them.
+const FILE_VARIABLES: [&str; 2] = ["MINIO_CONFIG", "MINIO_CONFIG_ENV_FILE"];
+
+/// Whether a MinIO uses one of the drives.
+pub(super) enum DriveUse {
+    Unused,
+    Used { process: String },
+    Unknown { why: String },
+}
+
+/// What a MinIO was started with.
+#[derive(Default)]
+struct Folders {
+    /// All words that may be folders.
+    named: Vec<String>,
+    /// Why it may have others.
+    doubt: Option<String>,
+}
+
+/// Looks at all processes in `proc`, the mount point of procfs.
+pub(super) fn find<'a>(proc: &Path, drives: impl Iterator<Item = &'a Path>) -> DriveUse {
+    let drives: Vec<_> = drives.filter_map(identity).collect();
+    let entries = match fs::read_dir(proc) {
+        Ok(entries) => entries,
+        Err(error) => {
+            return DriveUse::Unknown { why: format!("{} cannot be read ({error})", proc.display()) };
+        }
+    };
+    let mut found = DriveUse::Unused;
+    for entry in entries.flatten() {
+        let path = entry.path();
+        let Some(arguments) = arguments_of_minio(&path) else { continue };
+        let process = entry.file_name().to_string_lossy().into_owned();
+        let folders = folders_of(&path, arguments);
+        if folders
+            .named
+            .iter()
+            .filter_map(|folder| identity_for(&path, folder))
+            .any(|one| drives.contains(&one))
+        {
+            return DriveUse::Used { process };
+        }
+        // The environment of a process that has just ended cannot be read either.
+        if let Some(doubt) = folders.doubt
+            && arguments_of_minio(&path).is_some()
+        {
+            found = DriveUse::Unknown {
+                why: format!("the folders of process {process} are not known, because {doubt}"),
+            };
+        }
+    }
+    found
+}
+
+/// The command line, if the process is `minio server`.
+fn arguments_of_minio(process: &Path) -> Option<Vec<String>> {
+    let arguments = words(&process.join("cmdline")).ok()?;
+    let is_named = |path: &Path, name: &str| {
+        path.file_name().is_some_and(|file| file.to_string_lossy().starts_with(name))
+    };
+    let program = fs::read_link(process.join("exe")).unwrap_or_default();
+    let is_minio = is_named(Path::new(arguments.first()?), "minio") || is_named(&program, "minio");
+    // Our image starts `bucketsd` under MinIO's name.
+    (is_minio && !is_named(&program, "bucketsd") && arguments.iter().any(|word| word == "server"))
+        .then_some(arguments)
+}
+
+fn folders_of(process: &Path, mut arguments: Vec<String>) -> Folders {
+    let mut folders = Folders::default();
+    if arguments.iter().any(|word| matches!(word.split('=').next(), Some("--config" | "-config"))) {
+        folders.doubt = Some("it was started with --config".to_owned());
+    }
+    let environment = words(&process.join("environ")).unwrap_or_else(|_| {
+        folders.doubt = Some("this user cannot read its environment".to_owned());
+        Vec::new()
+    });
+    for (name, value) in environment.iter().filter_map(|variable| variable.split_once('=')) {
+        if FOLDER_VARIABLES.contains(&name) {
+            arguments.extend(value.split_whitespace().map(str::to_owned));
+        } else if FILE_VARIABLES.contains(&name) && !value.is_empty() {
+            folders.doubt = Some(format!("it was started with {name}"));
+        }
+    }
+    for word in arguments.iter().filter(|word| !word.is_empty() && !word.starts_with('-')) {
+        let pattern = match word.split_once("://") {
+            Some(("env" | "env+tls", _)) => {
+                folders.doubt = Some("it gets them from a server".to_owned());
+                continue;
+            }
+            Some((_, rest)) => rest.find('/').map_or("/", |at| &rest[at..]),
+            None => word,
+        };
+        match expand_pattern(pattern) {
+            Ok(expanded) => folders.named.extend(expanded),
+            Err(_) => folders.doubt = Some(format!("the pattern {pattern} is not understood")),
+        }
+    }
+    folders
+}
+
+fn words(file: &Path) -> io::Result<Vec<String>> {
+    let bytes = fs::read(file)?;
+    Ok(String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect())
+}
+
+/// The device and the inode of what a process means by this path.
+fn identity_for(process: &Path, folder: &str) -> Option<(u64, u64)> {
+    // In a container, it has another root. The root of another user's process cannot be seen.
+    let base = process.join(if folder.starts_with('/') { "root" } else { "cwd" });
+    match base.exists() {
+        true => identity(&base.join(folder.trim_start_matches('/'))),
+        false => identity(Path::new(folder)),
+    }
+}
+
+fn identity(folder: &Path) -> Option<(u64, u64)> {
+    fs::metadata(folder).ok().map(|found| (found.dev(), found.ino()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A real MinIO with unknown folders would make all tests beside it fail that free drives.
+    #[test]
+    fn drives_are_only_unused_if_all_folders_of_each_minio_are_known() {
+        for (command, environment, expected) in [
+            ("minio server /other --config-dir /etc", Some("MINIO_CONFIG_ENV_FILE="), "unused"),
+            ("minio server", Some("MINIO_VOLUMES=/other"), "unused"),
+            ("vault server --config file", None, "unused"),
+            ("/bin/minio server http://n{1...2}/d{1...4}", Some(""), "used"),
+            ("minio server /d2", None, "used"),
+            ("minio server", Some("MINIO_VOLUMES=/d1 /d2"), "used"),
+            ("minio server /other", Some("MINIO_ARGS=/d2"), "used"),
+            ("minio server", Some("MINIO_ENDPOINTS=/d2"), "used"),
+            ("minio server /other", Some("MINIO_CONFIG_ENV_FILE=file"), "unknown"),
+            ("minio server", Some("MINIO_CONFIG=file"), "unknown"),
+            ("minio server", Some("MINIO_ARGS=env://operator/tenant"), "unknown"),
+            ("minio server --config file", Some(""), "unknown"),
+            ("minio server -config=file", Some(""), "unknown"),
+            ("minio server /d{1...", Some(""), "unknown"),
+            ("minio server /other", None, "unknown"),
+        ] {
+            let proc = tempfile::tempdir().unwrap();
+            let process = proc.path().join("7");
+            let drive = process.join("root/d2");
+            fs::create_dir_all(&drive).unwrap();
+            fs::write(process.join("cmdline"), command.replace(' ', "\0")).unwrap();
+            if let Some(environment) = environment {
+                fs::write(process.join("environ"), environment).unwrap();
+            }
+            let found = match find(proc.path(), std::iter::once(drive.as_path())) {
+                DriveUse::Unused => "unused",
+                DriveUse::Used { .. } => "used",
+                DriveUse::Unknown { .. } => "unknown",
+            };
+            assert_eq!(found, expected, "{command} {environment:?}");
+        }
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! What must hold: lines are written whole and in the order in which requests ended. What cannot be written is counted.
 
+use crate::text::escape::Escaped;
 use buckets_integrations::{IntegrationsError, PostError, Webhook};
 use buckets_s3::server::{AuditEntries, AuditEntry, AuditLog, AuditScope};
 use serde::Deserialize;
@@ -135,7 +136,8 @@ impl Target {
     /// Writes whole lines, and counts those that are lost.
     fn write(&mut self, lines: &[u8], entries: &AuditEntries) -> Result<(), String> {
         match self {
-            Target::File { file, .. } => file.write_all(lines).map_err(|error| {
+            // Operators read the file in a terminal.
+            Target::File { file, .. } => Escaped(file).write_all(lines).map_err(|error| {
                 entries.count_dropped(count(lines));
                 error.to_string()
             }),
@@ -250,6 +252,16 @@ fn write(mut target: Target, entries: &AuditEntries) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_in_the_file_cannot_control_a_terminal() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.log");
+        let (_log, entries) = AuditLog::new(AuditScope::All, "", 1 << 10);
+        let mut target = Target::File { path: path.clone(), file: open(&path).unwrap() };
+        target.write("\"ü\u{9b}\u{202e}\"\n".as_bytes(), &entries).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "\"ü\\u009b\\u202e\"\n");
+    }
 
     #[test]
     fn a_renamed_file_is_followed_by_a_new_one() {

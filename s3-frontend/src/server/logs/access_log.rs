@@ -327,14 +327,16 @@ fn fields(bucket: &BucketInfo, region: &str, is_website: bool, ended: &Ended<'_>
     ]
 }
 
-/// A text of the client that cannot end its field or the line.
+/// A text of the client that cannot end its field or the line, or act on a terminal.
 fn escape(text: &str, may_have_spaces: bool) -> String {
     let mut escaped = Vec::with_capacity(text.len());
     for character in text.chars() {
         let mut buffer = [0; 4];
         let character_text = character.encode_utf8(&mut buffer);
         let ends_field = character == '"' || character == ' ' && !may_have_spaces;
-        match character.is_control() || ends_field {
+        // These include the invisible marks, and those that change the direction of the text.
+        let is_symbol = !character.is_ascii() && !character.is_alphanumeric();
+        match character.is_control() || is_symbol || ends_field {
             true => encode_into(character_text, Slash::Keep, &mut escaped),
             false => escaped.extend_from_slice(character_text.as_bytes()),
         }
@@ -418,6 +420,11 @@ mod tests {
     use buckets_engine::timings::Timings;
     use buckets_identity::Caller;
     use std::rc::Rc;
+
+    #[test]
+    fn a_field_cannot_control_a_terminal() {
+        assert_eq!(escape("ü\u{9b}\u{202e}", true), "ü%C2%9B%E2%80%AE");
+    }
 
     /// The line of a request that somebody may have signed.
     fn line_of(request: &str, caller: Option<SignatureInfo>, error: Option<Code>, response: &str) -> String {

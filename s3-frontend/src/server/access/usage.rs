@@ -96,13 +96,16 @@ impl UsageCache {
     }
 }
 
-/// Adds the bytes that the snapshots of a bucket hold. Otherwise its owner could store any amount. The cache of a gateway bucket does not count.
+/// Adds the objects and bytes that the snapshots of a bucket hold. Otherwise its owner could store any amount. The cache of a gateway bucket does not count.
 async fn with_snapshots(store: &Store, bucket: &BucketInfo, mut usage: Usage) -> Result<Usage, ObjectError> {
     if bucket.settings.gateway().is_some() {
         return Ok(Usage::default());
     }
     if bucket.settings.sharing.as_ref().is_some_and(|sharing| !sharing.snapshots.is_empty()) {
-        usage.bytes += store.snapshot_usages(bucket.id).await?.values().map(|held| held.bytes).sum::<u64>();
+        for held in store.snapshot_usages(bucket.id).await?.values() {
+            usage.noncurrent_versions += held.objects;
+            usage.bytes += held.bytes;
+        }
     }
     Ok(usage)
 }

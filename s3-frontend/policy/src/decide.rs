@@ -130,6 +130,26 @@ impl Decision {
 
 /// Decides a request.
 pub fn decide(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
+    decide_with(request, policies, |allows| allows.decide(request, policies))
+}
+
+/// Decides a request to which the account that owns the resource does not have to agree: only the identity's own policies can allow it.
+pub fn decide_without_owner(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
+    decide_with(request, policies, |allows| match request.principal {
+        Principal::Identity(_) if !allows.is_within_limits => {
+            Decision::Denied { by: Reason::NoAllow(PolicyType::Session) }
+        }
+        Principal::Identity(identity) => allows.by_identity(identity, policies),
+        _ => Decision::Denied { by: Reason::NoAllow(PolicyType::Identity) },
+    })
+}
+
+/// `conclude` decides if no statement denies the request.
+fn decide_with(
+    request: &Request<'_>,
+    policies: &Policies<'_>,
+    conclude: impl FnOnce(Allows) -> Decision,
+) -> Decision {
     let mut buffer = [0; S3_ARN_BYTES_MAX];
     let s3_arn = request.resource.s3_arn(&mut buffer);
     if s3_arn.is_none() && !matches!(request.resource, Resource::Arn(_)) {
@@ -141,7 +161,7 @@ pub fn decide(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
         return Decision::Denied { by: Reason::TooManyWildcards };
     }
     match evaluated {
-        Ok(allows) => allows.decide(request, policies),
+        Ok(allows) => conclude(allows),
         Err(statement) => Decision::Denied { by: Reason::Statement(statement) },
     }
 }

@@ -4,7 +4,7 @@ use crate::error::{PolicyError, Problem};
 use crate::json::Json;
 use crate::key::KeyName;
 use crate::principal::PrincipalMatch;
-use crate::request::Request;
+use crate::request::{Request, Resource};
 use crate::resource::Fingerprint;
 use crate::size::{check_bucket_policy_size, check_policy_size};
 use crate::statement::{PolicyKind, Statement};
@@ -134,7 +134,8 @@ impl Document {
     /// closely counts.
     pub(crate) fn evaluate(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> Evaluation {
         let mut evaluation = Evaluation::default();
-        let may_apply = |fingerprint: &Fingerprint| s3_arn.is_none_or(|arn| fingerprint.may_match(arn));
+        let whole_arn = s3_arn.filter(|_| !matches!(request.resource, Resource::AllObjects(_)));
+        let may_apply = |fingerprint: &Fingerprint| whole_arn.is_none_or(|arn| fingerprint.may_match(arn));
         let mut number = 0;
         while let Some(skipped) = self.fingerprints[number..].iter().position(may_apply) {
             number += skipped + 1;

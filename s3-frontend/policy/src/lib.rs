@@ -59,7 +59,9 @@ mod wildcard;
 
 pub use action::{Action, ResourceType};
 pub use builtin::{BUILTIN_POLICIES, builtin_policy};
-pub use decide::{Decision, Policies, PolicyRef, PolicyType, Reason, StatementRef, decide};
+pub use decide::{
+    Decision, Policies, PolicyRef, PolicyType, Reason, StatementRef, decide, decide_without_owner,
+};
 pub use document::Document;
 pub use error::{PolicyError, Problem};
 pub use key::{CLAIMS, ConditionKey, KeyName};

@@ -109,6 +109,17 @@ impl Pattern {
         match_parts(&parts, |(part, value)| (*part, value.as_deref()), text, effort)
     }
 
+    /// Whether every text with this prefix matches. In doubt it does not. `None` as in [`Pattern::matches`].
+    pub(crate) fn matches_all_with(&self, prefix: &[u8], request: &Request<'_>) -> Option<bool> {
+        if self.parts().last() == Some(&Part::Any) { self.matches(prefix, request) } else { Some(false) }
+    }
+
+    /// Whether some text with this prefix matches. In doubt one does.
+    pub(crate) fn matches_some_with(&self, prefix: &[u8]) -> bool {
+        let start = self.start().as_bytes();
+        start.starts_with(prefix) || (self.fixed().is_none() && prefix.starts_with(start))
+    }
+
     /// Whether the whole text matches, whatever the request says.
     pub(crate) fn accepts(&self, text: &str) -> bool {
         match_parts(self.parts(), |part| (part, None), text.as_bytes(), None) == Some(true)

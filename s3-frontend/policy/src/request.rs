@@ -165,6 +165,8 @@ pub enum Resource<'a> {
         /// Its key.
         key: &'a str,
     },
+    /// Every object that the bucket of this name can have. One statement has to allow all of them, and none may deny any.
+    AllObjects(&'a str),
     /// Anything else, by its ARN: a role.
     Arn(&'a str),
 }
@@ -275,6 +277,8 @@ impl Resource<'_> {
             Resource::Account => ["*", "", ""],
             Resource::Bucket(bucket) => [bucket, "", ""],
             Resource::Object { bucket, key } => [bucket, "/", key],
+            // What the ARNs of all of them begin with.
+            Resource::AllObjects(bucket) => [bucket, "/", ""],
             Resource::Arn(_) => return None,
         };
         let mut len = S3_ARN_START.len();

@@ -67,8 +67,8 @@ impl Resources {
     /// Whether a statement is about the resource of a request; `s3_arn` is its [`Resource::s3_arn`]. What is in doubt gives no access:
     /// an exception (`NotResource`) with a variable that the request does not have, and a wildcard that would have to match a colon.
     pub(crate) fn contain(&self, s3_arn: Option<&[u8]>, request: &Request<'_>, is_denial: bool) -> bool {
-        let matches_colons = is_denial != self.is_not;
-        match any_match(&self.list, |pattern| pattern.matches(s3_arn, request, matches_colons)) {
+        let match_denies = is_denial != self.is_not;
+        match any_match(&self.list, |pattern| pattern.matches(s3_arn, request, match_denies)) {
             Some(is_match) => is_match != self.is_not,
             None => self.is_not && is_denial,
         }
@@ -145,9 +145,10 @@ impl ResourcePattern {
         (is_valid && !has_early_variable).then_some(ResourcePattern { arn, text, is_s3 })
     }
 
-    /// `matches_colons`: whether wildcards may do that before the last part of the ARN. At AWS they always may.
-    fn matches(&self, s3_arn: Option<&[u8]>, request: &Request<'_>, matches_colons: bool) -> Option<bool> {
-        let text = self.text.as_ref().filter(|_| matches_colons);
+    /// `match_denies`: whether a match takes access away. Only then do wildcards before the last part of the ARN match colons, as they always
+    /// do at AWS, and only then is one object enough for [`Resource::AllObjects`].
+    fn matches(&self, s3_arn: Option<&[u8]>, request: &Request<'_>, match_denies: bool) -> Option<bool> {
+        let text = self.text.as_ref().filter(|_| match_denies);
         match (s3_arn, request.resource) {
             // In AWS's examples `arn:aws:s3:::*` also allows to list the buckets. But it must not allow to change what the account blocks.
             (Some(_), _)
@@ -155,6 +156,15 @@ impl ResourcePattern {
                     && !self.arn.scope()[4].accepts(request.resource_account) =>
             {
                 Some(false)
+            }
+            (Some(arn), Resource::AllObjects(_)) => {
+                let prefix = &arn[S3_ARN_START.len()..];
+                match text {
+                    Some(text) => Some(text.matches_some_with(arn)),
+                    None if !self.is_s3 => Some(false),
+                    None if match_denies => Some(self.arn.resource().matches_some_with(prefix)),
+                    None => self.arn.resource().matches_all_with(prefix, request),
+                }
             }
             (Some(arn), _) => match text {
                 Some(text) => text.matches(arn, request),

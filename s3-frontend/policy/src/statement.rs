@@ -6,7 +6,7 @@ use crate::error::{PolicyError, Problem};
 use crate::json::Json;
 use crate::key::KeyName;
 use crate::principal::{PrincipalMatch, Principals};
-use crate::request::Request;
+use crate::request::{Request, Resource};
 use crate::resource::{Fingerprint, Resources};
 use std::collections::HashSet;
 
@@ -126,6 +126,12 @@ impl Statement {
         let holds = |condition: &Condition| {
             // Nor does it have their tags, or the keys of `iam:`.
             if request.action.mirrors_iam() && condition.key.describes_iam_request() {
+                return !self.is_allow;
+            }
+            // Any of the objects may have the tag, or lack it.
+            if matches!(request.resource, Resource::AllObjects(_))
+                && condition.uses(&[KeyName::S3ExistingObjectTag])
+            {
                 return !self.is_allow;
             }
             condition.holds(request, !self.is_allow)

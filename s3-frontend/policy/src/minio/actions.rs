@@ -75,10 +75,13 @@ pub(super) fn add_implied(statement: &mut Fields) {
     }
 }
 
-/// Whether a statement has only actions of `admin:` and `sts:`.
+/// Whether a statement has only actions of `admin:` and `sts:`, and names none that MinIO lacks.
 pub(super) fn are_of_admin(statement: &Fields) -> bool {
     let entries = texts(statement, "Action");
+    let is_ours =
+        |entry: &&str| matches!(Action::from_name(entry), Some(Action::ForkBucket | Action::ManageSnapshots));
     !entries.is_empty()
+        && !entries.iter().any(is_ours)
         && entries.iter().all(|entry| entry.starts_with("admin:") || entry.starts_with("sts:"))
 }
 

@@ -136,6 +136,8 @@ pub(crate) struct NewValues {
     pub(crate) appends_to_empty: bool,
     /// The decision is about the source of a rename, which has conditions of its own.
     pub(crate) is_rename_source: bool,
+    /// The epoch of a snapshot, if the decision is about an object in it that the request copies or restores.
+    pub(crate) source_snapshot: Option<u64>,
     /// The object that a snapshot has, for a request that writes it again.
     pub(crate) restored: Option<UploadSettings>,
     /// Condition keys of a simulated request, in place of those of the request that asks. One with several values comes once for each.

@@ -105,14 +105,13 @@ async fn check(
     Ok(())
 }
 
-/// The buckets of the accounts in which the caller may do this, with what they hold.
+/// The buckets on which the caller may do this, with what they hold.
 pub(super) async fn usages(call: &Call<'_>, action: Action) -> S3Result<Vec<BucketUsage>> {
     let mut usages = Vec::new();
     for (bucket, usage) in buckets_with_usage(&call.store).await? {
-        if call.is_admin_in(bucket.owner.as_str(), action) {
+        if call.is_admin_on(action, &bucket.name).await? {
             usages.push(bucket_usage(call, &bucket, usage).await?);
         }
-        call.env.yield_if_needed().await;
     }
     Ok(usages)
 }

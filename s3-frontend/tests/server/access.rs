@@ -40,6 +40,12 @@ pub async fn user(fixture: &Fixture, name: &str, policies: &[&str]) -> Client {
     fixture.client_of(name, "secret-of-user").await
 }
 
+/// Adds a user with a policy of the same name.
+pub async fn user_with(fixture: &Fixture, name: &str, statements: impl Serialize) -> Client {
+    put_policy(fixture, name, statements).await;
+    user(fixture, name, &[name]).await
+}
+
 /// Adds an account and returns its id and a client of its root user.
 pub async fn account(fixture: &Fixture, name: &str) -> (String, Client) {
     let created = identities(fixture, json!({ "addAccount": { "name": name } })).await;

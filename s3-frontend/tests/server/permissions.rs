@@ -45,7 +45,7 @@ fn requests() -> Vec<(&'static str, &'static str, Request)> {
         ),
         (
             "CreateBucket",
-            "CreateBucket admin:ForkBucket ListBucket",
+            "CreateBucket admin:ForkBucket ListBucket GetObject",
             Request::new("PUT", "/fork").header("x-tigris-fork-source-bucket", "shared"),
         ),
         request("HeadBucket", "ListBucket", "HEAD", "/bucket"),

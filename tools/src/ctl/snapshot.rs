@@ -169,7 +169,8 @@ pub(super) fn run(command: SnapshotCommand, out: &mut Output<'_>) -> Result<Exit
 fn s3_name(snapshot: &SnapshotInfo, is_unique: bool) -> String {
     let named = format!("{}--snapshot-{}", snapshot.bucket, snapshot.name);
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    match is_unique && snapshot.name.bytes().all(is_plain) && !named.ends_with('-') {
+    let is_split_right = named.rfind("--snapshot-") == Some(snapshot.bucket.len());
+    match is_unique && is_split_right && snapshot.name.bytes().all(is_plain) && !named.ends_with('-') {
         true => named,
         false => format!("{}--snapshot-{}", snapshot.bucket, snapshot.version),
     }

@@ -28,16 +28,28 @@ pub(super) fn list(call: &Call<'_>) -> Vec<BatchJob> {
     jobs
 }
 
+/// The jobs all of whose buckets the caller may see.
+pub(super) async fn list_allowed(call: &Call<'_>) -> S3Result<Vec<BatchJob>> {
+    check_deployment(call, Action::ListBatchJobs)?;
+    let mut shown = Vec::new();
+    for job in list(call) {
+        let mut is_allowed = true;
+        for name in bucket_names(&job.task) {
+            is_allowed &= call.is_admin_on(Action::ListBatchJobs, name).await?;
+        }
+        if is_allowed {
+            shown.push(job);
+        }
+    }
+    Ok(shown)
+}
+
 /// Starts or changes a job.
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<BatchJob> {
     let client = call.context.client.map(tracing::field::display);
     let request: BatchRequest = read_json(body, SMALL_XML_BYTES_MAX).await?;
     let call = call.with_newest_caller()?;
-    let action = match &request {
-        BatchRequest::Start(_) | BatchRequest::Resume { .. } => Action::StartBatchJob,
-        _ => Action::CancelBatchJob,
-    };
-    check_deployment(&call, action)?;
+    call.check_deployment_admin()?;
     call.note_details(|| json!({ "batchJob": request }));
     let job = change(&call, request).await?;
     tracing::info!(by = call.caller_name(), client, id = job.id, state = %job.state, "a batch job was changed");
@@ -53,6 +65,15 @@ async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJob>
             (job, &[BatchState::Running, BatchState::Paused, BatchState::Failed], BatchState::Cancelled)
         }
     };
+    let action = if to == BatchState::Running { Action::StartBatchJob } else { Action::CancelBatchJob };
+    // This fetches the newest records: another node may just have added the job.
+    call.store.buckets().await?;
+    let no_such_job = || missing(format!("There is no batch job {job}."));
+    let Some(known) = list(call).into_iter().find(|known| known.id == job) else {
+        check_deployment(call, action)?;
+        return Err(no_such_job());
+    };
+    authorize(call, action, &known.task).await?;
     let set = |record: &mut JobRecord| {
         let shown = &mut record.shown;
         let may_change = from.contains(&shown.state) || shown.state == to;
@@ -68,11 +89,20 @@ async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJob>
             let why = format!("The job is {}, so it cannot become {to}.", known.state);
             Err(Refused { status: 409, ..Refused::from(Code::InvalidRequest.with_message(why)) })
         }
-        None => Err(missing(format!("There is no batch job {job}."))),
+        None => Err(no_such_job()),
     }
 }
 
+/// Fails unless the caller may do this on all buckets of a job.
+async fn authorize(call: &Call<'_>, action: Action, task: &BatchTask) -> S3Result<()> {
+    for name in bucket_names(task) {
+        call.check_deployment_admin_on(action, name).await?;
+    }
+    Ok(())
+}
+
 pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
+    authorize(call, Action::StartBatchJob, &task).await?;
     check(call, &task).await?;
     let Some(caller) = &call.caller else { return Err(S3Error::from(Code::AccessDenied).into()) };
     let random = || call.env.random_u64();
@@ -187,16 +217,21 @@ async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
     Ok(())
 }
 
-/// The ids of all buckets that a job uses, by name.
-async fn buckets_of(call: &Call<'_>, task: &BatchTask) -> S3Result<BTreeMap<String, String>> {
+/// All buckets that a job uses.
+fn bucket_names(task: &BatchTask) -> impl Iterator<Item = &String> {
     let to = match &task.action {
         BatchAction::Copy { to } | BatchAction::Move { to } => Some(&to.bucket),
         _ => None,
     };
     let (report, keys) = (task.report.as_ref(), task.keys.as_ref());
     let others = [to, report.map(|report| &report.bucket), keys.map(|keys| &keys.bucket)];
+    [&task.objects.bucket].into_iter().chain(others.into_iter().flatten())
+}
+
+/// The ids of all buckets that a job uses, by name.
+async fn buckets_of(call: &Call<'_>, task: &BatchTask) -> S3Result<BTreeMap<String, String>> {
     let mut buckets = BTreeMap::new();
-    for name in [&task.objects.bucket].into_iter().chain(others.into_iter().flatten()) {
+    for name in bucket_names(task) {
         buckets.insert(name.clone(), call.bucket_access(name).await?.info.id.to_string());
     }
     Ok(buckets)

@@ -1,6 +1,6 @@
 //! The part of the admin API that is about what buckets hold.
 
-use super::{AdminResult, Refused};
+use super::{AdminResult, Refused, check_deployment};
 use crate::protocol::json::to_json;
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::access::bucket::BucketAccess;
@@ -18,25 +18,20 @@ const ATTEMPTS_MAX: usize = 10;
 
 /// What a bucket holds, or all of them. People of the default account see the buckets of all accounts that their policies allow.
 pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<BucketUsage>> {
-    call.check_admin(Action::DataUsageInfo)?;
     if let Some(bucket) = named_bucket(call).await? {
         let usage = call.store.usage(&bucket.info.name).await?;
         return Ok(vec![quota::bucket_usage(call, &bucket.info, usage).await?]);
     }
+    call.check_admin(Action::DataUsageInfo)?;
     Ok(quota::usages(call, Action::DataUsageInfo).await?)
 }
 
 /// What a bucket held in the past, or all of them.
 pub(super) async fn history(call: &Call<'_>) -> AdminResult<Vec<UsageSample>> {
-    call.check_admin(Action::DataUsageInfo)?;
     let bucket = named_bucket(call).await?.map(|bucket| bucket.info.id);
     if bucket.is_none() {
-        call.check_deployment_admin()?;
-        // The sum cannot leave out any account.
-        for bucket in call.store.buckets().await? {
-            call.check_admin_in(bucket.owner.as_str(), Action::DataUsageInfo)?;
-            call.env.yield_if_needed().await;
-        }
+        check_deployment(call, Action::DataUsageInfo)?;
+        call.check_admin_on_all(Action::DataUsageInfo).await?;
     }
     let history = call.store.usage_history(bucket).await?.into_iter();
     Ok(history
@@ -50,16 +45,13 @@ pub(super) async fn history(call: &Call<'_>) -> AdminResult<Vec<UsageSample>> {
 }
 
 /// The bucket that the request names, if it names one. Only people of the default account may ask about those of other accounts.
-pub(super) async fn named_bucket(call: &Call<'_>) -> AdminResult<Option<Rc<BucketAccess>>> {
+async fn named_bucket(call: &Call<'_>) -> AdminResult<Option<Rc<BucketAccess>>> {
     let Some(name) = call.query("bucket").filter(|name| !name.is_empty()) else { return Ok(None) };
-    let bucket = call.bucket_access(name).await?;
-    call.check_admin_in(bucket.info.owner.as_str(), Action::DataUsageInfo)?;
-    Ok(Some(bucket))
+    Ok(Some(call.administered_bucket(Action::DataUsageInfo, name).await?))
 }
 
 /// Replaces the quota of a bucket.
 pub(super) async fn set_quota(call: &Call<'_>, new: Quota) -> AdminResult<()> {
-    call.check_admin(Action::SetBucketQuota)?;
     let text = (new != Quota::default()).then(|| to_json(&new));
     let name = set_document(call, Action::SetBucketQuota, BucketDocument::Quota, text).await?;
     log_quota(call, name, new);
@@ -68,7 +60,6 @@ pub(super) async fn set_quota(call: &Call<'_>, new: Quota) -> AdminResult<()> {
 
 /// Changes how many bytes a bucket may hold, and not how many objects.
 pub(in crate::server) async fn set_quota_bytes(call: &Call<'_>, bytes: Option<u64>) -> S3Result<()> {
-    call.check_admin(Action::SetBucketQuota)?;
     let (name, bucket) = changed_bucket(call, Action::SetBucketQuota).await?;
     let new =
         change_document(call, &bucket, BucketDocument::Quota, |present| Quota { bytes, ..present }).await?;
@@ -88,7 +79,7 @@ fn log_quota(call: &Call<'_>, name: &str, new: Quota) {
 
 /// Replaces what says which new objects of a bucket are compressed, and whether answers are.
 pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> AdminResult<()> {
-    call.check_admin(Action::ConfigUpdate)?;
+    let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
     if new.suffixes.iter().chain(&new.types).any(String::is_empty) {
         let message = "A suffix or type is empty. The type * compresses all objects.";
         return Err(Code::InvalidRequest.with_message(message).into());
@@ -102,7 +93,6 @@ pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> Admin
             return Err(Code::InvalidRequest.with_message(message).into());
         }
     };
-    let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
     let change = |present: Compression| {
         let gzip = if keeps_gzip { present.gzip } else { new.gzip };
         Compression { gzip, ..if keeps_objects { present } else { new.clone() } }
@@ -121,7 +111,6 @@ pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> Admin
 
 /// Sets what the ETags of new objects of a bucket are made of.
 pub(super) async fn set_etags(call: &Call<'_>, new: ETags) -> AdminResult<()> {
-    call.check_admin(Action::ConfigUpdate)?;
     let text = (new != ETags::default()).then(|| to_json(&new));
     let name = set_document(call, Action::ConfigUpdate, BucketDocument::ETags, text).await?;
     tracing::info!(
@@ -155,9 +144,7 @@ pub(super) async fn changed_bucket<'a>(
     let name = call.query("bucket").filter(|name| !name.is_empty());
     let name =
         name.ok_or_else(|| Code::InvalidRequest.with_message("The bucket is missing: add ?bucket=NAME."))?;
-    let bucket = call.bucket_access(name).await?;
-    call.check_admin_in(bucket.info.owner.as_str(), action)?;
-    Ok((name, bucket))
+    Ok((name, call.administered_bucket(action, name).await?))
 }
 
 /// Changes a part of a document, without undoing what others change meanwhile. Returns the new value.

@@ -8,6 +8,7 @@ use crate::protocol::s3::error::Code;
 use crate::server::admin::identity_change::{ChangeError, change};
 use crate::server::admin::session_key::seal_session;
 use crate::server::authorize::Subject;
+use crate::server::authorize::bucket_admin::ACTIONS_ON_BUCKETS;
 use crate::server::call::{Call, NewValues};
 use crate::server::quota;
 use crate::server::request_body::RequestBody;
@@ -53,7 +54,10 @@ pub(super) async fn answer_request(
 
 async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<Vec<u8>>> {
     let action = action_of(&request);
-    call.check_admin(action)?;
+    // `limit` decides on the bucket.
+    if !matches!(request, IdentityRequest::Limit { of: LimitHolder::Bucket(_), account: None, .. }) {
+        call.check_admin(action)?;
+    }
     let records = call.access.callers.records();
     let account = match account_of(&request) {
         Some(named) => {
@@ -581,14 +585,17 @@ async fn simulate(
     let unknown = || missing(format!("There is no action {action}. Write one such as s3:GetObject."));
     let action = Action::from_name(action).ok_or_else(unknown)?;
     let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
-    let mut access = match action.resource_type() == ResourceType::Account || bucket.is_empty() {
-        true => None,
-        false => Some(call.bucket_access(bucket).await?),
+    let is_on_bucket = match action.resource_type() {
+        ResourceType::Account => {
+            ACTIONS_ON_BUCKETS.contains(&action) && call.store.cached_bucket(bucket).is_some()
+        }
+        _ => !bucket.is_empty(),
     };
-    if let Some(access) = &access {
+    let mut access = match is_on_bucket {
         // The answers tell what is in the bucket's policy, and in the tags of its objects.
-        call.check_admin_in(access.info.owner.as_str(), Action::GetPolicy)?;
-    }
+        true => Some(call.administered_bucket(Action::GetPolicy, bucket).await?),
+        false => None,
+    };
     let subject = Subject { bucket, key, version: None, is_new: false };
     if let Some(PolicyDraft::Bucket(text)) = draft {
         let text = call.policy_to_store(text, PolicyKind::Bucket(bucket)).map_err(ChangeError::Refused)?;

@@ -31,8 +31,7 @@ pub(super) async fn limit(
             }
             LimitHolder::Bucket(name) => {
                 let text = (limits != Default::default()).then(|| to_json(&limits).into());
-                let bucket = call.bucket_access(name).await?;
-                call.check_admin_in(bucket.info.owner.as_str(), action)?;
+                let bucket = call.administered_bucket(action, name).await?;
                 call.store
                     .set_document(&bucket.info, BucketDocument::Limits, text)
                     .await
@@ -47,11 +46,7 @@ pub(super) async fn limit(
             user.ok_or_else(|| super::missing(format!("There is no user {name}.")))?.limits
         }
         LimitHolder::Account(_) => get::<Account>(&records, account).unwrap_or_default().limits,
-        LimitHolder::Bucket(name) => {
-            let bucket = call.bucket_access(name).await?;
-            call.check_admin_in(bucket.info.owner.as_str(), action)?;
-            bucket.limits
-        }
+        LimitHolder::Bucket(name) => call.administered_bucket(action, name).await?.limits,
     };
     Ok(from_record(limits))
 }

@@ -6,6 +6,7 @@ use super::batch_jobs::{self, add, new_job};
 use super::{AdminResult, check_deployment};
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error};
+use crate::server::access::bucket::BucketAccess;
 use crate::server::batch::migration::job_id;
 use crate::server::batch::record::{JobRecord, Position, update};
 use crate::server::call::Call;
@@ -18,6 +19,7 @@ use buckets_engine::api::{BucketInfo, ObjectError, RemoteAccess, RemoteUsage};
 use buckets_policy::Action;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// The buckets that are being migrated, and those with the job of a migration that was finished.
@@ -51,7 +53,13 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<LiveMigration>> {
         let job = job.map(|job| job.shown.clone());
         (from.is_some() || job.is_some()).then(|| LiveMigration { bucket: bucket.name.clone(), from, job })
     };
-    Ok(buckets.iter().filter_map(of).collect())
+    let mut shown = Vec::new();
+    for migration in buckets.iter().filter_map(of) {
+        if call.is_admin_on(Action::ListTier, &migration.bucket).await? {
+            shown.push(migration);
+        }
+    }
+    Ok(shown)
 }
 
 /// Begins or finishes a migration.
@@ -59,7 +67,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
     let client = call.context.client.map(tracing::field::display);
     let document = body.read_document(SMALL_XML_BYTES_MAX).await?;
     let call = &call.with_newest_caller()?;
-    check_deployment(call, Action::SetTier)?;
+    call.check_deployment_admin()?;
     // The text of the parser's error may quote a secret.
     let request = serde_json::from_slice(&document).map_err(|error| {
         let (line, column) = (error.line(), error.column());
@@ -75,10 +83,15 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
                 return Err(refuse("Only a server of S3 can be migrated from.".to_owned()).into());
             }
             let access = RemoteAccess { address: location.to_address(), keys: keys.to_text() };
-            let present = newest(call, &bucket).await?;
+            let present = migrated_bucket(call, &bucket).await?;
             // Whoever only forgets to ask for it again must not lose the way back.
-            let mirror = mirror || present.settings.origin().is_some_and(|origin| origin.mirrors);
-            call.store.begin_migration(&present, access, mirror).await?;
+            let mirror = mirror || present.info.settings.origin().is_some_and(|origin| origin.mirrors);
+            // The former server decides which objects the bucket shows, and a mirror gets all that is written.
+            call.check_all_objects(Action::PutObject, &present)?;
+            if mirror {
+                call.check_all_objects(Action::GetObject, &present)?;
+            }
+            call.store.begin_migration(&present.info, access, mirror).await?;
             tracing::info!(by = call.caller_name(), client, bucket, %location, mirror, "a live migration has begun");
             run_job(
                 call,
@@ -89,8 +102,12 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         }
         MigrationRequest::Finish { bucket, ignore_problems } => {
             call.note_details(|| json!({ "migration": { "finish": { "bucket": bucket, "ignoreProblems": ignore_problems } } }));
-            let present = newest(call, &bucket).await?;
-            call.store.end_migration(&present, ignore_problems).await?;
+            let present = migrated_bucket(call, &bucket).await?;
+            if ignore_problems {
+                // The objects that were not copied vanish from the bucket.
+                call.check_all_objects(Action::DeleteObject, &present)?;
+            }
+            call.store.end_migration(&present.info, ignore_problems).await?;
             tracing::info!(
                 by = call.caller_name(),
                 client,
@@ -103,12 +120,24 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
                 record.end(BatchState::Cancelled, None, call.context.unix_ms);
                 !is_done
             };
-            if let Some(origin) = present.settings.origin() {
+            if let Some(origin) = present.info.settings.origin() {
                 update(&call.store, &job_id(origin), cancel).await?;
             }
             Ok(())
         }
     }
+}
+
+/// The newest state of a bucket whose migration the caller may manage.
+async fn migrated_bucket(call: &Call<'_>, name: &str) -> AdminResult<BucketAccess> {
+    let allowed = call.administered_bucket(Action::SetTier, name).await?;
+    let info = newest(call, name).await?;
+    if info.id != allowed.info.id {
+        return Err(ObjectError::OperationAborted.into());
+    }
+    let mut bucket = Rc::unwrap_or_clone(allowed);
+    bucket.info = info;
+    Ok(bucket)
 }
 
 /// A bucket with all changes so far, also those that another node has made.

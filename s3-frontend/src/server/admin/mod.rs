@@ -172,7 +172,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         (Method::Get, SHARING_PATH) => to_json(&snapshots::sharing(call).await?),
         (Method::Get, REMOTES_PATH) => to_json(&remotes::list(call).await?),
         (Method::Post, REMOTES_PATH) => return remotes::answer(call, body).await.map(|()| None),
-        (Method::Get, REPLICATION_TARGETS_PATH) => to_json(&replication_targets::list(call, |_| true).await?),
+        (Method::Get, REPLICATION_TARGETS_PATH) => to_json(&replication_targets::list_allowed(call).await?),
         (Method::Post, REPLICATION_TARGETS_PATH) => {
             return replication_targets::answer(call, body).await.map(|()| None);
         }
@@ -244,10 +244,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         (Method::Get, LOST_OBJECTS_PATH) => to_json(&lost_partitions::objects(call).await?),
         (Method::Post, LOST_PARTITIONS_PATH) => to_json(&lost_partitions::give_up(call, body).await?),
         (Method::Post, SCRUB_PATH) => to_json(&deployment::change_scrubs(call, body).await?),
-        (Method::Get, BATCH_JOBS_PATH) => {
-            check(Action::ListBatchJobs)?;
-            to_json(&batch_jobs::list(call))
-        }
+        (Method::Get, BATCH_JOBS_PATH) => to_json(&batch_jobs::list_allowed(call).await?),
         (Method::Post, BATCH_JOBS_PATH) => to_json(&batch_jobs::answer(call, body).await?),
         (Method::Get, MIGRATIONS_PATH) => to_json(&migrations::list(call).await?),
         (Method::Post, MIGRATIONS_PATH) => return migrations::answer(call, body).await.map(|()| None),

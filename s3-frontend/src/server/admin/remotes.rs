@@ -30,16 +30,22 @@ const CACHE_SECONDS_MAX: u64 = 365 * 86_400;
 
 pub(super) async fn list(call: &Call<'_>) -> AdminResult<Remotes> {
     check_deployment(call, Action::ListTier)?;
+    let mut shown = Vec::new();
+    for remote in remotes::list(&call.store).await {
+        if remote.kind == RemoteKind::Tier || call.is_admin_on(Action::ListTier, &remote.name).await? {
+            shown.push(remote);
+        }
+    }
     let setting = call.store.intelligent_tiering();
     Ok(Remotes {
-        remotes: remotes::list(&call.store).await,
+        remotes: shown,
         intelligent_tiering: setting
             .map(|api::IntelligentTiering { class, days }| IntelligentTiering { class, days }),
     })
 }
 
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
-    check_deployment(call, Action::SetTier)?;
+    call.check_deployment_admin()?;
     let request = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
     change(call, request).await
 }
@@ -63,7 +69,15 @@ fn invalid(message: String) -> S3Error {
 pub(super) async fn change(call: &Call<'_>, mut request: RemoteChange) -> AdminResult<()> {
     // The sender may have lost the permission while the body arrived.
     let call = &call.with_newest_caller()?;
-    check_deployment(call, Action::SetTier)?;
+    match &request {
+        RemoteChange::AddGateway { bucket, .. }
+        | RemoteChange::SetGatewayKeys { bucket, .. }
+        | RemoteChange::SetGatewayCache { bucket, .. }
+        | RemoteChange::RemoveGateway { bucket } => {
+            call.check_deployment_admin_on(Action::SetTier, bucket).await?
+        }
+        _ => check_deployment(call, Action::SetTier)?,
+    }
     if let RemoteChange::AddTier { location, keys, .. } | RemoteChange::AddGateway { location, keys, .. } =
         &mut request
     {

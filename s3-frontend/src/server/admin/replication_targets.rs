@@ -21,7 +21,7 @@ use buckets_engine::api::ObjectError;
 use buckets_policy::Action;
 use futures::{StreamExt, stream};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Stored targets. Every node has them in memory, and a list asks each.
@@ -35,12 +35,25 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// For the answer of a new one.
 const ADD_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The targets whose names are wanted.
+/// All targets, except those that were added for a bucket that the caller may not see.
+pub(super) async fn list_allowed(call: &Call<'_>) -> AdminResult<Vec<ReplicationTargetInfo>> {
+    check_deployment(call, Action::GetBucketTarget)?;
+    let mut hidden = BTreeSet::new();
+    for target in StoredTarget::all(call) {
+        if let Some(bucket) = target.source_bucket()
+            && !call.is_admin_on(Action::GetBucketTarget, bucket).await?
+        {
+            hidden.insert(target.name);
+        }
+    }
+    list(call, |name| !hidden.contains(name)).await
+}
+
+/// The targets whose names are wanted. The permission was checked.
 pub(super) async fn list(
     call: &Call<'_>,
     is_wanted: impl Fn(&str) -> bool,
 ) -> AdminResult<Vec<ReplicationTargetInfo>> {
-    check_deployment(call, Action::GetBucketTarget)?;
     let stored = StoredTarget::all(call).into_iter().map(|target| (target.name, (target.location, false)));
     let configured = call.options.replication.iter().flat_map(|replication| &replication.targets);
     let configured = configured.map(|(name, target)| (name.clone(), (target.location(), true)));
@@ -105,7 +118,7 @@ pub(super) async fn add(
 ) -> AdminResult<()> {
     // The sender may have lost the permission while the body arrived.
     let call = &call.with_newest_caller()?;
-    check_deployment(call, Action::SetBucketTarget)?;
+    authorize_change(call, source_bucket).await?;
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
         let why = format!(
@@ -119,6 +132,9 @@ pub(super) async fn add(
     call.store.check_stored_targets().await?;
     refuse_configured(call, name)?;
     let present = StoredTarget::find(call, name);
+    // A target stays that of the bucket for which it was added, whichever one the request names.
+    let source_bucket = present.as_ref().map_or(source_bucket, StoredTarget::source_bucket);
+    authorize_change(call, source_bucket).await?;
     match &present {
         Some(present) if !is_same_bucket(&present.location, &location) => {
             return conflict(format!("the target {name} is {}; choose another name", present.location));
@@ -133,10 +149,17 @@ pub(super) async fn add(
         Ok(false) => return conflict(format!("{location} has no versioning; enable it there")),
         Err(why) => return conflict(format!("{location} cannot be used: {why}")),
     }
-    let source_bucket = present.as_ref().map_or(source_bucket, StoredTarget::source_bucket);
     StoredTarget::put(call, name, (&location, &keys), source_bucket, present.as_ref()).await?;
     tracing::info!(by = call.caller_name(), name, %location, "a target of replication was stored");
     Ok(())
+}
+
+/// Fails unless the caller may change the targets of this bucket; `None`: those that were added for no bucket.
+async fn authorize_change(call: &Call<'_>, source_bucket: Option<&str>) -> S3Result<()> {
+    match source_bucket {
+        Some(bucket) => call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await,
+        None => check_deployment(call, Action::SetBucketTarget),
+    }
 }
 
 fn refuse_configured(call: &Call<'_>, name: &str) -> AdminResult<()> {
@@ -151,10 +174,11 @@ fn refuse_configured(call: &Call<'_>, name: &str) -> AdminResult<()> {
 /// Removes a target that no rule names. The changes of a rule that is set at the same moment wait until the target is added again.
 pub(super) async fn remove(call: &Call<'_>, name: &str) -> AdminResult<()> {
     let call = &call.with_newest_caller()?;
-    check_deployment(call, Action::SetBucketTarget)?;
     // This also fetches the newest records.
     let buckets = call.store.buckets().await?;
-    let Some(target) = StoredTarget::find(call, name) else {
+    let target = StoredTarget::find(call, name);
+    authorize_change(call, target.as_ref().and_then(StoredTarget::source_bucket)).await?;
+    let Some(target) = target else {
         refuse_configured(call, name)?;
         return Err(missing(format!("There is no target {name:?}.")));
     };

@@ -2,7 +2,7 @@
 //!
 //! What must hold: a restore changes a key only if its sender may read the object of the snapshot, and write or delete the present one.
 
-use super::buckets::{changed_bucket, named_bucket};
+use super::buckets::changed_bucket;
 use super::{AdminResult, check_deployment};
 use crate::protocol::json::to_json;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
@@ -16,7 +16,7 @@ use crate::server::call::{Call, NewValues};
 use crate::server::logs::requester::requester;
 use crate::server::op::acl;
 use crate::server::op::bucket_replication::add_targets;
-use crate::server::op::snapshots::{managed_bucket, remove, take_named};
+use crate::server::op::snapshots::{managed_bucket, own_bucket, remove, take_named};
 use crate::server::{quota, sharing};
 use buckets_admin_api::{
     ChangedKey, KeyChange, SharingInfo, SnapshotChanges, SnapshotRange, SnapshotRequest, SnapshotSchedule,
@@ -41,10 +41,13 @@ fn missing_bucket() -> S3Error {
 }
 
 pub(super) async fn list(call: &Call<'_>) -> AdminResult<Snapshots> {
-    if call.check_admin(Action::ManageSnapshots).is_err() {
-        call.check_admin(Action::DataUsageInfo)?;
-    }
-    let bucket = &named_bucket(call).await?.ok_or_else(missing_bucket)?.info;
+    let name = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing_bucket)?;
+    let bucket = match own_bucket(call, name, Action::ManageSnapshots).await {
+        Ok(bucket) => bucket,
+        Err(error) if error.code == Code::NoSuchBucket => return Err(error.into()),
+        Err(_) => call.administered_bucket(Action::DataUsageInfo, name).await?,
+    };
+    let bucket = &bucket.info;
     Ok(Snapshots {
         snapshots: sharing::snapshots_of(&call.store, bucket).await?,
         schedule: sharing::schedule_of(bucket),
@@ -55,10 +58,7 @@ pub(super) async fn sharing(call: &Call<'_>) -> AdminResult<SharingInfo> {
     check_deployment(call, Action::DataUsageInfo)?;
     let info = async {
         let buckets = quota::buckets_with_usage(&call.store).await?;
-        // The sums cannot leave out any account.
-        buckets
-            .iter()
-            .try_for_each(|(bucket, _)| call.check_admin_in(bucket.owner.as_str(), Action::DataUsageInfo))?;
+        call.check_admin_on_all(Action::DataUsageInfo).await?;
         Ok(sharing::info(&call.store, &buckets).await?)
     };
     let late = || Err(Code::ServiceUnavailable.with_message("Some partitions do not answer.").into());
@@ -66,7 +66,6 @@ pub(super) async fn sharing(call: &Call<'_>) -> AdminResult<SharingInfo> {
 }
 
 pub(super) async fn set_deduplication(call: &Call<'_>, is_on: bool) -> AdminResult<()> {
-    call.check_admin(Action::ConfigUpdate)?;
     let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
     if is_on || bucket.info.settings.sharing.is_some() {
         call.store
@@ -86,7 +85,13 @@ pub(super) async fn set_deduplication(call: &Call<'_>, is_on: bool) -> AdminResu
 pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminResult<Option<Vec<u8>>> {
     call.note_details(|| json!(request));
     let name = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing_bucket)?;
-    let bucket = managed_bucket(call, name, Action::ManageSnapshots).await?;
+    let bucket = match request {
+        // `compare` checks that the caller may list the prefix.
+        SnapshotRequest::Compare(_) | SnapshotRequest::Restore(_) => {
+            own_bucket(call, name, Action::ManageSnapshots).await?
+        }
+        _ => managed_bucket(call, name, Action::ManageSnapshots).await?,
+    };
     let info = &bucket.info;
     Ok(match request {
         SnapshotRequest::Take { name } => {
@@ -175,7 +180,7 @@ async fn undo(call: &Call<'_>, bucket: &BucketAccess, epoch: u64, changed: &Chan
     }
     let source = store.clone().at(Some(epoch)).open_to_copy(name, key, None).await?;
     let (mut headers, size) = (source.info().headers.clone(), source.info().size);
-    check_restore(call, bucket, subject, source.info()).await?;
+    check_restore(call, bucket, epoch, subject, source.info()).await?;
     quota::check_room(&call.access, bucket, size).await?;
     headers.retain(|(name, _)| is_restored(name));
     add_targets(call, &mut headers).await;
@@ -201,6 +206,7 @@ async fn undo(call: &Call<'_>, bucket: &BucketAccess, epoch: u64, changed: &Chan
 async fn check_restore(
     call: &Call<'_>,
     bucket: &BucketAccess,
+    epoch: u64,
     subject: Subject<'_>,
     object: &ObjectInfo,
 ) -> S3Result<()> {
@@ -211,7 +217,10 @@ async fn check_restore(
     let restored =
         Some(UploadSettings { headers: headers.clone(), lock, encryption: encryption.clone(), initiator });
     let values = NewValues { tags: Some(tags), restored, ..NewValues::default() };
-    let (reading, writing) = (call.about(headers), call.with_values(&values));
+    let writing = call.with_values(&values);
+    let of_source = NewValues { source_snapshot: Some(epoch), ..NewValues::default() };
+    let in_snapshot = call.with_values(&of_source);
+    let reading = in_snapshot.about(headers);
     reading.check(Action::GetObject, subject).await?;
     writing.check(Action::PutObject, target).await?;
     if has_tags {

@@ -4,11 +4,13 @@
 //! and blocks of public access are those that this node knows; a change of one is acknowledged when all reachable nodes know it.
 //! Where a decision depends on the tags or the access control list of an object, the operation reads or changes exactly that object.
 
+pub(crate) mod bucket_admin;
 mod context;
 mod document;
 pub(crate) mod identity;
 mod minio;
 pub(crate) mod permissions;
+mod snapshot;
 
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::object_error::error_of_object;
@@ -22,10 +24,11 @@ use crate::server::call::{Call, Decided, Grant, NewValues};
 use buckets_engine::api::{
     ACL, AccountId, ObjectError, ObjectHeaders, ObjectInfo, ObjectSummary, TAGGING, VersionId,
 };
+use buckets_engine::object::store::Store;
 use buckets_identity::{Caller, DEFAULT_ACCOUNT, PublicAccessBlock};
 use buckets_policy::{
     Action, Context, Decision, Document, Policies, PolicyType, Principal, Reason, Request, Resource,
-    ResourceType, decide,
+    ResourceType, decide, decide_without_owner,
 };
 use context::{ContinuedUpload, RequestKeys};
 use std::net::{IpAddr, Ipv4Addr};
@@ -283,6 +286,9 @@ impl<'a> Call<'a> {
         bucket: Option<&BucketAccess>,
     ) -> S3Result<Decided> {
         match bucket {
+            Some(bucket) if bucket_admin::ACTIONS_ON_BUCKETS.contains(&action) => {
+                Ok(self.decide_admin(action, &bucket.info, &bucket.tags).into())
+            }
             Some(bucket) => self.decide(bucket, action, subject).await,
             None => Ok(self.decide_by_identity(action, Resource::Account).into()),
         }
@@ -295,6 +301,34 @@ impl<'a> Call<'a> {
 
     /// Whether the caller may do this.
     async fn decide(&self, bucket: &BucketAccess, action: Action, subject: Subject<'_>) -> S3Result<Decided> {
+        let decided = self.decide_on_one(bucket, action, subject).await?;
+        if let Some(epoch) = self.new_values.source_snapshot.or(self.decisions.snapshot.get())
+            && decided.decision.is_allowed()
+            && is_about_existing_object(action, subject.is_new)
+            && self.depends_on_objects(bucket)
+        {
+            // Boxed because it is rare.
+            let denial = Box::pin(self.denial_by_live_object(bucket, action, subject, epoch)).await?;
+            return Ok(denial.unwrap_or(decided));
+        }
+        Ok(decided)
+    }
+
+    /// Whether the bucket has a public policy that a block of public access closes to the caller.
+    fn is_restricted(&self, bucket: &BucketAccess) -> bool {
+        !self.is_of_owner(&bucket.info)
+            && bucket.policy.as_ref().is_some_and(|policy| {
+                self.public_access_block(bucket).restrict_public_buckets && policy.is_public()
+            })
+    }
+
+    /// Decides with the tags and the access control list of one object.
+    async fn decide_on_one(
+        &self,
+        bucket: &BucketAccess,
+        action: Action,
+        subject: Subject<'_>,
+    ) -> S3Result<Decided> {
         let is_delete = matches!(action, Action::DeleteObject | Action::DeleteObjectVersion);
         let is_about_existing = is_about_existing_object(action, subject.is_new);
         let needs_acl = bucket.has_acls() && (is_about_existing || is_delete);
@@ -339,10 +373,8 @@ impl<'a> Call<'a> {
             // The policy of a bucket cannot give away what others own in it.
             decision = decide(&request, &policies(caller, None));
         }
-        let is_restricted = account != Some(bucket.info.owner.as_str())
-            && policy.is_some_and(|policy| block().restrict_public_buckets && policy.is_public());
         // Whatever else would allow it, such as an access control list.
-        if is_restricted && !decision.is_refused() {
+        if self.is_restricted(bucket) && !decision.is_refused() {
             return Ok(nobody_allows.into());
         }
         if decision.is_allowed() || decision.is_refused() {
@@ -391,13 +423,7 @@ impl<'a> Call<'a> {
         bucket: &BucketAccess,
         subject: Subject<'_>,
     ) -> S3Result<Option<ObjectInfo>> {
-        match self.store_of(&bucket.info).head(subject.bucket, subject.key, subject.version).await {
-            Ok(info) => Ok(Some(info)),
-            Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
-                Ok(None)
-            }
-            Err(error) => Err(error.into()),
-        }
+        head_if_present(&self.store_of(&bucket.info), subject).await
     }
 
     async fn continued_upload(&self) -> S3Result<ContinuedUpload> {
@@ -553,9 +579,8 @@ impl<'a> Call<'a> {
     fn denial_in(&self, account: &str, action: Action) -> Option<Decision> {
         let (caller, keys) = (self.caller.as_deref(), RequestKeys::new(self, None, None));
         let request = self.request(caller, action, Resource::Account, account, &keys);
-        let decision = decide(&request, &policies(caller, None));
-        // The other account does not have to agree.
-        (decision != Decision::Denied { by: Reason::NoAllow(PolicyType::Resource) }).then_some(decision)
+        let decision = decide_without_owner(&request, &policies(caller, None));
+        (!decision.is_allowed()).then_some(decision)
     }
 
     /// Fails with `AccessDenied` for other accounts than the default one: only its people administer nodes, disks and accounts.
@@ -648,6 +673,16 @@ pub(crate) struct VisibleDetails {
     pub(crate) retention: bool,
     pub(crate) legal_hold: bool,
     pub(crate) tags: bool,
+}
+
+async fn head_if_present(store: &Store, subject: Subject<'_>) -> S3Result<Option<ObjectInfo>> {
+    match store.head(subject.bucket, subject.key, subject.version).await {
+        Ok(info) => Ok(Some(info)),
+        Err(ObjectError::NoSuchKey | ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn stored_acl(headers: &ObjectHeaders) -> Option<Acl> {

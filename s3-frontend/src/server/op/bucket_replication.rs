@@ -32,7 +32,7 @@ pub(crate) async fn put_bucket_replication(
     let rules = ReplicationRules::from_xml(&document, |name| ReplicationTarget::find(call, name).is_some())?;
     if rules.asks_for_more_existing_objects(&present_rules(call).await?.0.replication.unwrap_or_default()) {
         // A batch job copies them.
-        call.check_admin(Action::StartBatchJob)?;
+        call.administered_bucket(Action::StartBatchJob, call.bucket()).await?;
     }
     if call.allowed_bucket()?.info.settings.versioning != Versioning::Enabled {
         return Err(Code::InvalidRequest.with_message(

@@ -68,7 +68,7 @@ pub(crate) async fn copy_object_if(
     if !replaces_tags && Tags::of_object(&info.headers).len() > 0 {
         let of_version = source.version.is_some();
         let action = if of_version { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
-        call.about(&info.headers).check(action, source.subject()).await?;
+        source.check(call, action, info).await?;
         let target = Subject { bucket: call.bucket(), key: call.key(), version: None, is_new: true };
         let values = NewValues { tags: Some(Tags::of_object(&info.headers)), ..NewValues::default() };
         call.with_values(&values).check(Action::PutObjectTagging, target).await?;

@@ -5,10 +5,10 @@ use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::names::{CopySourceSyntax, Resource, check_key, is_bucket_name, split_copy_source};
 use crate::protocol::s3::object_error::error_of_object;
 use crate::server::authorize::Subject;
-use crate::server::call::{Call, parse_version};
-use crate::server::op::{encryption, write_condition};
+use crate::server::call::{Call, NewValues, parse_version};
+use crate::server::op::{encryption, snapshots, write_condition};
 use crate::server::snapshot_names;
-use buckets_engine::api::{ObjectError, VersionId};
+use buckets_engine::api::{ObjectError, ObjectInfo, VersionId};
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::object::store::Store;
 use buckets_policy::Action;
@@ -27,6 +27,7 @@ impl CopySource {
     pub(crate) fn of_request(call: &Call<'_>) -> S3Result<CopySource> {
         let header = call.header("x-amz-copy-source").unwrap_or_default();
         let source = CopySource::parse(header, call.decisions.copy_source_syntax.get())?;
+        snapshots::refuse_ambiguous_name(call, &source.bucket)?;
         let of_snapshot = snapshot_names::split_name(&call.store, &source.bucket);
         Ok(match of_snapshot.map(|(bucket, snapshot)| (bucket.to_owned(), Some(snapshot.to_owned()))) {
             Some((bucket, snapshot)) => CopySource { bucket, snapshot, ..source },
@@ -64,10 +65,7 @@ impl CopySource {
             None => None,
         };
         match &of_snapshot {
-            // The present object has nothing to say about it.
-            Some(Ok(object)) => {
-                Box::pin(call.about(&object.info().headers).check(action, self.subject())).await?
-            }
+            Some(Ok(object)) => Box::pin(self.check(call, action, object.info())).await?,
             _ => call.check(action, self.subject()).await?,
         }
         call.check_expected_owner("x-amz-source-expected-bucket-owner", &bucket)?;
@@ -108,6 +106,15 @@ impl CopySource {
                 Err(Code::PreconditionFailed.with_detail("Condition", name))
             }
         }
+    }
+
+    /// Fails with `AccessDenied` unless the caller may do this with the source that was opened.
+    pub(crate) async fn check(&self, call: &Call<'_>, action: Action, opened: &ObjectInfo) -> S3Result<()> {
+        let call = call.about(&opened.headers);
+        let Some(text) = &self.snapshot else { return call.check(action, self.subject()).await };
+        let epoch = call.store.snapshot_named(&self.bucket, text).await?.epoch;
+        let values = NewValues { source_snapshot: Some(epoch), ..NewValues::default() };
+        call.with_values(&values).check(action, self.subject()).await
     }
 
     async fn open_in_snapshot(&self, store: Store, text: &str) -> Result<ObjectReader, ObjectError> {

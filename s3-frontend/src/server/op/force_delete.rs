@@ -43,7 +43,7 @@ pub(super) async fn delete_all(call: &Call<'_>) -> S3Result<()> {
     }
     // It stands for the deletion of what the fork shows of its source.
     if discards_fork(call) {
-        call.check_admin(Action::ForkBucket)?;
+        call.administered_bucket(Action::ForkBucket, call.bucket()).await?;
     }
     // Errors would tell which keys there are.
     call.may_list_key(subject).await?;

@@ -1,7 +1,7 @@
 //! Snapshots and forks in the S3 API: Tigris' headers, and the name `BUCKET--snapshot-NAME` for clients that cannot send headers.
 //!
 //! What must hold: a request that names a snapshot changes no object and no setting. It is allowed like the same request to the bucket, with
-//! the tags and the access control list that the object has in the snapshot.
+//! the tags and the access control list that the object has in the snapshot, and also with those that it has now.
 
 use crate::protocol::http::response::ResponseHead;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
@@ -46,14 +46,34 @@ const READS: [Operation; 16] = [
 
 /// Fails if a new bucket would take the name of a snapshot of another account.
 pub(crate) fn check_new_name(call: &Call<'_>) -> S3Result<()> {
-    let of = call.bucket().rsplit_once(INFIX).and_then(|(bucket, _)| call.store.cached_bucket(bucket));
-    match of.is_some_and(|bucket| bucket.owner != call.account())
+    let name = call.bucket();
+    // The names of both the bucket and the snapshot may contain the infix.
+    let mut buckets = name.rmatch_indices(INFIX).filter_map(|(at, _)| call.store.cached_bucket(&name[..at]));
+    match buckets.any(|bucket| bucket.owner != call.account())
         && call.store.cached_bucket(call.bucket()).is_none()
     {
         true => Err(Code::BucketAlreadyExists
             .with_message("This name is reserved for the snapshots of another bucket.")),
         false => Ok(()),
     }
+}
+
+/// Fails if a name is both that of a snapshot and that of another account's bucket. Only that account can still use it, for its bucket.
+///
+/// [`check_new_name`] and [`take_named`] prevent this, but not for requests at the same moment, at other sites or to earlier releases.
+pub(super) fn refuse_ambiguous_name(call: &Call<'_>, name: &str) -> S3Result<()> {
+    if let Some((bucket, snapshot)) = name.rsplit_once(INFIX)
+        && let Some(namesake) = call.store.cached_bucket(name)
+        && let Some(bucket) = call.store.cached_bucket(bucket)
+        && namesake.owner != bucket.owner
+        && !call.is_of_owner(&namesake)
+        && bucket.settings.sharing.as_ref().is_some_and(|sharing| sharing.snapshot_named(snapshot).is_some())
+    {
+        return Err(Code::AccessDenied.with_message(
+            "A snapshot and a bucket of another account both have this name. Name the snapshot by its version.",
+        ));
+    }
+    Ok(())
 }
 
 /// Whether [`select`] has anything to do.
@@ -69,6 +89,7 @@ pub(crate) async fn select(call: &mut Call<'_>) -> S3Result<Option<Response>> {
         // This node may not know the first snapshot yet. Whatever it finds, the request fails or goes on below.
         let _ = call.store.bucket(call.bucket()).await;
     }
+    refuse_ambiguous_name(call, call.bucket())?;
     let of_name = || split_name(&call.store, call.bucket());
     let Some((bucket, text)) = of_header.map(|text| (call.bucket(), text)).or_else(of_name) else {
         return Ok(None);
@@ -116,11 +137,20 @@ pub(crate) async fn managed_bucket(
     name: &str,
     action: Action,
 ) -> S3Result<Rc<BucketAccess>> {
+    let bucket = own_bucket(call, name, action).await?;
+    listed_bucket(call, name).await?;
+    Ok(bucket)
+}
+
+/// A bucket of the caller's account on which the caller may do this admin action.
+pub(crate) async fn own_bucket(call: &Call<'_>, name: &str, action: Action) -> S3Result<Rc<BucketAccess>> {
     if call.caller.is_none() {
         return Err(Code::AccessDenied.into());
     }
-    call.check_admin(action)?;
-    let bucket = listed_bucket(call, name).await?;
+    if !is_bucket_name(name) {
+        return Err(Code::InvalidBucketName.with_detail("BucketName", name));
+    }
+    let bucket = call.administered_bucket(action, name).await?;
     call.check_expected_owner("x-amz-expected-bucket-owner", &bucket)?;
     call.is_of_owner(&bucket.info).then_some(bucket).ok_or_else(|| Code::AccessDenied.into())
 }
@@ -166,6 +196,12 @@ pub(crate) async fn take_named(
     bucket: &BucketInfo,
     name: &str,
 ) -> Result<Snapshot, ObjectError> {
+    let s3_name = format!("{}{INFIX}{name}", bucket.name);
+    if call.store.cached_bucket(&s3_name).is_some_and(|namesake| namesake.owner != bucket.owner) {
+        return Err(ObjectError::Conflict(format!(
+            "{s3_name} is a bucket of another account; choose another name for the snapshot"
+        )));
+    }
     let snapshot = call.store.take_snapshot(bucket, name).await?;
     call.note_details(
         || json!({ "takeSnapshot": { "version": snapshot.version.to_string(), "name": name } }),
@@ -210,6 +246,8 @@ pub(super) async fn fork_source(call: &Call<'_>) -> S3Result<Option<(Rc<BucketAc
         return snapshot.map_or(Ok(None), missing);
     };
     let source = managed_bucket(call, name, Action::ForkBucket).await?;
+    // No policy for the source applies to the fork.
+    call.check_all_objects(Action::GetObject, &source)?;
     let epoch = match snapshot {
         Some(text) => Some(call.store.only(source.info.id).snapshot_named(name, text).await?.epoch),
         None => None,

@@ -25,9 +25,7 @@ struct NewQuota {
 }
 
 pub(super) async fn get(call: &Call<'_>) -> MinioResult {
-    call.check_admin(Action::GetBucketQuota)?;
-    let bucket = call.bucket_access(required(call, "bucket")?).await?;
-    call.check_admin_in(bucket.info.owner.as_str(), Action::GetBucketQuota)?;
+    let bucket = call.administered_bucket(Action::GetBucketQuota, required(call, "bucket")?).await?;
     let bytes = bucket.quota.bytes.unwrap_or(0);
     let kind = if bytes > 0 { "hard" } else { "" };
     Ok(Answer::json(&json!({ "quota": bytes, "size": bytes, "rate": 0, "requests": 0, "quotatype": kind })))

@@ -7,9 +7,9 @@ use crate::protocol::json::to_json;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::replication::{minio_arn, target_of_arn};
 use crate::protocol::s3::route::{Operation, RESYNC};
+use crate::server::admin::batch_jobs;
 use crate::server::admin::remotes::parse_with_keys;
 use crate::server::admin::replication_targets::{self, checked, is_same_bucket, rules_of};
-use crate::server::admin::{batch_jobs, check_deployment};
 use crate::server::call::Call;
 use crate::server::op;
 use crate::server::replication::stored_targets::StoredTarget;
@@ -47,9 +47,9 @@ struct TargetKeys {
 
 /// Adds a target, or with `update=true` replaces its keys. The answer is its ARN.
 pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
-    check_deployment(call, Action::SetBucketTarget)?;
-    let new: NewTarget = parse_with_keys(&encrypted_body::read(call, body).await?.0)?;
     let bucket = required(call, "bucket")?;
+    call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await?;
+    let new: NewTarget = parse_with_keys(&encrypted_body::read(call, body).await?.0)?;
     call.bucket_access(bucket).await?;
     if new.is_synchronous || new.bandwidthlimit > 0 {
         return Err(NOT_IMPLEMENTED.with_message(
@@ -95,8 +95,8 @@ fn targets_of(call: &Call<'_>, bucket: &str) -> impl Iterator<Item = StoredTarge
 
 /// The targets that were added for a bucket, and those that its rules name.
 pub(super) async fn list_targets(call: &Call<'_>) -> MinioResult {
-    check_deployment(call, Action::GetBucketTarget)?;
     let bucket = required(call, "bucket")?;
+    call.check_deployment_admin_on(Action::GetBucketTarget, bucket).await?;
     let rules = rules_of(call, bucket).await?;
     let own: Vec<String> = targets_of(call, bucket).map(|target| target.name).collect();
     let is_wanted = |name: &str| own.iter().any(|own| own == name) || rules.arn_of(name).is_some();
@@ -116,8 +116,9 @@ pub(super) async fn list_targets(call: &Call<'_>) -> MinioResult {
 
 /// `mc` asks for this after it has removed a rule. A target that was not added for this bucket stays.
 pub(super) async fn remove_target(call: &Call<'_>) -> MinioResult {
-    check_deployment(call, Action::SetBucketTarget)?;
-    let (bucket, name) = (required(call, "bucket")?, target_of_arn(required(call, "arn")?));
+    let bucket = required(call, "bucket")?;
+    call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await?;
+    let name = target_of_arn(required(call, "arn")?);
     if targets_of(call, bucket).any(|target| target.name == name) {
         replication_targets::remove(call, name).await?;
     }
@@ -156,7 +157,7 @@ pub(crate) async fn change_rules(call: &Call<'_>, body: &mut RequestBody<'_>) ->
 
 /// `mc replicate resync start`.
 async fn resync(call: &Call<'_>) -> S3Result<Response> {
-    check_deployment(call, Action::StartBatchJob)?;
+    call.check_deployment_admin_on(Action::StartBatchJob, call.bucket()).await?;
     if call.query("older-than").is_some_and(|age| !matches!(age, "" | "0s")) {
         return Err(S3Error::not_implemented("older-than"));
     }
@@ -170,7 +171,6 @@ async fn resync(call: &Call<'_>) -> S3Result<Response> {
 
 /// Starts the job of `bucketsctl batch replicate`, and returns its id.
 async fn copy_existing(call: &Call<'_>) -> S3Result<String> {
-    check_deployment(call, Action::StartBatchJob)?;
     let task = BatchTask {
         action: BatchAction::Replicate {},
         objects: Objects { bucket: call.bucket().to_owned(), prefix: String::new() },

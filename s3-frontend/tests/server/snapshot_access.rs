@@ -1,0 +1,132 @@
+//! Snapshots get around no permission and no quota, and their names lead to no other account.
+
+use crate::access::{account, anonymous, user_with};
+use crate::client::Request;
+use crate::fixture::{VERSIONED, with_bucket, with_server};
+use serde_json::json;
+use std::time::Duration;
+
+const SNAPSHOTS: &str = "/buckets/admin/v1/buckets/snapshots?bucket=bucket";
+const PAST: &str = "/bucket--snapshot-past/key";
+
+fn take() -> Request {
+    Request::new("PUT", "/bucket").header("x-tigris-snapshot", "true; name=past")
+}
+
+fn put_with_acl(target: &str, acl: &str) -> Request {
+    Request::new("PUT", target).header("x-amz-acl", acl)
+}
+
+#[test]
+fn a_private_list_closes_the_object_in_snapshots() {
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        let create = put_with_acl("/bucket", "public-read-write");
+        root.send(create.header("x-amz-object-ownership", "ObjectWriter")).await.expect(200);
+        root.send(put_with_acl("/bucket/key", "public-read")).await.expect(200);
+        root.send(take()).await.expect(200);
+        anonymous(&fixture, "GET", PAST, "").await.expect(200);
+        root.send(put_with_acl("/bucket/key?acl", "private")).await.expect(200);
+        anonymous(&fixture, "GET", PAST, "").await.expect(403);
+        root.delete("/bucket/key").await.expect(204);
+        anonymous(&fixture, "GET", PAST, "").await.expect(403);
+        root.get(PAST).await.expect(200);
+
+        let (_, mut other) = account(&fixture, "other").await;
+        other.put("/bucket/key", "theirs").await.expect(200);
+        other.get(PAST).await.expect(403);
+        root.get(PAST).await.expect(200);
+    });
+}
+
+#[test]
+fn a_tag_that_denies_a_version_closes_it_in_snapshots() {
+    with_bucket(|fixture, mut root| async move {
+        let statements = json!([
+            { "Effect": "Allow", "Action": "*", "Resource": "*" },
+            { "Effect": "Deny", "Action": "s3:GetObject*", "Resource": "*",
+              "Condition": { "StringEquals": { "s3:ExistingObjectTag/class": "secret" } } },
+        ]);
+        let mut alice = user_with(&fixture, "alice", statements).await;
+        root.put("/bucket?versioning", VERSIONED).await.expect(200);
+        root.send(Request::new("PUT", "/bucket/key").header("x-amz-meta-note", "hidden")).await.expect(200);
+        root.send(take()).await.expect(200);
+        let listing = "/bucket--snapshot-past?list-type=2&metadata=true";
+        assert!(alice.get(listing).await.expect(200).text().contains("hidden"));
+        alice.get(PAST).await.expect(200);
+        let tags = "<Tagging><TagSet><Tag><Key>class</Key><Value>secret</Value></Tag></TagSet></Tagging>";
+        for change in [
+            Request::new("PUT", "/bucket/key?tagging").body(tags),
+            Request::new("PUT", "/bucket/key").body("newer"),
+            Request::new("DELETE", "/bucket/key"),
+        ] {
+            assert!(root.send(change).await.status < 300);
+            alice.get(PAST).await.expect(403);
+            alice.get(&format!("{PAST}?tagging")).await.expect(403);
+            alice
+                .send(Request::new("PUT", "/bucket/copy").header("x-amz-copy-source", PAST))
+                .await
+                .expect(403);
+            assert!(!alice.get(listing).await.expect(200).text().contains("hidden"));
+            let restore = json!({ "restore": { "snapshot": "past" } }).to_string();
+            assert!(alice.post(SNAPSHOTS, restore).await.expect(200).text().contains("AccessDenied"));
+        }
+    });
+}
+
+#[test]
+fn whoever_may_list_a_prefix_compares_and_restores_it() {
+    with_bucket(|fixture, mut root| async move {
+        let statements = json!([
+            { "Effect": "Allow", "Action": ["admin:ManageSnapshots", "s3:DeleteObject"], "Resource": "*" },
+            { "Effect": "Allow", "Action": "s3:ListBucket", "Resource": "*",
+              "Condition": { "StringLike": { "s3:prefix": "home/*" } } },
+        ]);
+        let mut alice = user_with(&fixture, "alice", statements).await;
+        root.send(take()).await.expect(200);
+        root.put("/bucket/home/key", "").await.expect(200);
+        root.put("/bucket/foreign", "").await.expect(200);
+        for kind in ["compare", "restore"] {
+            let request =
+                |prefix: &str| json!({ kind: { "snapshot": "past", "prefix": prefix, "after": "a" } });
+            alice.post(SNAPSHOTS, request("").to_string()).await.expect(403);
+            let changes = alice.post(SNAPSHOTS, request("home/").to_string()).await.expect(200).text();
+            assert!(changes.contains("home/key") && !changes.contains("foreign"), "{changes}");
+        }
+        root.get("/bucket/home/key").await.expect(404);
+    });
+}
+
+#[test]
+fn held_objects_count_for_a_quota_of_objects() {
+    with_bucket(|fixture, mut root| async move {
+        root.post("/buckets/admin/v1/buckets?bucket=bucket", r#"{"objects":2}"#).await.expect(204);
+        root.put("/bucket/key", "").await.expect(200);
+        root.send(take()).await.expect(200);
+        root.put("/bucket/key", "").await.expect(200);
+        fixture.env.sleep(Duration::from_secs(5)).await;
+        root.put("/bucket/key", "").await.expect_error(403, "QuotaExceeded");
+    });
+}
+
+#[test]
+fn the_name_of_a_snapshot_leads_to_no_bucket_of_another_account() {
+    with_server(|fixture| async move {
+        let mut root = fixture.client().await;
+        let (_, mut other) = account(&fixture, "other").await;
+        let create = Request::new("PUT", "/bucket--snapshot-past");
+        other.send(create.header("x-amz-object-ownership", "ObjectWriter")).await.expect(200);
+        other.send(put_with_acl(PAST, "public-read")).await.expect(200);
+        root.put("/bucket", "").await.expect(200);
+        root.send(take()).await.expect_error(400, "InvalidRequest");
+        root.get(PAST).await.expect(200);
+        other.put("/bucket--snapshot-a--snapshot-b", "").await.expect_error(409, "BucketAlreadyExists");
+
+        // As an earlier release has taken it.
+        let bucket = fixture.store.bucket("bucket").await.unwrap();
+        fixture.store.take_snapshot(&bucket, "past").await.unwrap();
+        root.get(PAST).await.expect(403);
+        root.send(Request::new("PUT", "/bucket/copy").header("x-amz-copy-source", PAST)).await.expect(403);
+        other.get(PAST).await.expect(200);
+    });
+}

@@ -50,6 +50,9 @@ pub struct OtherSite {
     pub compared_unix_ms: Option<u64>,
     /// What cannot be copied now in either direction, and why. Empty if all is well.
     pub problems: Vec<String>,
+    /// What needs attention although everything is copied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl OtherSite {

@@ -7,9 +7,11 @@ use crate::names::{DEFAULT_ACCOUNT, canonical_id, role_arn, user_arn};
 use crate::permissions::Holder;
 use crate::policy::policy_text;
 use crate::record::{
-    AccessKey, Account, Group, Permissions, RateLimits, Records, Role, User, get, in_account,
+    AccessKey, Account, Group, Permissions, Policy, RateLimits, Record, Records, Role, User, get, in_account,
+    row,
 };
 use crate::session::{Session, SessionOf, SessionPolicies};
+use crate::sites::{denial_record, is_key_of_site};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_policy::{
@@ -180,6 +182,10 @@ impl Caller {
         if key.is_disabled {
             return Err(CallerError::Disabled);
         }
+        if !is_key_of_site(access_key, &key) {
+            check_not_denied::<AccessKey>(records, access_key)?;
+            check_not_denied::<Account>(records, &key.account)?;
+        }
         let mut caller = match &key.user {
             None => Caller::root(&key.account, access_key),
             Some((name, id)) => Caller::of_user(records, &key.account, name, Some(id), access_key)?,
@@ -209,6 +215,7 @@ impl Caller {
         if user.is_disabled {
             return Err(CallerError::Disabled);
         }
+        check_not_denied::<User>(records, &in_account(account, name))?;
         let arn = user_arn(account, &user.path, name);
         let identity = Identity {
             user_name: Some(name.to_owned()),
@@ -272,6 +279,10 @@ impl Caller {
     pub fn of_session(records: &Records, session: &Session, root_key: &str) -> Result<Caller, CallerError> {
         let Session { access_key, account, .. } = session;
         check_session_policies(records, session)?;
+        // The deployment's root user must still be able to remove the buckets of a denied account.
+        if session.parent_key.as_deref() != Some(root_key) {
+            check_not_denied::<Account>(records, account)?;
+        }
         let mut caller = match &session.of {
             SessionOf::Root {} => Caller::root(account, access_key),
             SessionOf::User { name, id } => Caller::of_user(records, account, name, Some(id), access_key)?,
@@ -378,6 +389,7 @@ impl Caller {
     ) -> Result<Caller, CallerError> {
         let role: Option<Role> = get(records, &in_account(account, name));
         let role = role.filter(|role| role.id == id).ok_or(CallerError::Unknown)?;
+        check_not_denied::<Role>(records, &in_account(account, name))?;
         let arn = format!("arn:aws:sts::{account}:assumed-role/{name}/{session}");
         let identity = Identity {
             source_arn: Some(role_arn(account, &role.path, name)),
@@ -406,6 +418,7 @@ impl Caller {
         name: &str,
         group: &Group,
     ) -> Result<(), CallerError> {
+        check_not_denied::<Group>(texts.records, &in_account(texts.account, name))?;
         if group.is_disabled {
             return Ok(());
         }
@@ -639,6 +652,17 @@ fn condition_keys<'a>(keys: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec
     keys.into_iter().filter_map(|(key, value)| Some((ConditionKey::parse(key)?, value.to_owned()))).collect()
 }
 
+/// Fails while this site refuses another site's change of a record, because nobody here knows what the record allows now.
+fn check_not_denied<R: Record>(records: &Records, path: &str) -> Result<(), CallerError> {
+    let name = row::<R>(path);
+    match records.contains_key(&denial_record(&name)) {
+        true => Err(CallerError::Unreadable(format!(
+            "another site's change of {name}: see `bucketsctl site status`"
+        ))),
+        false => Ok(()),
+    }
+}
+
 /// Fails if the account is gone: somebody may have added a key at the moment when it was removed.
 fn account_limits(records: &Records, account: &str) -> Result<RateLimits, CallerError> {
     match get::<Account>(records, account) {
@@ -658,6 +682,7 @@ fn managed(records: &Records, account: &str, name: &str) -> Result<Arc<Document>
 }
 
 fn managed_text(records: &Records, account: &str, name: &str) -> Result<String, CallerError> {
+    check_not_denied::<Policy>(records, &in_account(account, name))?;
     policy_text(records, account, name).ok_or_else(|| CallerError::Unreadable(format!("the policy {name}")))
 }
 

@@ -5,9 +5,10 @@ mod mend;
 pub use mend::mend;
 
 use crate::names::DEFAULT_ACCOUNT;
+use crate::policy::policy_text;
 use crate::record::{
-    AccessKey, Account, AccountName, Group, OpenIdProvider, Policy, PolicyVersion, Record, Role, User,
-    UserQuota, decode, encode,
+    AccessKey, Account, AccountName, Group, OpenIdProvider, Policy, PolicyVersion, Record, Records, Role,
+    User, UserQuota, decode, encode,
 };
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -19,6 +20,8 @@ use std::collections::BTreeMap;
 pub const SITE_KEY_PREFIX: &str = "buckets-site-";
 /// The field of an access key that changes with its secret.
 pub const SECRET_FIELD: &str = "secretVersion";
+/// The start of the names of the records that deny an identity, because this site refuses another site's change of it.
+pub const DENIAL_PREFIX: &str = "site-denial/";
 
 /// The kinds that are copied. Each refers only to earlier ones.
 const KINDS: [&str; 10] = [
@@ -70,6 +73,21 @@ pub fn is_local(name: &str, record: &[u8]) -> bool {
     let access_key = name.strip_prefix("key/").filter(|key| key.starts_with(SITE_KEY_PREFIX));
     rank(name).is_none()
         || access_key.is_some_and(|name| decode(record).is_some_and(|key| is_key_of_site(name, &key)))
+}
+
+/// The name of the record that denies everybody who depends on the record `name`.
+pub fn denial_record(name: &str) -> String {
+    format!("{DENIAL_PREFIX}{name}")
+}
+
+/// Whether an identity that sites share can allow something here. The default account and built-in policies need no record for that.
+pub fn is_in_effect(records: &Records, name: &str) -> bool {
+    if let Some(record) = records.get(name) {
+        return !is_local(name, record);
+    }
+    let policy = name.strip_prefix("policy/").and_then(|path| path.split_once('/'));
+    is_default_account(name)
+        || policy.is_some_and(|(account, name)| policy_text(records, account, name).is_some())
 }
 
 /// The record of the key that this site shares with another one. It allows nothing else.

@@ -61,6 +61,11 @@ fn concerns(site: &OtherSite) -> Vec<Concern> {
     if let Some(problems) = problems.filter(|_| site.away_seconds.is_none()) {
         found.push(warning(format!("something cannot be copied to or from the site {name}"), problems));
     }
+    found.extend(
+        site.warnings
+            .iter()
+            .map(|detail| warning(format!("the site {name} needs attention"), detail.clone())),
+    );
     found
 }
 

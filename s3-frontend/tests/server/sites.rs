@@ -1,5 +1,6 @@
 //! Deployments that keep each other equal.
 
+mod access;
 mod random;
 mod returning;
 pub mod world;

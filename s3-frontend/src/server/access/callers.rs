@@ -15,9 +15,10 @@ use arc_swap::ArcSwap;
 use buckets_admin_api::Quota;
 use buckets_engine::api::{AccountId, IdentityRecords};
 use buckets_engine::object::store::Store;
+use buckets_identity::sites::denial_record;
 use buckets_identity::{
     AccessKey, Account, Caller, CallerError, DEFAULT_ACCOUNT, PublicAccessBlock, SessionKey, UserQuota,
-    canonical_id, get, list,
+    account_record, canonical_id, get, list,
 };
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -276,9 +277,16 @@ impl Callers {
         self.update();
         let mut known = self.known.borrow_mut();
         let Known { records, accounts, .. } = &mut *known;
-        let found = accounts
-            .entry(id)
-            .or_insert_with(|| Rc::new(get::<Account>(records, id.as_str()).unwrap_or_default()));
+        let found = accounts.entry(id).or_insert_with(|| {
+            let mut account = get::<Account>(records, id.as_str()).unwrap_or_default();
+            if records.contains_key(&denial_record(&account_record(id.as_str()))) {
+                // The change that this site refuses may have blocked public access.
+                let block = account.public_access_block.get_or_insert_default();
+                block.ignore_public_acls = true;
+                block.restrict_public_buckets = true;
+            }
+            Rc::new(account)
+        });
         found.clone()
     }
 

@@ -34,13 +34,11 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
     let key = encryption::key_for_read(call)?;
     let s3_error = |error| error_of_object(call.key(), requested, error);
     let store = call.allowed_store()?;
-    let (name, mut may_fetch) = ((call.bucket(), call.key()), true);
+    let mut may_fetch = true;
     loop {
         let object = match store.open(call.bucket(), call.key(), requested).await.map_err(s3_error) {
             Err(error)
-                if is_missing(&error)
-                    && std::mem::take(&mut may_fetch)
-                    && fetch_missing(call, name, requested).await? =>
+                if is_missing(&error) && std::mem::take(&mut may_fetch) && fetch_missing(call).await? =>
             {
                 continue;
             }
@@ -141,12 +139,10 @@ fn check_overrides(call: &Call<'_>) -> S3Result<()> {
 pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
     check_overrides(call)?;
     let info = match call.allowed_object().await {
-        Err(error) if is_missing(&error) => {
-            match fetch_missing(call, (call.bucket(), call.key()), call.version()?).await? {
-                true => Box::pin(call.allowed_object()).await?,
-                false => return Err(error),
-            }
-        }
+        Err(error) if is_missing(&error) => match fetch_missing(call).await? {
+            true => Box::pin(call.allowed_object()).await?,
+            false => return Err(error),
+        },
         Err(error) if error.code == Code::NoSuchKey && is_replica(call.head) => {
             return Err(Box::pin(with_time_of_marker(call, error)).await?);
         }

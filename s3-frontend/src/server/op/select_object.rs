@@ -20,11 +20,7 @@ pub(crate) async fn select_object(call: &Call<'_>, body: &mut RequestBody<'_>) -
     }
     let (requested, key) = (call.version()?, encryption::key_for_read(call)?);
     let info = match call.allowed_object().await {
-        Err(error)
-            if is_missing(&error) && fetch_missing(call, (call.bucket(), call.key()), requested).await? =>
-        {
-            call.allowed_object().await?
-        }
+        Err(error) if is_missing(&error) && fetch_missing(call).await? => call.allowed_object().await?,
         found => found?,
     };
     encryption::check_key(info.encryption.as_ref(), key.as_ref())?;

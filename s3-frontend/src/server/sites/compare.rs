@@ -5,7 +5,7 @@
 
 use super::buckets;
 use super::channel::Channel;
-use super::group::Group;
+use super::group::{Group, Site};
 use super::link::{self, Comparison, Link, Scope};
 use super::message::{Failure, Keys, Message};
 use super::send::Sender;
@@ -159,7 +159,7 @@ impl Comparer<'_> {
                 return Ok(false);
             };
             let page = match Channel::to(shared, &site) {
-                Ok(channel) => self.page(&channel, name, &after).await,
+                Ok(channel) => self.page(&channel, &site, name, &after).await,
                 Err(failure) => Err(failure),
             };
             let is_passing =
@@ -203,7 +203,13 @@ impl Comparer<'_> {
         Ok(true)
     }
 
-    async fn page(&self, channel: &Channel<'_>, name: &str, after: &str) -> Result<Page, Failure> {
+    async fn page(
+        &self,
+        channel: &Channel<'_>,
+        site: &Site,
+        name: &str,
+        after: &str,
+    ) -> Result<Page, Failure> {
         let Some(bucket) = buckets::shared_bucket(self.shared, name) else { return Ok(Page::default()) };
         // From then on, its changes are queued.
         let has_site = bucket.settings.sites().is_some_and(|sites| sites.others.contains(&self.number));
@@ -233,7 +239,7 @@ impl Comparer<'_> {
         let differing: BTreeSet<&String> =
             own.keys().chain(theirs.keys()).filter(|key| own.get(*key) != theirs.get(*key)).collect();
         let sent = stream::iter(differing).map(async |key| {
-            let sender = Sender { channel, named: &named, bucket: &bucket, key };
+            let sender = Sender { channel, site, named: &named, bucket: &bucket, key };
             (key.clone(), sender.all(0, !theirs.contains_key(key)).await)
         });
         let mut sent: Vec<_> = sent.buffer_unordered(AT_ONCE).collect().await;

@@ -4,9 +4,10 @@ use super::buckets;
 use super::channel::Channel;
 use super::group::Group;
 use super::link::Link;
-use super::message::{AboutKey, Message};
+use super::message::{AboutKey, AccessStamps, Message};
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::Shared;
+use crate::server::call::Call;
 use buckets_engine::api::VersionId;
 use futures::future::join_all;
 use std::time::Duration;
@@ -17,21 +18,27 @@ const FIND_TIMEOUT: Duration = Duration::from_secs(2);
 const SEND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Has another site send an object that is missing here, if one has it. Returns whether to read again.
-pub(crate) async fn fetch_missing(
-    shared: &Shared,
-    (bucket, key): (&str, &str),
-    version: Option<VersionId>,
-) -> S3Result<bool> {
-    match shared.store.look_at_bucket(bucket, |bucket| bucket.settings.sites().is_some()) == Some(true) {
-        true => Box::pin(fetch(shared, (bucket, key), version)).await,
-        false => Ok(false),
+pub(crate) async fn fetch_missing(call: &Call<'_>) -> S3Result<bool> {
+    if call.store.look_at_bucket(call.bucket(), |bucket| bucket.settings.sites().is_some()) != Some(true) {
+        return Ok(false);
     }
+    let has_arrived = Box::pin(fetch(call, (call.bucket(), call.key()), call.version()?)).await?;
+    if has_arrived {
+        // Changes of access have arrived with the object, after the request was allowed.
+        Box::pin(call.authorize_again()).await?;
+    }
+    Ok(has_arrived)
 }
 
 async fn fetch(shared: &Shared, (bucket, key): (&str, &str), version: Option<VersionId>) -> S3Result<bool> {
     let named = buckets::shared_bucket(shared, bucket).and_then(|bucket| buckets::named(shared, &bucket));
     let Some((group, named)) = Group::of(shared).zip(named) else { return Ok(false) };
-    let message = |about| Message::Key { bucket: named.clone(), key: key.to_owned(), about };
+    let message = |about| Message::Key {
+        bucket: named.clone(),
+        key: key.to_owned(),
+        about,
+        access: AccessStamps::new(),
+    };
     let find = message(AboutKey::Find(version.map(|version| version.to_string())));
     let present =
         group.others.iter().filter(|site| Link::of(shared, site.number).away_since_unix_ms.is_none());

@@ -7,7 +7,7 @@ use super::link::{self, Link, PROBLEMS_MAX};
 use super::message::{Differences, Failure, Items, Message};
 use super::{buckets, identities, join, survey};
 use crate::server::Shared;
-use buckets_engine::api::{ObjectError, heard_record};
+use buckets_engine::api::heard_record;
 use buckets_env::Instant;
 use buckets_identity::sites::rank;
 use std::collections::BTreeMap;
@@ -23,6 +23,8 @@ const PROBLEM_AFTER: Duration = Duration::from_secs(5);
 /// How often a site is asked what it still has to send. Objects expire so much later.
 const HEARINGS_PER_DAY: u64 = 1440;
 const HEARING_INTERVAL_MIN: Duration = Duration::from_secs(3);
+/// A site counts as older for this time after an older node has answered. During an upgrade, its nodes answer differently.
+const OLDER_FOR: Duration = Duration::from_secs(10);
 /// Items that are asked for at once.
 const ITEMS_AT_ONCE: usize = 500;
 
@@ -77,7 +79,10 @@ pub(super) async fn follow(
             }
             Err(failure) => vec![failure.why.clone()],
         };
+        let is_older =
+            shared.sites.older_seen.borrow().get(&number).is_some_and(|seen| now.since(*seen) < OLDER_FOR);
         let record = |link: &mut Link| {
+            link.is_older = is_older;
             link.away_since_unix_ms = pulled.is_err().then(|| link.away_since_unix_ms.unwrap_or(unix_ms));
             link.problems.clear();
             problems.iter().for_each(|problem| link::note(&mut link.problems, problem));
@@ -130,9 +135,10 @@ async fn pull(
             join::remove(shared, &found.removed).await?;
             return Ok(false);
         }
-        let differs = |(name, digest): &(String, u64)| {
-            records.get(&known::record_name(name)).is_none_or(|own| known::head(own).0 != *digest)
-        };
+        if !found.orders_access {
+            shared.sites.older_seen.borrow_mut().insert(site.number, shared.env.now());
+        }
+        let differs = |(name, digest): &(String, u64)| known::digest(&records, name) != Some(*digest);
         names.extend(found.items.into_iter().filter(differs).map(|(name, _)| name));
         (next, is_same) = (found.next.filter(|next| *next > from), is_same && found.is_same);
     }
@@ -146,7 +152,7 @@ async fn pull(
     while !rest.is_empty() {
         let asked = &rest[..rest.len().min(ITEMS_AT_ONCE)];
         let (items, count): Items = channel.ask(&Message::Items(asked.to_vec())).await?;
-        failed.extend(take_over(shared, group, items).await);
+        failed.extend(take_over(shared, group, site.number, items).await);
         rest = &rest[count.clamp(1, asked.len())..];
     }
     let since = |name: &String| before.get(name).map_or(now, |stuck| stuck.since);
@@ -158,31 +164,12 @@ async fn pull(
 }
 
 /// Returns the names of the items that could not be taken over, and why.
-async fn take_over(shared: &Shared, group: &Group, items: Vec<Item>) -> Vec<(String, String)> {
+async fn take_over(shared: &Shared, group: &Group, from: u8, items: Vec<Item>) -> Vec<(String, String)> {
     let (of_buckets, others): (Vec<_>, Vec<_>) =
         items.into_iter().partition(|item| item.name.starts_with(BUCKET));
     let now = || Now { unix_ms: shared.env.unix_millis(), site: group.own.number };
-    let mut failed = Vec::new();
-    let one_at_a_time = shared.sites.changing.lock().await;
-    let (records, mut changes) = (shared.access.callers.records(), Vec::new());
-    for item in &others {
-        match identities::merge(shared, &records, item, (now(), group.forgets_before_unix_ms)) {
-            Ok(change) => changes.extend(change),
-            Err(why) => failed.push((item.name.clone(), why)),
-        }
-        shared.env.yield_if_needed().await;
-    }
-    if !changes.is_empty() {
-        shared.sites.is_mended.set(false);
-    }
-    let why = |(name, error): (String, ObjectError)| match error {
-        ObjectError::OperationAborted if name.starts_with("account/") => {
-            (name, "it still has buckets here".to_owned())
-        }
-        error => (name, error.to_string()),
-    };
-    failed.extend(identities::commit(shared, changes).await.into_iter().map(why));
-    drop(one_at_a_time);
+    let failed = identities::take_over(shared, group, from, &others, &shared.store.identity_turn(true)).await;
+    let mut failed: Vec<_> = failed.into_iter().map(|(name, failure)| (name, failure.why)).collect();
     for item in &of_buckets {
         // Without the lock: a site may be away.
         let emptied =

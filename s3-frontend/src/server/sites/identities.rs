@@ -1,16 +1,22 @@
 //! Accounts, users, groups, roles, policies and keys as items. A record and what is known of it change together.
 
-use super::group::record_change;
+use super::denials;
+use super::group::{Group, record_change};
 use super::known::{self, Item, Known, Now, Present};
+use super::message::Failure;
 use crate::protocol::json::to_json;
 use crate::server::Shared;
 use buckets_engine::api::{AccountId, IdentityChange, IdentityRecords, ObjectError, stamp};
 use buckets_identity::sites::{self, Fields, SECRET_FIELD};
-use buckets_identity::{RecordChange, account_of_record};
+use buckets_identity::{DEFAULT_ACCOUNT, RecordChange, account_of_record, account_record};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 
 /// One change of the root group has about this many bytes at most.
 const CHANGE_BYTES: usize = 128 << 10;
+
+/// The refusal of a key that is not the one with its name here.
+const OTHER_KEY: &str = "another account has an access key with its name here: remove one of them";
 
 /// What changes for one item, which has this name.
 pub(super) type ItemChange = (String, Vec<IdentityChange>);
@@ -45,6 +51,32 @@ fn changes(records: &IdentityRecords, name: &str, known: &Known, next: Option<By
     )
 }
 
+/// The items whose records or stamps differ from those in `seen`, or all items. Each comes after those that it refers to.
+pub(super) async fn changed(
+    shared: &Shared,
+    records: &IdentityRecords,
+    seen: Option<&IdentityRecords>,
+) -> Vec<String> {
+    let default = account_record(DEFAULT_ACCOUNT);
+    let mut names = BTreeSet::new();
+    if !records.contains_key(&known::record_name(&default)) {
+        names.insert((sites::rank(&default), default.as_str()));
+    }
+    for (name, record) in records {
+        // Of a removed record, only what was known of it is left.
+        let (item, record) = name
+            .strip_prefix(known::PREFIX)
+            .map_or((name.as_str(), Some(record)), |item| (item, records.get(item)));
+        if sites::rank(item).is_some()
+            && seen.is_none_or(|seen| seen.get(item) != record || seen.get(name) != records.get(name))
+        {
+            names.insert((sites::rank(item), item));
+        }
+        shared.env.yield_if_needed().await;
+    }
+    names.into_iter().map(|(_, name)| name.to_owned()).collect()
+}
+
 /// Gives stamps to what has changed here about a record.
 pub(super) fn notice(records: &IdentityRecords, name: &str, now: Now) -> Option<ItemChange> {
     let (known, _) = current(records, name, now).ok()?;
@@ -70,7 +102,7 @@ pub(super) fn item(shared: &Shared, records: &IdentityRecords, name: &str) -> Op
 }
 
 /// What has to change here for an item of another site. `forgotten`: as in [`Known::lacks_removal`].
-pub(super) fn merge(
+fn merge(
     shared: &Shared,
     records: &IdentityRecords,
     item: &Item,
@@ -90,7 +122,7 @@ pub(super) fn merge(
         && known.born < theirs.born
     {
         if theirs.exists() {
-            return Err("another account has an access key with its name here: remove one of them".to_owned());
+            return Err(OTHER_KEY.to_owned());
         }
         (known.after, known.born) = (theirs.born, stamp(now.unix_ms, theirs.born, now.site));
         return Ok(Some(changes(records, name, &known, records.get(name).cloned())));
@@ -123,6 +155,54 @@ pub(super) fn merge(
     known.forget_old_fields();
     let record = sites::record_of(&values, former.map(|record| &record[..]), sealed.as_deref());
     Ok(Some(changes(records, name, &known, Some(record))))
+}
+
+/// Merges items of the site `from`, and returns those that failed. A lasting failure is a refusal: that identity is denied here from now on.
+pub(super) async fn take_over(
+    shared: &Shared,
+    group: &Group,
+    from: u8,
+    items: &[Item],
+    turn: &IdentityChange,
+) -> Vec<(String, Failure)> {
+    let _one_at_a_time = shared.sites.changing.lock().await;
+    let records = shared.access.callers.records();
+    let now = Now { unix_ms: shared.env.unix_millis(), site: group.own.number };
+    let mut all = Vec::new();
+    let mut failed = Vec::new();
+    for item in items {
+        match merge(shared, &records, item, (now, group.forgets_before_unix_ms)) {
+            Ok(None) => {}
+            Ok(Some((name, mut changes))) => {
+                changes.push(turn.clone());
+                all.push((name, changes));
+            }
+            Err(why) => failed.push((item.name.clone(), refuse(shared, from, item, why).await)),
+        }
+        shared.env.yield_if_needed().await;
+    }
+    if !all.is_empty() {
+        shared.sites.is_mended.set(false);
+    }
+    for (name, error) in commit(shared, all).await {
+        let failure = match (error, items.iter().find(|item| item.name == name)) {
+            (ObjectError::OperationAborted, Some(item))
+                if account_of_record(&name).is_some() && !item.known.exists() =>
+            {
+                refuse(shared, from, item, "it still has buckets here".to_owned()).await
+            }
+            (ObjectError::Conflict(why), Some(item)) => refuse(shared, from, item, why).await,
+            (error, _) => error.to_string().into(),
+        };
+        failed.push((name, failure));
+    }
+    failed
+}
+
+async fn refuse(shared: &Shared, from: u8, item: &Item, why: String) -> Failure {
+    // The refused key does not work here anyway, and one account must not be able to disable the key of another.
+    let is_denied = why == OTHER_KEY || denials::deny(shared, from, item).await.is_ok();
+    Failure { is_lasting: is_denied, ..why.into() }
 }
 
 /// Makes changes in their order, many at a time. Returns the items that failed.

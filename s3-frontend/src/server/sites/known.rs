@@ -1,6 +1,7 @@
 //! What a site knows of the changes of an *item*: a bucket with its settings, or an identity record.
 //!
-//! Nobody reports a change. The root group's leader finds it by comparing the item with the hashes here, and gives it a stamp.
+//! Nobody reports a change. The root group's leader finds it by comparing the item with the hashes here, and gives it a stamp. A core that
+//! sends an object does that earlier for identities.
 //!
 //! What must hold:
 //! - Of two items with one name, the one that was created later wins. Its removal beats every change of it.
@@ -98,6 +99,11 @@ pub(super) fn head(record: &[u8]) -> (u64, Option<u64>) {
         record.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u64::from_le_bytes(*bytes))
     };
     (number(0), number(8).checked_sub(1))
+}
+
+/// The digest of an item's stamps; `None` if nothing is known of the item.
+pub(super) fn digest(records: &IdentityRecords, item: &str) -> Option<u64> {
+    records.get(&record_name(item)).map(|record| head(record).0)
 }
 
 impl Known {

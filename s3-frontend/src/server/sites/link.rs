@@ -24,6 +24,8 @@ pub(super) struct Link {
     pub(super) differs_since_unix_ms: Option<u64>,
     /// Why the site is away, or what cannot be taken over from it.
     pub(super) problems: Vec<String>,
+    /// Whether it runs a release in which objects can overtake changes of access.
+    pub(super) is_older: bool,
     /// The next comparison.
     pub(super) wanted: Option<Scope>,
     pub(super) running: Option<Comparison>,

@@ -4,7 +4,13 @@ use super::group::Site;
 use super::known::Item;
 use buckets_engine::api::{ObjectError, RemovedVersion};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The answer of every release to a message that it does not know.
+pub(super) const UNKNOWN_MESSAGE: &str = "it runs a version that cannot read the request";
+
+/// The stamps of a bucket's access settings, by field.
+pub(super) type AccessStamps = BTreeMap<String, u64>;
 
 /// Each variant names its answer.
 #[derive(Serialize, Deserialize)]
@@ -22,6 +28,12 @@ pub(super) enum Message {
     Survey { digests: Vec<u64>, since_unix_ms: u64, from: usize },
     /// Items by their names, and how many of these were looked at.
     Items(Vec<String>),
+    /// Names and digests of identities. The names of those that differ at the receiver.
+    Offer(Vec<(String, u64)>),
+    /// Nothing, after each of these identities is merged or denied.
+    Identities(Vec<Item>),
+    /// Changes of identities whose stamps the sender has no room to record. Nothing, after these identities are denied.
+    Deny(Vec<Item>),
     /// See [`super::status::behind_ms`].
     Behind,
     /// Whether changes of a removed bucket still wait for the sender.
@@ -29,19 +41,27 @@ pub(super) enum Message {
     /// A digest of the keys after `after`, up to `until`. `None` if it is the same, or [`Keys`].
     Compare { bucket: NamedBucket, after: String, until: Option<String>, digest: u64 },
     /// About one key.
-    Key { bucket: NamedBucket, key: String, about: AboutKey },
+    Key {
+        bucket: NamedBucket,
+        key: String,
+        about: AboutKey,
+        /// What the receiver must have merged first. Older releases neither send nor read it.
+        #[serde(default)]
+        access: AccessStamps,
+    },
 }
 
 impl Message {
     /// Whether it changes nothing at the receiver.
     pub(super) fn only_reads(&self) -> bool {
         match self {
-            Message::Join(_) | Message::Removed(_) => false,
+            Message::Join(_) | Message::Removed(_) | Message::Identities(_) | Message::Deny(_) => false,
             Message::Key { about, .. } => matches!(about, AboutKey::Entries(_) | AboutKey::Find(_)),
             Message::Describe
             | Message::Reach
             | Message::Survey { .. }
             | Message::Items(_)
+            | Message::Offer(_)
             | Message::Behind
             | Message::Waits { .. }
             | Message::Compare { .. } => true,
@@ -104,6 +124,9 @@ pub(super) struct Membership {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Differences {
     pub(super) is_same: bool,
+    /// Whether the node that answers sends and merges changes of access before objects. Older releases do not.
+    #[serde(default)]
+    pub(super) orders_access: bool,
     /// The names and digests of the items in the groups that differ.
     pub(super) items: Vec<(String, u64)>,
     /// The group to continue with.
@@ -129,6 +152,13 @@ pub(super) struct Failure {
     pub(super) why: String,
     /// Sending it again cannot help.
     pub(super) is_lasting: bool,
+}
+
+impl Failure {
+    /// Whether the other site runs a release that does not know the message.
+    pub(super) fn is_unknown_message(&self) -> bool {
+        self.why == UNKNOWN_MESSAGE
+    }
 }
 
 impl From<String> for Failure {

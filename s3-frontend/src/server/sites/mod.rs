@@ -5,15 +5,19 @@
 //!
 //! What must hold:
 //! - Every message can be lost, repeated or late. Sites that have got the same changes are equal.
+//! - No object arrives before a change of access that was acknowledged before it was written ([`bucket_access`], [`identity_push`]).
 //! - No request of a client waits for another site, except a read of something that this one lacks ([`fetch`]).
 
+mod bucket_access;
 mod buckets;
 mod channel;
 mod compare;
+mod denials;
 mod fetch;
 mod follow;
 mod group;
 mod identities;
+mod identity_push;
 mod join;
 mod known;
 mod link;

@@ -1,10 +1,10 @@
 //! Sends what a key has to another site.
 
-use super::buckets;
 use super::channel::{Channel, SMALL_BYTES_MAX};
-use super::group::Group;
+use super::group::{Group, Site};
 use super::link::{self, Scope};
-use super::message::{AboutKey, Failure, Message, NamedBucket};
+use super::message::{AboutKey, AccessStamps, Failure, Message, NamedBucket};
+use super::{bucket_access, buckets, identity_push};
 use crate::server::Shared;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -42,10 +42,15 @@ pub(crate) async fn deliver(
         let Some(bucket) = bucket else {
             let SiteChangeKind::Removed(removed) = change.kind else { return Ok(()) };
             return channel
-                .ask(&Message::Key { bucket: named, key: key.to_owned(), about: AboutKey::Removed(removed) })
+                .ask(&Message::Key {
+                    bucket: named,
+                    key: key.to_owned(),
+                    about: AboutKey::Removed(removed),
+                    access: AccessStamps::new(),
+                })
                 .await;
         };
-        let sender = Sender { channel: &channel, named: &named, bucket: &bucket, key };
+        let sender = Sender { channel: &channel, site: &site, named: &named, bucket: &bucket, key };
         match change.kind {
             SiteChangeKind::Written { order, .. } => sender.entry(order, true).await,
             SiteChangeKind::Changed(order) => sender.entry(order, false).await,
@@ -77,14 +82,25 @@ pub(crate) async fn deliver(
 /// A key, and where it goes. Its methods return the length of the bodies that they have sent.
 pub(super) struct Sender<'a> {
     pub(super) channel: &'a Channel<'a>,
+    pub(super) site: &'a Site,
     pub(super) named: &'a NamedBucket,
     pub(super) bucket: &'a BucketInfo,
     pub(super) key: &'a str,
 }
 
 impl Sender<'_> {
-    fn message(&self, about: AboutKey) -> Message {
-        Message::Key { bucket: self.named.clone(), key: self.key.to_owned(), about }
+    fn message(&self, about: AboutKey, access: &AccessStamps) -> Message {
+        Message::Key { bucket: self.named.clone(), key: self.key.to_owned(), about, access: access.clone() }
+    }
+
+    /// Pushes the changes of identities, and returns the stamps of the bucket's access settings. Both cover all that was acknowledged before
+    /// this call, so it must come after the entry is read.
+    async fn send_access(&self) -> Result<AccessStamps, Failure> {
+        let shared = self.channel.shared;
+        // This node may have missed a change that another node has acknowledged.
+        shared.store.check_may_be_site().await?;
+        identity_push::push(self.channel, self.site).await?;
+        bucket_access::stamps(shared, &self.bucket.name, self.bucket.id).await
     }
 
     async fn read(&self, place: u64) -> Result<Option<SiteEntry>, Failure> {
@@ -100,7 +116,11 @@ impl Sender<'_> {
         for some in entries.rchunks(ENTRIES_AT_ONCE) {
             let differing: Option<Vec<(u64, bool)>> = match is_new {
                 true => Some(some.iter().map(|(place, _)| (*place, true)).collect()),
-                false => self.channel.ask(&self.message(AboutKey::Entries(some.to_vec()))).await?,
+                false => {
+                    self.channel
+                        .ask(&self.message(AboutKey::Entries(some.to_vec()), &AccessStamps::new()))
+                        .await?
+                }
             };
             for (place, is_missing) in differing.unwrap_or_default().into_iter().rev() {
                 match self.entry(place, is_missing).await {
@@ -114,12 +134,18 @@ impl Sender<'_> {
 
     /// Sends the version or the removal at a place. `is_missing`: the other site probably needs its body.
     async fn entry(&self, place: u64, is_missing: bool) -> Result<u64, Failure> {
-        let (version, mut reader) = match self.read(place).await? {
-            None => return Ok(0),
-            Some(SiteEntry::Removed(removed)) => {
-                return self.channel.ask::<()>(&self.message(AboutKey::Removed(removed))).await.map(|()| 0);
+        let Some(entry) = self.read(place).await? else { return Ok(0) };
+        // Also for a removal, which can make an older version the current one.
+        let access = &self.send_access().await?;
+        let (version, mut reader) = match entry {
+            SiteEntry::Removed(removed) => {
+                return self
+                    .channel
+                    .ask::<()>(&self.message(AboutKey::Removed(removed), access))
+                    .await
+                    .map(|()| 0);
             }
-            Some(SiteEntry::Version(version, reader)) => (version, reader),
+            SiteEntry::Version(version, reader) => (version, reader),
         };
         let (described, size) = (STANDARD.encode(version.encode()), version.size());
         let mut bytes = 0;
@@ -127,7 +153,9 @@ impl Sender<'_> {
             let is_small = is_missing && size <= SMALL_BYTES_MAX && !version.has_parts() && reader.is_some();
             let lacking: Option<Vec<u16>> = match is_small {
                 true => Some(vec![1]),
-                false => self.channel.ask(&self.message(AboutKey::Version(described.clone()))).await?,
+                false => {
+                    self.channel.ask(&self.message(AboutKey::Version(described.clone()), access)).await?
+                }
             };
             let lacking = lacking.unwrap_or_default();
             let Some((first, others)) = lacking.split_first() else {
@@ -136,16 +164,16 @@ impl Sender<'_> {
             };
             if let Some(reader) = reader.take().filter(|_| !version.has_parts()) {
                 self.channel
-                    .send::<()>(&self.message(AboutKey::Whole(described)), reader.read(0..size), size)
+                    .send::<()>(&self.message(AboutKey::Whole(described), access), reader.read(0..size), size)
                     .await?;
                 self.channel.shared.counters().replicated_total.add(1);
                 return Ok(size);
             }
             if round < ROUNDS_MAX {
                 // The first one decides about the key that encrypts all.
-                let Some(sent) = self.part(place, &version, *first).await? else { return Ok(bytes) };
+                let Some(sent) = self.part(place, &version, *first, access).await? else { return Ok(bytes) };
                 let others = stream::iter(others)
-                    .map(|number| self.part(place, &version, *number))
+                    .map(|number| self.part(place, &version, *number, access))
                     .buffer_unordered(PARTS_AT_ONCE);
                 let Some(all) = others
                     .try_fold(Some(sent), async |sum, sent| Ok(sum.zip(sent).map(|(sum, sent)| sum + sent)))
@@ -160,14 +188,22 @@ impl Sender<'_> {
     }
 
     /// `None` if the version is gone here.
-    async fn part(&self, place: u64, version: &SiteVersion, number: u16) -> Result<Option<u64>, Failure> {
+    async fn part(
+        &self,
+        place: u64,
+        version: &SiteVersion,
+        number: u16,
+        access: &AccessStamps,
+    ) -> Result<Option<u64>, Failure> {
         let Some(SiteEntry::Version(now, Some(reader))) = self.read(place).await? else { return Ok(None) };
         let (range, part) = version
             .part(number)
             .filter(|_| now.size() == version.size())
             .ok_or("it asks for a part that the object lacks")?;
-        let (message, size) =
-            (self.message(AboutKey::Part { number, part: STANDARD.encode(part.encode()) }), part.size());
+        let (message, size) = (
+            self.message(AboutKey::Part { number, part: STANDARD.encode(part.encode()) }, access),
+            part.size(),
+        );
         self.channel.send::<()>(&message, reader.read(range), size).await.map(|()| Some(size))
     }
 }

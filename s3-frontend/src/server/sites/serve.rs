@@ -2,9 +2,9 @@
 
 use super::channel::{Channel, MESSAGE_BYTES_MAX, RECEIVER, Seal};
 use super::group::{Group, Site};
-use super::message::{AboutKey, Differences, Failure, Message, NamedBucket};
+use super::message::{AboutKey, Differences, Failure, Message, NamedBucket, UNKNOWN_MESSAGE};
 use super::send::Sender;
-use super::{buckets, compare, join, status, survey};
+use super::{bucket_access, buckets, compare, denials, identity_push, join, status, survey};
 use crate::protocol::json::to_json;
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::call::Call;
@@ -53,7 +53,7 @@ pub(crate) async fn serve(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resu
     call.notes.only_reads.set(message.as_ref().ok().map(Message::only_reads));
     let answer = match (message, sender) {
         _ if is_misdirected => Err("another deployment answers at its URL".into()),
-        (Err(_), _) => Err("it runs a version that cannot read the request".into()),
+        (Err(_), _) => Err(UNKNOWN_MESSAGE.into()),
         (Ok(Message::Describe), _) => {
             join::describe(call).await.map(|found| json!(found)).map_err(Failure::from)
         }
@@ -90,17 +90,31 @@ async fn answer(
         Message::Survey { digests, since_unix_ms, from } => {
             json!(Differences {
                 removed: group.removed.clone(),
+                orders_access: true,
                 ..survey::differences(call, &digests, since_unix_ms, from).await
             })
         }
         Message::Items(names) => json!(survey::items(call, &names).await),
+        Message::Offer(offered) => json!(identity_push::wanted(call, offered)),
+        Message::Identities(items) => {
+            identity_push::receive(call, group, site.number, items).await.map(|()| Value::Null)?
+        }
+        Message::Deny(items) => {
+            for item in &items {
+                denials::deny(call, site.number, item).await?;
+            }
+            Value::Null
+        }
         Message::Behind => json!(status::behind_ms(call, site.number).await?),
         Message::Waits { bucket, born } => json!(buckets::waits(call, site.number, &bucket, born).await?),
         Message::Compare { bucket, after, until, digest } => match buckets::meant(call, &bucket)? {
             Some(bucket) => json!(compare::answer(call, &bucket, (&after, until.as_deref()), digest).await?),
             None => Value::Null,
         },
-        Message::Key { bucket, key, about } => about_key(call, site, (&bucket, &key), about, body).await?,
+        Message::Key { bucket, key, about, access } => {
+            bucket_access::wait_for(call, &bucket, &access).await?;
+            about_key(call, site, (&bucket, &key), about, body).await?
+        }
     })
 }
 
@@ -147,7 +161,7 @@ async fn about_key(
             found => return Ok(json!(found?)),
         },
         AboutKey::Send(order) => {
-            Sender { channel: &Channel::to(call, site)?, named, bucket: &bucket, key }
+            Sender { channel: &Channel::to(call, site)?, site, named, bucket: &bucket, key }
                 .all(order, false)
                 .await?;
         }

@@ -1,10 +1,12 @@
 //! What one core remembers for the work between sites.
 
+use super::identity_push::Pushed;
 use buckets_engine::api::IdentityRecords;
 use buckets_env::{FairLock, Instant};
 use buckets_ring::id::BucketId;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 #[derive(Default)]
@@ -17,6 +19,10 @@ pub(crate) struct SiteState {
     pub(super) digests: OfRecords<(u64, Vec<u64>)>,
     /// See [`super::survey::fingerprint`].
     pub(super) fingerprint: OfRecords<u64>,
+    /// By the access key of a site, which changes when the site is added again.
+    pub(super) pushed: RefCell<HashMap<String, Rc<Pushed>>>,
+    /// By site: when a node of an older release has last answered.
+    pub(super) older_seen: RefCell<HashMap<u8, Instant>>,
     /// Held while buckets, identities or what is known of them change.
     pub(super) changing: FairLock,
     /// Whether all identities are known to agree with each other.

@@ -1,7 +1,8 @@
 //! How far the other sites are behind this one.
 
+use super::denials;
 use super::group::Group;
-use super::link::Link;
+use super::link::{Link, PROBLEMS_MAX};
 use super::survey::fingerprint;
 use crate::server::Shared;
 use buckets_admin_api::{OtherSite, Sites};
@@ -10,6 +11,8 @@ use futures::future::try_join_all;
 
 /// A refusal that has lasted for less is no problem yet: a new bucket causes some.
 const PROBLEM_AFTER_MS: u64 = 10_000;
+
+const OLDER_RELEASE: &str = "it runs an older release, so objects can arrive before changes of access, in both directions: upgrade it";
 
 /// Whether this deployment has other sites, as far as this node knows.
 pub(crate) fn is_site(shared: &Shared) -> bool {
@@ -37,6 +40,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
         try_join_all(group.others.iter().map(|site| shared.store.site_backlog(site.number, None))).await?;
     let buckets = shared.store.buckets().await?;
     let (fingerprint, now) = (fingerprint(shared, &buckets).await, shared.env.unix_millis());
+    let records = shared.access.callers.records();
     let age = |unix_ms: u64| now.saturating_sub(unix_ms);
     let others = group.others.iter().zip(backlogs).map(|(site, backlog)| {
         let link = Link::of(shared, site.number);
@@ -81,11 +85,13 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
                 .map(|running| running.progress.clone())
                 .or_else(|| is_due.then(Default::default)),
             compared_unix_ms: link.compared_unix_ms,
+            warnings: link.is_older.then(|| OLDER_RELEASE.to_owned()).into_iter().collect(),
             problems: link
                 .problems
                 .iter()
                 .chain(unsent)
                 .cloned()
+                .chain(denials::problems(&records, site.number).take(PROBLEMS_MAX))
                 .chain(is_refused.then_some(backlog.why))
                 .collect(),
         }

@@ -5,14 +5,12 @@ use super::follow::{Noticed, follow};
 use super::group::{self, Group, record_change};
 use super::known::{self, BUCKET, Known, Now};
 use super::link::{self, Link};
-use super::{compare, identities, survey};
+use super::{compare, denials, identities, survey};
 use crate::server::Shared;
 use buckets_engine::api::{
     BucketInfo, IdentityRecords, ObjectError, SITE_QUEUE, SettingsChange, SharingChange, heard_record,
 };
 use buckets_engine::core::Next;
-use buckets_identity::sites::rank;
-use buckets_identity::{DEFAULT_ACCOUNT, account_record};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -105,7 +103,7 @@ async fn step(shared: &Shared, group: &Group, leader: &Leader) -> Result<(), Obj
     if has_new_records && !shared.sites.is_mended.get() {
         result = result.and(identities::mend(shared).await);
     }
-    result?;
+    result.and(denials::lift(shared, group).await)?;
     leader.noticed.set(Some(fingerprint));
     leader.seen.replace(Some((version, records)));
     remove_links(shared, group).await?;
@@ -131,23 +129,14 @@ async fn notice_identities(
     seen: Option<&IdentityRecords>,
     now: Now,
 ) -> Result<(), ObjectError> {
-    let default = account_record(DEFAULT_ACCOUNT);
-    let mut names = BTreeSet::from([(rank(&default), default.as_str())]);
-    for (name, record) in records {
-        // Of a removed record, only what was known of it is left.
-        let (item, record) = name
-            .strip_prefix(known::PREFIX)
-            .map_or((name.as_str(), Some(record)), |item| (item, records.get(item)));
-        if rank(item).is_some()
-            && seen.is_none_or(|seen| seen.get(item) != record || seen.get(name) != records.get(name))
-        {
-            names.insert((rank(item), item));
-        }
-        shared.env.yield_if_needed().await;
-    }
+    let differs = |name: &str| seen.is_some_and(|seen| seen.get(name) != records.get(name));
     let mut changes = Vec::new();
-    for (_, name) in names {
-        changes.extend(identities::notice(records, name, now));
+    for name in identities::changed(shared, records, seen).await {
+        if differs(&name) && differs(&known::record_name(&name)) {
+            // Another core may have merged what a site has pushed.
+            shared.sites.is_mended.set(false);
+        }
+        changes.extend(identities::notice(records, &name, now));
         shared.env.yield_if_needed().await;
     }
     identities::commit(shared, changes).await.pop().map_or(Ok(()), |(_, error)| Err(error))
@@ -226,6 +215,7 @@ async fn clean_up(shared: &Shared) -> Result<(), ObjectError> {
     let left = Group::default();
     set_sites(shared, &shared.store.buckets().await?, &left).await?;
     remove_links(shared, &left).await?;
+    denials::lift(shared, &left).await?;
     forget_items(shared, None).await?;
     shared.store.change_identities(vec![record_change(&records, group::RECORD, None)]).await
 }

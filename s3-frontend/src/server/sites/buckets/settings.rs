@@ -24,6 +24,25 @@ const DOCUMENT: &str = "document/";
 /// As many as there can be buckets.
 const HASHES_MAX: usize = 100_000;
 
+/// The documents that decide who may read objects. Policies can ask for the tags of a bucket.
+const ACCESS: [BucketDocument; 8] = [
+    BucketDocument::Policy,
+    BucketDocument::Acl,
+    BucketDocument::Ownership,
+    BucketDocument::PublicAccessBlock,
+    BucketDocument::Tagging,
+    BucketDocument::Abac,
+    BucketDocument::Cors,
+    BucketDocument::Website,
+];
+
+/// The fields that decide who may read objects, and their hashes.
+pub(in crate::server::sites) fn access_hashes(bucket: &BucketInfo) -> impl Iterator<Item = (String, u64)> {
+    ACCESS.into_iter().map(|document| {
+        (format!("{DOCUMENT}{}", document.code()), bucket.document(document).map_or(ABSENT, |id| id.0))
+    })
+}
+
 fn document_of(field: &str) -> Option<BucketDocument> {
     BucketDocument::of_code(field.strip_prefix(DOCUMENT)?.parse().ok()?)
 }

@@ -40,7 +40,7 @@ pub use sharing::{
     SharedUsage, SharingChange, Snapshot, SnapshotKind, SnapshotSchedule, SnapshotUsage,
 };
 pub use sites::{
-    BucketSites, ChangeStamps, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,
+    BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,
     SITE_NUMBERS_RECORD, SITE_QUEUE, SiteBacklog, SiteChange, SiteChangeKind, heard_record,
     heard_until_unix_ms, is_stamp_valid, site_of_queue, stamp, time_of_stamp,
 };

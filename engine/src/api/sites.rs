@@ -2,9 +2,10 @@
 //!
 //! Every change has a [`stamp`], and the later one wins. The stamp of a version is its order, so all sites list the versions of a key alike.
 
-use super::{JobRecords, MIGRATED_ORDERS};
+use super::{JOB_BYTES_MAX, JobRecords, MIGRATED_ORDERS};
 use buckets_ring::id::BucketId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The identity record with the [`BucketSites`] that new buckets get, as JSON.
 pub const SITE_NUMBERS_RECORD: &str = "site-numbers";
@@ -63,6 +64,42 @@ pub fn heard_until_unix_ms(jobs: &JobRecords, site: u8) -> u64 {
     jobs.get(&heard_record(site))
         .and_then(|record| record.first_chunk())
         .map_or(0, |bytes| u64::from_le_bytes(*bytes))
+}
+
+/// The times of a [`heard_record`] by bucket. They follow its first 8 bytes as JSON. Older releases read only those, which hold the earliest time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Heard {
+    /// For all buckets but the held ones.
+    pub until_unix_ms: u64,
+    /// For the buckets whose changes this site refuses, by name.
+    pub held: BTreeMap<String, u64>,
+}
+
+impl Heard {
+    /// The record. If the held buckets do not fit, the earliest time counts for all buckets.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut record = self.earliest(|_| true).to_le_bytes().to_vec();
+        let json = serde_json::to_vec(self).unwrap_or_default();
+        if !self.held.is_empty() && record.len() + json.len() <= JOB_BYTES_MAX {
+            record.extend(json);
+        }
+        record
+    }
+
+    pub(crate) fn of(jobs: &JobRecords, site: u8) -> Heard {
+        let json = jobs.get(&heard_record(site)).and_then(|record| record.get(size_of::<u64>()..));
+        json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_else(|| Heard {
+            until_unix_ms: heard_until_unix_ms(jobs, site),
+            held: BTreeMap::new(),
+        })
+    }
+
+    /// The time up to which this site has all changes of the buckets whose names are chosen.
+    pub(crate) fn earliest(&self, is_chosen: impl Fn(&str) -> bool) -> u64 {
+        let held = self.held.iter().filter(|(name, _)| is_chosen(name));
+        held.map(|(_, unix_ms)| *unix_ms).fold(self.until_unix_ms, u64::min)
+    }
 }
 
 /// The queue of a site.

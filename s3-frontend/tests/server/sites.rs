@@ -2,6 +2,7 @@
 
 mod access;
 mod random;
+mod refusals;
 mod returning;
 pub mod world;
 

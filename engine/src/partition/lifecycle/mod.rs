@@ -25,8 +25,8 @@ use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
 use super::version::{FoundVersion, Key, current_objects};
 use super::{lock, lock_clock};
 use crate::api::{
-    BucketSettings, Deletion, DocumentId, ObjectError, REPLICATION_PENDING, REPLICATION_TO, TAGGING,
-    VersionId, Versioning, heard_until_unix_ms,
+    BucketSettings, Deletion, DocumentId, Heard, ObjectError, REPLICATION_PENDING, REPLICATION_TO, TAGGING,
+    VersionId, Versioning,
 };
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -205,10 +205,11 @@ async fn check_next_keys(
 }
 
 /// The time up to which this site has all changes of the others that have a bucket.
-fn heard_from_sites(core: &Core, settings: &BucketSettings) -> u64 {
-    let (jobs, others) =
-        (&core.root.state.load().jobs, settings.sites().into_iter().flat_map(|sites| &sites.others));
-    others.map(|site| heard_until_unix_ms(jobs, *site)).min().unwrap_or(u64::MAX)
+fn heard_from_sites(core: &Core, bucket: BucketId, settings: &BucketSettings) -> u64 {
+    let root = core.root.state.load();
+    let is_bucket = |name: &str| root.buckets.get(name).is_some_and(|record| record.info.id == bucket);
+    let others = settings.sites().into_iter().flat_map(|sites| &sites.others);
+    others.map(|site| Heard::of(&root.jobs, *site).earliest(is_bucket)).min().unwrap_or(u64::MAX)
 }
 
 /// Checks keys of one bucket. The rows are removed in the term in which they were read, so that later rows are not affected.
@@ -224,7 +225,7 @@ async fn check_keys(
         checks.into_iter().for_each(|row| batch.delete(row));
         return core.propose(group, lead.term, batch).await.map(drop);
     };
-    let heard = heard_from_sites(core, &state_of(core, &lead.view, group, bucket).await?.settings);
+    let heard = heard_from_sites(core, bucket, &state_of(core, &lead.view, group, bucket).await?.settings);
     checks.retain(|row| rows::time_of_expiry_check(row).is_none_or(|due| due <= heard));
     let rules = core.rules(bucket, id).await?;
     let now = lock_clock::expiry_unix_ms(core, lead, group).await?.min(heard);

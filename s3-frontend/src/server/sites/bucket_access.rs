@@ -35,7 +35,7 @@ pub(super) async fn stamps(shared: &Shared, name: &str, id: BucketId) -> Result<
         }
         shared.env.sleep(POLL_INTERVAL).await;
     }
-    Err(format!("the access settings of the bucket {name} are still changing").into())
+    Err(Failure::refusal(format!("the access settings of the bucket {name} are still changing")))
 }
 
 /// Waits until this site has the access settings with these stamps, or later ones.
@@ -62,5 +62,5 @@ pub(super) async fn wait_for(
         "it has not taken over the access settings of the bucket {} yet; if this lasts, run `bucketsctl site status` there",
         named.name
     );
-    Err(why.into())
+    Err(Failure::refusal(why))
 }

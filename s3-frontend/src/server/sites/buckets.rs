@@ -90,11 +90,10 @@ pub(super) fn meant(shared: &Shared, named: &NamedBucket) -> Result<Option<Arc<B
         Some(bucket) if known.born == named.born => Ok(Some(bucket)),
         // If the sender's comes back, it is compared.
         _ if named.is_gone || named.born <= last_removed => Ok(None),
-        _ => Err(format!(
+        _ => Err(Failure::refusal(format!(
             "it has not taken over the bucket {} yet; if this lasts, run `bucketsctl site status` there",
             named.name
-        )
-        .into()),
+        ))),
     }
 }
 

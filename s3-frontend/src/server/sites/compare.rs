@@ -6,6 +6,7 @@
 use super::buckets;
 use super::channel::Channel;
 use super::group::{Group, Site};
+use super::held::{self, Held};
 use super::link::{self, Comparison, Link, Scope};
 use super::message::{Failure, Keys, Message};
 use super::send::Sender;
@@ -29,6 +30,8 @@ const ATTEMPTS_MAX: u32 = 8;
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// That one follows after this time. After the same time without a third site, its last changes are passed on.
 const AGAIN_AFTER_MS: u64 = 10 * 60_000;
+/// How often a site is asked whether it accepts the buckets that are held.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 /// Everything is compared so often.
 const EVERY_DAYS: u64 = 7;
 
@@ -55,7 +58,17 @@ pub(super) async fn answer(
 
 /// Makes the comparisons with a site, as long as `group` returns one that has it.
 pub(super) async fn compare(shared: &Shared, number: u8, group: impl Fn() -> Option<Group>) {
-    while let Some(now) = group().filter(|group| group.other(number).is_some()) {
+    let mut released = None::<Instant>;
+    while let Some(now) = group()
+        && let Some(site) = now.other(number)
+    {
+        if released.is_none_or(|released| shared.env.now().since(released) >= RELEASE_INTERVAL) {
+            shared.store.attempted(
+                "resume a bucket that another site has refused",
+                held::release(shared, site).await,
+            );
+            released = Some(shared.env.now());
+        }
         let result = match Link::of(shared, number).running {
             Some(comparison) => {
                 Comparer { shared, number, group: &group, comparison, recorded: shared.env.now() }.run().await
@@ -130,6 +143,7 @@ impl Comparer<'_> {
         }
         let (Comparison { scope, began_unix_ms, progress, unsent, .. }, now) =
             (&self.comparison, shared.env.unix_millis());
+        let has_held = held::all(&shared.access.callers.records(), self.number).next().is_some();
         let end = |link: &mut Link| {
             if link.running.take_if(|running| running.began_unix_ms == *began_unix_ms).is_none() {
                 return;
@@ -144,7 +158,7 @@ impl Comparer<'_> {
                     missed_unix_ms: scope.missed_unix_ms.or(Some(*began_unix_ms)),
                     due_unix_ms: now + AGAIN_AFTER_MS,
                 });
-            } else if scope.buckets.is_none() {
+            } else if scope.buckets.is_none() && !has_held {
                 link.compared_unix_ms = Some(*began_unix_ms);
             }
         };
@@ -158,10 +172,13 @@ impl Comparer<'_> {
             let Some(site) = (self.group)().and_then(|group| group.other(self.number).cloned()) else {
                 return Ok(false);
             };
-            let page = match Channel::to(shared, &site) {
+            let mut page = match Channel::to(shared, &site) {
                 Ok(channel) => self.page(&channel, &site, name, &after).await,
                 Err(failure) => Err(failure),
             };
+            if attempts == ATTEMPTS_MAX || held::is_held(shared, self.number, name) {
+                self.hold_refused(name, &mut page).await?;
+            }
             let is_passing =
                 |sent: &Result<u64, Failure>| sent.as_ref().is_err_and(|failure| !failure.is_lasting);
             let Comparison { progress, unsent, after, .. } = &mut self.comparison;
@@ -201,6 +218,25 @@ impl Comparer<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// Takes what the other site has refused out of a page, and holds the bucket for it.
+    async fn hold_refused(&self, name: &str, page: &mut Result<Page, Failure>) -> Result<(), ObjectError> {
+        let refused = match page {
+            Ok(page) => page
+                .sent
+                .extract_if(.., |(_, sent)| sent.as_ref().is_err_and(|failure| failure.is_refusal))
+                .last(),
+            Err(failure) if failure.is_refusal => {
+                let refused = (String::new(), Err(failure.clone()));
+                *page = Ok(Page::default());
+                Some(refused)
+            }
+            Err(_) => None,
+        };
+        let Some((key, Err(Failure { why, .. }))) = refused else { return Ok(()) };
+        let since_unix_ms = self.comparison.scope.missed_unix_ms.unwrap_or(self.comparison.began_unix_ms);
+        held::hold(self.shared, self.number, name, &Held { since_unix_ms, key, why }).await
     }
 
     async fn page(

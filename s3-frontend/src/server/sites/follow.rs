@@ -4,10 +4,10 @@ use super::channel::Channel;
 use super::group::{Group, Site};
 use super::known::{self, BUCKET, Item, Now};
 use super::link::{self, Link, PROBLEMS_MAX};
-use super::message::{Differences, Failure, Items, Message};
+use super::message::{Behind, Differences, Failure, Items, Message};
 use super::{buckets, identities, join, survey};
 use crate::server::Shared;
-use buckets_engine::api::heard_record;
+use buckets_engine::api::{Heard, heard_record};
 use buckets_env::Instant;
 use buckets_identity::sites::rank;
 use std::collections::BTreeMap;
@@ -35,6 +35,17 @@ struct Stuck {
     tried: Instant,
 }
 
+/// The result of asking a site for its buckets and identities.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pulled {
+    /// Both sites had the same.
+    Same,
+    /// It has handed over all buckets that differ. They go on differing while one of the sites refuses a change.
+    AllBuckets,
+    /// It has kept back a bucket that is changing.
+    Partly,
+}
+
 /// What has been noticed here: the [`survey::fingerprint`] of the items that all have their stamps.
 pub(super) type Noticed = std::cell::Cell<Option<u64>>;
 
@@ -56,9 +67,8 @@ pub(super) async fn follow(
         let pulled = pull(shared, &group, site, &mut stuck).await;
         let (now, unix_ms) = (shared.env.now(), shared.env.unix_millis());
         // Otherwise it may have new lifecycle rules that it has not handed over yet.
-        let has_settings = pulled.as_ref().is_ok_and(|is_same| {
-            *is_same || stuck.values().any(|stuck| now.since(stuck.since) >= PROBLEM_AFTER)
-        });
+        let has_settings = pulled.as_ref().is_ok_and(|pulled| *pulled != Pulled::Partly)
+            && stuck.values().all(|stuck| now.since(stuck.since) >= PROBLEM_AFTER);
         if has_settings && asked.is_none_or(|asked| now.since(asked) >= hearing_interval) {
             asked = hear(shared, site, began_unix_ms).await.map(|()| now);
         }
@@ -87,7 +97,7 @@ pub(super) async fn follow(
             link.problems.clear();
             problems.iter().for_each(|problem| link::note(&mut link.problems, problem));
             match pulled {
-                Ok(true) => (link.same_at, link.differs_since_unix_ms) = (fingerprint, None),
+                Ok(Pulled::Same) => (link.same_at, link.differs_since_unix_ms) = (fingerprint, None),
                 Err(_) if link.same_at == fingerprint => {}
                 _ => {
                     (link.same_at, link.differs_since_unix_ms) =
@@ -107,20 +117,29 @@ pub(super) async fn follow(
 
 /// Records up to when this site has all changes of another one, for lifecycle rules. It had its settings at `unix_ms`.
 async fn hear(shared: &Shared, site: &Site, unix_ms: u64) -> Option<()> {
-    let behind_ms: u64 =
-        Channel::to(shared, site).ok()?.ask::<Option<u64>>(&Message::Behind).await.ok()??;
-    let (id, heard) = (heard_record(site.number), unix_ms.saturating_sub(behind_ms));
+    let channel = Channel::to(shared, site).ok()?;
+    let behind = match channel.ask::<Option<Behind>>(&Message::BehindByBucket).await {
+        Err(failure) if failure.is_unknown_message() => Behind {
+            all_ms: channel.ask::<Option<u64>>(&Message::Behind).await.ok()??,
+            held_ms: BTreeMap::new(),
+        },
+        answer => answer.ok()??,
+    };
+    let heard = Heard {
+        until_unix_ms: unix_ms.saturating_sub(behind.all_ms),
+        held: behind.held_ms.into_iter().map(|(bucket, ms)| (bucket, unix_ms.saturating_sub(ms))).collect(),
+    };
+    let id = heard_record(site.number);
     let present = shared.store.jobs().get(&id).cloned();
-    shared.store.change_job(&id, present, Some(heard.to_le_bytes().to_vec().into())).await.ok()
+    shared.store.change_job(&id, present, Some(heard.encode().into())).await.ok()
 }
 
-/// Returns whether both sites had the same.
 async fn pull(
     shared: &Shared,
     group: &Group,
     site: &Site,
     stuck: &mut BTreeMap<String, Stuck>,
-) -> Result<bool, Failure> {
+) -> Result<Pulled, Failure> {
     let (channel, day_ms) = (Channel::to(shared, site)?, shared.store.day_ms());
     let since_unix_ms =
         (shared.env.unix_millis() / day_ms).saturating_sub(survey::REMOVAL_DAYS).max(1) * day_ms;
@@ -133,7 +152,7 @@ async fn pull(
             shared.env.timeout(SURVEY_TIMEOUT, channel.ask(&survey)).await.ok_or("it does not answer")??;
         if !found.removed.is_subset(&group.removed) {
             join::remove(shared, &found.removed).await?;
-            return Ok(false);
+            return Ok(Pulled::Partly);
         }
         if !found.orders_access {
             shared.sites.older_seen.borrow_mut().insert(site.number, shared.env.now());
@@ -149,9 +168,12 @@ async fn pull(
     let pauses = |name: &String| before.get(name).is_some_and(|stuck| now.since(stuck.tried) < RETRY_PAUSE);
     let (paused, names): (Vec<_>, Vec<_>) = names.into_iter().partition(pauses);
     let (mut rest, mut failed) = (&names[..], Vec::new());
+    let mut buckets_left = names.iter().filter(|name| name.starts_with(BUCKET)).count();
     while !rest.is_empty() {
         let asked = &rest[..rest.len().min(ITEMS_AT_ONCE)];
         let (items, count): Items = channel.ask(&Message::Items(asked.to_vec())).await?;
+        buckets_left =
+            buckets_left.saturating_sub(items.iter().filter(|item| item.name.starts_with(BUCKET)).count());
         failed.extend(take_over(shared, group, site.number, items).await);
         rest = &rest[count.clamp(1, asked.len())..];
     }
@@ -160,7 +182,11 @@ async fn pull(
         failed.into_iter().map(|(name, why)| (name.clone(), Stuck { why, since: since(&name), tried: now })),
     );
     stuck.extend(before.into_iter().filter(|(name, _)| paused.contains(name)));
-    Ok(is_same)
+    Ok(match buckets_left {
+        _ if is_same => Pulled::Same,
+        0 => Pulled::AllBuckets,
+        _ => Pulled::Partly,
+    })
 }
 
 /// Returns the names of the items that could not be taken over, and why.

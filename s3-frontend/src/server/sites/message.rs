@@ -34,8 +34,10 @@ pub(super) enum Message {
     Identities(Vec<Item>),
     /// Changes of identities whose stamps the sender has no room to record. Nothing, after these identities are denied.
     Deny(Vec<Item>),
-    /// See [`super::status::behind_ms`].
+    /// The largest number in the answer to `BehindByBucket`. Older releases know only this question.
     Behind,
+    /// [`Behind`], or `None` before the first comparison has ended.
+    BehindByBucket,
     /// Whether changes of a removed bucket still wait for the sender.
     Waits { bucket: String, born: u64 },
     /// A digest of the keys after `after`, up to `until`. `None` if it is the same, or [`Keys`].
@@ -63,6 +65,7 @@ impl Message {
             | Message::Items(_)
             | Message::Offer(_)
             | Message::Behind
+            | Message::BehindByBucket
             | Message::Waits { .. }
             | Message::Compare { .. } => true,
         }
@@ -135,6 +138,16 @@ pub(super) struct Differences {
     pub(super) removed: BTreeSet<u8>,
 }
 
+/// For how long a site has lacked changes of objects.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Behind {
+    /// In any bucket, without the changes that it refuses.
+    pub(super) all_ms: u64,
+    /// In the buckets whose changes it refuses, by name.
+    pub(super) held_ms: BTreeMap<String, u64>,
+}
+
 pub(super) type Items = (Vec<Item>, usize);
 
 #[derive(Serialize, Deserialize)]
@@ -152,9 +165,16 @@ pub(super) struct Failure {
     pub(super) why: String,
     /// Sending it again cannot help.
     pub(super) is_lasting: bool,
+    /// The cause concerns only this bucket or object, and may stay until an operator acts. See [`super::held`].
+    #[serde(default)]
+    pub(super) is_refusal: bool,
 }
 
 impl Failure {
+    pub(super) fn refusal(why: String) -> Failure {
+        Failure { is_refusal: true, ..why.into() }
+    }
+
     /// Whether the other site runs a release that does not know the message.
     pub(super) fn is_unknown_message(&self) -> bool {
         self.why == UNKNOWN_MESSAGE
@@ -163,7 +183,7 @@ impl Failure {
 
 impl From<String> for Failure {
     fn from(why: String) -> Failure {
-        Failure { why, is_lasting: false }
+        Failure { why, is_lasting: false, is_refusal: false }
     }
 }
 
@@ -175,6 +195,16 @@ impl From<&str> for Failure {
 
 impl From<ObjectError> for Failure {
     fn from(error: ObjectError) -> Failure {
-        Failure { is_lasting: matches!(error, ObjectError::Unsupported(_)), why: error.to_string() }
+        Failure {
+            is_lasting: matches!(error, ObjectError::Unsupported(_)),
+            is_refusal: matches!(
+                error,
+                ObjectError::NoMasterKey
+                    | ObjectError::KeyRefused(_)
+                    | ObjectError::InvalidBucketState(_)
+                    | ObjectError::NoObjectLock
+            ),
+            why: error.to_string(),
+        }
     }
 }

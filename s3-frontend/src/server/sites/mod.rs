@@ -16,6 +16,7 @@ mod denials;
 mod fetch;
 mod follow;
 mod group;
+mod held;
 mod identities;
 mod identity_push;
 mod join;

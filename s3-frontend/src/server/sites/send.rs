@@ -2,6 +2,7 @@
 
 use super::channel::{Channel, SMALL_BYTES_MAX};
 use super::group::{Group, Site};
+use super::held::{self, Held};
 use super::link::{self, Scope};
 use super::message::{AboutKey, AccessStamps, Failure, Message, NamedBucket};
 use super::{bucket_access, buckets, identity_push};
@@ -51,22 +52,30 @@ pub(crate) async fn deliver(
                 .await;
         };
         let sender = Sender { channel: &channel, site: &site, named: &named, bucket: &bucket, key };
-        match change.kind {
+        let sent = match change.kind {
             SiteChangeKind::Written { order, .. } => sender.entry(order, true).await,
             SiteChangeKind::Changed(order) => sender.entry(order, false).await,
             SiteChangeKind::Removed(removed) => {
                 sender.entry(if removed.is_null { NULL_REMOVAL } else { removed.order }, false).await
             }
             SiteChangeKind::Unknown => sender.all(0, false).await,
+        };
+        match sent {
+            Err(Failure { why, is_refusal: true, .. })
+                if held::note_refusal(shared, number, &named.name, change.unix_ms) =>
+            {
+                let held = Held { since_unix_ms: change.unix_ms, key: key.to_owned(), why };
+                Ok(held::hold(shared, number, &named.name, &held).await?)
+            }
+            sent => sent.map(drop),
         }
-        .map(drop)
     };
     match sent.await {
         Ok(()) => Ok(()),
-        Err(Failure { why, is_lasting: false }) if change.key.is_empty() => Err(why),
-        Err(Failure { why, is_lasting: false }) => Err(format!("{}: {why}", change.key)),
+        Err(Failure { why, is_lasting: false, .. }) if change.key.is_empty() => Err(why),
+        Err(Failure { why, is_lasting: false, .. }) => Err(format!("{}: {why}", change.key)),
         // Each comparison reports it.
-        Err(Failure { why, is_lasting: true }) => {
+        Err(Failure { why, is_lasting: true, .. }) => {
             shared.counters().replication_failures_total.add(1);
             tracing::warn!(
                 site = site.address.name,
@@ -101,6 +110,12 @@ impl Sender<'_> {
         shared.store.check_may_be_site().await?;
         identity_push::push(self.channel, self.site).await?;
         bucket_access::stamps(shared, &self.bucket.name, self.bucket.id).await
+    }
+
+    /// Fails unless the other site has taken over the bucket and its access settings, or has removed it.
+    pub(super) async fn check_bucket(&self) -> Result<(), Failure> {
+        let message = self.message(AboutKey::Entries(Vec::new()), &self.send_access().await?);
+        self.channel.ask::<Option<Vec<(u64, bool)>>>(&message).await.map(drop)
     }
 
     async fn read(&self, place: u64) -> Result<Option<SiteEntry>, Failure> {

@@ -105,7 +105,11 @@ async fn answer(
             }
             Value::Null
         }
-        Message::Behind => json!(status::behind_ms(call, site.number).await?),
+        Message::Behind => {
+            let behind = status::behind(call, site.number).await?;
+            json!(behind.map(|behind| behind.held_ms.into_values().fold(behind.all_ms, u64::max)))
+        }
+        Message::BehindByBucket => json!(status::behind(call, site.number).await?),
         Message::Waits { bucket, born } => json!(buckets::waits(call, site.number, &bucket, born).await?),
         Message::Compare { bucket, after, until, digest } => match buckets::meant(call, &bucket)? {
             Some(bucket) => json!(compare::answer(call, &bucket, (&after, until.as_deref()), digest).await?),

@@ -6,6 +6,7 @@ use buckets_env::{FairLock, Instant};
 use buckets_ring::id::BucketId;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
@@ -23,6 +24,8 @@ pub(crate) struct SiteState {
     pub(super) pushed: RefCell<HashMap<String, Rc<Pushed>>>,
     /// By site: when a node of an older release has last answered.
     pub(super) older_seen: RefCell<HashMap<u8, Instant>>,
+    /// By site and bucket: the times of the first and the last of its recent refusals.
+    pub(super) refusals: RefCell<HashMap<(u8, String), Range<Instant>>>,
     /// Held while buckets, identities or what is known of them change.
     pub(super) changing: FairLock,
     /// Whether all identities are known to agree with each other.

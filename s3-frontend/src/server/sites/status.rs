@@ -1,9 +1,10 @@
 //! How far the other sites are behind this one.
 
-use super::denials;
 use super::group::Group;
 use super::link::{Link, PROBLEMS_MAX};
+use super::message::Behind;
 use super::survey::fingerprint;
+use super::{denials, held};
 use crate::server::Shared;
 use buckets_admin_api::{OtherSite, Sites};
 use buckets_engine::api::ObjectError;
@@ -19,17 +20,22 @@ pub(crate) fn is_site(shared: &Shared) -> bool {
     Group::of(shared).is_some()
 }
 
-/// For how long a site has lacked changes of objects here, in milliseconds; `None` before its first comparison has ended.
-pub(super) async fn behind_ms(shared: &Shared, site: u8) -> Result<Option<u64>, ObjectError> {
+/// For how long a site has lacked changes of objects here; `None` before its first comparison has ended.
+pub(super) async fn behind(shared: &Shared, site: u8) -> Result<Option<Behind>, ObjectError> {
     let backlog = shared.store.site_backlog(site, None).await?;
     shared.store.check_may_be_site().await?;
+    // Before the link, because a bucket is released only after its comparison is recorded.
+    let records = shared.access.callers.records();
     let (link, now) = (Link::of(shared, site), shared.env.unix_millis());
     let is_first = link.began_unix_ms.is_none() || link.compared_unix_ms.is_none() && link.running.is_some();
     // Not what a comparison has failed to send: that may never change.
     let missed =
         link.scopes().filter(|scope| scope.due_unix_ms == 0).filter_map(|scope| scope.missed_unix_ms);
-    Ok((!is_first)
-        .then(|| missed.map(|unix_ms| now.saturating_sub(unix_ms)).fold(backlog.oldest_ms, u64::max)))
+    let all_ms = missed.map(|unix_ms| now.saturating_sub(unix_ms)).fold(backlog.oldest_ms, u64::max);
+    let held_ms = held::all(&records, site)
+        .map(|(bucket, held)| (bucket.to_owned(), now.saturating_sub(held.since_unix_ms)))
+        .collect();
+    Ok((!is_first).then_some(Behind { all_ms, held_ms }))
 }
 
 /// Asks all partitions here, but no other site.
@@ -44,6 +50,11 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
     let age = |unix_ms: u64| now.saturating_sub(unix_ms);
     let others = group.others.iter().zip(backlogs).map(|(site, backlog)| {
         let link = Link::of(shared, site.number);
+        let held: Vec<_> = held::all(&records, site.number).collect();
+        let waiting = held
+            .iter()
+            .take(PROBLEMS_MAX)
+            .map(|(bucket, held)| format!("objects of the bucket {bucket} wait: {}", held.why));
         let first = link
             .running
             .as_ref()
@@ -54,6 +65,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
             .filter_map(|scope| scope.missed_unix_ms)
             .chain(link.differs_since_unix_ms)
             .chain(first)
+            .chain(held.iter().map(|(_, held)| held.since_unix_ms))
             .map(age);
         let is_refused = !backlog.why.is_empty()
             && backlog.oldest_ms >= PROBLEM_AFTER_MS
@@ -76,7 +88,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
             bytes_per_second_max: site.bytes_per_second_max,
             away_seconds: link.away_since_unix_ms.map(|since| age(since) / 1000),
             behind_seconds: missed.fold(backlog.oldest_ms, u64::max) / 1000,
-            behind_changes: backlog.changes,
+            behind_changes: backlog.changes + held.len() as u64,
             behind_bytes: backlog.bytes,
             has_same_settings: link.same_at == Some(fingerprint),
             comparison: link
@@ -92,6 +104,7 @@ pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
                 .chain(unsent)
                 .cloned()
                 .chain(denials::problems(&records, site.number).take(PROBLEMS_MAX))
+                .chain(waiting)
                 .chain(is_refused.then_some(backlog.why))
                 .collect(),
         }

@@ -5,7 +5,7 @@ use super::follow::{Noticed, follow};
 use super::group::{self, Group, record_change};
 use super::known::{self, BUCKET, Known, Now};
 use super::link::{self, Link};
-use super::{compare, denials, identities, survey};
+use super::{compare, denials, held, identities, survey};
 use crate::server::Shared;
 use buckets_engine::api::{
     BucketInfo, IdentityRecords, ObjectError, SITE_QUEUE, SettingsChange, SharingChange, heard_record,
@@ -161,6 +161,7 @@ async fn notice_buckets(shared: &Shared, buckets: &[Arc<BucketInfo>], now: Now) 
 
 /// Removes the records of the work with former sites.
 async fn remove_links(shared: &Shared, group: &Group) -> Result<(), ObjectError> {
+    held::remove_former(shared, group).await?;
     let jobs = shared.store.jobs();
     let is_former = |id: &String| {
         id.starts_with(SITE_QUEUE)

@@ -1,0 +1,79 @@
+//! A change that a site refuses holds up only its own bucket.
+
+use super::world::World;
+use super::{expire, two_sites, with_md5};
+use crate::client::Request;
+use crate::fixture::{DAY, VERSIONED};
+use buckets_admin_api::SNAPSHOTS_PATH;
+use serde_json::{Value, json};
+
+const AFTER_A_DAY: &str = "<Expiration><Days>1</Days></Expiration>";
+
+/// Checks that `photos` is reported, while an object of `plain` is copied and expires.
+fn expect_only_photos_to_wait(world: &World) {
+    world.wait(30_000);
+    world.write(0, "/plain/log", "log");
+    world.wait(10_000);
+    assert_eq!(world.get(1, "/plain").elements("Key"), ["log"]);
+    world.wait(5 * DAY.as_millis() as u64 / 2);
+    for site in 0..2 {
+        assert_eq!(world.get(site, "/plain").elements("Key"), [""; 0], "site {site}");
+    }
+    let other = &world.status(0).others[0];
+    assert!(!other.has_all() && other.problems.concat().contains("bucket photos"), "{other:?}");
+}
+
+#[test]
+fn a_snapshot_of_a_removed_bucket_stays_and_other_buckets_go_on() {
+    // Through the queue, and through comparisons.
+    for waiting_max in [1000, 0] {
+        let mut world = two_sites(waiting_max);
+        let snapshots = |request: Value| {
+            Request::new("POST", &format!("{SNAPSHOTS_PATH}?bucket=photos")).body(request.to_string())
+        };
+        expire(&world, "plain", AFTER_A_DAY);
+        world.put(0, "/photos", "").expect(200);
+        world.settle(0..2);
+        world.send(1, snapshots(json!({ "take": { "name": "nightly" } }))).expect(200);
+        world.delete(0, "/photos").expect(204);
+        world.put(0, "/photos", "").expect(200);
+        world.write(0, "/photos/first", "new");
+        expect_only_photos_to_wait(&world);
+        let problems = world.status(1).others[0].problems.concat();
+        assert!(problems.contains("photos") && problems.contains("snapshot remove"), "{problems}");
+        world.write(0, "/photos/second", "new");
+        world.wait(2000);
+        world.restart(0);
+        world.send(1, snapshots(json!({ "remove": { "snapshot": "nightly" } }))).expect(204);
+        world.expect_equal(0..2);
+        assert_eq!(world.get(1, "/photos").elements("Key"), ["first", "second"]);
+    }
+}
+
+#[test]
+fn an_object_that_a_site_cannot_encrypt_pauses_only_the_rules_of_its_bucket() {
+    let mut world = World::new(0, 2, 1000);
+    world.machines[1].has_master_key = false;
+    world.restart(1);
+    world.add(0, [1]).expect(204);
+    for bucket in ["plain", "photos"] {
+        world.put(0, &format!("/{bucket}"), "").expect(200);
+    }
+    expire(&world, "plain", AFTER_A_DAY);
+    world.put(0, "/photos?versioning", VERSIONED).expect(200);
+    // Only the first version is long enough for the rule, which would give it a delete marker where it seems to be current.
+    let filter = "<Filter><ObjectSizeGreaterThan>10</ObjectSizeGreaterThan></Filter>";
+    let rules = format!(
+        "<LifecycleConfiguration><Rule><Status>Enabled</Status>{filter}{AFTER_A_DAY}</Rule></LifecycleConfiguration>"
+    );
+    world.send(0, with_md5(Request::new("PUT", "/photos?lifecycle").body(rules))).expect(200);
+    world.write(0, "/photos/key", "replaced before it expires");
+    world.settle(0..2);
+    let encrypted = Request::new("PUT", "/photos/key").header("x-amz-server-side-encryption", "AES256");
+    world.send(0, encrypted.body("secret")).expect(200);
+    expect_only_photos_to_wait(&world);
+    assert_eq!(world.get(1, "/photos").elements("Key"), ["key"]);
+    world.machines[1].has_master_key = true;
+    world.restart(1);
+    world.expect_equal(0..2);
+}

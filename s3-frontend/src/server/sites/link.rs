@@ -107,7 +107,7 @@ impl Link {
         let wanted = self.wanted.get_or_insert_with(|| scope.clone());
         let both = wanted.buckets.take().zip(scope.buckets.as_ref()).map(|(some, others)| &some | others);
         wanted.buckets = both.filter(|both| both.len() <= BUCKETS_MAX);
-        wanted.missed_unix_ms = wanted.missed_unix_ms.or(scope.missed_unix_ms);
+        wanted.missed_unix_ms = wanted.missed_unix_ms.into_iter().chain(scope.missed_unix_ms).min();
         wanted.due_unix_ms = wanted.due_unix_ms.min(scope.due_unix_ms);
     }
 }
@@ -127,4 +127,19 @@ pub(super) async fn update(shared: &Shared, site: u8, change: impl Fn(&mut Link)
         }
     }
     Err(ObjectError::SlowDown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lifecycle rules at the other site run up to this time.
+    #[test]
+    fn a_comparison_keeps_the_time_of_the_oldest_missed_change() {
+        let mut link = Link::default();
+        for scope in [Scope::of_bucket("a", 20), Scope::of_bucket("b", 10), Scope::default()] {
+            link.want(&scope);
+        }
+        assert_eq!(link.wanted.unwrap().missed_unix_ms, Some(10));
+    }
 }

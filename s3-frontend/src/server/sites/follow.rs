@@ -5,12 +5,12 @@ use super::group::{Group, Site};
 use super::known::{self, BUCKET, Item, Now};
 use super::link::{self, Link, PROBLEMS_MAX};
 use super::message::{Behind, Differences, Failure, Items, Message};
-use super::{buckets, identities, join, survey};
+use super::{buckets, denials, identities, join, survey};
 use crate::server::Shared;
 use buckets_engine::api::{Heard, heard_record};
 use buckets_env::Instant;
 use buckets_identity::sites::rank;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -161,6 +161,9 @@ async fn pull(
         names.extend(found.items.into_iter().filter(differs).map(|(name, _)| name));
         (next, is_same) = (found.next.filter(|next| *next > from), is_same && found.is_same);
     }
+    let denied: BTreeSet<&str> = denials::denied_for(&records, site.number).collect();
+    names.retain(|name: &String| !denied.contains(name.as_str()));
+    names.extend(denied.iter().map(|name| (*name).to_owned()));
     // Buckets come after their accounts.
     names.sort_by_cached_key(|name| (rank(name).unwrap_or(usize::MAX), name.clone()));
     let before = std::mem::take(stuck);
@@ -174,7 +177,13 @@ async fn pull(
         let (items, count): Items = channel.ask(&Message::Items(asked.to_vec())).await?;
         buckets_left =
             buckets_left.saturating_sub(items.iter().filter(|item| item.name.starts_with(BUCKET)).count());
-        failed.extend(take_over(shared, group, site.number, items).await);
+        let handed: Vec<&str> =
+            items.iter().filter_map(|item| denied.get(item.name.as_str()).copied()).collect();
+        let refused = take_over(shared, group, site.number, items).await;
+        for name in handed.into_iter().filter(|name| refused.iter().all(|(refused, _)| refused != name)) {
+            denials::lift_accepted(shared, &records, site.number, name).await;
+        }
+        failed.extend(refused);
         rest = &rest[count.clamp(1, asked.len())..];
     }
     let since = |name: &String| before.get(name).map_or(now, |stuck| stuck.since);

@@ -94,7 +94,11 @@ async fn answer(
                 ..survey::differences(call, &digests, since_unix_ms, from).await
             })
         }
-        Message::Items(names) => json!(survey::items(call, &names).await),
+        Message::Items(names) => {
+            // An outdated item would end a denial at the other site.
+            call.store.check_may_be_site().await?;
+            json!(survey::items(call, &names).await)
+        }
         Message::Offer(offered) => json!(identity_push::wanted(call, offered)),
         Message::Identities(items) => {
             identity_push::receive(call, group, site.number, items).await.map(|()| Value::Null)?

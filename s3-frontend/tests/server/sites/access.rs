@@ -2,8 +2,12 @@
 
 use super::world::{World, name_of};
 use super::{ALICE, add_alice, two_sites, with_md5};
+use crate::access::{identities, user};
 use crate::client::Request;
+use crate::fixture::with_bucket;
 use buckets_admin_api::SiteRequest;
+use buckets_engine::api::IdentityChange;
+use buckets_identity::sites::denial_record;
 use serde_json::{Value, json};
 
 /// How an object reaches the other site.
@@ -151,32 +155,97 @@ fn a_site_that_cannot_pull_gets_identities_and_waits_for_access_settings() {
     world.expect_equal(0..2);
 }
 
+fn iam(world: &World, site: usize, action: &str, parameters: &[(&str, &str)]) {
+    let query = async { world.fixtures[site].client().await.query("iam", action, parameters).await };
+    world.simulation.node("client").run(0, |_| query).expect(200);
+}
+
 #[test]
-fn a_user_whose_change_is_refused_is_denied_and_delays_no_object() {
-    let mut world = two_sites(1000);
-    let iam = |world: &World, site: usize, action: &str, parameters: &[(&str, &str)]| {
-        let parameters = [&[("UserName", "alice")], parameters].concat();
-        let query = async { world.fixtures[site].client().await.query("iam", action, &parameters).await };
-        world.simulation.node("client").run(0, |_| query).expect(200);
-    };
-    add_alice(&world, 0);
-    world.settle(0..2);
-    world.isolate(0);
-    // No record has room for both.
-    for (site, effect) in [(0, "Deny"), (1, "Allow")] {
-        let text = policy(effect).replacen(',', &format!(",{}", "\n".repeat(17_000)), 1);
-        iam(&world, site, "PutUserPolicy", &[("PolicyName", effect), ("PolicyDocument", &text)]);
+fn an_identity_whose_change_is_refused_is_denied_and_delays_no_object() {
+    for (kind, holder) in [("User", ("UserName", "alice")), ("Group", ("GroupName", "team"))] {
+        let mut world = two_sites(1000);
+        add_alice(&world, 0);
+        change(&world, &json!({ "addToGroup": { "group": "team", "users": ["alice"] } }));
+        world.settle(0..2);
+        world.isolate(0);
+        // No record has room for both.
+        for (site, effect) in [(0, "Deny"), (1, "Allow")] {
+            let text = policy(effect).replacen(',', &format!(",{}", "\n".repeat(17_000)), 1);
+            iam(
+                &world,
+                site,
+                &format!("Put{kind}Policy"),
+                &[holder, ("PolicyName", effect), ("PolicyDocument", &text)],
+            );
+        }
+        world.simulation.heal_all();
+        world.write(0, "/plain/key", "private");
+        wait_for(&world, "key");
+        world.send_as(1, ALICE, Request::new("GET", "/plain/key")).expect(403);
+        assert!(world.status(1).others[0].problems.concat().contains(&format!("{} is denied", holder.1)));
+        world.restart(1);
+        world.send_as(1, ALICE, Request::new("GET", "/plain/key")).expect(403);
+        iam(&world, 0, &format!("Delete{kind}Policy"), &[holder, ("PolicyName", "Deny")]);
+        world.expect_equal(0..2);
+        for site in 0..2 {
+            world.send_as(site, ALICE, Request::new("GET", "/plain/key")).expect(200);
+        }
     }
-    world.simulation.heal_all();
+}
+
+#[test]
+fn a_change_without_room_for_its_stamps_denies_a_user_until_it_is_undone() {
+    let world = &two_sites(1000);
+    add_alice(world, 0);
+    world.settle(0..2);
+    // The record of her stamps is as full as hundreds of groups and policies with long names would make it.
+    for site in 0..2 {
+        let store = &world.fixtures[site].store;
+        world.node(site).run(0, |_| async {
+            let name = "site-item/user/000000000000/alice";
+            let present = store.newer_identities(&Default::default()).unwrap().get(name).cloned().unwrap();
+            let (head, known) = present.split_at(16);
+            let mut known: Value = serde_json::from_slice(known).unwrap();
+            known["fields"]["x".repeat((64 << 10) - present.len() - 20)] = json!([1, 0]);
+            let next = [head, known.to_string().as_bytes()].concat();
+            let change = IdentityChange {
+                name: name.to_owned(),
+                present: Some(present),
+                next: Some(next.into()),
+                needs_no_buckets_of: None,
+            };
+            store.change_identities(vec![change]).await.unwrap();
+        });
+    }
+    let enable = |is_enabled: bool| {
+        change(world, &json!({ "enableUser": { "name": "alice", "isEnabled": is_enabled } }))
+    };
+    enable(false);
     world.write(0, "/plain/key", "private");
-    wait_for(&world, "key");
+    wait_for(world, "key");
+    world.wait(5000);
     world.send_as(1, ALICE, Request::new("GET", "/plain/key")).expect(403);
     assert!(world.status(1).others[0].problems.concat().contains("alice is denied"));
-    world.restart(1);
-    world.send_as(1, ALICE, Request::new("GET", "/plain/key")).expect(403);
-    iam(&world, 0, "DeleteUserPolicy", &[("PolicyName", "Deny")]);
-    world.expect_equal(0..2);
-    for site in 0..2 {
-        world.send_as(site, ALICE, Request::new("GET", "/plain/key")).expect(200);
-    }
+    enable(true);
+    world.wait(5000);
+    world.send_as(1, ALICE, Request::new("GET", "/plain/key")).expect(200);
+}
+
+#[test]
+fn a_denial_stops_everybody_who_depends_on_its_record_but_not_root() {
+    with_bucket(|fixture, mut root| async move {
+        let mut alice = user(&fixture, "alice", &["readwrite"]).await;
+        identities(&fixture, json!({ "addToGroup": { "group": "team", "users": ["alice"] } })).await;
+        for name in
+            ["key/alice", "group/000000000000/team", "policy/000000000000/readwrite", "account/000000000000"]
+        {
+            for (present, next, status) in [(None, Some("{}".into()), 403), (Some("{}".into()), None, 200)] {
+                let change =
+                    IdentityChange { name: denial_record(name), present, next, needs_no_buckets_of: None };
+                fixture.store.change_identities(vec![change]).await.unwrap();
+                assert_eq!(alice.get("/bucket").await.status, status, "{name}");
+                root.get("/bucket").await.expect(200);
+            }
+        }
+    });
 }

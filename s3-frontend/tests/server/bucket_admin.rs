@@ -3,7 +3,8 @@
 use crate::access::{account, identities, policy_of, user_with};
 use crate::batch;
 use crate::client::Request;
-use crate::fixture::{with_bucket, with_server};
+use crate::fixture::{VERSIONED, with_bucket, with_options, with_server};
+use crate::replication::{RULES, options_with_target};
 use buckets_policy::{PolicyKind, minio};
 use serde_json::{Value, json};
 
@@ -170,4 +171,22 @@ fn forks_and_mirrors_need_the_permission_to_read_every_object() {
 fn actions_that_minio_lacks_keep_their_buckets_in_a_translation() {
     let policy = policy_of([statement("Allow", "admin:ForkBucket", "bucket")]);
     assert_eq!(minio::translate(&policy, PolicyKind::Identity).unwrap(), policy);
+}
+
+#[test]
+fn a_new_replication_rule_needs_the_permission_to_read_every_object() {
+    with_options(0, options_with_target(), |fixture| async move {
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        root.put("/bucket?versioning", VERSIONED).await.expect(200);
+        let all = statement("Allow", "s3:*", "*");
+        let mut limited =
+            user_with(&fixture, "limited", [&all, &statement("Deny", "s3:GetObject", "bucket/private/*")])
+                .await;
+        limited.put("/bucket?replication", RULES).await.expect(403);
+        user_with(&fixture, "reader", [all]).await.put("/bucket?replication", RULES).await.expect(200);
+        limited.put("/bucket?replication", RULES).await.expect(200);
+        limited.put("/bucket?replication", RULES.replace("Enabled", "Disabled")).await.expect(200);
+        limited.put("/bucket?replication", RULES).await.expect(403);
+    });
 }

@@ -102,11 +102,19 @@ impl ReplicationRules {
 
     /// Whether a rule asks to copy existing objects that no earlier rule asked for.
     pub(crate) fn asks_for_more_existing_objects(&self, earlier: &ReplicationRules) -> bool {
-        fn asked(rules: &ReplicationRules) -> BTreeSet<(&str, &str, &[String])> {
-            let asking = rules.rules.iter().filter(|rule| rule.asks_for_existing_objects());
-            asking.map(|rule| (rule.target.as_str(), rule.prefix.as_str(), rule.tags.as_slice())).collect()
-        }
-        !asked(self).is_subset(&asked(earlier))
+        let asks = ReplicationRule::asks_for_existing_objects;
+        !self.selections(asks).is_subset(&earlier.selections(asks))
+    }
+
+    /// Whether an enabled rule has a target or a filter that no enabled rule had earlier.
+    pub(crate) fn copies_other_objects(&self, earlier: &ReplicationRules) -> bool {
+        !self.selections(|rule| rule.is_enabled).is_subset(&earlier.selections(|rule| rule.is_enabled))
+    }
+
+    /// The target, the prefix and the tags of each chosen rule.
+    fn selections(&self, is_chosen: fn(&ReplicationRule) -> bool) -> BTreeSet<(&str, &str, &[String])> {
+        let chosen = self.rules.iter().filter(|rule| is_chosen(rule));
+        chosen.map(|rule| (rule.target.as_str(), rule.prefix.as_str(), rule.tags.as_slice())).collect()
     }
 
     /// From the body of PutBucketReplication. `has_target`: whether there is a target of this name.

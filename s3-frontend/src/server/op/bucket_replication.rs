@@ -30,7 +30,13 @@ pub(crate) async fn put_bucket_replication(
     call.check_deployment_admin()?;
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
     let rules = ReplicationRules::from_xml(&document, |name| ReplicationTarget::find(call, name).is_some())?;
-    if rules.asks_for_more_existing_objects(&present_rules(call).await?.0.replication.unwrap_or_default()) {
+    let earlier = present_rules(call).await?.0.replication.unwrap_or_default();
+    if rules.copies_other_objects(&earlier) {
+        // No policy for this bucket applies to the copies.
+        let bucket = call.allowed_bucket()?;
+        call.check_all_objects(Action::GetObject, &bucket)?;
+    }
+    if rules.asks_for_more_existing_objects(&earlier) {
         // A batch job copies them.
         call.administered_bucket(Action::StartBatchJob, call.bucket()).await?;
     }

@@ -27,6 +27,9 @@ const BUCKETS_IN_METRICS_MAX: usize = 1000;
 /// Metrics do not wait longer for partitions without a leader.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Changes that make a snapshot hold an object go on up to this multiple of a quota, so that each object of a full bucket can be made private.
+const CHANGES_QUOTA_FACTOR: u64 = 2;
+
 /// Refuses operations that store something if the bucket, its creator or its account has no room. `bytes`: what the request adds, if that is
 /// known. Copies call this again when they know it. What the completion of an upload adds is known later, too: see [`check_room_for`].
 pub(super) async fn check_quota(call: &Call<'_>, bytes: Option<u64>) -> S3Result<()> {
@@ -39,11 +42,34 @@ pub(super) async fn check_quota(call: &Call<'_>, bytes: Option<u64>) -> S3Result
             | Operation::UploadPart
             | Operation::UploadPartCopy
     );
-    if !is_write || !has_quota(call) {
+    let is_change = matches!(
+        call.operation,
+        Operation::RenameObject
+            | Operation::PutObjectTagging
+            | Operation::DeleteObjectTagging
+            | Operation::PutObjectAcl
+    );
+    if !(is_write || is_change) || !has_quota(call) {
         return Ok(());
     }
     let bucket = call.bucket_access(call.bucket()).await?;
-    check_room(&call.access, &bucket, bytes.unwrap_or(0)).await
+    match is_write {
+        true => check_room(&call.access, &bucket, bytes.unwrap_or(0)).await,
+        false => check_room_for_change(&call.access, &bucket).await,
+    }
+}
+
+/// Fails if a quota of objects leaves no room for a snapshot to hold the former state of one more object.
+async fn check_room_for_change(access: &Access, bucket: &BucketAccess) -> S3Result<()> {
+    if bucket.info.settings.sharing.as_ref().is_none_or(|sharing| sharing.snapshots.is_empty()) {
+        return Ok(());
+    }
+    check_each_quota(access, bucket, |quota, usage| {
+        quota.objects.is_some_and(|limit| {
+            usage.objects + usage.noncurrent_versions >= limit.saturating_mul(CHANGES_QUOTA_FACTOR)
+        })
+    })
+    .await
 }
 
 /// Whether the bucket of a request, its creator or its account has a quota.
@@ -76,7 +102,6 @@ async fn check(
     bytes: u64,
     used: impl Fn(&Usage) -> u64,
 ) -> S3Result<()> {
-    let BucketAccess { info, quota, .. } = bucket;
     let is_full = |limit: Option<u64>, used: u64, more: u64| {
         limit.is_some_and(|limit| used >= limit || used.saturating_add(more) > limit)
     };
@@ -84,6 +109,16 @@ async fn check(
         is_full(quota.bytes, used(usage), bytes)
             || is_full(quota.objects, usage.objects + usage.noncurrent_versions, 0)
     };
+    check_each_quota(access, bucket, is_exceeded).await
+}
+
+/// Asks about the quotas of a bucket, its creator and its account.
+async fn check_each_quota(
+    access: &Access,
+    bucket: &BucketAccess,
+    is_exceeded: impl Fn(&Quota, &Usage) -> bool,
+) -> S3Result<()> {
+    let BucketAccess { info, quota, .. } = bucket;
     if *quota != Quota::default()
         && let Some(usage) = access.usages.get(info).await
         && is_exceeded(quota, &usage)

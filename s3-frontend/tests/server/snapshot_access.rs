@@ -130,3 +130,21 @@ fn the_name_of_a_snapshot_leads_to_no_bucket_of_another_account() {
         other.get(PAST).await.expect(200);
     });
 }
+
+#[test]
+fn changes_that_snapshots_hold_end_at_twice_the_quota() {
+    with_bucket(|fixture, mut root| async move {
+        let rename =
+            |from, to| Request::new("PUT", &format!("{to}?renameObject")).header("x-amz-rename-source", from);
+        let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+        root.put("/bucket/old", "").await.expect(200);
+        root.post("/buckets/admin/v1/buckets?bucket=bucket", r#"{"objects":1}"#).await.expect(204);
+        root.send(take()).await.expect(200);
+        root.send(rename("/bucket/old", "/bucket/key")).await.expect(200);
+        fixture.env.sleep(Duration::from_secs(5)).await;
+        root.send(rename("/bucket/key", "/bucket/new")).await.expect_error(403, "QuotaExceeded");
+        root.put("/bucket/key?tagging", tags).await.expect_error(403, "QuotaExceeded");
+        root.post(SNAPSHOTS, r#"{"remove":{"snapshot":"past"}}"#).await.expect(204);
+        root.put("/bucket/key?tagging", tags).await.expect(200);
+    });
+}

@@ -805,6 +805,8 @@ export interface OtherSite {
   comparison: SiteComparison | null;
   comparedUnixMs: number | null;
   problems: string[];
+  /** What needs attention although everything is copied. */
+  warnings?: string[];
 }
 
 export interface SiteComparison {

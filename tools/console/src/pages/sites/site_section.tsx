@@ -61,6 +61,11 @@ export function SiteSection({ site }: { site: OtherSite }) {
             {problem}
           </Alert>
         ))}
+        {site.warnings?.map(warning => (
+          <Alert key={warning} color="yellow" role="note" p="xs" style={{ overflowWrap: "anywhere" }}>
+            {warning}
+          </Alert>
+        ))}
       </Stack>
       {dialog === "change" && <ChangeSite site={site} onClose={close} />}
       {dialog === "remove" && <RemoveSite name={name} onClose={close} />}

@@ -72,7 +72,7 @@ fn arguments_of_minio(process: &Path) -> Option<Vec<String>> {
     };
     let program = fs::read_link(process.join("exe")).unwrap_or_default();
     let is_minio = is_named(Path::new(arguments.first()?), "minio") || is_named(&program, "minio");
-    // Our image starts `bucketsd` under MinIO's name.
+    // An operator may have replaced MinIO's program with a link to `bucketsd`.
     (is_minio && !is_named(&program, "bucketsd") && arguments.iter().any(|word| word == "server"))
         .then_some(arguments)
 }

@@ -1,23 +1,22 @@
-//! The S3 interface of a node: HTTP, the operations of S3 and the admin API over the engine.
+//! The S3 interface of a node, under the names that stay in every release.
 //!
-//! What must hold:
-//! - An uploaded body is never held in memory as a whole: it is decoded from the socket into the engine's buffers.
-//!   Without chunked framing its bytes are not copied in user space.
-//! - `http` and `s3` do no I/O: they turn bytes into values and back.
-//! - The S3 error codes, their statuses and messages are in one table, in `s3::error`.
-//! - Every queue, table and text has a limit, in `limits` or in [`server::Limits`].
+//! The path of a request is in `buckets-s3-core`. The admin APIs, batch jobs, replication and sites are in `buckets-s3-services`.
 
 #[cfg(feature = "bench")]
 #[doc(hidden)]
-pub mod bench;
+pub use buckets_s3_core::bench;
 #[cfg(feature = "fuzz")]
 #[doc(hidden)]
-pub mod fuzz;
-pub mod pem_file;
-mod protocol;
-pub mod server;
-pub mod text_file;
+pub use buckets_s3_core::fuzz;
+pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, pem_file, text_file, write_lifecycle_xml};
 
-pub use buckets_policy::Network;
-pub use protocol::s3::auth::outgoing;
-pub use server::op::bucket_lifecycle::{parse_lifecycle_xml, write_lifecycle_xml};
+/// The S3 server of one core, and its options.
+pub mod server {
+    pub use buckets_s3_core::server::{
+        AuditEntries, AuditEntry, AuditLog, AuditScope, Compatibility, ConsoleFiles, Delivered, EventTarget,
+        EventTargets, HttpClient, HttpRequest, HttpResponse, Limits, Metrics, NodeAdmin, NodeUrl, NodeUsage,
+        Options, Process, Redirects, Replication, ReplicationTarget, RequestKind, RootKey, Serves, Spans,
+        Trace, Undelivered, duration_bounds, metric_header, operation_actions,
+    };
+    pub use buckets_s3_services::{Server, answer_verification};
+}

@@ -47,3 +47,7 @@ mod snapshot_access;
 mod sts;
 mod websites;
 mod xml;
+
+/// The simulator spends much of its time on small allocations.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,10 +1,12 @@
 //! Signs requests of our own clients with AWS Signature Version 4, in the header.
 
 use crate::credentials::Credentials;
-use buckets_s3::outgoing::{canonical_query, payload_hash};
+use buckets_s3_core::outgoing::{canonical_query, payload_hash};
 use time::OffsetDateTime;
 
-pub use buckets_s3::outgoing::{EMPTY_PAYLOAD, SignedParts, Signer, UNSIGNED_PAYLOAD, escape, escape_path};
+pub use buckets_s3_core::outgoing::{
+    EMPTY_PAYLOAD, SignedParts, Signer, UNSIGNED_PAYLOAD, escape, escape_path,
+};
 
 /// The signed parts of a request: also `x-amz-content-sha256` and `x-amz-date`, which are computed.
 pub struct Request<'a> {

@@ -108,7 +108,7 @@ pub fn tls_config(ca: Option<&Path>) -> Result<TlsConfig, String> {
     match ca {
         Some(path) => {
             let unusable = |error: &dyn std::fmt::Display| format!("--ca {}: {error}", path.display());
-            let pem = buckets_s3::pem_file::read(path).map_err(|error| unusable(&error))?;
+            let pem = buckets_s3_core::pem_file::read(path).map_err(|error| unusable(&error))?;
             for certificate in buckets_tls::certificates(&pem).map_err(|error| unusable(&error))? {
                 roots.add(certificate).map_err(|error| unusable(&error))?;
             }

@@ -14,7 +14,7 @@ use crate::url::{check_parameters, check_user, last_part, parameter, user};
 use crate::webhook::{Endpoint, PostError};
 use amqp::Exchange;
 use broker::Broker;
-use buckets_s3::server::{Delivered, EventTarget, EventTargets, Undelivered};
+use buckets_s3_core::server::{Delivered, EventTarget, EventTargets, Undelivered};
 use kafka::Topic;
 use nats::Subject;
 use reqwest::Url;

@@ -124,7 +124,7 @@ fn path_text(path: &Option<PathBuf>) -> String {
 
 /// The secret in a file, as it is now. `setting`: the name of the setting with the path, for errors.
 fn read_secret(setting: &str, path: &Path) -> Result<String, String> {
-    let text = buckets_s3::text_file::read(path);
+    let text = buckets_s3_core::text_file::read(path);
     let text = text.map_err(|error| format!("{setting}: cannot read {}: {error}", path.display()))?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

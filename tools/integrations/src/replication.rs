@@ -3,7 +3,7 @@
 use crate::http::{causes, parse_url};
 use crate::url::{last_part, parameter, user};
 use crate::{IntegrationsError, start_thread};
-use buckets_s3::server::{HttpClient, HttpRequest, HttpResponse, Replication, ReplicationTarget};
+use buckets_s3_core::server::{HttpClient, HttpRequest, HttpResponse, Replication, ReplicationTarget};
 use bytes::Bytes;
 use futures::Stream;
 use futures::channel::mpsc::UnboundedReceiver;

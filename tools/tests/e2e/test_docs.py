@@ -50,7 +50,7 @@ def test_links_lead_somewhere(page):
 def test_headings_that_messages_name_exist():
     """Messages and examples of configurations cannot have links."""
     for file in FILES:
-        if file.startswith(("deploy/", "docs/", "s3-frontend/src/", "tools/src/")) and file.endswith((".md", ".rs", ".toml", ".yml")):
+        if file.startswith(("deploy/", "docs/", "s3-frontend/", "tools/")) and file.endswith((".md", ".rs", ".toml", ".yml")):
             text = re.sub(r"\\\n *", "", text_of(file))
             for heading, page in re.findall(r'"([^"\\]+)\\?" in (?:docs/)?([\w-]+\.md)', text):
                 assert heading.lower().replace(" ", "-") in anchors(f"docs/{page}"), f"{file} names {heading!r} in {page}"

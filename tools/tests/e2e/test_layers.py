@@ -83,7 +83,9 @@ def test_logs_show_plain_values(crate: Path) -> None:
 
 def test_commands_print_only_escaped_lines() -> None:
     """`Output` and `escape::tell` escape what users have written, and would show a line feed within a line as `\\n`."""
-    for module, text in modules(ROOT / "tools/src/ctl").items():
+    commands = modules(ROOT / "tools/ctl/src/ctl")
+    assert commands
+    for module, text in commands.items():
         if module not in (("output",), ("progress",)):
             raw = re.search(r"\be?print(ln)?!|write(ln)?!\(\s*(std::)?io::std|\bout\.to\b", text)
             assert raw is None, f"{'::'.join(module)}: {raw[0]}"

@@ -3,7 +3,7 @@
 
 use super::broker::Destination;
 use super::parameter;
-use buckets_s3::server::Undelivered::{self, ForGood, ForNow};
+use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};

@@ -1,7 +1,7 @@
 //! One connection to a message broker, made when it is needed, and again after an error.
 
 use super::TIMEOUT;
-use buckets_s3::server::Undelivered::{self, ForNow};
+use buckets_s3_core::server::Undelivered::{self, ForNow};
 use std::fmt::Debug;
 use std::future::Future;
 use std::sync::Arc;

@@ -8,7 +8,7 @@
 
 use super::broker::Destination;
 use super::{TIMEOUT, check_parameters, hosts, last_part, parameter, user};
-use buckets_s3::server::Undelivered::{self, ForGood, ForNow};
+use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
 use futures::future::select_ok;
 use reqwest::Url;
 use rskafka::client::{Credentials, SaslConfig};

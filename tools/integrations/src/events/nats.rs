@@ -7,7 +7,7 @@ use async_nats::ConnectOptions;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::{self, Context, ErrorCode};
-use buckets_s3::server::Undelivered::{self, ForGood, ForNow};
+use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
 use reqwest::Url;
 use std::error::Error;
 use xxhash_rust::xxh3::xxh3_128;

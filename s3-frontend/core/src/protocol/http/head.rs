@@ -1,0 +1,559 @@
+//! The head of a request: the request line and the headers.
+//!
+//! What must hold:
+//! - A complete head is parsed at once into memory that the connection reuses: headers need no allocations.
+//! - Ambiguous heads are errors, never repaired: a bare line feed, two lengths, a length beside a transfer coding,
+//!   two hosts, two values where one belongs. Otherwise a proxy and this server could disagree about where the next
+//!   request starts, or what a signature covers.
+//! - After a [`HeadError`] the connection is closed: where the next request starts is unknown.
+
+use crate::protocol::limits::{HEAD_BYTES_MAX, HEADERS_MAX};
+use std::mem::MaybeUninit;
+use std::ops::Range;
+
+/// The methods that S3 knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Method {
+    #[default]
+    Get,
+    Head,
+    Put,
+    Post,
+    Delete,
+    Options,
+    /// Any other method: `MethodNotAllowed`.
+    Other,
+}
+
+impl Method {
+    /// As metrics show it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Method::Get => "GET",
+            Method::Head => "HEAD",
+            Method::Put => "PUT",
+            Method::Post => "POST",
+            Method::Delete => "DELETE",
+            Method::Options => "OPTIONS",
+            Method::Other => "any",
+        }
+    }
+}
+
+/// How the end of the body is found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Framing {
+    /// There is no body.
+    #[default]
+    None,
+    /// `Content-Length`.
+    Length(u64),
+    /// `Transfer-Encoding: chunked`.
+    Chunked,
+}
+
+/// Why a head is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HeadError {
+    #[error("the request head is malformed")]
+    Malformed,
+    #[error("the request head is larger than {HEAD_BYTES_MAX} bytes or has more than {HEADERS_MAX} headers")]
+    TooLarge,
+    #[error("the HTTP version is not supported")]
+    Version,
+    #[error("the length of the body is ambiguous")]
+    Ambiguous,
+    #[error("the transfer coding is not supported")]
+    TransferCoding,
+    #[error("the Host header is missing or given twice")]
+    Host,
+    #[error("a header that has one value is given twice")]
+    Repeated,
+}
+
+/// Headers that may come only once. A signature covers repeated headers joined by commas: a signed value with a comma
+/// could be split into two headers on the way, and its first half would count.
+fn has_one_value(name: &str) -> bool {
+    const STANDARD: &[&str] = &[
+        "authorization",
+        "content-disposition",
+        "content-md5",
+        "content-type",
+        "date",
+        "expires",
+        "if-match",
+        "if-modified-since",
+        "if-none-match",
+        "if-range",
+        "if-unmodified-since",
+        "range",
+    ];
+    match name.strip_prefix("x-amz-") {
+        Some(rest) => !rest.starts_with("meta-") && !rest.ends_with("object-attributes"),
+        None => STANDARD.contains(&name),
+    }
+}
+
+#[derive(Clone, Debug)]
+struct HeaderSpan {
+    /// Range in `names`.
+    name: Range<u32>,
+    /// Range in `bytes`.
+    value: Range<u32>,
+}
+
+/// A parsed head. Reused from request to request: [`Head::parse`] overwrites it.
+#[derive(Debug, Default)]
+pub struct Head {
+    /// The head as received, followed by the values of added headers.
+    bytes: Vec<u8>,
+    /// The names of all headers, in lower case.
+    names: String,
+    method: Method,
+    method_text: Range<u32>,
+    target: Range<u32>,
+    headers: Vec<HeaderSpan>,
+    /// Headers that count as absent. Signatures still cover them.
+    ignored: Vec<HeaderSpan>,
+    /// A Bloom filter of the names (see [`name_bit`]): most headers that are looked up are absent.
+    name_filter: u64,
+    /// How many of `headers` were received. The others were added by [`Head::add_header`].
+    sent: usize,
+    framing: Framing,
+    is_version_1_0: bool,
+    keep_alive: bool,
+    expects_continue: bool,
+}
+
+impl Head {
+    /// Length of the text, with added headers.
+    pub(crate) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Parses the head at the start of `input` and returns its length, or `None` where it is incomplete. After an error this head is empty.
+    pub fn parse(&mut self, input: &[u8]) -> Result<Option<usize>, HeadError> {
+        let (head, consumed) = std::mem::take(self).overwritten(input)?;
+        *self = head;
+        Ok(consumed)
+    }
+
+    /// Owns the head, so that nobody gets a half-filled one.
+    fn overwritten(mut self, input: &[u8]) -> Result<(Head, Option<usize>), HeadError> {
+        let mut lines = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+        let mut request = httparse::Request::new(&mut []);
+        let consumed = match request.parse_with_uninit_headers(input, &mut lines) {
+            Ok(httparse::Status::Complete(consumed)) if consumed <= HEAD_BYTES_MAX => consumed,
+            Ok(httparse::Status::Partial) if input.len() < HEAD_BYTES_MAX => return Ok((self, None)),
+            Ok(_) | Err(httparse::Error::TooManyHeaders) => return Err(HeadError::TooLarge),
+            Err(httparse::Error::Version) => return Err(HeadError::Version),
+            Err(_) => return Err(HeadError::Malformed),
+        };
+        let (Some(method), Some(target), Some(minor)) = (request.method, request.path, request.version)
+        else {
+            return Err(HeadError::Malformed);
+        };
+        if has_bare_line_feed(&input[..consumed]) || target.is_empty() {
+            return Err(HeadError::Malformed);
+        }
+
+        self.bytes.clear();
+        self.bytes.extend_from_slice(&input[..consumed]);
+        self.names.clear();
+        self.headers.clear();
+        self.ignored.clear();
+        self.name_filter = 0;
+        self.method = match method {
+            "GET" => Method::Get,
+            "HEAD" => Method::Head,
+            "PUT" => Method::Put,
+            "POST" => Method::Post,
+            "DELETE" => Method::Delete,
+            "OPTIONS" => Method::Options,
+            _ => Method::Other,
+        };
+        self.method_text = span_in(input, method.as_bytes());
+        self.target = span_in(input, target.as_bytes());
+        for line in request.headers.iter() {
+            let value = span_in(input, line.value.trim_ascii());
+            if value.is_empty() && line.name.eq_ignore_ascii_case("authorization") {
+                // Proxies add it to presigned and anonymous requests. For S3 it is none.
+                continue;
+            }
+            self.push_header(line.name, value);
+        }
+        self.names.make_ascii_lowercase();
+        self.sent = self.headers.len();
+        let is_repeated = |(at, header): (usize, &HeaderSpan)| {
+            let name = self.name(header);
+            self.headers[..at].iter().any(|other| self.is_named(other, name)) && has_one_value(name)
+        };
+        if self.headers.iter().enumerate().any(is_repeated) {
+            return Err(HeadError::Repeated);
+        }
+        self.read_framing(minor)?;
+        Ok((self, Some(consumed)))
+    }
+
+    /// Reads what the headers say about the connection and the body.
+    fn read_framing(&mut self, minor: u8) -> Result<(), HeadError> {
+        let mut length = None;
+        let mut chunked = false;
+        let mut hosts = 0;
+        let mut keep_alive = minor >= 1;
+        let mut expects_continue = false;
+        for (name, value) in self.headers() {
+            match name {
+                "content-length" => {
+                    if length.is_some() {
+                        return Err(HeadError::Ambiguous);
+                    }
+                    length = Some(parse_length(value).ok_or(HeadError::Ambiguous)?);
+                }
+                "transfer-encoding" => {
+                    if chunked || minor == 0 {
+                        return Err(HeadError::Ambiguous);
+                    }
+                    if !value.eq_ignore_ascii_case(b"chunked") {
+                        return Err(HeadError::TransferCoding);
+                    }
+                    chunked = true;
+                }
+                "host" => hosts += 1,
+                "connection" => {
+                    for option in value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii) {
+                        if option.eq_ignore_ascii_case(b"close") {
+                            keep_alive = false;
+                        } else if option.eq_ignore_ascii_case(b"keep-alive") && minor == 0 {
+                            keep_alive = true;
+                        }
+                    }
+                }
+                // S3 ignores other expectations.
+                "expect" => {
+                    expects_continue = minor >= 1 && value.eq_ignore_ascii_case(b"100-continue");
+                }
+                _ => {}
+            }
+        }
+        if hosts > 1 || (hosts == 0 && minor >= 1) {
+            return Err(HeadError::Host);
+        }
+        self.framing = match (length, chunked) {
+            (Some(_), true) => return Err(HeadError::Ambiguous),
+            (None, true) => Framing::Chunked,
+            (None | Some(0), false) => Framing::None,
+            (Some(length), false) => Framing::Length(length),
+        };
+        self.is_version_1_0 = minor == 0;
+        self.keep_alive = keep_alive;
+        // Some clients also wait before they send an empty body.
+        self.expects_continue = expects_continue && (length.is_some() || chunked);
+        Ok(())
+    }
+
+    pub fn method(&self) -> Method {
+        self.method
+    }
+
+    /// The method as it was sent, for signatures.
+    pub(crate) fn method_text(&self) -> &str {
+        std::str::from_utf8(self.slice(&self.method_text)).unwrap_or_default()
+    }
+
+    /// The request target as it was sent.
+    pub(crate) fn target(&self) -> &[u8] {
+        self.slice(&self.target)
+    }
+
+    pub fn framing(&self) -> Framing {
+        self.framing
+    }
+
+    /// Whether the client wants to send another request on this connection.
+    pub(crate) fn keep_alive(&self) -> bool {
+        self.keep_alive
+    }
+
+    /// Whether the client uses HTTP/1.0, where the response has to say that the connection stays open.
+    pub fn is_version_1_0(&self) -> bool {
+        self.is_version_1_0
+    }
+
+    /// Whether the client waits for `100 Continue` before it sends the body.
+    pub(crate) fn expects_continue(&self) -> bool {
+        self.expects_continue
+    }
+
+    /// Whether the head gives a length or a transfer coding. (Also `Content-Length: 0`, which [`Framing::None`] does
+    /// not show.)
+    pub(crate) fn has_length(&self) -> bool {
+        self.framing != Framing::None || self.header_bytes("content-length").is_some()
+    }
+
+    /// All headers in the order received, names in lower case, values without surrounding spaces.
+    pub(crate) fn headers(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.headers.iter().map(|header| (self.name(header), self.slice(&header.value)))
+    }
+
+    /// The headers that were received, without those that [`Head::add_header`] added.
+    pub(crate) fn sent_headers(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.headers().take(self.sent)
+    }
+
+    /// [`Head::header`] among the received headers.
+    pub(crate) fn sent_header(&self, name: &str) -> Option<&str> {
+        // Most headers that are looked up are absent, which this finds out at once.
+        self.header_bytes(name)?;
+        let mut sent = self.sent_headers();
+        sent.find(|(known, _)| *known == name).and_then(|(_, value)| std::str::from_utf8(value).ok())
+    }
+
+    /// Adds a header that is given in the query. `name` is in lower case.
+    pub(crate) fn add_header(&mut self, name: &str, value: &str) {
+        let start = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(value.trim_ascii().as_bytes());
+        self.push_header(name, start..self.bytes.len() as u32);
+    }
+
+    /// From now on these headers count as absent, except for [`Head::values`] and [`Head::ignored_headers`].
+    pub(crate) fn ignore_headers(&mut self, is_ignored: impl Fn(&str, &[u8]) -> bool) {
+        for at in (0..self.headers.len()).rev() {
+            if is_ignored(self.name(&self.headers[at]), self.slice(&self.headers[at].value)) {
+                self.ignored.push(self.headers.remove(at));
+                self.sent -= usize::from(at < self.sent);
+            }
+        }
+    }
+
+    /// The headers that [`Head::ignore_headers`] has removed.
+    pub(crate) fn ignored_headers(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.ignored.iter().map(|header| (self.name(header), self.slice(&header.value)))
+    }
+
+    /// From now on the headers that were added count as received: they are the fields of a form.
+    pub(crate) fn count_as_sent(&mut self) {
+        self.sent = self.headers.len();
+    }
+
+    fn push_header(&mut self, name: &str, value: Range<u32>) {
+        let start = self.names.len() as u32;
+        self.names.push_str(name);
+        self.name_filter |= name_bit(name);
+        self.headers.push(HeaderSpan { name: start..self.names.len() as u32, value });
+    }
+
+    /// Whether there may be a header of that name. Each request asks for dozens that it does not have. Inlined, this is one comparison with a
+    /// constant.
+    #[inline]
+    fn may_have(&self, name: &str) -> bool {
+        self.name_filter & name_bit(name) != 0
+    }
+
+    /// The first header of that name (in lower case).
+    #[inline]
+    pub fn header_bytes(&self, name: &str) -> Option<&[u8]> {
+        if self.may_have(name) { self.find(name) } else { None }
+    }
+
+    fn find(&self, name: &str) -> Option<&[u8]> {
+        let found = self.headers.iter().find(|header| self.is_named(header, name));
+        found.map(|header| self.slice(&header.value))
+    }
+
+    /// The values of all headers of that name, whatever its case.
+    pub(crate) fn values(&self, name: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let is_same = move |header: &&HeaderSpan| self.name(header).as_bytes().eq_ignore_ascii_case(name);
+        self.headers.iter().chain(&self.ignored).filter(is_same).map(|header| self.slice(&header.value))
+    }
+
+    /// [`Head::header_bytes`] as text. A value that is not UTF-8 counts as absent.
+    #[inline]
+    pub fn header(&self, name: &str) -> Option<&str> {
+        if self.may_have(name) { self.find_text(name) } else { None }
+    }
+
+    fn find_text(&self, name: &str) -> Option<&str> {
+        self.find(name).and_then(|value| std::str::from_utf8(value).ok())
+    }
+
+    fn slice(&self, span: &Range<u32>) -> &[u8] {
+        &self.bytes[span.start as usize..span.end as usize]
+    }
+
+    fn name(&self, header: &HeaderSpan) -> &str {
+        &self.names[header.name.start as usize..header.name.end as usize]
+    }
+
+    /// Compares the lengths first, which are mostly enough.
+    fn is_named(&self, header: &HeaderSpan, name: &str) -> bool {
+        header.name.len() == name.len() && self.name(header) == name
+    }
+}
+
+/// The bit of a name in the filter, whatever its case. Other names may have the same.
+#[inline]
+fn name_bit(name: &str) -> u64 {
+    let last = name.as_bytes().last().map_or(0, u8::to_ascii_lowercase);
+    1 << ((name.len() * 11 + usize::from(last)) % 64)
+}
+
+/// The range of `part`, a slice of `whole`.
+fn span_in(whole: &[u8], part: &[u8]) -> Range<u32> {
+    let start = part.as_ptr() as usize - whole.as_ptr() as usize;
+    debug_assert!(start + part.len() <= whole.len());
+    start as u32..(start + part.len()) as u32
+}
+
+fn has_bare_line_feed(head: &[u8]) -> bool {
+    memchr::memchr_iter(b'\n', head).any(|at| at == 0 || head[at - 1] != b'\r')
+}
+
+/// Digits only: no sign, no space, no list.
+fn parse_length(value: &[u8]) -> Option<u64> {
+    if value.is_empty() || value.len() > 19 || !value.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    Some(value.iter().fold(0, |length, digit| length * 10 + u64::from(digit - b'0')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Head, HeadError> {
+        let mut head = Head::default();
+        match head.parse(text.as_bytes())? {
+            Some(bytes) => {
+                assert_eq!(bytes, text.len());
+                Ok(head)
+            }
+            None => panic!("partial: {text:?}"),
+        }
+    }
+
+    #[test]
+    fn a_head_is_read_with_its_headers_in_lower_case() {
+        let head = parse(
+            "PUT /b/k%20?x HTTP/1.1\r\nHost: h:9000\r\nX-Amz-Meta-Name:  some Value \r\nContent-Length: 12\r\n\r\n",
+        )
+        .unwrap();
+        assert_eq!(head.method(), Method::Put);
+        assert_eq!(head.method_text(), "PUT");
+        assert_eq!(head.target(), b"/b/k%20?x");
+        assert_eq!(head.header("x-amz-meta-name"), Some("some Value"));
+        assert_eq!(head.header("X-Amz-Meta-Name"), None);
+        // What a proxy may add to a presigned request.
+        let presigned = parse("GET / HTTP/1.1\r\nHost: h\r\nAuthorization: \r\n\r\n").unwrap();
+        assert_eq!(presigned.header_bytes("authorization"), None);
+        assert_eq!(head.framing(), Framing::Length(12));
+        assert!(head.keep_alive());
+        assert!(!head.expects_continue());
+    }
+
+    #[test]
+    fn a_head_that_has_not_ended_waits_and_every_prefix_of_one_does() {
+        let text = b"GET / HTTP/1.1\r\nHost: h\r\n\r\nGET /next";
+        let mut head = Head::default();
+        for end in 0..27 {
+            assert_eq!(head.parse(&text[..end]), Ok(None), "{end}");
+        }
+        assert_eq!(head.parse(text), Ok(Some(27)));
+    }
+
+    #[test]
+    fn a_head_is_reused() {
+        let mut head = Head::default();
+        head.parse(b"PUT /1 HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n")
+            .unwrap();
+        assert!(head.expects_continue());
+        head.parse(b"GET /2 HTTP/1.1\r\nHost: b\r\n\r\n").unwrap();
+        assert_eq!(head.framing(), Framing::None);
+        assert!(!head.expects_continue());
+        assert_eq!(head.headers().count(), 1);
+    }
+
+    #[test]
+    fn the_connection_header_decides_what_comes_after() {
+        for (version, header, expected) in [
+            ("1.1", "", true),
+            ("1.1", "Connection: close\r\n", false),
+            ("1.1", "Connection: Keep-Alive\r\n", true),
+            ("1.1", "Connection: te, Close\r\n", false),
+            ("1.0", "", false),
+            ("1.0", "Connection: keep-alive\r\n", true),
+            ("1.0", "Connection: keep-alive, close\r\n", false),
+        ] {
+            let head = parse(&format!("GET / HTTP/{version}\r\nHost: h\r\n{header}\r\n")).unwrap();
+            assert_eq!(head.keep_alive(), expected, "{version} {header}");
+        }
+    }
+
+    #[test]
+    fn heads_that_two_parties_could_read_differently_are_refused() {
+        for (lines, expected) in [
+            ("Content-Length: 5\r\nTransfer-Encoding: chunked\r\n", HeadError::Ambiguous),
+            ("Content-Length: 5\r\nContent-Length: 5\r\n", HeadError::Ambiguous),
+            ("Content-Length: 5\r\nContent-Length: 6\r\n", HeadError::Ambiguous),
+            ("Content-Length: 5, 5\r\n", HeadError::Ambiguous),
+            ("Content-Length: +5\r\n", HeadError::Ambiguous),
+            ("Content-Length: -1\r\n", HeadError::Ambiguous),
+            ("Content-Length: 0x10\r\n", HeadError::Ambiguous),
+            ("Content-Length:\r\n", HeadError::Ambiguous),
+            ("Content-Length: 99999999999999999999\r\n", HeadError::Ambiguous),
+            ("Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n", HeadError::Ambiguous),
+            ("Transfer-Encoding: gzip, chunked\r\n", HeadError::TransferCoding),
+            ("Transfer-Encoding: identity\r\n", HeadError::TransferCoding),
+            ("Transfer-Encoding: xchunked\r\n", HeadError::TransferCoding),
+            ("Transfer-Encoding : chunked\r\n", HeadError::Malformed),
+            ("Host: other\r\n", HeadError::Host),
+            ("x-amz-copy-source: a/b\r\nX-Amz-Copy-Source: c\r\n", HeadError::Repeated),
+            ("Range: bytes=0-1\r\nRange: bytes=0-1\r\n", HeadError::Repeated),
+            ("X: a\n", HeadError::Malformed),
+            ("X: a\r\n b\r\n", HeadError::Malformed),
+            ("X: a\0b\r\n", HeadError::Malformed),
+            ("X\u{7f}: a\r\n", HeadError::Malformed),
+            ("no colon\r\n", HeadError::Malformed),
+            (": empty\r\n", HeadError::Malformed),
+        ] {
+            let mut head = Head::default();
+            let text = format!("PUT /b/k HTTP/1.1\r\nHost: h\r\n{lines}\r\n");
+            assert_eq!(head.parse(text.as_bytes()), Err(expected), "{lines:?}");
+        }
+        for (text, expected) in [
+            ("GET / HTTP/1.1\r\n\r\n", HeadError::Host),
+            ("GET / HTTP/2.0\r\nHost: h\r\n\r\n", HeadError::Version),
+            ("GET / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n", HeadError::Ambiguous),
+            ("GET  / HTTP/1.1\r\nHost: h\r\n\r\n", HeadError::Malformed),
+            ("GET /a b HTTP/1.1\r\nHost: h\r\n\r\n", HeadError::Version),
+            ("\u{16}\u{3}\u{1}", HeadError::Malformed),
+        ] {
+            assert_eq!(Head::default().parse(text.as_bytes()).map(|_| ()), Err(expected), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_head_over_its_limits_is_refused_before_it_ends() {
+        let long = format!("GET /{} HTTP/1.1\r\nHost: h\r\n", "a".repeat(HEAD_BYTES_MAX));
+        assert_eq!(Head::default().parse(long.as_bytes()), Err(HeadError::TooLarge));
+        let many = format!("GET / HTTP/1.1\r\nHost: h\r\n{}\r\n", "A: b\r\n".repeat(HEADERS_MAX));
+        assert_eq!(Head::default().parse(many.as_bytes()), Err(HeadError::TooLarge));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_bytes_break_the_parser(bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..200)) {
+            let _ = Head::default().parse(&bytes);
+        }
+
+        #[test]
+        fn no_header_value_breaks_the_parser(name in "[A-Za-z-]{1,20}", value in "[ -~\t]{0,60}") {
+            let text = format!("GET / HTTP/1.1\r\nHost: h\r\n{name}: {value}\r\n\r\n");
+            let mut head = Head::default();
+            if head.parse(text.as_bytes()).is_ok() {
+                let lower = name.to_ascii_lowercase();
+                proptest::prop_assert!(head.headers().any(|(n, v)| n == lower && v == value.trim().as_bytes()));
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The lock of an object in headers, as requests and responses have it.
+
+use crate::protocol::date;
+use buckets_engine::api::{ObjectLock, RetentionMode};
+
+pub(crate) const MODE: &str = "x-amz-object-lock-mode";
+pub(crate) const UNTIL: &str = "x-amz-object-lock-retain-until-date";
+pub(crate) const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
+
+/// Adds the headers of a lock to a request or a response.
+pub fn add_lock(lock: &ObjectLock, mut add: impl FnMut(&str, &str)) {
+    if let Some(retention) = lock.retention {
+        add(MODE, mode_name(retention.mode));
+        add(UNTIL, date::iso8601_millis(retention.until_unix_ms).as_str());
+    }
+    if let Some(is_held) = lock.legal_hold {
+        add(LEGAL_HOLD, hold_name(is_held));
+    }
+}
+
+/// What another version needs for the same lock. Nothing if it has ended: a bucket without object lock takes such a version, too.
+pub fn lasting(lock: &ObjectLock, now_unix_ms: u64) -> ObjectLock {
+    ObjectLock {
+        retention: lock.retention.filter(|retention| retention.until_unix_ms > now_unix_ms),
+        legal_hold: lock.legal_hold.filter(|is_held| *is_held),
+    }
+}
+
+pub(crate) fn mode_name(mode: RetentionMode) -> &'static str {
+    match mode {
+        RetentionMode::Governance => "GOVERNANCE",
+        RetentionMode::Compliance => "COMPLIANCE",
+    }
+}
+
+pub(crate) fn mode_named(name: &str) -> Option<RetentionMode> {
+    [RetentionMode::Governance, RetentionMode::Compliance].into_iter().find(|mode| mode_name(*mode) == name)
+}
+
+pub(crate) fn hold_name(is_held: bool) -> &'static str {
+    if is_held { "ON" } else { "OFF" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_engine::api::Retention;
+
+    #[test]
+    fn only_a_lock_that_lasts_is_copied() {
+        let lock = |until_unix_ms, is_held| ObjectLock {
+            retention: Some(Retention { mode: RetentionMode::Governance, until_unix_ms }),
+            legal_hold: Some(is_held),
+        };
+        assert_eq!(lasting(&lock(5000, false), 5000), ObjectLock::default());
+        assert_eq!(lasting(&lock(5001, true), 5000), lock(5001, true));
+    }
+}

@@ -1,0 +1,338 @@
+//! Notification rules of a bucket: which events go to which targets.
+//! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/EventNotifications.html>
+
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::key_filter::Side;
+use crate::protocol::s3::replication::ReplicationRules;
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
+use buckets_engine::api::EventKind;
+use serde::{Deserialize, Serialize};
+
+const RULES_MAX: usize = 100;
+
+/// The events that exist here. AWS has more, which never happen here.
+const EVENTS: &[&str] = &[
+    "s3:ObjectCreated:*",
+    "s3:ObjectCreated:Put",
+    "s3:ObjectCreated:Post",
+    "s3:ObjectCreated:Copy",
+    "s3:ObjectCreated:CompleteMultipartUpload",
+    "s3:ObjectRemoved:*",
+    "s3:ObjectRemoved:Delete",
+    "s3:ObjectRemoved:DeleteMarkerCreated",
+    "s3:LifecycleExpiration:*",
+    "s3:LifecycleExpiration:Delete",
+    "s3:LifecycleExpiration:DeleteMarkerCreated",
+    "s3:ObjectTagging:*",
+    "s3:ObjectTagging:Put",
+    "s3:ObjectTagging:Delete",
+    "s3:ObjectAcl:Put",
+];
+
+/// The events that MinIO calls otherwise than AWS, with its names.
+const MINIO_NAMES: &[(EventKind, &str)] = &[
+    (EventKind::Tagged, "ObjectCreated:PutTagging"),
+    (EventKind::Untagged, "ObjectCreated:DeleteTagging"),
+    (EventKind::Expired, "ObjectRemoved:Delete"),
+    (EventKind::ExpiredWithMarker, "ObjectRemoved:DeleteMarkerCreated"),
+];
+
+/// What AWS distinguishes. Here the configuration says what a target is.
+const KINDS: &[(&str, &str)] = &[
+    ("QueueConfiguration", "Queue"),
+    ("TopicConfiguration", "Topic"),
+    ("CloudFunctionConfiguration", "CloudFunction"),
+];
+
+/// The rules of a bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NotificationRules {
+    pub rules: Vec<NotificationRule>,
+    /// Whether the bucket has a change feed: AWS's `EventBridgeConfiguration`, which sends all events.
+    pub has_feed: bool,
+    /// Where its objects are copied. The rules are kept together, because the same events are for both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<ReplicationRules>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NotificationRule {
+    pub(crate) id: String,
+    /// The place in [`KINDS`].
+    kind: usize,
+    pub arn: String,
+    events: Vec<String>,
+    prefix: Option<String>,
+    suffix: Option<String>,
+    /// The filters of a listener were decoded with its query. Those of a stored rule may be encoded, as AWS demands.
+    #[serde(skip)]
+    is_decoded: bool,
+}
+
+/// The name of a target in its ARN: `arn:minio:sqs::NAME:webhook` (or `kafka` and so on) or `arn:aws:sqs:REGION:ACCOUNT:NAME`.
+pub fn target_of(arn: &str) -> Option<&str> {
+    let fields: Vec<&str> = arn.split(':').collect();
+    match fields[..] {
+        ["arn", "minio", _, _, name, _] | ["arn", "aws", _, _, _, name] if !name.is_empty() => Some(name),
+        _ => None,
+    }
+}
+
+/// Why an event is refused, and what to use instead.
+fn unsupported_event(event: &str) -> S3Error {
+    let message = match event {
+        _ if event.starts_with("s3:ObjectAccessed:") => {
+            "Events for reads are not supported. With mc, name the others: mc event add --event put,delete"
+        }
+        "s3:ObjectCreated:PutTagging" | "s3:ObjectCreated:DeleteTagging" => {
+            "The events about tags are called s3:ObjectTagging:Put and s3:ObjectTagging:Delete."
+        }
+        _ => "A specified event is not supported for notifications.",
+    };
+    S3Error::invalid_argument(message, "Event", event)
+}
+
+impl NotificationRule {
+    /// For a client that listens. Clients ask for events that never happen here by default, so it is refused only if it would hear nothing.
+    pub(crate) fn of_listener(
+        events: Vec<String>,
+        prefix: Option<&str>,
+        suffix: Option<&str>,
+        is_as_minio: bool,
+    ) -> S3Result<NotificationRule> {
+        let (prefix, suffix) = (prefix.map(str::to_owned), suffix.map(str::to_owned));
+        let rule =
+            NotificationRule { events, prefix, suffix, is_decoded: true, ..NotificationRule::default() };
+        rule.check_filters(is_as_minio)?;
+        let of_minio = MINIO_NAMES.iter().filter(|_| is_as_minio).map(|(_, name)| *name);
+        let mut possible = EVENTS.iter().filter_map(|event| event.strip_prefix("s3:")).chain(of_minio);
+        match possible.any(|name| rule.names(name)) {
+            true => Ok(rule),
+            false => Err(unsupported_event(rule.events.first().map_or("", String::as_str))),
+        }
+    }
+
+    /// The name by which it asks for an event, such as `ObjectCreated:Put`. `None` if it does not ask for it.
+    pub(crate) fn name_of(&self, event: EventKind, key: &str, is_as_minio: bool) -> Option<&'static str> {
+        let of_minio = MINIO_NAMES.iter().filter(|(kind, _)| is_as_minio && *kind == event);
+        let name = of_minio.map(|(_, name)| *name).chain([event.name()]).find(|name| self.names(name))?;
+        let is_met = |(side, filter): (Side, &str)| {
+            side.matches(filter, key, is_as_minio) || !self.is_decoded && side.matches_encoded(filter, key)
+        };
+        self.filters().all(is_met).then_some(name)
+    }
+
+    fn names(&self, event: &str) -> bool {
+        self.events.iter().any(|pattern| {
+            let pattern = pattern.strip_prefix("s3:").unwrap_or(pattern);
+            pattern.strip_suffix('*').map_or(pattern == event, |start| event.starts_with(start))
+        })
+    }
+
+    fn filters(&self) -> impl Iterator<Item = (Side, &str)> {
+        let both = [(Side::Prefix, &self.prefix), (Side::Suffix, &self.suffix)];
+        both.into_iter().filter_map(|(side, filter)| Some((side, filter.as_deref()?)))
+    }
+
+    fn check_filters(&self, is_as_minio: bool) -> S3Result<()> {
+        self.filters().try_for_each(|(side, filter)| side.check(filter, is_as_minio))
+    }
+}
+
+impl NotificationRules {
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty() && !self.has_feed && self.replication.is_none()
+    }
+
+    /// From the body of PutBucketNotificationConfiguration. `has_target`: whether there is a target of this name.
+    pub(crate) fn from_xml(
+        document: &[u8],
+        is_as_minio: bool,
+        has_target: impl Fn(&str) -> bool,
+    ) -> S3Result<NotificationRules> {
+        let (mut rules, mut rule, mut wrong) = (Vec::new(), NotificationRule::default(), None);
+        let mut has_feed = false;
+        let (mut name, mut value) = (String::new(), String::new());
+        reader::read(document, |path, text| {
+            let Some(path) = path.strip_prefix("NotificationConfiguration") else { return Err(MalformedXml) };
+            let (element, field) =
+                match path.strip_prefix('/').map(|path| path.split_once('/').unwrap_or((path, ""))) {
+                    None if path.is_empty() => return Ok(()),
+                    None => return Err(MalformedXml),
+                    Some(("EventBridgeConfiguration", _)) => {
+                        has_feed = true;
+                        return Ok(());
+                    }
+                    Some(path) => path,
+                };
+            let kind = KINDS.iter().position(|(kind, _)| *kind == element).ok_or(MalformedXml)?;
+            match field {
+                "" => rules.push(NotificationRule { kind, ..std::mem::take(&mut rule) }),
+                "Id" => text.trim().clone_into(&mut rule.id),
+                "Event" => rule.events.push(text.trim().to_owned()),
+                // Ignoring a second target, or text in a filter, would send other events than the rule names.
+                field if field == KINDS[kind].1 && rule.arn.is_empty() => {
+                    text.trim().clone_into(&mut rule.arn)
+                }
+                "Filter/S3Key/FilterRule/Name" => name = text.trim().to_ascii_lowercase(),
+                "Filter/S3Key/FilterRule/Value" => text.clone_into(&mut value),
+                "Filter/S3Key/FilterRule" => {
+                    let (name, value) = (std::mem::take(&mut name), std::mem::take(&mut value));
+                    let filter = match name.as_str() {
+                        "prefix" => &mut rule.prefix,
+                        "suffix" => &mut rule.suffix,
+                        _ => {
+                            let message = "filter rule name must be either prefix or suffix";
+                            wrong = Some(S3Error::invalid_argument(message, "FilterRule.Name", &name));
+                            return Ok(());
+                        }
+                    };
+                    if filter.replace(value).is_some() {
+                        let message = "Cannot specify more than one prefix rule or suffix rule in a filter.";
+                        wrong = Some(S3Error::invalid_argument(message, "FilterRule.Name", &name));
+                    }
+                }
+                "Filter" | "Filter/S3Key" if text.trim().is_empty() => {}
+                _ => return Err(MalformedXml),
+            }
+            Ok(())
+        })?;
+        if let Some(error) = wrong {
+            return Err(error);
+        }
+        if rules.len() > RULES_MAX {
+            return Err(Code::MalformedXML.into());
+        }
+        for (number, rule) in rules.iter_mut().enumerate() {
+            if rule.id.is_empty() {
+                rule.id = format!("rule-{}", number + 1);
+            }
+            if rule.events.is_empty() {
+                return Err(Code::MalformedXML.into());
+            }
+            if let Some(event) = rule.events.iter().find(|event| !EVENTS.contains(&event.as_str())) {
+                return Err(unsupported_event(event));
+            }
+            rule.check_filters(is_as_minio)?;
+            if !target_of(&rule.arn).is_some_and(&has_target) {
+                let message = "Unable to validate the following destination configurations";
+                return Err(S3Error::invalid_argument(message, KINDS[rule.kind].1, &rule.arn));
+            }
+        }
+        Ok(NotificationRules { rules, has_feed, replication: None })
+    }
+
+    pub(crate) fn to_xml(&self, is_as_minio: bool) -> XmlWriter {
+        let mut xml = XmlWriter::with_root("NotificationConfiguration");
+        for rule in &self.rules {
+            let (element, target) = KINDS.get(rule.kind).copied().unwrap_or(KINDS[0]);
+            xml.open(element);
+            xml.text("Id", &rule.id);
+            xml.text(target, &rule.arn);
+            rule.events.iter().for_each(|event| xml.text("Event", event));
+            if rule.prefix.is_some() || rule.suffix.is_some() {
+                xml.open("Filter");
+                xml.open("S3Key");
+                for (side, filter) in rule.filters() {
+                    xml.open("FilterRule");
+                    xml.text("Name", side.name(is_as_minio));
+                    xml.text("Value", filter);
+                    xml.close("FilterRule");
+                }
+                xml.close("S3Key");
+                xml.close("Filter");
+            }
+            xml.close(element);
+        }
+        if self.has_feed {
+            xml.text("EventBridgeConfiguration", "");
+        }
+        xml
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(rule: &str) -> Result<NotificationRules, Code> {
+        let text = format!("<NotificationConfiguration xmlns='x'>{rule}</NotificationConfiguration>");
+        NotificationRules::from_xml(text.as_bytes(), false, |name| name == "orders")
+            .map_err(|error| error.code)
+    }
+
+    #[test]
+    fn rules_match_events_prefixes_and_suffixes() {
+        let rules = read(
+            "<QueueConfiguration><Id>one</Id><Queue>arn:minio:sqs::orders:webhook</Queue>\
+             <Event>s3:ObjectCreated:*</Event><Event>s3:ObjectRemoved:Delete</Event><Filter><S3Key>\
+             <FilterRule><Name>prefix</Name><Value>in/</Value></FilterRule>\
+             <FilterRule><Name>Suffix</Name><Value>.jpg</Value></FilterRule></S3Key></Filter></QueueConfiguration>\
+             <EventBridgeConfiguration/>",
+        );
+        let rules = rules.unwrap();
+        let rule = &rules.rules[0];
+        for (event, key, expected) in [
+            (EventKind::Copy, "in/a.jpg", true),
+            (EventKind::Removed, "in/a.jpg", true),
+            (EventKind::DeleteMarker, "in/a.jpg", false),
+            (EventKind::Put, "a.jpg", false),
+            (EventKind::Put, "in/a.png", false),
+        ] {
+            assert_eq!(rule.name_of(event, key, false), expected.then(|| event.name()), "{event:?} {key}");
+        }
+        let again = NotificationRules::from_xml(&rules.to_xml(false).into_bytes(), false, |_| true);
+        assert_eq!(again.unwrap(), rules);
+    }
+
+    #[test]
+    fn prefixes_and_suffixes_may_be_encoded() {
+        let listener = |prefix, suffix| {
+            let events = vec!["s3:ObjectCreated:*".to_owned()];
+            NotificationRule::of_listener(events, Some(prefix), Some(suffix), false).unwrap()
+        };
+        let rule = |prefix, suffix| NotificationRule { is_decoded: false, ..listener(prefix, suffix) };
+        let matches = |rule: NotificationRule, key| rule.name_of(EventKind::Put, key, false).is_some();
+        for (prefix, suffix, expected) in [
+            ("my folder/", ".é", true),
+            ("my+folder%2F", ".%C3%A9", true),
+            ("my%20folder/", "", true),
+            ("my-folder/", "", false),
+            ("my+folder/", "%", false),
+        ] {
+            assert_eq!(matches(rule(prefix, suffix), "my folder/a.é"), expected, "{prefix} {suffix}");
+        }
+        assert!(matches(rule("a+b", "100%"), "a+b is 100%"));
+        assert!(matches(listener("a+b", ""), "a+b") && !matches(listener("a+b", ""), "a b"));
+    }
+
+    #[test]
+    fn rules_without_a_target_or_with_unknown_events_are_refused() {
+        let rule = |arn: &str, event: &str| {
+            format!("<TopicConfiguration><Topic>{arn}</Topic><Event>{event}</Event></TopicConfiguration>")
+        };
+        let arn = "arn:aws:sns:us-east-1:000000000000:orders";
+        assert_eq!(read(&rule(arn, "s3:ObjectCreated:Put")).unwrap().rules[0].id, "rule-1");
+        assert_eq!(read("").unwrap(), NotificationRules::default());
+        for (text, code) in [
+            (
+                rule("arn:aws:sns:us-east-1:000000000000:others", "s3:ObjectCreated:Put"),
+                Code::InvalidArgument,
+            ),
+            (rule("orders", "s3:ObjectCreated:Put"), Code::InvalidArgument),
+            (rule(arn, "s3:Anything"), Code::InvalidArgument),
+            ("<TopicConfiguration/>".to_owned(), Code::MalformedXML),
+            (rule(&format!("{arn}</Topic><Topic>{arn}"), "s3:ObjectCreated:Put"), Code::MalformedXML),
+            (
+                rule(arn, "s3:ObjectCreated:Put").replace("<Event>", "<Filter>in/</Filter><Event>"),
+                Code::MalformedXML,
+            ),
+            ("<Other/>".to_owned(), Code::MalformedXML),
+        ] {
+            assert_eq!(read(&text), Err(code), "{text}");
+        }
+    }
+}

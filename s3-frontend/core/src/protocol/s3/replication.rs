@@ -1,0 +1,473 @@
+//! Replication rules of a bucket: which objects are copied to which other deployments.
+//! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/replication-add-config.html>
+//!
+//! What must hold: a configuration that asks for something that does not happen here is refused. The exception are the rules of `mc`,
+//! which ask for more by default: they are returned with `Disabled` for what does not happen.
+
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::tags::Tags;
+use crate::protocol::s3::xml::reader::{self, MalformedXml};
+use crate::protocol::s3::xml::writer::XmlWriter;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// What comes before the name of a target, which stands where AWS names a bucket.
+const ARN_BEGIN: &str = "arn:aws:s3:::";
+/// A region, the name of a target and its bucket follow, with colons between them.
+const MINIO_ARN_BEGIN: &str = "arn:minio:replication:";
+
+const EXISTING_OBJECTS: &str = "ExistingObjectReplication";
+/// Deletions of versions, and changes of copies.
+const NOT_COPIED: [&str; 2] = ["DeleteReplication", "SourceSelectionCriteria/ReplicaModifications"];
+
+/// How MinIO's clients name a target.
+pub fn minio_arn(target: &str, bucket: &str) -> String {
+    format!("{MINIO_ARN_BEGIN}:{target}:{bucket}")
+}
+
+/// The name of the target in an ARN of either form.
+pub fn target_of_arn(arn: &str) -> &str {
+    let of_minio = || arn.strip_prefix(MINIO_ARN_BEGIN)?.split(':').nth(1);
+    arn.strip_prefix(ARN_BEGIN).or_else(of_minio).unwrap_or(arn)
+}
+
+/// The replication rules of a bucket, in the order in which they came.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ReplicationRules {
+    /// AWS's role that copies. Here it has no meaning, but clients get it back.
+    role: String,
+    rules: Vec<ReplicationRule>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ReplicationRule {
+    id: String,
+    priority: Option<i32>,
+    is_enabled: bool,
+    prefix: String,
+    /// An object must have all of these. Each is `name=value`, as objects have them.
+    tags: Vec<String>,
+    /// Clients get the conditions back inside of `And`.
+    has_and: bool,
+    /// Whether an object that is deleted here is deleted there, too.
+    pub copies_delete_markers: bool,
+    /// The name of the target.
+    pub target: String,
+    /// How the rule names it, if that is in MinIO's form. Clients get it back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    minio_arn: Option<String>,
+    /// Clients get it back.
+    storage_class: Option<String>,
+    /// Elements with a status, as they were sent: Terraform expects them back, also where they change nothing.
+    statuses: Vec<(String, bool)>,
+    /// The form without `Filter`, in which clients get it back.
+    is_first_version: bool,
+}
+
+impl ReplicationRule {
+    fn arn(&self) -> String {
+        self.minio_arn.clone().unwrap_or_else(|| format!("{ARN_BEGIN}{}", self.target))
+    }
+
+    fn asks_for_existing_objects(&self) -> bool {
+        self.is_enabled && self.statuses.iter().any(|(element, is_on)| element == EXISTING_OBJECTS && *is_on)
+    }
+
+    /// Finds the name of the target in MinIO's ARN, and decides about the statuses that only MinIO's rules may enable.
+    fn settle(&mut self, has_target: impl Fn(&str) -> bool) -> S3Result<()> {
+        if self.target.starts_with(MINIO_ARN_BEGIN) && !has_target(&self.target) {
+            let name = target_of_arn(&self.target).to_owned();
+            self.minio_arn = Some(std::mem::replace(&mut self.target, name));
+        }
+        for (element, is_enabled) in self.statuses.iter_mut().filter(|(_, is_enabled)| *is_enabled) {
+            let is_not_copied = NOT_COPIED.contains(&element.as_str());
+            if self.minio_arn.is_none() && (is_not_copied || element == EXISTING_OBJECTS) {
+                return Err(S3Error::not_implemented(&format!(
+                    "ReplicationConfiguration/Rule/{element}/Status"
+                )));
+            }
+            *is_enabled = !is_not_copied;
+        }
+        Ok(())
+    }
+}
+
+impl ReplicationRules {
+    /// How the rules name a target; `None` if none of them does.
+    pub fn arn_of(&self, target: &str) -> Option<String> {
+        self.rules.iter().find(|rule| rule.target == target).map(ReplicationRule::arn)
+    }
+
+    /// Whether a rule asks to copy existing objects that no earlier rule asked for.
+    pub fn asks_for_more_existing_objects(&self, earlier: &ReplicationRules) -> bool {
+        let asks = ReplicationRule::asks_for_existing_objects;
+        !self.selections(asks).is_subset(&earlier.selections(asks))
+    }
+
+    /// Whether an enabled rule has a target or a filter that no enabled rule had earlier.
+    pub fn copies_other_objects(&self, earlier: &ReplicationRules) -> bool {
+        !self.selections(|rule| rule.is_enabled).is_subset(&earlier.selections(|rule| rule.is_enabled))
+    }
+
+    /// The target, the prefix and the tags of each chosen rule.
+    fn selections(&self, is_chosen: fn(&ReplicationRule) -> bool) -> BTreeSet<(&str, &str, &[String])> {
+        let chosen = self.rules.iter().filter(|rule| is_chosen(rule));
+        chosen.map(|rule| (rule.target.as_str(), rule.prefix.as_str(), rule.tags.as_slice())).collect()
+    }
+
+    /// From the body of PutBucketReplication. `has_target`: whether there is a target of this name.
+    pub fn from_xml(document: &[u8], has_target: impl Fn(&str) -> bool) -> S3Result<ReplicationRules> {
+        let (mut found, mut rule, mut unsupported) =
+            (ReplicationRules::default(), ReplicationRule::default(), None);
+        let (mut status, mut has_filter, mut copies_delete_markers) = (None, false, None);
+        let (mut tag, mut tags, mut tags_of_rules) = ((None, None), Vec::new(), Vec::new());
+        reader::read(document, |path, text| {
+            let Some(path) = path.strip_prefix("ReplicationConfiguration") else { return Err(MalformedXml) };
+            let (untrimmed, text) = (text, text.trim());
+            let Some(field) = path.strip_prefix("/Rule") else {
+                match path {
+                    "" => {}
+                    "/Role" => text.clone_into(&mut found.role),
+                    _ => return Err(MalformedXml),
+                }
+                return Ok(());
+            };
+            let is_enabled = || match text {
+                "Enabled" => Ok(true),
+                "Disabled" => Ok(false),
+                _ => Err(MalformedXml),
+            };
+            let field = field.strip_prefix('/').unwrap_or(field);
+            rule.has_and |= field.starts_with("Filter/And/");
+            if let Some(element) = field.strip_suffix("/Status") {
+                // MinIO's SDK for Go writes an empty status, `And` and `Tag` for what is not set.
+                if text.is_empty() {
+                    return Ok(());
+                }
+                rule.statuses.push((element.to_owned(), is_enabled()?));
+            }
+            match field {
+                "" => {
+                    let rule = std::mem::take(&mut rule);
+                    let is_enabled = status.take().ok_or(MalformedXml)?;
+                    let is_first_version = !std::mem::take(&mut has_filter);
+                    // In the first version delete markers are copied unless the rule says otherwise.
+                    let copies_delete_markers = copies_delete_markers.take().unwrap_or(is_first_version);
+                    let tags = std::mem::take(&mut tags);
+                    if !rule.has_and && tags.len() + usize::from(!rule.prefix.is_empty()) > 1 {
+                        return Err(MalformedXml);
+                    }
+                    tags_of_rules.push(tags);
+                    found.rules.push(ReplicationRule {
+                        is_enabled,
+                        is_first_version,
+                        copies_delete_markers,
+                        ..rule
+                    });
+                }
+                "ID" => text.clone_into(&mut rule.id),
+                "Priority" => rule.priority = Some(text.parse().map_err(|_| MalformedXml)?),
+                "Status" => status = Some(is_enabled()?),
+                // Ignoring text or a repeated element would copy other objects than the rule names, or to fewer targets.
+                "Filter" | "Filter/And" if !text.is_empty() => return Err(MalformedXml),
+                "Prefix" | "Filter/Prefix" | "Filter/And/Prefix" if !rule.prefix.is_empty() => {
+                    return Err(MalformedXml);
+                }
+                "Filter/Tag/Key" | "Filter/And/Tag/Key" if tag.0.is_some() => return Err(MalformedXml),
+                "Filter/Tag/Value" | "Filter/And/Tag/Value" if tag.1.is_some() => return Err(MalformedXml),
+                "Destination/Bucket" if !rule.target.is_empty() => return Err(MalformedXml),
+                "Filter" => has_filter = true,
+                "Filter/And" => {}
+                "Prefix" | "Filter/Prefix" | "Filter/And/Prefix" => untrimmed.clone_into(&mut rule.prefix),
+                "Filter/Tag/Key" | "Filter/And/Tag/Key" => tag.0 = Some(untrimmed.to_owned()),
+                "Filter/Tag/Value" | "Filter/And/Tag/Value" => tag.1 = Some(untrimmed.to_owned()),
+                "Filter/Tag" | "Filter/And/Tag" => match std::mem::take(&mut tag) {
+                    (Some(key), Some(value)) => tags.push((key, value)),
+                    (None, None) if text.is_empty() => {}
+                    _ => return Err(MalformedXml),
+                },
+                "DeleteMarkerReplication/Status" => copies_delete_markers = Some(is_enabled()?),
+                "Destination/Bucket" => {
+                    text.strip_prefix(ARN_BEGIN).unwrap_or(text).clone_into(&mut rule.target);
+                }
+                // Everything is copied, whatever encrypts it.
+                "SourceSelectionCriteria/SseKmsEncryptedObjects/Status" if is_enabled()? => {}
+                "Destination"
+                | "DeleteMarkerReplication"
+                | "SourceSelectionCriteria"
+                | "SourceSelectionCriteria/SseKmsEncryptedObjects"
+                | "SourceSelectionCriteria/ReplicaModifications"
+                | "ExistingObjectReplication"
+                | "DeleteReplication" => {}
+                "Destination/StorageClass" if text == "STANDARD" => {
+                    rule.storage_class = Some(text.to_owned())
+                }
+                "SourceSelectionCriteria/ReplicaModifications/Status"
+                | "ExistingObjectReplication/Status"
+                | "DeleteReplication/Status" => {}
+                other => unsupported = unsupported.take().or(Some(other.to_owned())),
+            }
+            Ok(())
+        })?;
+        if let Some(what) = unsupported {
+            return Err(S3Error::not_implemented(&format!("ReplicationConfiguration/Rule/{what}")));
+        }
+        if found.rules.is_empty() {
+            return Err(Code::MalformedXML.into());
+        }
+        for ((number, rule), tags) in (1..).zip(&mut found.rules).zip(tags_of_rules) {
+            rule.settle(&has_target)?;
+            if rule.id.is_empty() {
+                rule.id = format!("rule-{number}");
+            }
+            rule.tags = Tags::from_pairs(tags)?.to_stored_tags();
+            if rule.copies_delete_markers && !rule.tags.is_empty() {
+                return Err(Code::InvalidRequest.with_message(
+                    "Delete marker replication is not supported if any Tag filter is specified. Please refer to S3 Developer \
+                     Guide for more information.",
+                ));
+            }
+            if !has_target(&rule.target) {
+                let message = format!(
+                    "Destination bucket must exist. Here it is the name of a target that `bucketsctl replication target list` \
+                     shows, such as arn:aws:s3:::backup (found {:?}).",
+                    rule.target
+                );
+                return Err(Code::InvalidRequest.with_message(message));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The rules that apply to an object with these tags: for each target the one with the highest priority.
+    pub fn of_object<'a>(
+        &'a self,
+        key: &'a str,
+        tagging: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a ReplicationRule> {
+        let has_tag = move |tag: &String| {
+            tagging.is_some_and(|tagging| tagging.split('&').any(|present| present == tag))
+        };
+        let applies = move |rule: &&ReplicationRule| {
+            rule.is_enabled && key.starts_with(&rule.prefix) && rule.tags.iter().all(has_tag)
+        };
+        // One pass: there can be a thousand rules, but only as many targets as the operator has configured.
+        let mut chosen: Vec<&ReplicationRule> = Vec::new();
+        for rule in self.rules.iter().filter(applies) {
+            let is_preferred = |earlier: &&ReplicationRule| {
+                earlier.target == rule.target && earlier.priority.unwrap_or(0) >= rule.priority.unwrap_or(0)
+            };
+            if !chosen.iter().any(is_preferred) {
+                chosen.retain(|earlier| earlier.target != rule.target);
+                chosen.push(rule);
+            }
+        }
+        chosen.into_iter()
+    }
+
+    pub(crate) fn to_xml(&self) -> XmlWriter {
+        let status = |is_enabled| if is_enabled { "Enabled" } else { "Disabled" };
+        let mut xml = XmlWriter::with_root("ReplicationConfiguration");
+        xml.text("Role", &self.role);
+        for rule in &self.rules {
+            xml.open("Rule");
+            xml.text("ID", &rule.id);
+            // Rules with a filter always have one.
+            let priority = rule.priority.or((!rule.is_first_version).then_some(0));
+            priority.iter().for_each(|priority| xml.text("Priority", &priority.to_string()));
+            if rule.is_first_version {
+                xml.text("Prefix", &rule.prefix);
+            } else {
+                xml.open("Filter");
+                if rule.has_and {
+                    xml.open("And");
+                }
+                if !rule.prefix.is_empty() || rule.tags.is_empty() {
+                    xml.text("Prefix", &rule.prefix);
+                }
+                Tags::from_stored(&rule.tags.join("&")).write(&mut xml);
+                if rule.has_and {
+                    xml.close("And");
+                }
+                xml.close("Filter");
+            }
+            let write = |xml: &mut XmlWriter, element: &str, is_enabled: bool| {
+                xml.open(element);
+                xml.text("Status", status(is_enabled));
+                xml.close(element);
+            };
+            let mut selection = Vec::new();
+            for (element, is_enabled) in &rule.statuses {
+                match element.strip_prefix("SourceSelectionCriteria/") {
+                    Some(element) => selection.push((element, *is_enabled)),
+                    None => write(&mut xml, element, *is_enabled),
+                }
+            }
+            if !selection.is_empty() {
+                xml.open("SourceSelectionCriteria");
+                selection.into_iter().for_each(|(element, is_enabled)| write(&mut xml, element, is_enabled));
+                xml.close("SourceSelectionCriteria");
+            }
+            xml.text("Status", status(rule.is_enabled));
+            xml.open("Destination");
+            xml.text("Bucket", &rule.arn());
+            rule.storage_class.iter().for_each(|class| xml.text("StorageClass", class));
+            xml.close("Destination");
+            xml.close("Rule");
+        }
+        xml
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(rules: &str) -> S3Result<ReplicationRules> {
+        let text =
+            format!("<ReplicationConfiguration xmlns='x'><Role>r</Role>{rules}</ReplicationConfiguration>");
+        ReplicationRules::from_xml(text.as_bytes(), |name| name != "unknown")
+    }
+
+    fn rule(inner: &str, target: &str) -> String {
+        format!("<Rule>{inner}<Destination><Bucket>arn:aws:s3:::{target}</Bucket></Destination></Rule>")
+    }
+
+    #[test]
+    fn the_rule_with_the_highest_priority_counts_for_each_target() {
+        let all = rule(
+            "<ID>all</ID><Status>Enabled</Status><Priority>1</Priority><Filter/>\
+             <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>",
+            "backup",
+        );
+        let logs = rule(
+            "<Status>Enabled</Status><Priority>2</Priority><Filter><Prefix>logs/</Prefix></Filter>",
+            "backup",
+        );
+        let other = rule("<Status>Enabled</Status><Prefix>logs/</Prefix>", "other");
+        let disabled = rule("<Status>Disabled</Status><Filter/><Priority>9</Priority>", "backup");
+        let rules = read(&(all + &logs + &other + &disabled)).unwrap();
+        let of_key = |key: &str| {
+            let rules = rules.of_object(key, None);
+            let found = rules.map(|rule| (rule.target.clone(), rule.copies_delete_markers));
+            found.collect::<Vec<_>>()
+        };
+        assert_eq!(of_key("a"), [("backup".to_owned(), true)]);
+        assert_eq!(of_key("logs/a"), [("backup".to_owned(), false), ("other".to_owned(), true)]);
+        let again = ReplicationRules::from_xml(&rules.to_xml().into_bytes(), |_| true);
+        assert_eq!(again.unwrap(), rules);
+    }
+
+    /// This would take minutes if each rule were compared with each other one.
+    #[test]
+    fn the_first_of_many_equal_rules_is_found_in_one_pass() {
+        let numbered = |number: u32| ReplicationRule {
+            id: number.to_string(),
+            is_enabled: true,
+            ..ReplicationRule::default()
+        };
+        let rules = ReplicationRules { role: String::new(), rules: (0..200_000).map(numbered).collect() };
+        let ids: Vec<&str> = rules.of_object("key", None).map(|rule| rule.id.as_str()).collect();
+        assert_eq!(ids, ["0"]);
+    }
+
+    #[test]
+    fn statuses_are_returned_as_they_were_sent() {
+        let sent = "<DeleteMarkerReplication><Status>Disabled</Status></DeleteMarkerReplication>\
+                    <SourceSelectionCriteria><SseKmsEncryptedObjects><Status>Enabled</Status></SseKmsEncryptedObjects>\
+                    <ReplicaModifications><Status>Disabled</Status></ReplicaModifications></SourceSelectionCriteria>";
+        let begin = "<Status>Enabled</Status><Filter><Prefix>logs </Prefix></Filter>";
+        let rules = read(&rule(&format!("{begin}{sent}"), "backup")).unwrap();
+        let text = String::from_utf8(rules.to_xml().into_bytes().to_vec()).unwrap();
+        assert!(text.contains(sent), "{text}");
+        let count = |key: &str| rules.of_object(key, None).count();
+        assert_eq!((count("logs"), count("logs 1")), (0, 1));
+    }
+
+    #[test]
+    fn empty_elements_of_minios_sdk_set_nothing() {
+        let with = |filter: &str, more: &str| {
+            read(&rule(
+                &format!("<Status>Enabled</Status><Filter><Prefix>in/</Prefix>{filter}</Filter>{more}"),
+                "backup",
+            ))
+        };
+        let statuses = "<DeleteReplication><Status></Status></DeleteReplication>\
+                        <SourceSelectionCriteria><ReplicaModifications><Status/></ReplicaModifications></SourceSelectionCriteria>";
+        assert_eq!(with("<And></And><Tag></Tag>", statuses).unwrap(), with("", "").unwrap());
+        assert!(with("<Tag>a=b</Tag>", "").is_err());
+    }
+
+    #[test]
+    fn a_filter_with_tags_needs_all_of_them() {
+        let tag = |key: &str, value: &str| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>");
+        let both = tag("a b", "1") + &tag("c", "");
+        let begin = "<Status>Enabled</Status>";
+        for (filter, expected) in [
+            (format!("<Filter>{}</Filter>", tag("c", "")), [true, true, false, false]),
+            (format!("<Filter><And>{both}</And></Filter>"), [true, false, false, false]),
+            (format!("<Filter><And><Prefix>x</Prefix>{both}</And></Filter>"), [false; 4]),
+        ] {
+            let rules = read(&rule(&format!("{begin}{filter}"), "backup")).unwrap();
+            let applies = [Some("a%20b=1&c="), Some("c="), Some("c=1"), None]
+                .map(|tagging| rules.of_object("key", tagging).count() == 1);
+            assert_eq!(applies, expected, "{filter}");
+            let text = String::from_utf8(rules.to_xml().into_bytes().to_vec()).unwrap();
+            assert!(text.contains(&filter), "{text}");
+        }
+        let markers = "<DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>";
+        for (filter, code) in [
+            (format!("<Filter><Prefix>x</Prefix>{}</Filter>", tag("c", "")), Code::MalformedXML),
+            (format!("<Filter>{both}</Filter>"), Code::MalformedXML),
+            ("<Filter><Tag><Key>a</Key></Tag></Filter>".to_owned(), Code::MalformedXML),
+            (format!("<Filter>{}</Filter>{markers}", tag("c", "")), Code::InvalidRequest),
+        ] {
+            let refused = read(&rule(&format!("{begin}{filter}"), "backup"));
+            assert_eq!(refused.map_err(|error| error.code), Err(code), "{filter}");
+        }
+    }
+
+    #[test]
+    fn no_condition_or_destination_is_dropped() {
+        for inner in [
+            "<Filter>logs/</Filter>",
+            "<Filter><And>logs/</And></Filter>",
+            "<Filter><Prefix>a/</Prefix><Prefix>b/</Prefix></Filter>",
+            "<Prefix>logs/</Prefix><Filter><Prefix/></Filter>",
+            "<Filter><Tag><Key>a</Key><Key>b</Key><Value>1</Value></Tag></Filter>",
+            "<Filter><Tag><Key>a</Key><Value>1</Value><Value>2</Value></Tag></Filter>",
+            "<Filter/><Destination><Bucket>arn:aws:s3:::other</Bucket></Destination>",
+        ] {
+            let refused = read(&rule(&format!("<Status>Enabled</Status>{inner}"), "backup"));
+            assert_eq!(refused.map_err(|error| error.code), Err(Code::MalformedXML), "{inner}");
+        }
+    }
+
+    #[test]
+    fn what_does_not_happen_here_is_refused() {
+        let begin = "<Status>Enabled</Status><Filter/>";
+        let without_kms = "<SourceSelectionCriteria><SseKmsEncryptedObjects><Status>Disabled</Status>\
+                           </SseKmsEncryptedObjects></SourceSelectionCriteria>";
+        for (rules, code) in [
+            (rule(&format!("{begin}{without_kms}"), "backup"), Code::NotImplemented),
+            (String::new(), Code::MalformedXML),
+            (rule("<Filter/>", "backup"), Code::MalformedXML),
+            (rule(begin, "unknown"), Code::InvalidRequest),
+            (
+                rule(
+                    &format!(
+                        "{begin}<ExistingObjectReplication><Status>Enabled</Status></ExistingObjectReplication>"
+                    ),
+                    "backup",
+                ),
+                Code::NotImplemented,
+            ),
+        ] {
+            assert_eq!(read(&rules).map_err(|error| error.code), Err(code), "{rules}");
+        }
+        let without = "<ExistingObjectReplication><Status>Disabled</Status></ExistingObjectReplication>";
+        assert!(read(&rule(&format!("{begin}{without}"), "backup")).is_ok());
+    }
+}

@@ -1,0 +1,5 @@
+//! Reads and writes S3's XML documents.
+
+mod documents;
+pub mod reader;
+pub mod writer;

@@ -1,0 +1,436 @@
+//! The holders of access keys.
+//!
+//! What must hold: what is remembered comes from the newest identity records that this node has, so a key or permission that is taken away
+//! counts at once. Secret keys are not remembered, only the signing keys that were derived from them. When a key was used last is not
+//! forgotten before it was reported.
+
+use super::parsing::ParsingLimit;
+use super::usage::QuotaHolder;
+use crate::protocol::limits::{CALLER_POLICIES_BYTES_MAX, CALLERS_MAX};
+use crate::protocol::s3::auth::signing::SigningKey;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::server::options::RootKey;
+use crate::server::telemetry::log_limit::{Line, LogLimit};
+use arc_swap::ArcSwap;
+use buckets_admin_api::Quota;
+use buckets_engine::api::{AccountId, IdentityRecords};
+use buckets_engine::object::store::Store;
+use buckets_identity::sites::denial_record;
+use buckets_identity::{
+    AccessKey, Account, Caller, CallerError, DEFAULT_ACCOUNT, PublicAccessBlock, SessionKey, UserQuota,
+    account_record, canonical_id, get, list,
+};
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The callers that one core knows.
+pub struct Callers {
+    store: Store,
+    root_key: Arc<ArcSwap<RootKey>>,
+    known: RefCell<Known>,
+    parsing: ParsingLimit,
+    /// Of lines about records that cannot be read: anybody who knows such an access key can cause them.
+    unreadable: LogLimit,
+}
+
+/// What follows from one state of the records.
+#[derive(Default)]
+struct Known {
+    records: Arc<IdentityRecords>,
+    /// By access key, with the encrypted secret key; empty for the root key, which is not stored here.
+    of_keys: HashMap<String, (Rc<Caller>, Vec<u8>)>,
+    /// By access key: each session has one of its own.
+    of_sessions: HashMap<String, Rc<Caller>>,
+    /// By access key. They are in the maps above, too, which limits their number.
+    signers: HashMap<String, Signer>,
+    /// When access keys were last used whose callers were forgotten since, in Unix milliseconds.
+    last_uses: HashMap<String, u64>,
+    /// The root key since these callers are known: one of them may be the root user.
+    root_key_of_callers: Arc<RootKey>,
+    /// See [`Caller::policy_bytes`].
+    policy_bytes: usize,
+    session_key: Option<Rc<SessionKey>>,
+    /// All accounts, once somebody asks for one.
+    by_canonical_id: Option<HashMap<String, AccountId>>,
+    accounts: HashMap<AccountId, Rc<Account>>,
+    /// Of the owners and creators of buckets, also of those who have none.
+    quotas: HashMap<QuotaHolder, Quota>,
+}
+
+/// Who sent a signed request.
+struct Signer {
+    caller: Rc<Caller>,
+    is_session: bool,
+    scope: String,
+    /// For this scope.
+    key: SigningKey,
+}
+
+impl Callers {
+    pub(super) fn new(store: Store, root_key: Arc<ArcSwap<RootKey>>) -> Callers {
+        Callers {
+            store,
+            root_key,
+            known: RefCell::default(),
+            parsing: ParsingLimit::default(),
+            unreadable: LogLimit::default(),
+        }
+    }
+
+    /// The newest records.
+    pub fn records(&self) -> Arc<IdentityRecords> {
+        self.update();
+        self.known.borrow().records.clone()
+    }
+
+    fn update(&self) {
+        let newer = self.store.newer_identities(&self.known.borrow().records);
+        if let Some(records) = newer {
+            let last_uses = self.take_last_uses();
+            self.known.replace(Known { records, last_uses, ..Known::default() });
+        }
+    }
+
+    /// When access keys were last used, in Unix milliseconds. Each use is returned once.
+    pub(crate) fn take_last_uses(&self) -> HashMap<String, u64> {
+        let mut known = self.known.borrow_mut();
+        known.collect_last_uses();
+        std::mem::take(&mut known.last_uses)
+    }
+
+    /// Takes back uses that could not be reported.
+    pub(crate) fn keep_last_uses(&self, uses: HashMap<String, u64>) {
+        let mut known = self.known.borrow_mut();
+        for (access_key, unix_ms) in uses {
+            // What is there is newer.
+            known.last_uses.entry(access_key).or_insert(unix_ms);
+        }
+    }
+
+    /// The holder of an access key, and its secret key.
+    pub fn find(
+        &self,
+        access_key: &str,
+        token: Option<&str>,
+        unix_ms: u64,
+    ) -> S3Result<(Rc<Caller>, String)> {
+        self.update();
+        let root = self.root_key.load();
+        self.known.borrow_mut().follow(&root);
+        let found = match token.filter(|token| !token.is_empty()) {
+            Some(token) => self.of_session(&root, access_key, token)?,
+            None if access_key == root.access_key => {
+                let of_keys = &mut self.known.borrow_mut().of_keys;
+                let known = of_keys.get(access_key).map(|(caller, _)| caller.clone());
+                let caller = known.unwrap_or_else(|| {
+                    let caller = Rc::new(Caller::of_root_key(access_key, root.fingerprint()));
+                    of_keys.insert(access_key.to_owned(), (caller.clone(), Vec::new()));
+                    caller
+                });
+                (caller, root.secret_key.clone())
+            }
+            None => self.of_key(access_key)?,
+        };
+        let is_expired = is_expired(&found.0, unix_ms);
+        match token {
+            Some(_) if is_expired => Err(Code::ExpiredToken.into()),
+            None if is_expired => Err(unknown(access_key)),
+            _ => Ok(found),
+        }
+    }
+
+    /// As [`Callers::find`], for the sender of a request whose signature was verified earlier. Fails if the access key has another secret key
+    /// by now: it may be that of somebody else.
+    pub fn find_again(
+        &self,
+        caller: &Caller,
+        token: Option<&str>,
+        unix_ms: u64,
+    ) -> S3Result<(Rc<Caller>, String)> {
+        let found = self.find(&caller.access_key, token, unix_ms)?;
+        if found.0.has_same_secret_key(caller) { Ok(found) } else { Err(unknown(&caller.access_key)) }
+    }
+
+    /// As [`Callers::find`], with the signing key for a scope in place of the secret key, which is only decrypted after a change.
+    pub fn find_signer(
+        &self,
+        access_key: &str,
+        token: Option<&str>,
+        unix_ms: u64,
+        scope: &str,
+    ) -> S3Result<(Rc<Caller>, SigningKey)> {
+        self.update();
+        let is_session = token.is_some_and(|token| !token.is_empty());
+        let known = self.known.borrow_mut().signer(&self.root_key.load(), access_key, is_session, scope);
+        let known_key = match known {
+            Some((caller, key)) if !is_session && !is_expired(&caller, unix_ms) => return Ok((caller, key)),
+            // The token of a session has to be verified each time.
+            Some((_, key)) if is_session => Some(key),
+            // If the key has expired and is renewed just now, it may have another secret key.
+            _ => None,
+        };
+        let (caller, secret_key) = self.find(access_key, token, unix_ms)?;
+        if let Some(key) = known_key {
+            return Ok((caller, key));
+        }
+        let key = SigningKey::derive(&secret_key, scope);
+        let signer = Signer { caller: caller.clone(), is_session, scope: scope.to_owned(), key: key.clone() };
+        self.known.borrow_mut().keep_signer(access_key, signer);
+        Ok((caller, key))
+    }
+
+    /// The result of `load`, which makes a caller of this account, or `SlowDown` if the account has had too many policies parsed lately.
+    pub fn within_limit<T>(
+        &self,
+        account: &str,
+        load: impl FnOnce() -> Result<T, CallerError>,
+    ) -> S3Result<Result<T, CallerError>> {
+        Ok(self.parsing.run(account, self.store.env().now(), load)?.0)
+    }
+
+    fn of_key(&self, access_key: &str) -> S3Result<(Rc<Caller>, String)> {
+        let mut known = self.known.borrow_mut();
+        if !known.of_keys.contains_key(access_key) {
+            let key = get::<AccessKey>(&known.records, access_key).ok_or_else(|| unknown(access_key))?;
+            let load = || Caller::of_key(&known.records, access_key);
+            let (loaded, parsed_bytes) = self.parsing.run(&key.account, self.store.env().now(), load)?;
+            let (caller, sealed) = loaded.map_err(|error| self.refusal(access_key, &error))?;
+            let caller = Rc::new(caller);
+            self.parsing.keep(&caller, parsed_bytes);
+            known.make_space_for(&caller);
+            known.of_keys.insert(access_key.to_owned(), (caller, sealed));
+        }
+        let (caller, sealed) = &known.of_keys[access_key];
+        let Some(secret_key) = self.store.decrypt_secret(access_key, sealed) else {
+            if let Some(Line { suppressed }) = self.unreadable.line(self.store.env().now()) {
+                tracing::error!(
+                    access_key,
+                    suppressed,
+                    "the secret key of a user cannot be decrypted: was the deployment's secret changed, or the node started without its \
+                     cluster file? Otherwise create the access key again"
+                );
+            }
+            return Err(unknown(access_key));
+        };
+        Ok((caller.clone(), secret_key))
+    }
+
+    fn of_session(&self, root: &RootKey, access_key: &str, token: &str) -> S3Result<(Rc<Caller>, String)> {
+        let session_key = self.session_key().ok_or(Code::InvalidToken)?;
+        let session = session_key.open(token).ok_or(Code::InvalidToken)?;
+        if session.access_key != access_key {
+            return Err(Code::InvalidToken.into());
+        }
+        let is_of_root = session.parent_key.as_deref() == Some(&*root.access_key);
+        if session.root_secret != is_of_root.then(|| root.fingerprint()) {
+            // Root has another key since. A user may have the former access key now.
+            return Err(Code::ExpiredToken.into());
+        }
+        let mut known = self.known.borrow_mut();
+        if let Some(caller) = known.of_sessions.get(access_key) {
+            return Ok((caller.clone(), session.secret_key));
+        }
+        let load = || Caller::of_session(&known.records, &session, &root.access_key);
+        let (caller, parsed_bytes) = self.parsing.run(&session.account, self.store.env().now(), load)?;
+        let caller = Rc::new(caller.map_err(|error| self.refusal(access_key, &error))?);
+        self.parsing.keep(&caller, parsed_bytes);
+        known.make_space_for(&caller);
+        known.of_sessions.insert(access_key.to_owned(), caller.clone());
+        Ok((caller, session.secret_key))
+    }
+
+    fn refusal(&self, access_key: &str, error: &CallerError) -> S3Error {
+        if *error == CallerError::PoliciesTooLong {
+            let message =
+                format!("The caller is refused: {error}. Detach some, or remove the user from groups.");
+            return Code::AccessDenied.with_message(message);
+        }
+        if let CallerError::Unreadable(_) = error {
+            if let Some(Line { suppressed }) = self.unreadable.line(self.store.env().now()) {
+                tracing::error!(access_key, %error, suppressed, "requests are refused because the user's policies cannot be read");
+            }
+            return Code::AccessDenied.with_message("A policy of the user cannot be read.");
+        }
+        unknown(access_key)
+    }
+
+    /// The key of session tokens, if the deployment has one.
+    pub fn session_key(&self) -> Option<Rc<SessionKey>> {
+        self.update();
+        let mut known = self.known.borrow_mut();
+        if known.session_key.is_none() {
+            let loaded =
+                SessionKey::load(&known.records, |name, sealed| self.store.decrypt_secret(name, sealed));
+            known.session_key = loaded.map(Rc::new);
+        }
+        known.session_key.clone()
+    }
+
+    pub(crate) fn public_access_block(&self, account: AccountId) -> PublicAccessBlock {
+        self.account(account).public_access_block.unwrap_or_default()
+    }
+
+    /// The record of an account.
+    pub fn account(&self, id: AccountId) -> Rc<Account> {
+        self.update();
+        let mut known = self.known.borrow_mut();
+        let Known { records, accounts, .. } = &mut *known;
+        let found = accounts.entry(id).or_insert_with(|| {
+            let mut account = get::<Account>(records, id.as_str()).unwrap_or_default();
+            if records.contains_key(&denial_record(&account_record(id.as_str()))) {
+                // The change that this site refuses may have blocked public access.
+                let block = account.public_access_block.get_or_insert_default();
+                block.ignore_public_acls = true;
+                block.restrict_public_buckets = true;
+            }
+            Rc::new(account)
+        });
+        found.clone()
+    }
+
+    /// The quota of a user or account.
+    pub fn quota(&self, holder: QuotaHolder) -> Quota {
+        self.update();
+        let mut known = self.known.borrow_mut();
+        let Known { records, quotas, .. } = &mut *known;
+        *quotas.entry(holder).or_insert_with(|| match holder {
+            QuotaHolder::Account(id) => {
+                let account = get::<Account>(records, id.as_str()).unwrap_or_default();
+                Quota { bytes: account.quota_bytes, objects: account.quota_objects }
+            }
+            QuotaHolder::User(account, id_hash) => {
+                let UserQuota { bytes, objects } = UserQuota::of(records, account.as_str(), id_hash);
+                Quota { bytes, objects }
+            }
+        })
+    }
+
+    /// The account with a canonical user id.
+    pub(crate) fn account_of_canonical_id(&self, id: &str) -> Option<AccountId> {
+        self.update();
+        let mut known = self.known.borrow_mut();
+        let Known { records, by_canonical_id, .. } = &mut *known;
+        let by_canonical_id = by_canonical_id.get_or_insert_with(|| {
+            let accounts = list::<Account>(records).map(|(id, _)| id).chain([DEFAULT_ACCOUNT]);
+            accounts.filter_map(|id| Some((canonical_id(id), AccountId::parse(id)?))).collect()
+        });
+        by_canonical_id.get(id).copied()
+    }
+}
+
+impl Known {
+    /// Who signed with this access key for this scope before, and the signing key.
+    fn signer(
+        &mut self,
+        root: &Arc<RootKey>,
+        access_key: &str,
+        is_session: bool,
+        scope: &str,
+    ) -> Option<(Rc<Caller>, SigningKey)> {
+        self.follow(root);
+        let signer = self.signers.get(access_key)?;
+        let is_same = signer.is_session == is_session && signer.scope == scope;
+        is_same.then(|| (signer.caller.clone(), signer.key.clone()))
+    }
+
+    /// The signature has not been verified yet, and anybody can send any scope. So long ones are not kept.
+    fn keep_signer(&mut self, access_key: &str, signer: Signer) {
+        const SCOPE_BYTES_MAX: usize = 128;
+        if signer.scope.len() <= SCOPE_BYTES_MAX {
+            self.signers.insert(access_key.to_owned(), signer);
+        }
+    }
+
+    /// Forgets who has which key if root has another one now: it may be, or have been, the key of a user.
+    fn follow(&mut self, root: &Arc<RootKey>) {
+        if !Arc::ptr_eq(&self.root_key_of_callers, root) {
+            self.forget_callers();
+            self.root_key_of_callers = root.clone();
+        }
+    }
+
+    fn forget_callers(&mut self) {
+        self.collect_last_uses();
+        self.of_keys.clear();
+        self.of_sessions.clear();
+        self.signers.clear();
+        self.policy_bytes = 0;
+    }
+
+    fn collect_last_uses(&mut self) {
+        for (access_key, (caller, _)) in &self.of_keys {
+            if let Some(unix_ms) = caller.last_use.take() {
+                self.last_uses.insert(access_key.clone(), unix_ms);
+            }
+        }
+    }
+
+    /// Counts a caller that is to be remembered, and forgets all others if they are too many, or their policies too long: anybody with an
+    /// access key can ask for any number of sessions, each with a policy of its own.
+    fn make_space_for(&mut self, caller: &Caller) {
+        self.policy_bytes += caller.policy_bytes();
+        let callers = self.of_keys.len() + self.of_sessions.len();
+        if callers >= CALLERS_MAX || self.policy_bytes > CALLER_POLICIES_BYTES_MAX {
+            self.forget_callers();
+            self.policy_bytes = caller.policy_bytes();
+        }
+    }
+}
+
+fn is_expired(caller: &Caller, unix_ms: u64) -> bool {
+    caller.expires_unix_ms.is_some_and(|expires| expires <= unix_ms)
+}
+
+fn unknown(access_key: &str) -> S3Error {
+    Code::InvalidAccessKeyId.with_detail("AWSAccessKeyId", access_key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_identity::{Session, SessionOf, SessionPolicies};
+
+    #[test]
+    fn a_signing_key_is_for_one_scope_and_forgotten_with_the_root_key() {
+        const SCOPE: &str = "20130524/us-east-1/s3/aws4_request";
+        let mut known = Known::default();
+        let signer = |scope: &str| Signer {
+            caller: Rc::new(Caller::root(DEFAULT_ACCOUNT, "AK")),
+            is_session: false,
+            scope: scope.to_owned(),
+            key: SigningKey::derive("s", scope),
+        };
+        known.keep_signer("AK", signer(SCOPE));
+        // This one is too long to replace it.
+        known.keep_signer("AK", signer(&SCOPE.replace("east", &"e".repeat(1000))));
+        let root = known.root_key_of_callers.clone();
+        assert!(known.signer(&root, "AK", false, SCOPE).is_some());
+        assert!(known.signer(&root, "AK", true, SCOPE).is_none());
+        for (from, to) in [("24/", "25/"), ("us-east-1", "eu-west-1"), ("/s3/", "/sts/")] {
+            assert!(known.signer(&root, "AK", false, &SCOPE.replace(from, to)).is_none(), "{to}");
+        }
+        // It may have another secret key.
+        known.signer(&Arc::new(RootKey::clone(&root)), "AK", false, SCOPE);
+        assert!(known.signers.is_empty());
+    }
+
+    #[test]
+    fn policies_of_sessions_do_not_fill_the_memory() {
+        let mut known = Known::default();
+        let mut longest = 0;
+        for number in 0..2000 {
+            let id = format!("{number}{}", "x".repeat(1900));
+            let text =
+                format!(r#"{{"Statement":{{"Sid":"{id}","Effect":"Allow","Action":"*","Resource":"*"}}}}"#);
+            let policies = SessionPolicies { text: Some(text), ..SessionPolicies::default() };
+            let session = Session::new(DEFAULT_ACCOUNT, SessionOf::Root {}, policies, 0, 900, &|| number);
+            let caller = Caller::of_session(&known.records, &session, "root").unwrap();
+            known.make_space_for(&caller);
+            known.of_sessions.insert(number.to_string(), Rc::new(caller));
+            longest = longest.max(known.of_sessions.len());
+        }
+        assert!((800..=CALLER_POLICIES_BYTES_MAX / 1900).contains(&longest), "{longest}");
+    }
+}

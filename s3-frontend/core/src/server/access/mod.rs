@@ -1,0 +1,36 @@
+//! What one core knows of who sends requests, and of who may do what with a bucket.
+
+pub mod acl;
+pub mod bucket;
+pub(crate) mod callers;
+pub(crate) mod initiator;
+pub(super) mod last_uses;
+mod parsing;
+pub mod usage;
+
+use super::options::RootKey;
+use super::telemetry::log_limit::LogLimit;
+use arc_swap::ArcSwap;
+use bucket::BucketAccessCache;
+use buckets_engine::object::store::Store;
+use callers::Callers;
+use std::sync::Arc;
+use usage::UsageCache;
+
+pub struct Access {
+    pub callers: Callers,
+    pub buckets: BucketAccessCache,
+    pub usages: UsageCache,
+    pub refused_sign_ins: LogLimit,
+}
+
+impl Access {
+    pub(crate) fn new(store: &Store, root_key: &Arc<ArcSwap<RootKey>>) -> Access {
+        Access {
+            callers: Callers::new(store.clone(), root_key.clone()),
+            buckets: BucketAccessCache::new(store.clone()),
+            usages: UsageCache::new(store.clone()),
+            refused_sign_ins: LogLimit::default(),
+        }
+    }
+}

@@ -1,0 +1,365 @@
+//! Which requests may start, how much memory their responses may take, and how fast bodies are transferred.
+//!
+//! What must hold: only requests whose sender is known get a place, or unsigned ones within the share of their address; everybody else
+//! cannot use up the places. Unsigned requests together leave places for users, from however many addresses they come. A refused request
+//! takes no place. Clients that do not read their responses cannot use up the memory. Clients that are over a limit and do not back off
+//! cannot keep a core busy with refusals.
+
+mod adaptive_limit;
+mod fair_shares;
+mod priority;
+mod turns;
+mod usage;
+
+pub(crate) use turns::{SenderId, Turns};
+pub use usage::LimitHolder;
+pub use usage::NodeUsage;
+
+use super::Shared;
+use super::socket::connection_table::{ConnectionState, TrackedConnection};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use adaptive_limit::AdaptiveLimit;
+use buckets_env::{Env, Instant};
+use buckets_identity::{Caller, RateLimits};
+use fair_shares::FairShares;
+use std::cell::{Cell, RefCell};
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use turns::NO_ACCOUNT;
+use usage::Usage;
+
+/// The parts in which limited bodies are transferred: small enough that a client hears something every few seconds.
+const PART_BYTES_MIN: u64 = 4 << 10;
+const PART_BYTES_MAX: u64 = 1 << 20;
+const PARTS_PER_SECOND: u64 = 64;
+/// The memory of responses up to this length does not count.
+pub(super) const SHORT_RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// For each account, user or bucket that is over a limit, a node sends so many refusals per second at once. It delays the others.
+const PROMPT_REFUSALS_PER_SECOND: u64 = 100;
+/// During an overload, a busy caller keeps at least this part of its rate: anybody with a key can cause errors.
+const OVERLOAD_PERCENT_MIN: u32 = 80;
+/// The delay is up to twice as long, by chance, so that the clients do not all return together.
+const REFUSAL_DELAY_MIN_MS: u64 = 500;
+
+/// Why a request is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The core has too many requests in progress.
+    CoreFull,
+    /// The caller has its share of the places.
+    FairShare,
+    /// Long responses that clients have not read yet take too much memory, or those of the caller more than its share.
+    ResponseMemory,
+    /// A limit of concurrent requests.
+    Concurrency,
+    /// A limit of requests per second.
+    RequestRate,
+}
+
+impl Refusal {
+    pub(crate) const ALL: [Refusal; 5] = [
+        Refusal::CoreFull,
+        Refusal::FairShare,
+        Refusal::ResponseMemory,
+        Refusal::Concurrency,
+        Refusal::RequestRate,
+    ];
+
+    /// As metrics name it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Refusal::CoreFull => "core_full",
+            Refusal::FairShare => "fair_share",
+            Refusal::ResponseMemory => "response_memory",
+            Refusal::Concurrency => "concurrency",
+            Refusal::RequestRate => "request_rate",
+        }
+    }
+}
+
+/// The requests in progress on one core, and the long responses that it sends.
+#[derive(Default)]
+pub(super) struct Admission {
+    in_progress: Cell<usize>,
+    shares: FairShares,
+    response_bytes: Cell<usize>,
+    response_shares: FairShares,
+    adaptive_limit: RefCell<AdaptiveLimit>,
+}
+
+impl Admission {
+    /// Notes that an admitted request has failed because something is overloaded.
+    pub(super) fn note_overload(&self, sender: SenderId) {
+        self.adaptive_limit.borrow_mut().note_overload(sender);
+    }
+}
+
+/// Holds a request back if its sender is over the adaptive limit, and returns whether it did. Meanwhile the request takes no place, and its
+/// connection may be evicted, which ends the wait.
+pub(super) async fn pace(shared: &Shared, entry: &TrackedConnection, sender: SenderId) -> bool {
+    let Shared { env, turns, admission: Admission { shares, adaptive_limit, .. }, .. } = shared;
+    let now = env.now();
+    let outstanding = |sender| shares.taken_by(sender) + turns.waiting(sender);
+    let percent_min = shared.options.limits.busy_caller_percent_min.max(OVERLOAD_PERCENT_MIN);
+    adaptive_limit.borrow_mut().adapt(now, percent_min, outstanding);
+    let delay = adaptive_limit.borrow_mut().delay(sender, now);
+    if !delay.is_zero() {
+        shared.counters().delayed_total.add(1);
+        let wait = Box::pin(env.sleep(delay));
+        let _ = entry.with_deadline(Instant(u64::MAX), ConnectionState::Active, wait).await;
+    }
+    adaptive_limit.borrow_mut().start(sender);
+    !delay.is_zero()
+}
+
+/// A request in progress, no longer counted after the drop.
+pub struct RequestPermit<'a> {
+    shared: &'a Shared,
+    entry: &'a TrackedConnection,
+    sender: SenderId,
+    /// Since when the connection was idle, if the sender has no account: then the request does not save it from being evicted.
+    idle_since: Option<Instant>,
+    /// Since when it has priority, if its sender is quiet.
+    priority_since: Option<Instant>,
+    limited: Vec<Limited>,
+}
+
+/// A request that counts against the limits of an account, a user or a bucket.
+struct Limited {
+    usage: Arc<Usage>,
+    bytes_per_second: Option<NonZeroU64>,
+}
+
+impl Drop for Limited {
+    fn drop(&mut self) {
+        self.usage.in_progress.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl<'a> RequestPermit<'a> {
+    /// Takes a place for a request of `caller`. Unauthenticated clients are known by their address.
+    pub fn acquire(
+        shared: &'a Shared,
+        entry: &'a TrackedConnection,
+        caller: Option<&Caller>,
+        client: Option<SocketAddr>,
+    ) -> S3Result<RequestPermit<'a>> {
+        let Admission { in_progress, shares, .. } = &shared.admission;
+        let sender = sender_of(shared, caller, client);
+        let free = shared.options.limits.in_flight_max.saturating_sub(in_progress.get());
+        if free == 0 {
+            return Err(refuse(shared, Refusal::CoreFull, Code::SlowDown.into()));
+        }
+        if !shares.enter(sender, 1, free) {
+            let message = "Too many requests are in progress, and you have used your share.";
+            return Err(refuse(shared, Refusal::FairShare, Code::SlowDown.with_message(message)));
+        }
+        in_progress.set(in_progress.get() + 1);
+        shared.store.sent_by(sender.user);
+        shared.counters().in_flight(true);
+        let idle_since = entry.begin_request().filter(|_| sender.account == NO_ACCOUNT);
+        let priority_since = shared.turns.begin_priority(&shared.env, sender, || shares.taken_by(sender));
+        let mut permit =
+            RequestPermit { shared, entry, sender, idle_since, priority_since, limited: Vec::new() };
+        if let Some(caller) = caller {
+            // First that of the user: what it refuses must not use up the rate of the account.
+            permit.limit(LimitHolder::User(&caller.limited_user), &caller.user_limits)?;
+            permit.limit(LimitHolder::Account(&caller.identity.account), &caller.account_limits)?;
+        }
+        Ok(permit)
+    }
+
+    /// Counts the request against more limits.
+    pub(super) fn limit(&mut self, holder: LimitHolder<'_>, limits: &RateLimits) -> S3Result<()> {
+        if *limits == RateLimits::default() {
+            return Ok(());
+        }
+        let shared = self.shared;
+        let usage = shared.options.usage.of(shared.options.usage.hash(holder));
+        let before = usage.in_progress.fetch_add(1, Ordering::Relaxed);
+        let limited = Limited { usage, bytes_per_second: limits.bytes_per_second };
+        let noun = match holder {
+            LimitHolder::Account(_) => "account",
+            LimitHolder::User(_) => "user",
+            LimitHolder::Bucket(_) | LimitHolder::StrangersAt(_) => "bucket",
+            LimitHolder::Site(_) => "site",
+        };
+        if let Some(max) = limits.concurrent_requests.filter(|max| before >= max.get()) {
+            let message = format!("The {noun} may have {max} requests in progress.");
+            return Err(self.refuse_over_limit(&limited.usage, Refusal::Concurrency, message));
+        }
+        if let Some(rate) = limits.requests_per_second
+            && !limited.usage.requests.take(shared.env.now(), u64::from(rate.get()))
+        {
+            let message = format!("The {noun} may send {rate} requests per second.");
+            return Err(self.refuse_over_limit(&limited.usage, Refusal::RequestRate, message));
+        }
+        self.limited.push(limited);
+        Ok(())
+    }
+
+    /// A refusal takes almost as much CPU time as a small request. So a limit only protects others if those who ignore it have to wait.
+    fn refuse_over_limit(&self, usage: &Usage, refusal: Refusal, message: String) -> S3Error {
+        let env = &self.shared.env;
+        if !usage.refusals.take(env.now(), PROMPT_REFUSALS_PER_SECOND) {
+            let delay_ms = REFUSAL_DELAY_MIN_MS + env.random_u64() % REFUSAL_DELAY_MIN_MS;
+            self.entry.delay_response(Duration::from_millis(delay_ms));
+        }
+        refuse(self.shared, refusal, Code::SlowDown.with_message(message))
+    }
+
+    /// The request ends `now`. Without this it ends with the drop, which has to read the clock. Returns who sent it.
+    pub(super) fn end(mut self, now: Instant) -> SenderId {
+        self.idle_since = self.idle_since.or(Some(now));
+        self.sender
+    }
+
+    /// Who sent it.
+    pub(super) fn sender(&self) -> SenderId {
+        self.sender
+    }
+
+    /// The limits for its bodies.
+    pub(super) fn throttle(&self) -> Throttle {
+        let rate = |limited: &Limited| Some((limited.bytes_per_second?, limited.usage.clone()));
+        Throttle(self.limited.iter().filter_map(rate).collect())
+    }
+}
+
+impl Drop for RequestPermit<'_> {
+    fn drop(&mut self) {
+        let Admission { in_progress, shares, .. } = &self.shared.admission;
+        in_progress.set(in_progress.get() - 1);
+        shares.leave(self.sender, 1);
+        if let Some(since) = self.priority_since {
+            self.shared.turns.end_priority(since, self.shared.env.now());
+        }
+        self.shared.counters().in_flight(false);
+        self.entry.end_request(self.idle_since.unwrap_or_else(|| self.shared.env.now()));
+    }
+}
+
+/// The sender of a request. Unauthenticated ones are known by their address.
+pub(super) fn sender_of(shared: &Shared, caller: Option<&Caller>, client: Option<SocketAddr>) -> SenderId {
+    let usage = &shared.options.usage;
+    match caller.map(|caller| &caller.identity) {
+        Some(identity) => SenderId {
+            account: usage.hash(&identity.account),
+            // All sessions of a role are one caller.
+            user: usage.hash(identity.source_arn.as_ref().unwrap_or(&identity.arn)),
+        },
+        None => unauthenticated_at(usage, client, shared.options.has_users()),
+    }
+}
+
+/// An unauthenticated client. Without users, nothing has to be left for them: each address is an account of its own.
+fn unauthenticated_at(usage: &NodeUsage, client: Option<SocketAddr>, has_users: bool) -> SenderId {
+    let address = usage.hash(client.map(|client| network(client.ip())));
+    SenderId { account: if has_users { NO_ACCOUNT } else { address }, user: address }
+}
+
+/// A response that is in memory as a whole until the client has read it. No longer counted after the drop.
+pub(super) struct LongResponse<'a> {
+    admission: &'a Admission,
+    sender: SenderId,
+    bytes: usize,
+}
+
+impl<'a> LongResponse<'a> {
+    /// Counts the memory of a response; `None` if it is short. `permit`: that of its request, if it has one.
+    pub(super) fn begin(
+        shared: &'a Shared,
+        permit: Option<&RequestPermit<'_>>,
+        client: Option<SocketAddr>,
+        bytes: usize,
+    ) -> S3Result<Option<LongResponse<'a>>> {
+        if bytes <= SHORT_RESPONSE_BYTES_MAX {
+            return Ok(None);
+        }
+        let admission = &shared.admission;
+        let unsigned = || sender_of(shared, None, client);
+        let sender = permit.map_or_else(unsigned, RequestPermit::sender);
+        let free = shared.options.limits.response_bytes_max.saturating_sub(admission.response_bytes.get());
+        // What is left afterwards counts, so that no response takes the rest from all others.
+        if !admission.response_shares.enter(sender, bytes, free.saturating_sub(bytes)) {
+            let message = "Too many long responses are waiting for slow clients.";
+            return Err(refuse(shared, Refusal::ResponseMemory, Code::SlowDown.with_message(message)));
+        }
+        admission.response_bytes.set(admission.response_bytes.get() + bytes);
+        Ok(Some(LongResponse { admission, sender, bytes }))
+    }
+}
+
+impl Drop for LongResponse<'_> {
+    fn drop(&mut self) {
+        let Admission { response_bytes, response_shares, .. } = self.admission;
+        response_bytes.set(response_bytes.get() - self.bytes);
+        response_shares.leave(self.sender, self.bytes);
+    }
+}
+
+fn refuse(shared: &Shared, refusal: Refusal, error: S3Error) -> S3Error {
+    shared.counters().refused(refusal);
+    error
+}
+
+/// A client with IPv6 has as many addresses as it likes, all in the same /64.
+pub fn network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => IpAddr::V6((address.to_bits() >> 64 << 64).into()),
+        address => address,
+    }
+}
+
+/// Limits of bytes per second. Bodies over them are slowed down, not refused.
+#[derive(Default)]
+pub struct Throttle(Vec<(NonZeroU64, Arc<Usage>)>);
+
+impl Throttle {
+    /// One limit, which all cores of the node share.
+    pub fn of(shared: &Shared, holder: LimitHolder<'_>, bytes_per_second: NonZeroU64) -> Throttle {
+        let usage = &shared.options.usage;
+        Throttle(vec![(bytes_per_second, usage.of(usage.hash(holder)))])
+    }
+
+    /// The most bytes that are transferred at once.
+    pub fn part_bytes_max(&self) -> usize {
+        let slowest = self.0.iter().map(|(rate, _)| rate.get() / PARTS_PER_SECOND).min();
+        let bytes = slowest.map_or(u64::MAX, |bytes| bytes.clamp(PART_BYTES_MIN, PART_BYTES_MAX));
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Waits until this many bytes are within the limits, and returns for how long.
+    pub async fn wait_for(&self, env: &Env, bytes: usize) -> Duration {
+        if self.0.is_empty() || bytes == 0 {
+            return Duration::ZERO;
+        }
+        let owed =
+            |(rate, usage): &(NonZeroU64, Arc<Usage>)| usage.bytes.owe(env.now(), bytes as u64, rate.get());
+        let wait = self.0.iter().map(owed).max().unwrap_or_default();
+        if !wait.is_zero() {
+            env.sleep(wait).await;
+        }
+        wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_addresses_are_of_one_account_where_there_are_users() {
+        let usage = NodeUsage::default();
+        for has_users in [true, false] {
+            let at = |address: &str| unauthenticated_at(&usage, Some(address.parse().unwrap()), has_users);
+            let [one, same_network, other] = ["[2001:db8::1]:1", "[2001:db8::2]:2", "192.0.2.1:1"].map(at);
+            assert_eq!(one, same_network);
+            assert_ne!(one.user, other.user);
+            assert_eq!([one, other].map(|sender| sender.account == NO_ACCOUNT), [has_users; 2]);
+        }
+    }
+}

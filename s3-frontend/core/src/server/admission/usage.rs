@@ -1,0 +1,155 @@
+//! What accounts, users and buckets with limits use on this node.
+//!
+//! What must hold: a limit applies to all cores of the node together, whichever of them a client is connected to. Requests without limits
+//! touch nothing here.
+
+use arc_swap::ArcSwap;
+use buckets_env::Instant;
+use rpds::HashTrieMapSync;
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Above this number, what is not in use is forgotten.
+const KNOWN_MAX: usize = 10_000;
+const SECOND: u64 = 1_000_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum LimitHolder<'a> {
+    /// By its id.
+    Account(&'a str),
+    /// By its ARN.
+    User(&'a str),
+    /// By its name.
+    Bucket(&'a str),
+    /// Those requests to a bucket that come from outside its account, and whose bodies will tell whether they are allowed.
+    StrangersAt(&'a str),
+    /// What this node sends to the other site with this number.
+    Site(u8),
+}
+
+/// The usage of a node. Shared by its cores.
+#[derive(Debug, Default)]
+pub struct NodeUsage {
+    /// Keys are hashes of [`LimitHolder`]: names need no memory, and a collision is as likely as a guessed key.
+    known: ArcSwap<HashTrieMapSync<u64, Arc<Usage>>>,
+    hasher: RandomState,
+    /// The memory that is reserved for queries of S3 Select.
+    pub(crate) query_bytes: Arc<AtomicU64>,
+}
+
+/// The usage of one account, user or bucket.
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    pub(super) in_progress: AtomicU32,
+    pub(super) requests: TokenBucket,
+    pub(super) bytes: TokenBucket,
+    /// Refusals that are sent without a delay.
+    pub(super) refusals: TokenBucket,
+}
+
+impl NodeUsage {
+    pub(super) fn hash(&self, value: impl Hash) -> u64 {
+        self.hasher.hash_one(value)
+    }
+
+    pub(super) fn of(&self, subject: u64) -> Arc<Usage> {
+        loop {
+            if let Some(usage) = self.known.load().get(&subject) {
+                return usage.clone();
+            }
+            // Another core may add it at the same time: one of the two stays.
+            self.known.rcu(|known| match known.size() {
+                _ if known.contains_key(&subject) => HashTrieMapSync::clone(known),
+                KNOWN_MAX.. => {
+                    let in_use = known.iter().filter(|(_, usage)| usage.is_in_use());
+                    let kept = in_use.map(|(subject, usage)| (*subject, usage.clone()));
+                    // Added at once, because all others may be in use.
+                    kept.chain([(subject, Arc::default())]).collect()
+                }
+                _ => known.insert(subject, Arc::default()),
+            });
+        }
+    }
+}
+
+impl Usage {
+    fn is_in_use(&self) -> bool {
+        self.in_progress.load(Ordering::Relaxed) > 0
+    }
+}
+
+/// A token bucket that holds what a second allows. It is stored as the time at which it will be full.
+#[derive(Debug, Default)]
+pub(super) struct TokenBucket {
+    full_at: AtomicU64,
+}
+
+impl TokenBucket {
+    /// Takes a token. False: there is none.
+    pub(super) fn take(&self, now: Instant, per_second: u64) -> bool {
+        let after = |full_at: u64| {
+            let after = full_at.max(now.0) + SECOND / per_second;
+            (after <= now.0 + SECOND).then_some(after)
+        };
+        self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after).is_ok()
+    }
+
+    /// Takes tokens even if there are fewer, and returns how long to wait until none are owed.
+    pub(super) fn owe(&self, now: Instant, tokens: u64, per_second: u64) -> Duration {
+        let cost = u128::from(tokens) * u128::from(SECOND) / u128::from(per_second);
+        let cost = u64::try_from(cost).unwrap_or(u64::MAX);
+        let after = |full_at: u64| full_at.max(now.0).saturating_add(cost);
+        let (Ok(before) | Err(before)) =
+            self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |full_at| Some(after(full_at)));
+        Duration::from_nanos(after(before).saturating_sub(now.0 + SECOND))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_gives_what_a_second_allows_at_once_and_then_its_rate() {
+        let bucket = TokenBucket::default();
+        let taken = |now| (0..100).filter(|_| bucket.take(Instant(now), 10)).count();
+        assert_eq!(taken(5 * SECOND), 10);
+        assert_eq!(taken(5 * SECOND + SECOND / 2), 5);
+        assert_eq!(taken(60 * SECOND), 10);
+    }
+
+    #[test]
+    fn what_is_owed_has_to_be_waited_for() {
+        let bucket = TokenBucket::default();
+        let now = Instant(SECOND);
+        assert_eq!(bucket.owe(now, 1000, 1000), Duration::ZERO);
+        assert_eq!(bucket.owe(now, 500, 1000), Duration::from_millis(500));
+        assert_eq!(bucket.owe(now, 500, 1000), Duration::from_secs(1));
+        assert_eq!(bucket.owe(Instant(4 * SECOND), 500, 1000), Duration::ZERO);
+    }
+
+    #[test]
+    fn what_is_not_in_use_is_forgotten() {
+        let usage = NodeUsage::default();
+        let used = usage.of(0);
+        used.in_progress.store(1, Ordering::Relaxed);
+        (1..=KNOWN_MAX as u64).for_each(|subject| drop(usage.of(subject)));
+        assert!(usage.known.load().size() < 10);
+        assert!(Arc::ptr_eq(&used, &usage.of(0)));
+    }
+
+    #[test]
+    fn one_more_is_added_while_all_others_are_in_use() {
+        let (done, added) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            let usage = NodeUsage::default();
+            for subject in 0..=KNOWN_MAX as u64 {
+                usage.of(subject).in_progress.store(1, Ordering::Relaxed);
+            }
+            done.send(usage.known.load().size()).unwrap();
+        });
+        assert_eq!(added.recv_timeout(Duration::from_secs(60)), Ok(KNOWN_MAX + 1));
+    }
+}

@@ -1,0 +1,124 @@
+//! Whether an admin request may do something with a bucket.
+//!
+//! What must hold:
+//! - An admin action that names a bucket is decided with the bucket's ARN and tags, and with its owner as `aws:ResourceAccount`. Only people of
+//!   the default account administer the buckets of other accounts.
+//! - An action that exposes or writes objects without a decision about each needs the S3 permission for all objects of the bucket.
+
+use super::{RequestKeys, access_denied, policies};
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::tags::Tags;
+use crate::server::access::bucket::BucketAccess;
+use crate::server::call::Call;
+use buckets_engine::api::{BucketDocument, BucketInfo};
+use buckets_identity::Caller;
+use buckets_policy::{
+    Action, Decision, PolicyType, Reason, Resource, ResourceType, decide, decide_without_owner,
+};
+use std::rc::Rc;
+
+/// The admin actions that a simulation decides on the bucket that it names.
+pub const ACTIONS_ON_BUCKETS: [Action; 13] = [
+    Action::CancelBatchJob,
+    Action::ConfigUpdate,
+    Action::DataUsageInfo,
+    Action::ForkBucket,
+    Action::GetBucketQuota,
+    Action::GetBucketTarget,
+    Action::ListBatchJobs,
+    Action::ListTier,
+    Action::ManageSnapshots,
+    Action::SetBucketQuota,
+    Action::SetBucketTarget,
+    Action::SetTier,
+    Action::StartBatchJob,
+];
+
+impl Call<'_> {
+    /// The bucket of this name, if the caller may do this admin action on it.
+    pub async fn administered_bucket(&self, action: Action, name: &str) -> S3Result<Rc<BucketAccess>> {
+        let found = self.bucket_access(name).await;
+        let decision = match &found {
+            Ok(bucket) => self.decide_admin(action, &bucket.info, &bucket.tags),
+            Err(_) => self.decide_by_identity(action, Resource::Bucket(name)),
+        };
+        self.note_decision(decision.into());
+        if decision.is_allowed() { found } else { Err(self.denied_on(action, name, &decision)) }
+    }
+
+    /// Fails with `AccessDenied` unless the caller is of the default account, and may do this admin action on the bucket. It need not exist.
+    pub async fn check_deployment_admin_on(&self, action: Action, name: &str) -> S3Result<()> {
+        self.check_deployment_admin()?;
+        match self.administered_bucket(action, name).await {
+            Err(error) if error.code != Code::NoSuchBucket => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a list shows what belongs to this bucket. It need not exist.
+    pub async fn is_admin_on(&self, action: Action, name: &str) -> S3Result<bool> {
+        self.env.yield_if_needed().await;
+        let decision = match self.store.cached_bucket(name) {
+            // The documents of all buckets would displace those that requests need.
+            Some(info) if info.document(BucketDocument::Abac).is_none() => {
+                self.decide_admin(action, &info, &Tags::default())
+            }
+            Some(_) => match self.bucket_access(name).await {
+                Ok(bucket) => self.decide_admin(action, &bucket.info, &bucket.tags),
+                Err(error) if error.code == Code::NoSuchBucket => return Ok(false),
+                Err(error) => return Err(error),
+            },
+            None => self.decide_by_identity(action, Resource::Bucket(name)),
+        };
+        Ok(decision.is_allowed())
+    }
+
+    /// Fails with `AccessDenied` unless the caller may do this admin action on every bucket. A sum cannot leave any out.
+    pub async fn check_admin_on_all(&self, action: Action) -> S3Result<()> {
+        for bucket in self.store.buckets().await? {
+            if !self.is_admin_on(action, &bucket.name).await? {
+                return Err(Code::AccessDenied.with_message(format!("This needs {action} for all buckets.")));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn decide_admin(&self, action: Action, bucket: &BucketInfo, tags: &Tags) -> Decision {
+        let caller = self.caller.as_deref();
+        let keys = RequestKeys::new(self, None, None).in_bucket(tags);
+        let request =
+            self.request(caller, action, Resource::Bucket(&bucket.name), bucket.owner.as_str(), &keys);
+        match self.check_deployment_admin() {
+            Ok(()) => decide_without_owner(&request, &policies(caller, None)),
+            Err(_) => decide(&request, &policies(caller, None)),
+        }
+    }
+
+    /// Fails with `AccessDenied` unless the caller may do this S3 action with every object of a bucket that it administers.
+    pub fn check_all_objects(&self, action: Action, bucket: &BucketAccess) -> S3Result<()> {
+        let caller = self.caller.as_deref();
+        let is_of_owner = self.is_of_owner(&bucket.info);
+        // The owner's root user can remove the bucket policy, and the root user of the default account can act as the owner's.
+        if caller.is_some_and(Caller::is_unlimited_root)
+            && (is_of_owner || self.check_deployment_admin().is_ok())
+        {
+            return Ok(());
+        }
+        let name = &bucket.info.name;
+        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.tags);
+        let request =
+            self.request(caller, action, Resource::AllObjects(name), bucket.info.owner.as_str(), &keys);
+        let decision = match self.is_restricted(bucket) {
+            true => Decision::Denied { by: Reason::NoAllow(PolicyType::Resource) },
+            false => decide(&request, &policies(caller, bucket.policy.as_ref())),
+        };
+        self.note_decision(decision.into());
+        if decision.is_allowed() { Ok(()) } else { Err(self.denied_on(action, name, &decision)) }
+    }
+
+    fn denied_on(&self, action: Action, bucket: &str, decision: &Decision) -> S3Error {
+        let Some(caller) = &self.caller else { return Code::AccessDenied.into() };
+        let objects = if action.resource_type() == ResourceType::Object { "/*" } else { "" };
+        access_denied(caller, action, &format!("\"arn:aws:s3:::{bucket}{objects}\""), decision)
+    }
+}

@@ -1,0 +1,389 @@
+//! Handles a request from its head on: target, endpoint, route, signature, names, operation.
+
+use super::admission::{LimitHolder, RequestPermit, pace, sender_of};
+use super::authenticate::{authenticate, is_signed};
+use super::authorize::permissions::depend_on_body;
+use super::call::{Call, CallState};
+use super::compressed_pages::{compress_answer, may_compress_answer};
+use super::console::{self, sign_in};
+use super::logs::outcome::Outcome;
+use super::logs::{audit, refused_signatures};
+use super::op::{self, bucket_cors, snapshots};
+use super::options::{Options, Serves};
+use super::request_body::RequestBody;
+use super::response::{RequestContext, Response};
+use super::services::query::{self, Service};
+use super::services::{ADMIN_PREFIX, MINIO_ADMIN_PREFIX, MINIO_KMS_PREFIX, control};
+use super::socket::connection_table::TrackedConnection;
+use super::telemetry::audit_log::AuditLog;
+use super::{Shared, minio_spelling, quota, website};
+use crate::protocol::http::head::{Head, Method};
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::auth::query_headers;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::names::{MINIO_BUCKET, RESERVED_BUCKET, Resource};
+use crate::protocol::s3::request_headers;
+use crate::protocol::s3::route::{Operation, route};
+use buckets_engine::api::{BucketDocument, BucketInfo};
+use buckets_policy::Action;
+
+/// What a request is addressed to.
+enum Endpoint {
+    Health,
+    Ready,
+    Metrics,
+    /// The web console.
+    Console,
+    /// Not served on this port.
+    NotFound,
+    /// A request of S3 Control, AWS's API for whole accounts, that is not served here.
+    UnsupportedControl,
+    /// STS or IAM.
+    Query(Service),
+    /// An operation for users, or an error that only they are shown.
+    S3(S3Result<Operation>),
+}
+
+/// Handles a request.
+pub(super) async fn dispatch<'a>(
+    shared: &'a Shared,
+    entry: &'a TrackedConnection,
+    head: &mut Head,
+    target: &mut Target,
+    context: &RequestContext<'_>,
+    body: &mut RequestBody<'_>,
+) -> Outcome<'a> {
+    let mut raw_target = head.target();
+    if shared.options.serves == Serves::Websites {
+        // Parameters are for the scripts of a page.
+        raw_target = raw_target.split(|byte| *byte == b'?').next().unwrap_or_default();
+    }
+    if let Err(error) = target.parse(raw_target) {
+        // The logs name the bucket and the key, if only the query is invalid.
+        let _ = target.parse(raw_target.split(|byte| *byte == b'?').next().unwrap_or_default());
+        return Outcome::invalid(
+            S3Error::from(error).with_detail("URI", String::from_utf8_lossy(raw_target)),
+        );
+    }
+    let target = &*target;
+    if let Err(error) = settle_headers(shared, head, target) {
+        return Outcome::invalid(error);
+    }
+    let head = &*head;
+    // Signatures cover the Host header only, and the host may name the bucket.
+    let is_other = |authority: &str| !authority.eq_ignore_ascii_case(head.header("host").unwrap_or_default());
+    if target.authority().is_some_and(is_other) {
+        let error = Code::BadRequest.with_message("The Host header is not the host of the request target.");
+        return Outcome::invalid(error);
+    }
+    let host_bucket = shared.options.bucket_of(head);
+    let resource = Resource::locate(host_bucket, target.path());
+    if shared.options.serves == Serves::Websites {
+        return Box::pin(website::serve(shared, entry, head, resource, context)).await;
+    }
+    let endpoint = endpoint_of(&shared.options, head, target, resource, host_bucket.is_some());
+    let (operation, result) = match endpoint {
+        Endpoint::Health => (Operation::Health, Ok(plain_text(context, 200, "ok\n".to_owned()))),
+        Endpoint::Ready => {
+            let (status, text) = match shared.node_admin.ready() {
+                Ok(()) => (200, "ready\n".to_owned()),
+                Err(why) => (503, format!("{why}\n")),
+            };
+            (Operation::Health, Ok(plain_text(context, status, text)))
+        }
+        Endpoint::Metrics => {
+            // Everybody reaches the port for clients, and nobody is to learn the names of buckets there.
+            let with_buckets = shared.options.serves == Serves::Metrics;
+            let text = Box::pin(metrics(shared, with_buckets)).await;
+            (Operation::Metrics, Ok(plain_text(context, 200, text)))
+        }
+        Endpoint::Console => {
+            let result = match &shared.options.console {
+                Some(files) => match sign_in::serve(shared, head, target, context).await {
+                    Some(response) => Ok(response),
+                    None => console::serve(&**files, head, target.path(), context),
+                },
+                None => Ok(plain_text(context, 404, "this node does not serve the console\n".to_owned())),
+            };
+            (Operation::Console, result)
+        }
+        Endpoint::NotFound => {
+            let text = "only /metrics is served here\n".to_owned();
+            (Operation::Unknown, Ok(plain_text(context, 404, text)))
+        }
+        // After this error, Terraform asks S3 instead.
+        Endpoint::UnsupportedControl => (Operation::S3Control, Err(Code::MethodNotAllowed.into())),
+        Endpoint::Query(service) => {
+            let request = query::Request { service, head, target, context };
+            return shared.services.answer_query(shared, entry, request, body).await;
+        }
+        Endpoint::S3(routed) => {
+            // An invalid request ends before its operation matters.
+            let operation = *routed.as_ref().unwrap_or(&Operation::Unknown);
+            let resource = if operation == Operation::S3Control { Resource::Service } else { resource };
+            let state = CallState::default();
+            let mut call = Call::new(shared, head, target, operation, resource, context, &state);
+            return serve_client(shared, entry, routed, &mut call, body).await;
+        }
+    };
+    Outcome { operation, result, permit: None, sender: None }
+}
+
+/// Adds the headers in the query, and removes those that count as absent. Nothing changes them afterwards.
+fn settle_headers(shared: &Shared, head: &mut Head, target: &Target) -> S3Result<()> {
+    let is_as_minio = shared.options.is_as_minio();
+    // First, because a header that nobody has signed must not hide a signed one in the query.
+    request_headers::ignore_blank(head, is_as_minio);
+    if is_as_minio {
+        minio_spelling::ignore_unsigned_grants(shared, head, target);
+    }
+    if !target.query_is_empty() {
+        query_headers::add(head, target)?;
+        request_headers::ignore_blank(head, is_as_minio);
+    }
+    Ok(())
+}
+
+/// The node's own paths, such as `/health`, only count in unsigned requests: in signed ones they name buckets.
+fn endpoint_of(
+    options: &Options,
+    head: &Head,
+    target: &Target,
+    resource: Resource<'_>,
+    is_bucket_of_host: bool,
+) -> Endpoint {
+    let serves = options.serves;
+    if let Resource::Object { bucket: MINIO_BUCKET, key } = resource
+        && !is_bucket_of_host
+        && let Some(endpoint) = minio_endpoint(serves, head.method(), key, target)
+    {
+        return endpoint;
+    }
+    if !is_signed(head, target) && !is_bucket_of_host && matches!(head.method(), Method::Get | Method::Head) {
+        match target.path() {
+            "/metrics" if serves != Serves::AllButMetrics => return Endpoint::Metrics,
+            "/health" if serves != Serves::Metrics => return Endpoint::Health,
+            "/ready" if serves != Serves::Metrics => return Endpoint::Ready,
+            path if serves != Serves::Metrics
+                && options.console.is_some()
+                && console::is_for_console(head, path) =>
+            {
+                return Endpoint::Console;
+            }
+            _ => {}
+        }
+    }
+    if serves == Serves::Metrics {
+        return Endpoint::NotFound;
+    }
+    if let Resource::Service = resource
+        && let Some(service) = Service::of_request(head, target)
+    {
+        return Endpoint::Query(service);
+    }
+    if control::is_control(head, target) {
+        return match control::is_served(target.path()) {
+            true => Endpoint::S3(Ok(Operation::S3Control)),
+            false => Endpoint::UnsupportedControl,
+        };
+    }
+    match resource {
+        // By path only: a proxy that blocks this path must not be bypassed with a host that names the bucket.
+        Resource::Object { bucket: RESERVED_BUCKET, key }
+            if key.starts_with(ADMIN_PREFIX) && !is_bucket_of_host =>
+        {
+            Endpoint::S3(Ok(Operation::Admin))
+        }
+        _ => {
+            let is_copy = head.header_bytes("x-amz-copy-source").is_some();
+            Endpoint::S3(route(head.method(), resource, target, is_copy))
+        }
+    }
+}
+
+/// The paths of MinIO's clients. They never name a bucket, so they count in signed requests, too: Prometheus sends a token to MinIO.
+fn minio_endpoint(serves: Serves, method: Method, key: &str, target: &Target) -> Option<Endpoint> {
+    let is_read = matches!(method, Method::Get | Method::Head);
+    match key {
+        "v2/metrics/cluster" | "v2/metrics/node" | "v2/metrics/bucket" | "v2/metrics/resource" if is_read => {
+            // All answer the same, but who asks for buckets wants their names.
+            let is_for_everybody = match serves {
+                Serves::Everything => key != "v2/metrics/bucket",
+                _ => serves == Serves::Metrics,
+            };
+            Some(if is_for_everybody { Endpoint::Metrics } else { Endpoint::S3(Ok(Operation::Metrics)) })
+        }
+        // The newer paths: /minio/metrics/v3, or one below it.
+        _ if is_read && key.split('/').take(2).eq(["metrics", "v3"]) => Some(match serves {
+            Serves::Metrics => Endpoint::Metrics,
+            _ => Endpoint::S3(Ok(Operation::Metrics)),
+        }),
+        _ if serves == Serves::Metrics => None,
+        "health/live" if is_read => Some(Endpoint::Health),
+        // Asks whether this node can be stopped. A yes without a check would be dangerous.
+        "health/cluster" if target.query("maintenance") == Some("true") => {
+            Some(Endpoint::S3(Err(S3Error::not_implemented("maintenance=true; use `bucketsctl node drain`"))))
+        }
+        "health/ready" | "health/cluster" | "health/cluster/read" if is_read => Some(Endpoint::Ready),
+        _ if key.starts_with(MINIO_ADMIN_PREFIX) || key.starts_with(MINIO_KMS_PREFIX) => {
+            Some(Endpoint::S3(Ok(Operation::Admin)))
+        }
+        _ => None,
+    }
+}
+
+/// Finds out who sent a request, and serves it.
+async fn serve_client<'a>(
+    shared: &'a Shared,
+    entry: &'a TrackedConnection,
+    routed: S3Result<Operation>,
+    call: &mut Call<'_>,
+    body: &mut RequestBody<'_>,
+) -> Outcome<'a> {
+    let Call { head, operation, resource, context, .. } = *call;
+    let (mut permit, mut sender) = (None, None);
+    let mut result = match authenticate(call, body) {
+        Ok(()) => {
+            let result = match admit(shared, entry, call).await {
+                Ok(taken) => authorize_and_perform(routed, call, body, permit.insert(taken)).await,
+                Err(error) => Err(error),
+            };
+            // As after a wrong signature: unauthenticated clients must not keep the connection.
+            if result.is_err() && call.caller.is_none() {
+                permit = None;
+            }
+            sender = Some(audit::Sender::new(call.caller.take(), call.signature, call.notes));
+            result.map_err(|error| call.with_names(error))
+        }
+        // MinIO's clients read errors as JSON.
+        Err(error) if operation == Operation::Admin && resource.bucket() == MINIO_BUCKET => {
+            Ok(shared.services.refuse_minio_admin(context, error, call.target.path()))
+        }
+        Err(error) => Err(error),
+    };
+    if let Err(error) = &mut result
+        && error.code == Code::MethodNotAllowed
+    {
+        error.details.push(("Method", head.method_text().to_owned()));
+    }
+    // The answer to HEAD has no body, so MinIO's SDKs look for the code in a header.
+    if let Err(error) = &mut result
+        && shared.options.is_as_minio()
+        && head.method() == Method::Head
+    {
+        error.headers.push(("x-minio-error-code", error.code.name().to_owned()));
+    }
+    // Nobody makes this node look for unknown buckets without a signature.
+    if head.header_bytes("origin").is_some() && shared.store.cached_bucket(call.bucket()).is_some() {
+        Box::pin(bucket_cors::add_cors_headers(shared, head, call.bucket(), &mut result)).await;
+    }
+    Outcome { operation, result, permit, sender }
+}
+
+/// Takes a place for a request, as soon as its sender may start one.
+async fn admit<'a>(
+    shared: &'a Shared,
+    entry: &'a TrackedConnection,
+    call: &mut Call<'_>,
+) -> S3Result<RequestPermit<'a>> {
+    let client = call.context.client;
+    if !shared.turns.has_one_sender() && call.operation.is_of_clients() {
+        let sender = sender_of(shared, call.caller.as_deref(), client);
+        if pace(shared, entry, sender).await {
+            // The caller may have lost a permission meanwhile.
+            let newest = call.with_newest_caller()?.caller;
+            call.caller = newest;
+        }
+    }
+    RequestPermit::acquire(shared, entry, call.caller.as_deref(), client)
+}
+
+/// Performs an operation if its sender is allowed to. Unsigned requests come here, too.
+async fn authorize_and_perform(
+    routed: S3Result<Operation>,
+    call: &mut Call<'_>,
+    body: &mut RequestBody<'_>,
+    permit: &mut RequestPermit<'_>,
+) -> S3Result<Response> {
+    let operation = routed?;
+    if matches!(operation, Operation::Admin | Operation::S3Control) {
+        return call.services.administer(call, body).await;
+    }
+    if operation == Operation::Metrics {
+        call.check_admin(Action::Prometheus)?;
+        call.check_deployment_admin()?;
+        return Ok(plain_text(call.context, 200, Box::pin(metrics(call.shared, true)).await));
+    }
+    if snapshots::may_be_named(call)
+        && let Some(response) = Box::pin(snapshots::select(call)).await?
+    {
+        return Ok(response);
+    }
+    call.resource.check()?;
+    if call.has_keys_of_minio() {
+        Box::pin(call.read_keys_as_minio()).await?;
+    }
+    let call = &*call;
+    if let Err(error) = call.authorize_head().await {
+        // SDKs find the region of a bucket that is not theirs.
+        let known = (operation == Operation::HeadBucket).then(|| call.store.cached_bucket(call.bucket()));
+        return Err(match known.flatten() {
+            Some(bucket) => error.with_header("x-amz-bucket-region", call.options.region_of(&bucket)),
+            None => error,
+        });
+    }
+    request_headers::check(call.head, operation)?;
+    op::anonymous::check_operation(call)?;
+    let has_limits = |bucket: &BucketInfo| bucket.document(BucketDocument::Limits).is_some();
+    if call.look_at_bucket(has_limits) == Some(true) {
+        let bucket = call.bucket_access(call.bucket()).await?;
+        // Otherwise anybody could use up the limits of a private bucket.
+        let is_stranger = depend_on_body(operation) && !call.is_of_owner(&bucket.info);
+        let holder = if is_stranger { LimitHolder::StrangersAt } else { LimitHolder::Bucket };
+        permit.limit(holder(call.bucket()), &bucket.limits)?;
+    }
+    quota::check_quota(call, body.length()).await?;
+    body.set_throttle(permit.throttle());
+    let mut result = match operation {
+        Operation::PutBucketReplication | Operation::DeleteBucketReplication => {
+            call.services.change_replication_rules(call, body).await
+        }
+        _ => op::perform(call, body).await,
+    };
+    if may_compress_answer(call)
+        && let Ok(response) = result
+    {
+        result = Box::pin(compress_answer(call, response)).await;
+    }
+    if result.as_ref().is_err_and(|error| error.code == Code::SlowDown) {
+        call.admission.note_overload(permit.sender());
+    }
+    // Copies look at the keys of another bucket.
+    let is_copy = matches!(operation, Operation::CopyObject | Operation::UploadPartCopy);
+    if let Err(error) = &result
+        && error.code == Code::NoSuchKey
+        && !is_copy
+        && let Err(denied) = Box::pin(call.may_know_keys()).await
+    {
+        result = Err(denied);
+    }
+    // This error says more precisely what is wrong with the body than the engine's.
+    match body.failure() {
+        Some(failure) if result.is_err() => {
+            refused_signatures::log(&call.refused_signatures, call.env.now(), call.context.client, failure);
+            Err(failure.clone())
+        }
+        _ => result,
+    }
+}
+
+/// The metrics of this node, and those of all buckets with their names.
+async fn metrics(shared: &Shared, with_buckets: bool) -> String {
+    let audit = shared.options.audit.as_ref().map_or_else(String::new, AuditLog::metrics);
+    let metrics = shared.metrics.to_text() + &audit + &shared.node_admin.metrics().await;
+    if with_buckets { metrics + &shared.services.named_metrics(shared).await } else { metrics }
+}
+
+fn plain_text(context: &RequestContext<'_>, status: u16, text: String) -> Response {
+    Response::document(context.start_response(status), "text/plain; version=0.0.4; charset=utf-8", text)
+}

@@ -1,0 +1,79 @@
+//! Request bodies that are held in memory as a whole, and the limit of that memory on a core.
+//!
+//! What must hold: memory is allocated for bytes that have arrived, not for the announced length.
+
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use std::cell::Cell;
+
+/// Bytes zeroed for one read: more would take long.
+const READ_BYTES_MAX: usize = 64 << 10;
+
+/// Memory that is left for the documents of a core. Small ones do not count, so that large ones cannot keep them out.
+pub(crate) struct DocumentBudget {
+    free: Cell<usize>,
+}
+
+impl DocumentBudget {
+    pub(super) fn new(bytes_max: usize) -> DocumentBudget {
+        DocumentBudget { free: Cell::new(bytes_max) }
+    }
+}
+
+/// A document, or the part of it that has arrived.
+pub struct Document<'a> {
+    budget: &'a DocumentBudget,
+    charged: usize,
+    bytes: Vec<u8>,
+    filled: usize,
+}
+
+impl<'a> Document<'a> {
+    pub(super) fn new(budget: &'a DocumentBudget) -> Document<'a> {
+        Document { budget, charged: 0, bytes: Vec::new(), filled: 0 }
+    }
+
+    /// Space for the next bytes, at least one, of a document of at most `bytes_max`.
+    pub(super) fn space(&mut self, bytes_max: usize) -> S3Result<&mut [u8]> {
+        if self.filled == self.bytes.len() {
+            let needed = self.filled + bytes_max.saturating_sub(self.filled).clamp(1, READ_BYTES_MAX);
+            if needed > self.bytes.capacity() {
+                let capacity = (2 * self.bytes.capacity()).min(bytes_max).max(needed);
+                self.charge(capacity)?;
+                self.bytes.reserve_exact(capacity - self.filled);
+            }
+            self.bytes.resize(needed, 0);
+        }
+        Ok(&mut self.bytes[self.filled..])
+    }
+
+    /// Adds the first `count` bytes of the space to the document.
+    pub(super) fn advance(&mut self, count: usize) {
+        self.filled += count;
+        assert!(self.filled <= self.bytes.len());
+    }
+
+    fn charge(&mut self, capacity: usize) -> S3Result<()> {
+        if capacity <= SMALL_XML_BYTES_MAX {
+            return Ok(());
+        }
+        let more = capacity - self.charged;
+        let free = self.budget.free.get();
+        self.budget.free.set(free.checked_sub(more).ok_or(Code::SlowDown)?);
+        self.charged = capacity;
+        Ok(())
+    }
+}
+
+impl std::ops::Deref for Document<'_> {
+    type Target = [u8];
+    fn deref(&self) -> &[u8] {
+        &self.bytes[..self.filled]
+    }
+}
+
+impl Drop for Document<'_> {
+    fn drop(&mut self) {
+        self.budget.free.set(self.budget.free.get() + self.charged);
+    }
+}

@@ -1,0 +1,270 @@
+//! The line of a request in the audit log: who did what from where, and what allowed or denied it.
+//!
+//! What must hold: no line contains a secret. Only the headers and parameters that are named here are copied. Signatures, session tokens
+//! and customers' keys are in others.
+
+use crate::protocol::date;
+use crate::protocol::http::head::{Head, Method};
+use crate::protocol::http::target::Target;
+use crate::protocol::s3::error::{Code, S3Error};
+use crate::protocol::s3::names::Resource;
+use crate::protocol::s3::route::Operation;
+use crate::server::call::{AuditNotes, Decided, Grant, SignatureInfo, SignaturePlace};
+use crate::server::response::RequestContext;
+use crate::server::telemetry::audit_log::{AuditLog, AuditScope};
+use crate::server::telemetry::slow_requests::{longest_wait, waits};
+use crate::server::telemetry::trace::Trace;
+use buckets_admin_api::{TraceFilter, Wait};
+use buckets_engine::timings::Timings;
+use buckets_identity::Caller;
+use serde::Serialize;
+use serde_json::Value;
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Bytes of a bucket's name, of a key, of a user agent: longer ones are cut.
+const TEXT_BYTES_MAX: usize = 1024;
+
+/// Who sent a request, and what its operation noted. It is not known where the signature was refused.
+pub struct Sender {
+    caller: Option<Rc<Caller>>,
+    form_key: Option<String>,
+    signature: Option<SignatureInfo>,
+    decided: Option<Decided>,
+    details: Option<Value>,
+    /// `None`: the method tells.
+    only_reads: Option<bool>,
+}
+
+impl Sender {
+    pub(in crate::server) fn is_signed(&self) -> bool {
+        self.caller.is_some()
+    }
+
+    pub(in crate::server) fn caller(&self) -> Option<&Caller> {
+        self.caller.as_deref()
+    }
+
+    /// The key that a form names.
+    pub(in crate::server) fn form_key(&self) -> Option<&str> {
+        self.form_key.as_deref()
+    }
+
+    pub(in crate::server) fn signature(&self) -> Option<SignatureInfo> {
+        self.signature
+    }
+
+    /// The keys of DeleteObjects, with their versions and errors.
+    pub(in crate::server) fn deleted(&self) -> &[Value] {
+        let deleted = self.details.as_ref().and_then(|details| details["delete"].as_array());
+        deleted.map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether only an access control list allowed it.
+    pub(in crate::server) fn needed_acl(&self) -> bool {
+        self.decided.is_some_and(|decided| decided.grant == Some(Grant::AccessControlList))
+    }
+
+    pub fn new(caller: Option<Rc<Caller>>, signature: Option<SignatureInfo>, notes: &AuditNotes) -> Sender {
+        let (caller, form_key) = match notes.form.take() {
+            Some(form) => (form.caller, Some(form.key)),
+            None => (caller, None),
+        };
+        Sender {
+            caller,
+            form_key,
+            signature,
+            decided: notes.decided.get(),
+            details: notes.details.take(),
+            only_reads: notes.only_reads.get(),
+        }
+    }
+}
+
+/// A request that has ended.
+pub struct Ended<'a> {
+    pub head: &'a Head,
+    pub target: &'a Target,
+    pub context: &'a RequestContext<'a>,
+    pub resource: Resource<'a>,
+    pub operation: Operation,
+    pub sender: Option<&'a Sender>,
+    pub took: Duration,
+    pub timings: &'a Timings,
+    pub status: u16,
+    pub error: Option<&'a S3Error>,
+    /// The head of the response, if it was sent.
+    pub response_head: Option<&'a [u8]>,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+    /// The cipher suite of TLS, where somebody wants to know it.
+    pub cipher_suite: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Line<'a> {
+    time: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    node: &'a str,
+    request_id: &'a str,
+    client: Option<std::net::SocketAddr>,
+    /// How the request was authenticated.
+    auth: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    account: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    caller: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access_key: Option<&'a str>,
+    operation: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    bucket: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    key: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copy_source: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<&'a Value>,
+    status: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decided_by: Option<Cow<'static, str>>,
+    received_bytes: u64,
+    sent_bytes: u64,
+    duration_us: u64,
+    /// Only for whoever watches, as the next ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    method: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    longest_wait: Option<Wait>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waits: Vec<Wait>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user_agent: Option<&'a str>,
+}
+
+impl Line<'_> {
+    /// Whether a filter wants the request. Its text is in lower case.
+    fn is_wanted(&self, TraceFilter { errors, slow_ms, bucket, operation, text }: &TraceFilter) -> bool {
+        (!errors || self.status >= 400)
+            && self.duration_us >= slow_ms.saturating_mul(1000)
+            && bucket.as_ref().is_none_or(|bucket| bucket == self.bucket)
+            && operation.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(self.operation))
+            && (text.is_empty() || self.contains(text))
+    }
+
+    fn contains(&self, text: &str) -> bool {
+        let resource = format!("{}/{}", self.bucket, self.key);
+        let client = self.client.map(|client| client.to_string()).unwrap_or_default();
+        let parts = [resource.as_str(), self.caller.unwrap_or_default(), client.as_str()];
+        parts.iter().any(|part| part.to_lowercase().contains(text))
+    }
+}
+
+/// Adds the line of a request to the log, if it belongs there, and shows it to whoever watches.
+pub fn log(log: Option<&AuditLog>, trace: Option<&Trace>, ended: &Ended<'_>) {
+    let Ended { head, context, sender, operation, .. } = *ended;
+    if !operation.is_of_clients() && operation != Operation::Admin {
+        return;
+    }
+    let only_reads = sender
+        .and_then(|sender| sender.only_reads)
+        .unwrap_or_else(|| matches!(head.method(), Method::Get | Method::Head | Method::Options));
+    let log = log.filter(|log| log.scope == AuditScope::All || !only_reads);
+    // Watching must not show itself.
+    let trace = trace.filter(|_| !(operation == Operation::Admin && only_reads));
+    if log.is_none() && trace.is_none() {
+        return;
+    }
+    let caller = sender.and_then(Sender::caller);
+    let decided = sender.and_then(|sender| sender.decided);
+    let form_key = sender.and_then(Sender::form_key);
+    let time = date::iso8601_millis(context.unix_ms);
+    let line = Line {
+        time: time.as_str(),
+        node: log.map_or("", |log| &log.node),
+        request_id: context.request_id,
+        client: context.client,
+        auth: match sender {
+            None => "failed",
+            Some(Sender { caller: None, .. }) => "anonymous",
+            Some(Sender { signature: Some(SignatureInfo { place: SignaturePlace::Query, .. }), .. }) => {
+                "presigned"
+            }
+            Some(_) => "signed",
+        },
+        account: caller.map(|caller| caller.identity.account.as_str()),
+        caller: caller.map(|caller| caller.identity.arn.as_str()),
+        access_key: match caller {
+            Some(caller) => Some(&caller.access_key),
+            None => ended.error.and_then(known_access_key),
+        },
+        operation: operation.name(),
+        bucket: cut(ended.resource.bucket()),
+        key: cut(form_key.unwrap_or(ended.resource.key())),
+        version: ended
+            .response_head
+            .and_then(|head| value_in(head, "\r\nx-amz-version-id: "))
+            .or(ended.target.query("versionId"))
+            .map(cut),
+        copy_source: head.header("x-amz-copy-source").map(cut),
+        details: sender.and_then(|sender| sender.details.as_ref()),
+        status: ended.status,
+        error: ended.error.map(|error| error.code.name()),
+        decided_by: decided.map(|decided| decided.explain(caller)),
+        received_bytes: ended.received_bytes,
+        sent_bytes: ended.sent_bytes,
+        duration_us: u64::try_from(ended.took.as_micros()).unwrap_or(u64::MAX),
+        method: None,
+        longest_wait: None,
+        waits: Vec::new(),
+        user_agent: head.header("user-agent").map(cut),
+    };
+    if let Some(log) = log {
+        let mut json = to_json(&line);
+        json.push(b'\n');
+        log.push(json);
+    }
+    if let Some(trace) = trace {
+        let waits = waits(ended.timings, ended.took);
+        // Details can be long.
+        let (method, longest_wait) = (Some(head.method_text()), longest_wait(&waits, ended.took));
+        let line = Line { details: None, method, longest_wait, waits, ..line };
+        trace.push(|filter| line.is_wanted(filter), || to_json(&line));
+    }
+}
+
+fn to_json(line: &Line<'_>) -> Vec<u8> {
+    let mut json = Vec::with_capacity(768);
+    match serde_json::to_writer(&mut json, line) {
+        Ok(()) => json,
+        Err(_) => unreachable!("every line can be written as JSON"),
+    }
+}
+
+/// The access key of a refused signature. Only one that a user has: people mix it up with the secret key.
+pub(in crate::server) fn known_access_key(error: &S3Error) -> Option<&str> {
+    let is_known = error.code == Code::SignatureDoesNotMatch;
+    let (_, key) = error.details.iter().find(|(name, _)| is_known && *name == "AWSAccessKeyId")?;
+    Some(key)
+}
+
+/// The value of a header of a response. `name`: with the end of the line before it, and with what separates it from the value.
+pub(in crate::server) fn value_in<'a>(response_head: &'a [u8], name: &str) -> Option<&'a str> {
+    let start = memchr::memmem::find(response_head, name.as_bytes())? + name.len();
+    let value = &response_head[start..];
+    std::str::from_utf8(&value[..memchr::memchr(b'\r', value)?]).ok()
+}
+
+pub(in crate::server) fn cut(text: &str) -> &str {
+    let mut end = text.len().min(TEXT_BYTES_MAX);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    &text[..end]
+}

@@ -1,0 +1,354 @@
+//! The S3 server of one core: it accepts connections, enforces the limits, and drains before a shutdown.
+
+pub mod access;
+pub mod admission;
+mod authenticate;
+pub mod authorize;
+pub mod call;
+mod compressed_pages;
+mod connection;
+pub mod console;
+mod dispatch;
+pub(crate) mod document;
+mod early_response;
+pub mod event_rules;
+pub mod event_targets;
+pub(crate) mod form;
+pub mod logs;
+mod minio_spelling;
+mod node_admin;
+pub mod op;
+mod options;
+pub mod quota;
+mod redirect_options;
+mod replication_options;
+pub mod request_body;
+pub mod response;
+mod response_writer;
+pub mod services;
+mod snapshot_names;
+pub mod socket;
+pub mod streams;
+pub mod telemetry;
+mod website;
+
+pub use admission::NodeUsage;
+pub use buckets_admin_api::EventTarget;
+pub use console::ConsoleFiles;
+pub use event_targets::{Delivered, EventTargets, Undelivered};
+pub use node_admin::NodeAdmin;
+pub use options::{Compatibility, Limits, Options, Process, RootKey, Serves};
+pub use redirect_options::{NodeUrl, Redirects, RequestKind};
+pub use replication_options::{HttpClient, HttpRequest, HttpResponse, Replication, ReplicationTarget};
+pub use telemetry::audit_log::{AuditEntries, AuditEntry, AuditLog, AuditScope};
+pub use telemetry::metrics::{Metrics, duration_bounds, metric_header};
+pub use telemetry::span_queue::Spans;
+pub use telemetry::trace::Trace;
+
+use crate::protocol::date::{self, DateText};
+use crate::protocol::s3::route::Operation;
+use access::Access;
+use admission::{Admission, Turns};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use buckets_engine::core::Next;
+use buckets_engine::object::store::Store;
+use buckets_env::panics::{self, Panic};
+use buckets_env::{Env, Listener};
+use buckets_tls::ServedCertificates;
+use connection::Connection;
+use document::DocumentBudget;
+use event_rules::KnownRules;
+use futures::FutureExt;
+use futures::future::join_all;
+use logs::access_log::AccessLog;
+use services::Services;
+use socket::connection_table::{ConnectionTable, SWEEP_INTERVAL};
+use socket::read_buffer::ReadBufferPool;
+use socket::transport::Transport;
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use streams::gzip::GzipStreams;
+use streams::live_streams::LiveStreams;
+use streams::tar::TarStreams;
+use telemetry::log_limit::LogLimit;
+use telemetry::metrics::CoreMetrics;
+use telemetry::slow_requests::TimingsPool;
+
+/// The S3 operations, each with every action that some request for it needs. Operations that ask for more by themselves, such as copies for
+/// their source, have only the others.
+pub fn operation_actions() -> impl Iterator<Item = (&'static str, &'static str)> {
+    Operation::ALL.iter().flat_map(|operation| {
+        let actions = authorize::permissions::needed_by_any(*operation);
+        actions.into_iter().map(move |action| (operation.name(), action.name()))
+    })
+}
+
+/// Pause after a failed accept, mostly because no file descriptors are left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How often a drain checks whether all connections have ended.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(5);
+/// Connections over the limit that still get a 503; more are closed without a response.
+const REFUSALS_MAX: usize = 64;
+
+/// What the connections of a core share.
+pub struct Shared {
+    pub env: Env,
+    pub store: Store,
+    pub node_admin: Box<dyn NodeAdmin>,
+    pub services: Box<dyn Services>,
+    pub options: Options,
+    pub access: Access,
+    access_log: AccessLog,
+    metrics: Arc<Metrics>,
+    core: usize,
+    pub refused_signatures: LogLimit,
+    logged_panics: LogLimit,
+    connection_table: Rc<ConnectionTable>,
+    read_buffers: Rc<ReadBufferPool>,
+    connections: Cell<usize>,
+    admission: Admission,
+    turns: Rc<Turns>,
+    documents: DocumentBudget,
+    archives: TarStreams,
+    pub live_streams: LiveStreams,
+    gzip_streams: GzipStreams,
+    known_rules: KnownRules,
+    /// Closed when the server drains.
+    listeners: RefCell<Vec<Rc<Listener>>>,
+    pub draining: Cell<bool>,
+    date: Cell<(u64, DateText<29>)>,
+    request_number: Cell<u64>,
+    /// Tells clients which node has answered.
+    pub host_id: String,
+    timings: TimingsPool,
+}
+
+impl Shared {
+    /// Whether this is the server of its core that S3 clients reach, and not one for metrics or websites.
+    pub fn serves_clients(&self) -> bool {
+        matches!(self.options.serves, Serves::Everything | Serves::AllButMetrics)
+    }
+
+    pub fn counters(&self) -> &CoreMetrics {
+        self.metrics.core(self.core)
+    }
+
+    /// Counts and logs the panic that has ended a connection.
+    fn note_panic(&self, panic: &Panic, client: Option<SocketAddr>) {
+        self.counters().panics_total.add(1);
+        if let Some(line) = self.logged_panics.line(self.env.now()) {
+            tracing::error!(
+                location = panic.location,
+                panic = panic.message,
+                client = client.map(tracing::field::display),
+                suppressed = line.suppressed,
+                "a request panicked and its connection was closed: this is a bug"
+            );
+        }
+    }
+
+    /// The `Date` of a response, formatted once a second.
+    pub fn date(&self, unix_ms: u64) -> DateText<29> {
+        let second = unix_ms / 1000;
+        let (known, date) = self.date.get();
+        if known == second {
+            return date;
+        }
+        let date = date::imf_fixdate(second);
+        self.date.set((second, date));
+        date
+    }
+
+    /// A request id that no other request of this deployment is likely to have.
+    pub fn next_request_number(&self) -> u64 {
+        let number = self.request_number.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
+        self.request_number.set(number);
+        number
+    }
+}
+
+/// One core's S3 server. A clone is a handle to the same server.
+#[derive(Clone)]
+pub struct Server {
+    shared: Rc<Shared>,
+}
+
+impl Server {
+    /// A server for core number `core`, which counts into that core's part of `metrics`.
+    pub fn new(
+        env: Env,
+        store: Store,
+        node_admin: Box<dyn NodeAdmin>,
+        services: Box<dyn Services>,
+        metrics: Arc<Metrics>,
+        core: usize,
+        options: Options,
+    ) -> Server {
+        let second = env.unix_millis() / 1000;
+        let date = date::imf_fixdate(second);
+        let access = Access::new(&store, &options.root_key);
+        let shared = Rc::new(Shared {
+            request_number: Cell::new(env.random_u64()),
+            host_id: BASE64.encode(store.node_id()),
+            refused_signatures: LogLimit::default(),
+            logged_panics: LogLimit::default(),
+            env,
+            store,
+            node_admin,
+            services,
+            documents: DocumentBudget::new(options.limits.document_bytes_max),
+            turns: Rc::new(Turns::new(options.limits.busy_caller_percent_min)),
+            options,
+            access,
+            access_log: AccessLog::default(),
+            metrics,
+            core,
+            connection_table: Rc::new(ConnectionTable::default()),
+            read_buffers: Rc::default(),
+            connections: Cell::new(0),
+            admission: Admission::default(),
+            archives: TarStreams::default(),
+            live_streams: LiveStreams::default(),
+            gzip_streams: GzipStreams::default(),
+            known_rules: KnownRules::default(),
+            listeners: RefCell::default(),
+            draining: Cell::new(false),
+            date: Cell::new((second, date)),
+            timings: TimingsPool::default(),
+        });
+        if shared.serves_clients() {
+            let metrics = shared.metrics.clone();
+            shared.store.count_activity_with(Rc::new(move || metrics.core(core).activity()));
+            let (trace, env) = (shared.options.trace.clone(), shared.env.clone());
+            shared.store.read_trace_with(Rc::new(move |query| trace.answer(query, &env)));
+        }
+        if shared.options.serves != Serves::Metrics {
+            logs::access_log::write_logs(&shared);
+            access::last_uses::report_last_uses(&shared);
+        }
+        sweep_deadlines(&shared);
+        Server { shared }
+    }
+
+    /// Starts to accept connections until the server drains; with `certificates` they are HTTPS.
+    pub fn spawn(&self, listener: Listener, certificates: Option<ServedCertificates>) {
+        self.shared.env.spawn(self.clone().serve(listener, certificates));
+    }
+
+    /// What its connections and its services share.
+    pub fn shared(&self) -> &Rc<Shared> {
+        &self.shared
+    }
+
+    /// Must not be dropped before the server drains (see [`Listener::accept`]).
+    async fn serve(self, listener: Listener, certificates: Option<ServedCertificates>) {
+        let listener = Rc::new(listener);
+        self.shared.listeners.borrow_mut().push(listener.clone());
+        let mut has_failed = false;
+        loop {
+            let accepted = match listener.accept().await {
+                Ok(stream) => Transport::new(stream, certificates.as_ref()),
+                Err(error) => Err(error),
+            };
+            match accepted {
+                Ok(stream) => {
+                    has_failed = false;
+                    self.start_connection(stream);
+                }
+                Err(_) if self.shared.draining.get() => return,
+                Err(error) => {
+                    // It is tried again many times a second.
+                    if !std::mem::replace(&mut has_failed, true) {
+                        tracing::warn!(%error, "connections cannot be accepted now");
+                    }
+                    self.shared.env.sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn start_connection(&self, stream: Transport) {
+        let shared = self.shared.clone();
+        let connections_max = shared.options.limits.connections_max;
+        let open = shared.connections.get();
+        let is_refused = open >= connections_max && !shared.connection_table.evict_longest_idle();
+        if is_refused {
+            shared.counters().refused_total.add(1);
+            if open >= connections_max + REFUSALS_MAX {
+                return;
+            }
+        } else if open >= connections_max {
+            shared.counters().evicted_total.add(1);
+        }
+        shared.connections.set(open + 1);
+        shared.counters().connections_total.add(1);
+        shared.counters().connection(true);
+        self.shared.env.spawn(async move {
+            let client = stream.peer_address().ok();
+            // Boxed, so that the future of an idle connection is in memory only once.
+            let connection = Connection::new(shared.clone(), stream, client);
+            let serving =
+                if is_refused { connection.reject().boxed_local() } else { connection.run().boxed_local() };
+            if let Err(panic) = panics::contain(serving).await {
+                shared.note_panic(&panic, client);
+            }
+            shared.connections.set(shared.connections.get() - 1);
+            shared.counters().connection(false);
+        });
+    }
+
+    /// Accepts no new connections, closes each one after its current request, and returns whether all were closed
+    /// within `timeout`. No connection is reset: a new one may still send its first request.
+    pub async fn drain(&self, timeout: Duration) -> bool {
+        let shared = &self.shared;
+        let deadline = shared.env.now().after(timeout);
+        shared.draining.set(true);
+        shared.connection_table.drain(shared.env.now());
+        let listeners = shared.listeners.take();
+        for closed in join_all(listeners.iter().map(|listener| listener.close())).await {
+            if let Err(error) = closed {
+                tracing::warn!(%error, "a listener was not closed cleanly: new connections may have been reset");
+            }
+        }
+        while shared.connections.get() > 0 && shared.env.now() < deadline {
+            shared.env.sleep(DRAIN_INTERVAL).await;
+        }
+        let are_closed = shared.connections.get() == 0;
+        logs::access_log::write_last(shared).await;
+        access::last_uses::report_at_end(shared).await;
+        are_closed
+    }
+
+    /// Connections that are open now.
+    pub fn connections(&self) -> usize {
+        self.shared.connections.get()
+    }
+}
+
+impl Shared {
+    /// Starts a worker that ends when the server is dropped.
+    pub fn start_worker(
+        self: &Rc<Self>,
+        name: &'static str,
+        first: Next,
+        mut step: impl AsyncFnMut(&Rc<Shared>) -> Next + 'static,
+    ) {
+        let shared = Rc::downgrade(self);
+        self.store.start_worker(name, first, async move || match shared.upgrade() {
+            Some(shared) => step(&shared).await,
+            None => Next::End,
+        });
+    }
+}
+
+/// Checks the deadlines of all connections.
+fn sweep_deadlines(shared: &Rc<Shared>) {
+    shared.start_worker("connection deadlines", Next::After(SWEEP_INTERVAL), async |shared| {
+        shared.connection_table.sweep(shared.env.now());
+        Next::After(SWEEP_INTERVAL)
+    });
+}

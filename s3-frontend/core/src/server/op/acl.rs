@@ -1,0 +1,138 @@
+//! Access control lists: GetBucketAcl, PutBucketAcl, GetObjectAcl, PutObjectAcl, and the headers of requests that write something.
+
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::header_of;
+use crate::server::access::acl::Acl;
+use crate::server::access::bucket::{BucketAccess, Ownership};
+use crate::server::call::{Call, version_header};
+use crate::server::op::object_tagging::set_header;
+use crate::server::options::Compatibility;
+use crate::server::request_body::RequestBody;
+use crate::server::response::Response;
+use buckets_engine::api::{ACL, AccountId, BucketDocument, ChangeableHeader, ObjectHeaders};
+
+/// Canned lists that change nothing where there are no lists.
+const HARMLESS: [&str; 3] = ["private", "bucket-owner-full-control", "bucket-owner-read"];
+
+pub(crate) async fn get_bucket_acl(call: &Call<'_>) -> S3Result<Response> {
+    let bucket = call.allowed_bucket()?;
+    let acl = bucket.acl.clone().filter(|_| bucket.has_acls());
+    Ok(call.document(acl.unwrap_or_else(|| Acl::private(bucket.info.owner)).to_xml()))
+}
+
+pub(crate) async fn put_bucket_acl(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
+    let document = call.read_document(body, SMALL_XML_BYTES_MAX).await?;
+    let bucket = call.allowed_bucket()?;
+    let owner = bucket.info.owner;
+    let acl = requested(call, &document, owner, owner)?;
+    if !bucket.has_acls() {
+        return match acl == Acl::private(owner) {
+            true => Ok(call.empty(200)),
+            false => Err(Code::AccessControlListNotSupported.into()),
+        };
+    }
+    check_public(call, &bucket, &acl)?;
+    call.set_document(BucketDocument::Acl, Some(acl.to_stored().into())).await?;
+    Ok(call.empty(200))
+}
+
+pub(crate) async fn get_object_acl(call: &Call<'_>) -> S3Result<Response> {
+    let info = call.allowed_object().await?;
+    let bucket = call.allowed_bucket()?;
+    let mut head = call.start_response(200);
+    version_header(&mut head, info.version);
+    Ok(call.document_with(head, of_object(&bucket, &info.headers).to_xml()))
+}
+
+pub(crate) async fn put_object_acl(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
+    let document = call.read_document(body, SMALL_XML_BYTES_MAX).await?;
+    let info = call.allowed_object().await?;
+    let bucket = call.allowed_bucket()?;
+    let present = of_object(&bucket, &info.headers);
+    let owner = AccountId::parse(&present.owner).unwrap_or(bucket.info.owner);
+    let acl = requested(call, &document, owner, bucket.info.owner)?;
+    if !bucket.has_acls() {
+        return match acl == Acl::private(owner) {
+            true => Ok(call.empty(200)),
+            false => Err(Code::AccessControlListNotSupported.into()),
+        };
+    }
+    check_public(call, &bucket, &acl)?;
+    let value = Some(acl.to_stored());
+    // Only of this object: another one can have another owner.
+    set_header(call, (ChangeableHeader::Acl, value), Some(info), 200).await
+}
+
+fn of_object(bucket: &BucketAccess, headers: &ObjectHeaders) -> Acl {
+    let stored = header_of(headers, ACL).filter(|_| bucket.has_acls());
+    stored.and_then(Acl::from_stored).unwrap_or_else(|| Acl::private(bucket.info.owner))
+}
+
+/// The list in the headers or in the body.
+fn requested(call: &Call<'_>, document: &[u8], owner: AccountId, bucket_owner: AccountId) -> S3Result<Acl> {
+    let find = |id: &str| call.access.callers.account_of_canonical_id(id);
+    match Acl::from_headers(call.head, owner, bucket_owner, &find)? {
+        Some(_) if !document.is_empty() => Err(Code::UnexpectedContent
+            .with_message("An access control list can be in the headers or in the body, but not in both.")),
+        Some(acl) => Ok(acl),
+        None if document.is_empty() => {
+            Err(Code::MissingSecurityHeader.with_detail("MissingHeaderName", "x-amz-acl"))
+        }
+        None => Acl::from_xml(document, owner, &find),
+    }
+}
+
+pub fn check_public(call: &Call<'_>, bucket: &BucketAccess, acl: &Acl) -> S3Result<()> {
+    match call.public_access_block(bucket).block_public_acls && acl.is_public() {
+        true => Err(Code::AccessDenied
+            .with_message("Public access control lists are prevented by the BlockPublicAcls setting.")),
+        false => Ok(()),
+    }
+}
+
+/// Adds the list of a new object to its headers, if it is not the usual one.
+pub(crate) fn add_to_new_object(call: &Call<'_>, headers: &mut ObjectHeaders) -> S3Result<()> {
+    let canned = call.header("x-amz-acl");
+    let has_grants = call.head.headers().any(|(name, _)| name.starts_with("x-amz-grant-"));
+    let bucket = call.allowed_bucket()?;
+    if !bucket.has_acls() {
+        let asks_for_list = has_grants || canned.is_some_and(|name| !HARMLESS.contains(&name));
+        return match call.options.compatibility {
+            Compatibility::Aws if asks_for_list => Err(Code::AccessControlListNotSupported.into()),
+            // No list is stored, so the object also stays private if the bucket enables lists later.
+            Compatibility::Aws | Compatibility::Minio => Ok(()),
+        };
+    }
+    let bucket_owner = bucket.info.owner;
+    let gives_control = canned == Some("bucket-owner-full-control");
+    let owner = match bucket.ownership {
+        Ownership::BucketOwnerPreferred if gives_control => bucket_owner,
+        // What nobody owns would be lost to everybody.
+        _ if call.caller.is_none() => bucket_owner,
+        _ => call.account(),
+    };
+    let find = |id: &str| call.access.callers.account_of_canonical_id(id);
+    let acl = Acl::from_headers(call.head, owner, bucket_owner, &find)?;
+    let acl = acl.unwrap_or_else(|| Acl::private(owner));
+    check_public(call, &bucket, &acl)?;
+    if acl != Acl::private(bucket_owner) {
+        headers.push((ACL.to_owned(), acl.to_stored()));
+    }
+    Ok(())
+}
+
+/// The list of a new bucket of the caller.
+pub(crate) fn of_new_bucket(call: &Call<'_>, ownership: Ownership) -> S3Result<Option<Acl>> {
+    let owner = call.account();
+    let find = |id: &str| call.access.callers.account_of_canonical_id(id);
+    let acl = Acl::from_headers(call.head, owner, owner, &find)?.filter(|acl| *acl != Acl::private(owner));
+    let block = call.access.callers.public_access_block(owner);
+    match &acl {
+        Some(_) if ownership == Ownership::BucketOwnerEnforced => {
+            Err(S3Error::from(Code::InvalidBucketAclWithObjectOwnership))
+        }
+        Some(acl) if block.block_public_acls && acl.is_public() => Err(Code::AccessDenied.into()),
+        _ => Ok(acl),
+    }
+}

@@ -1,0 +1,99 @@
+//! GetBucketNotificationConfiguration and PutBucketNotificationConfiguration.
+
+use crate::protocol::json::to_json;
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::notification::NotificationRules;
+use crate::server::call::Call;
+use crate::server::request_body::RequestBody;
+use crate::server::response::Response;
+use buckets_engine::api::{BucketDocument, DocumentId, SettingsChange};
+use buckets_engine::object::store::Store;
+use std::time::Duration;
+
+/// How often a change is tried while others change the rules of the bucket.
+const ATTEMPTS_MAX: usize = 10;
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
+
+pub(crate) async fn get_bucket_notification(call: &Call<'_>) -> S3Result<Response> {
+    let is_as_minio = call.options.is_as_minio() || is_sdk_of_minio(call);
+    Ok(call.document(present_rules(call).await?.0.to_xml(is_as_minio)))
+}
+
+/// Whether the client is `mc`, or another program with one of MinIO's SDKs.
+pub fn is_sdk_of_minio(call: &Call<'_>) -> bool {
+    call.header("user-agent").is_some_and(|agent| agent.starts_with("MinIO ("))
+}
+
+/// Whether a document without `EventBridgeConfiguration` leaves the change feed on. MinIO's SDKs drop that element from what they write
+/// back, and in MinIO rules do not concern listeners. A document that can mean nothing else still switches it off.
+fn keeps_feed(call: &Call<'_>, present: &NotificationRules, new: &NotificationRules) -> bool {
+    let is_about_rules = !present.rules.is_empty() || !new.rules.is_empty();
+    is_sdk_of_minio(call) || call.options.is_as_minio() && is_about_rules
+}
+
+/// Answered when every partition tells of its events.
+pub(crate) async fn put_bucket_notification(
+    call: &Call<'_>,
+    body: &mut RequestBody<'_>,
+) -> S3Result<Response> {
+    let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
+    let targets = call.options.event_targets.as_ref();
+    // A target that is away can make the buckets that use it refuse writes, so not everybody may use each.
+    let is_admin = call.check_deployment_admin().is_ok();
+    let new = NotificationRules::from_xml(&document, call.options.is_as_minio(), |name| {
+        targets.is_some_and(|targets| targets.has(name) && (is_admin || targets.is_shared(name)))
+    })?;
+    change_rules(call, |rules| {
+        let replication = rules.replication.take();
+        let has_feed = new.has_feed || rules.has_feed && keeps_feed(call, rules, &new);
+        *rules = NotificationRules { replication, has_feed, ..new.clone() };
+    })
+    .await?;
+    Ok(call.empty(200))
+}
+
+/// The rules of the bucket, and their id.
+pub async fn present_rules(call: &Call<'_>) -> S3Result<(NotificationRules, Option<DocumentId>)> {
+    // The admin API asks without a decision about the bucket.
+    let store = call.allowed_store().unwrap_or_else(|_| call.store.clone());
+    rules_in(&store, call.bucket()).await
+}
+
+pub async fn rules_in(store: &Store, bucket: &str) -> S3Result<(NotificationRules, Option<DocumentId>)> {
+    let text = store.document(bucket, BucketDocument::Notification).await?;
+    let Some(text) = text else { return Ok(Default::default()) };
+    let rules = serde_json::from_slice(&text);
+    let rules = rules.map_err(|error| Code::InternalError.with_message(error.to_string()))?;
+    Ok((rules, Some(DocumentId::of(&text))))
+}
+
+/// Replaces some of the rules.
+pub async fn change_rules(call: &Call<'_>, change: impl Fn(&mut NotificationRules)) -> S3Result<()> {
+    change_by_rules(call, |mut new, replaces| {
+        change(&mut new);
+        let rules = (!new.is_empty()).then(|| to_json(&new).into());
+        let has_feed = new.has_feed;
+        Ok(match new.replication {
+            Some(_) => SettingsChange::Replication { rules, has_feed, replaces },
+            None => SettingsChange::Notification { rules, has_feed, replaces },
+        })
+    })
+    .await
+}
+
+/// Makes a change that depends on the present rules and their id. Fails with `OperationAborted` if others keep changing them meanwhile.
+pub(super) async fn change_by_rules(
+    call: &Call<'_>,
+    decide: impl Fn(NotificationRules, Option<DocumentId>) -> S3Result<SettingsChange>,
+) -> S3Result<()> {
+    let mut attempts = 1;
+    loop {
+        let (rules, id) = present_rules(call).await?;
+        match call.change_settings(decide(rules, id)?).await {
+            Err(error) if error.code == Code::OperationAborted && attempts < ATTEMPTS_MAX => attempts += 1,
+            changed => return changed,
+        }
+        call.env.sleep(ATTEMPT_PAUSE).await;
+    }
+}

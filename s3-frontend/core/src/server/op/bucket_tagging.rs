@@ -1,0 +1,94 @@
+//! The tags of buckets: GetBucketTagging and PutBucketTagging of S3, and ListTagsForResource, TagResource and UntagResource of S3 Control.
+
+use crate::protocol::limits::SMALL_XML_BYTES_MAX;
+use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::tags::{BUCKET_TAGS_MAX, Tags};
+use crate::protocol::s3::xml::writer::XmlWriter;
+use crate::server::authorize::Subject;
+use crate::server::call::{Call, NewValues};
+use crate::server::request_body::RequestBody;
+use crate::server::response::Response;
+use buckets_engine::api::{BucketDocument, BucketInfo, DocumentId, ObjectError};
+use buckets_engine::object::store::Store;
+use buckets_policy::Action;
+
+/// How often tags are added or removed again because somebody else has changed others at the same time.
+const ATTEMPTS_MAX: usize = 10;
+
+pub(crate) async fn get_bucket_tagging(call: &Call<'_>) -> S3Result<Response> {
+    let text = call.allowed_store()?.document(call.bucket(), BucketDocument::Tagging).await?;
+    let text = text.ok_or(Code::NoSuchTagSet)?;
+    Ok(call.document(Tags::from_stored(&String::from_utf8_lossy(&text)).to_xml()))
+}
+
+pub(crate) async fn put_bucket_tagging(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
+    let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
+    let tags = Tags::from_xml(&document, BUCKET_TAGS_MAX)?;
+    let tagging = tags.to_stored();
+    let values = NewValues { tags: Some(tags), ..NewValues::default() };
+    call.with_values(&values).authorize_again().await?;
+    call.set_document(BucketDocument::Tagging, tagging.map(Into::into)).await?;
+    Ok(call.empty(if call.options.is_as_minio() { 200 } else { 204 }))
+}
+
+pub async fn list_tags_for_resource(call: &Call<'_>, bucket: &BucketInfo) -> S3Result<Response> {
+    check(call, Action::ListTagsForResource).await?;
+    let mut xml = XmlWriter::with_root("ListTagsForResourceResult");
+    xml.open("Tags");
+    present_tags(&call.store.only(bucket.id), call.bucket()).await?.0.write(&mut xml);
+    xml.close("Tags");
+    Ok(call.document(xml))
+}
+
+/// Adds or replaces tags. Others stay. `bucket`: as it was found before the permission was checked.
+pub async fn tag_resource(
+    call: &Call<'_>,
+    bucket: &BucketInfo,
+    body: &mut RequestBody<'_>,
+) -> S3Result<Response> {
+    let document = call.read_xml(body, SMALL_XML_BYTES_MAX).await?;
+    let tags = Tags::from_control_xml(&document)?;
+    let values = NewValues { tags: Some(tags.clone()), ..NewValues::default() };
+    // The caller may have lost the permission while the body arrived.
+    check(&call.with_newest_caller()?.with_values(&values), Action::TagResource).await?;
+    change_tags(call, bucket, |present| present.with(&tags)).await
+}
+
+pub async fn untag_resource(call: &Call<'_>, bucket: &BucketInfo) -> S3Result<Response> {
+    let keys = call.target.query_pairs().filter(|(name, _)| *name == "tagKeys");
+    let removed_tags: Vec<String> = keys.map(|(_, key)| key.to_owned()).collect();
+    let values = NewValues { removed_tags, ..NewValues::default() };
+    check(&call.with_values(&values), Action::UntagResource).await?;
+    change_tags(call, bucket, |present| Ok(present.without(&values.removed_tags))).await
+}
+
+async fn check(call: &Call<'_>, action: Action) -> S3Result<()> {
+    let subject = Subject { bucket: call.bucket(), key: "", version: None, is_new: false };
+    call.check(action, subject).await
+}
+
+/// The tags of the bucket, and the id of their document.
+async fn present_tags(store: &Store, bucket: &str) -> S3Result<(Tags, Option<DocumentId>)> {
+    let text = store.document(bucket, BucketDocument::Tagging).await?;
+    let Some(text) = text else { return Ok(Default::default()) };
+    Ok((Tags::from_stored(&String::from_utf8_lossy(&text)), Some(DocumentId::of(&text))))
+}
+
+/// Fails if another bucket has the name meanwhile: nobody has checked the permission for that one.
+async fn change_tags(
+    call: &Call<'_>,
+    bucket: &BucketInfo,
+    change: impl Fn(&Tags) -> S3Result<Tags>,
+) -> S3Result<Response> {
+    for _ in 0..ATTEMPTS_MAX {
+        // If another bucket has the name by now, the replacement fails and tells the client to try again.
+        let (present, id) = present_tags(&call.store, call.bucket()).await?;
+        let text = change(&present)?.to_stored().map(Into::into);
+        match call.store.replace_document(bucket, BucketDocument::Tagging, id, text).await {
+            Ok(()) => return Ok(call.empty(204)),
+            Err(ObjectError::OperationAborted) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(Code::OperationAborted.into())
+}

@@ -1,0 +1,205 @@
+//! CopyObject: stores an existing object under another key.
+
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::limits::PUT_BYTES_MAX;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::object_headers::{
+    self, MIGRATED_FROM, REDIRECT_LOCATION, REPLICATION_STATUS, SOURCE_VERSION,
+};
+use crate::protocol::s3::tags::Tags;
+use crate::protocol::s3::xml::writer::XmlWriter;
+use crate::server::authorize::Subject;
+use crate::server::call::{Call, NewValues, version_header};
+use crate::server::logs::requester::requester;
+use crate::server::op::bucket_lifecycle::expiration_header;
+use crate::server::op::bucket_replication::add_targets;
+use crate::server::op::copy_source::CopySource;
+use crate::server::op::{acl, encryption, object_lock, write_condition};
+use crate::server::quota::check_quota;
+use crate::server::response::Response;
+use buckets_engine::api::{
+    ACL, Checksum, ChecksumKind, ChecksumRequest, Created, Encryption, EncryptionScheme, ObjectError,
+    ObjectHeaders, ObjectInfo, PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId,
+    Versioning, WriteCondition,
+};
+use buckets_policy::Action;
+
+pub(crate) async fn copy_object(call: &Call<'_>) -> S3Result<Response> {
+    copy_object_if(call, None, write_condition::for_write(call).await?).await
+}
+
+/// The same with another condition than those of the headers. `seen`: the source must still be that.
+pub async fn copy_object_if(
+    call: &Call<'_>,
+    seen: Option<SeenVersion>,
+    condition: WriteCondition,
+) -> S3Result<Response> {
+    let source = CopySource::of_request(call)?;
+    let replaces = is_replaced(call, "x-amz-metadata-directive")?;
+    let replaces_tags = is_replaced(call, "x-amz-tagging-directive")?;
+    object_headers::refuse_write_offset(call.head)?;
+    let kept = object_headers::stored_headers(call.head, |class| call.store.has_class(class))?;
+    let bucket = call.allowed_bucket()?;
+    let mut encryption = encryption::for_new_object(call)?;
+    let changes_encryption = encryption.is_some() || encryption::copy_source_key(call)?.is_some();
+    let changes_others = [STORAGE_CLASS, REDIRECT_LOCATION].iter().any(|name| call.header(name).is_some());
+    let changes_something = replaces || changes_encryption || changes_others;
+    // Objects that were stored before there was this setting are encrypted by copying them onto themselves.
+    let is_encrypted_by_default = call.store.default_encryption(&bucket.info.settings).is_some();
+    if source.is(&call.resource) && !changes_something && !is_encrypted_by_default {
+        return Err(Code::InvalidRequest.with_message(
+            "This copy request is illegal because it is trying to copy an object to itself without changing the object's \
+             metadata, storage class, website redirect location or encryption attributes.",
+        ));
+    }
+    let object = source.open(call).await?;
+    let info = object.info();
+    if seen.is_some_and(|seen| seen != info.seen) {
+        return Err(Code::PreconditionFailed.into());
+    }
+    check_copied_bytes(info.size)?;
+    // A copy onto itself only takes space as another version.
+    let takes_space = !source.is(&call.resource) || bucket.info.settings.versioning != Versioning::Off;
+    if takes_space {
+        check_quota(call, Some(info.size)).await?;
+    }
+
+    if !replaces_tags && Tags::of_object(&info.headers).len() > 0 {
+        let of_version = source.version.is_some();
+        let action = if of_version { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
+        source.check(call, action, info).await?;
+        let target = Subject { bucket: call.bucket(), key: call.key(), version: None, is_new: true };
+        let values = NewValues { tags: Some(Tags::of_object(&info.headers)), ..NewValues::default() };
+        call.with_values(&values).check(Action::PutObjectTagging, target).await?;
+    }
+    if encryption.is_none()
+        && matches!(info.encryption, Some(EncryptionScheme::S3 | EncryptionScheme::Kms { .. }))
+    {
+        // The copy of an object that the deployment encrypts is encrypted, too, even where its bucket has no such
+        // default.
+        encryption = Some(bucket.info.settings.encryption.as_ref().map_or(Encryption::S3, Encryption::from));
+    }
+    let mut headers = headers_of_copy(kept, replaces, &info.headers, replaces_tags);
+    acl::add_to_new_object(call, &mut headers)?;
+    add_targets(call, &mut headers).await;
+    let tagging = Tags::of_object(&headers).to_stored();
+    // Otherwise a copy onto itself would undo what is written while it runs.
+    let needs_same_source = source.is(&call.resource) && condition == WriteCondition::Always;
+    let request = PutRequest {
+        bucket: call.bucket().to_owned(),
+        key: call.key().to_owned(),
+        headers,
+        created_by: Created::Copy,
+        requester: requester(call),
+        // The lock of the source is not copied.
+        lock: object_lock::for_new_version(call.head, call.env.unix_millis())?,
+        encryption,
+        length: Some(info.size),
+        condition: if needs_same_source { WriteCondition::IfUnchanged(info.seen) } else { condition },
+        content_md5: None,
+        checksum: checksum_of_copy(call, info)?,
+        compression: bucket.compression.clone(),
+        etags: bucket.etags,
+    };
+    let source_version = info.version;
+    // Whoever names an algorithm wants the checksum of the whole object.
+    let is_composite = info.checksum.as_ref().is_some_and(|known| known.kind == ChecksumKind::Composite);
+    let object = if is_composite && call.header("x-amz-checksum-algorithm").is_some() {
+        object.unshared()
+    } else {
+        object
+    };
+    let stored = call.allowed_store()?.copy(request, object).await;
+    let stored = write_condition::after_write(call, stored).await.map_err(|error| match error {
+        // The client has sent no condition, and can repeat the request.
+        ObjectError::PreconditionFailed if needs_same_source => ObjectError::SlowDown,
+        error => error,
+    })?;
+
+    let mut xml = XmlWriter::with_root("CopyObjectResult");
+    copy_result(&mut xml, &stored.etag, stored.modified_unix_ms, stored.checksum.as_ref());
+    let mut head = call.start_response(200);
+    if call.options.is_as_minio() {
+        head.etag(&stored.etag);
+    }
+    version_header(&mut head, stored.version);
+    source_version_header(&mut head, source_version);
+    expiration_header(call, &mut head, stored.size, tagging.as_deref(), stored.modified_unix_ms).await;
+    encryption::add_headers_of_new(&mut head, stored.encryption.as_ref());
+    Ok(call.document_with(head, xml))
+}
+
+/// As much can be copied at once as can be uploaded at once.
+pub(super) fn check_copied_bytes(bytes: u64) -> S3Result<()> {
+    match bytes > PUT_BYTES_MAX {
+        true => Err(Code::InvalidRequest.with_message(
+            "The specified copy source is larger than the maximum allowable size for a copy source: 5368709120",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// The header that names the version that was copied.
+pub(crate) fn source_version_header(head: &mut ResponseHead, version: Option<VersionId>) {
+    if let Some(version) = version {
+        head.header("x-amz-copy-source-version-id", &version.to_string());
+    }
+}
+
+/// The elements that CopyObject and UploadPartCopy return.
+pub(crate) fn copy_result(xml: &mut XmlWriter, etag: &str, modified_unix_ms: u64, stored: Option<&Checksum>) {
+    xml.date("LastModified", modified_unix_ms);
+    xml.etag(etag);
+    if let Some(stored) = stored {
+        xml.text(checksum::names(stored.algorithm).element, &checksum::to_text(stored, parts_in(etag)));
+        xml.text("ChecksumType", checksum::kind_name(stored.kind));
+    }
+}
+
+/// The number of parts that an ETag shows. A copy by reference keeps those of its source.
+fn parts_in(etag: &str) -> usize {
+    etag.rsplit_once('-').and_then(|(_, parts)| parts.parse().ok()).unwrap_or(0)
+}
+
+/// Whether the copy of an object may have this header of it.
+pub fn is_ever_copied(name: &str) -> bool {
+    !matches!(
+        name,
+        ACL | REDIRECT_LOCATION | REPLICATION_STATUS | MIGRATED_FROM | SOURCE_VERSION | STORAGE_CLASS
+    ) && !name.starts_with(REPLICATION_TO)
+}
+
+/// The headers of the copy, each from the request or from the source.
+fn headers_of_copy(
+    of_request: ObjectHeaders,
+    replaces: bool,
+    of_source: &ObjectHeaders,
+    replaces_tags: bool,
+) -> ObjectHeaders {
+    let comes_from_request = |(name, _): &(String, String)| match name.as_str() {
+        name if !is_ever_copied(name) => true,
+        TAGGING => replaces_tags,
+        _ => replaces,
+    };
+    let given = of_request.into_iter().filter(comes_from_request);
+    of_source.iter().filter(|header| !comes_from_request(header)).cloned().chain(given).collect()
+}
+
+/// Whether this directive is to replace what the source has.
+fn is_replaced(call: &Call<'_>, name: &str) -> S3Result<bool> {
+    match call.header(name) {
+        None | Some("COPY") => Ok(false),
+        Some("REPLACE") => Ok(true),
+        Some(other) => Err(S3Error::invalid_argument("Unknown directive.", name, other)),
+    }
+}
+
+/// The requested algorithm, or that of the source.
+fn checksum_of_copy(call: &Call<'_>, source: &ObjectInfo) -> S3Result<Option<ChecksumRequest>> {
+    let algorithm = match call.header("x-amz-checksum-algorithm") {
+        Some(name) => Some(checksum::algorithm_named(name)?),
+        None => source.checksum.as_ref().map(|stored| stored.algorithm),
+    };
+    Ok(algorithm.map(|algorithm| ChecksumRequest { algorithm, expected: None }))
+}

@@ -1,0 +1,347 @@
+//! GetObject and HeadObject: conditions, then the range, then the headers, then verified bytes.
+
+use crate::protocol::http::conditions::{ConditionResult, Conditions, if_range_matches};
+use crate::protocol::http::range::ByteRange;
+use crate::protocol::http::response::ResponseHead;
+use crate::protocol::s3::checksum;
+use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::lock_headers::add_lock;
+use crate::protocol::s3::object_error::error_of_object;
+use crate::protocol::s3::object_headers::{
+    self, ORIGINAL, REDIRECT_LOCATION, REPLICATION_STATUS, WRITTEN, header_of, is_replica, status_of_copies,
+};
+use crate::protocol::s3::tags::Tags;
+use crate::server::authorize::VisibleDetails;
+use crate::server::call::{Call, last_modified, version_header};
+use crate::server::console;
+use crate::server::op::bucket_lifecycle::add_expiration;
+use crate::server::op::encryption;
+use crate::server::op::put_object::checksum_headers;
+use crate::server::op::redirect;
+use crate::server::op::restore_object::add_restore_state;
+use crate::server::op::upload_part::part_number;
+use crate::server::response::{Response, ResponseBody};
+use crate::server::services::fetch_missing;
+use buckets_engine::api::{
+    ACL, DEFAULT_CONTENT_TYPE, ObjectError, ObjectInfo, ObjectLock, REPLICATION_TO, StoredPart, TAGGING,
+    VersionId,
+};
+use std::ops::Range;
+
+pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
+    check_overrides(call)?;
+    let requested = call.version()?;
+    let key = encryption::key_for_read(call)?;
+    let s3_error = |error| error_of_object(call.key(), requested, error);
+    let store = call.allowed_store()?;
+    let mut may_fetch = true;
+    loop {
+        let object = match store.open(call.bucket(), call.key(), requested).await.map_err(s3_error) {
+            Err(error)
+                if is_missing(&error) && std::mem::take(&mut may_fetch) && fetch_missing(call).await? =>
+            {
+                continue;
+            }
+            opened => opened?,
+        };
+        call.authorize_found(object.info()).await?;
+        let seen = object.info().seen;
+        encryption::check_key(object.info().encryption.as_ref(), key.as_ref())?;
+        let visible = call.visible_details(object.info()).await?;
+        let (mut response, range) = describe(call, object.info(), visible)?;
+        add_restore_state(call, &mut response.head, object.info());
+        if requested.is_none() {
+            add_expiration(call, &mut response.head, object.info()).await;
+        }
+        let Some(range) = range.filter(|range| !range.is_empty()) else { return Ok(response) };
+        // A client must not be led to send its key to another host.
+        if key.is_none()
+            && let Some(redirect) = redirect::to_nearer_node(call, &object, &range).await
+        {
+            return Ok(redirect);
+        }
+        let length = range.end - range.start;
+        let object = match key.clone() {
+            Some(key) => object.unlocked_by(key),
+            None => object,
+        };
+        let mut blocks = object.read(range);
+        // Until the response is sent, an error can be reported.
+        match blocks.next().await {
+            Ok(Some(first)) => {
+                let is_all = first.len() as u64 == length && blocks.has_ended();
+                let rest = if is_all { None } else { Some(Box::new(blocks)) };
+                response.body = ResponseBody::Blocks { length, first, rest };
+                return Ok(response);
+            }
+            Ok(None) => {
+                return Err(ObjectError::Internal("the body is shorter than its size".into()).into());
+            }
+            // The object may have been replaced and its blocks freed before this node had announced that it reads
+            // them.
+            Err(error) => match Box::pin(store.head(call.bucket(), call.key(), requested)).await {
+                Ok(info) if info.seen != seen => {}
+                Err(gone @ (ObjectError::NoSuchBucket | ObjectError::NoSuchSnapshot)) => {
+                    return Err(gone.into());
+                }
+                _ => return Err(error.into()),
+            },
+        }
+    }
+}
+
+/// Whether nothing is here, not even a delete marker.
+pub(super) fn is_missing(error: &S3Error) -> bool {
+    matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion)
+        && error.headers.iter().all(|(name, _)| *name != "x-amz-delete-marker")
+}
+
+/// The value of [`WRITTEN`].
+fn written(call: &Call<'_>, unix_ms: u64) -> String {
+    format!(
+        "{unix_ms} {}",
+        call.look_at_bucket(|bucket| object_headers::tie_breaker(bucket.id)).unwrap_or_default()
+    )
+}
+
+/// Tells another deployment when a client has created the delete marker that an error names.
+async fn with_time_of_marker(call: &Call<'_>, error: S3Error) -> S3Result<S3Error> {
+    let named = error.headers.iter().find(|(name, _)| *name == "x-amz-version-id");
+    let Some(marker) = named.and_then(|(_, id)| VersionId::parse(id)).filter(VersionId::is_marker_of_client)
+    else {
+        return Ok(error);
+    };
+    match call.allowed_store()?.head(call.bucket(), call.key(), Some(marker)).await {
+        Err(ObjectError::DeleteMarker { modified_unix_ms, .. }) => {
+            Ok(error.with_header(WRITTEN, written(call, modified_unix_ms)))
+        }
+        Ok(_) | Err(ObjectError::NoSuchVersion) => Ok(error),
+        Err(other) => Err(other.into()),
+    }
+}
+
+/// Whoever chooses the headers of a response has to sign the request.
+fn check_overrides(call: &Call<'_>) -> S3Result<()> {
+    if let Some((name, value)) = object_headers::unknown_override(call.target) {
+        let message = format!(
+            "{name} is not in the set of overridable response headers. Please refer to the S3 API documentation for a complete \
+             list of overridable response headers."
+        );
+        return Err(S3Error::invalid_argument(message, name, value));
+    }
+    match call.caller.is_none() && object_headers::has_overrides(call.target) {
+        true => Err(Code::InvalidRequest
+            .with_message("Request specific response headers cannot be used for anonymous GET requests.")),
+        false => Ok(()),
+    }
+}
+
+pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
+    check_overrides(call)?;
+    let info = match call.allowed_object().await {
+        Err(error) if is_missing(&error) => match fetch_missing(call).await? {
+            true => Box::pin(call.allowed_object()).await?,
+            false => return Err(error),
+        },
+        Err(error) if error.code == Code::NoSuchKey && is_replica(call.head) => {
+            return Err(Box::pin(with_time_of_marker(call, error)).await?);
+        }
+        found => found?,
+    };
+    encryption::check_key(info.encryption.as_ref(), encryption::key_for_read(call)?.as_ref())?;
+    let visible = call.visible_details(&info).await?;
+    let (mut response, range) = describe(call, &info, visible)?;
+    add_restore_state(call, &mut response.head, &info);
+    if call.version()?.is_none() {
+        add_expiration(call, &mut response.head, &info).await;
+    }
+    if let Some(range) = range {
+        response.body = ResponseBody::HeadOnly(range.end - range.start);
+    }
+    Ok(response)
+}
+
+type Described = (Response, Option<Range<u64>>);
+
+/// The response without its body, and the range to send; `None` where the client has the object already.
+fn describe(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails) -> S3Result<Described> {
+    let conditions = Conditions::of_request(call.head, call.context.unix_seconds());
+    match conditions.evaluate(&info.etag, info.modified_unix_ms) {
+        ConditionResult::Met => {}
+        ConditionResult::NotModified(_) => {
+            let mut head = call.start_response(304);
+            head.etag(&info.etag);
+            version_header(&mut head, info.version);
+            head.header("Last-Modified", last_modified(info.modified_unix_ms).as_str());
+            // They say how long the client may go on using its copy, or what to use instead.
+            for name in ["cache-control", "expires", REDIRECT_LOCATION] {
+                let kept = header_of(&info.headers, name);
+                if let Some(value) = object_headers::response_override(call.target, name).or(kept) {
+                    head.header(name, value);
+                }
+            }
+            return Ok((Response { head, body: ResponseBody::NoContent }, None));
+        }
+        ConditionResult::Failed(condition) => {
+            return Err(Code::PreconditionFailed.with_detail("Condition", condition));
+        }
+    }
+
+    let requested = requested_range(call, info)?;
+    let is_range = requested.is_some();
+    let range = requested.unwrap_or(0..info.size);
+    // `Content-Range` cannot express an empty range.
+    let is_partial = is_range && !range.is_empty();
+    let mut head = call.start_response(if is_partial { 206 } else { 200 });
+    if is_partial {
+        let last = range.end.saturating_sub(1);
+        head.header("Content-Range", &format!("bytes {}-{last}/{}", range.start, info.size));
+    }
+    object_headers(call, info, visible, &mut head);
+    if call.query("partNumber").is_some() && !info.parts.is_empty() {
+        head.number("x-amz-mp-parts-count", info.parts.len() as u64);
+    }
+    if call.header("x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED")) {
+        let part = call.query("partNumber").and_then(|number| number.parse().ok());
+        let part = part.and_then(|number: u16| info.parts.iter().find(|part| part.number == number));
+        match (part, &info.checksum) {
+            (Some(StoredPart { checksum: Some(value), .. }), Some(whole)) => {
+                head.header(checksum::names(whole.algorithm).header, &checksum::encode(value));
+                head.header("x-amz-checksum-type", checksum::kind_name(whole.kind));
+            }
+            // Only for the whole object: a client compares it with the bytes that it gets.
+            (None, Some(whole)) if range == (0..info.size) => {
+                checksum_headers(&mut head, Some(whole), info.parts.len());
+            }
+            _ => {}
+        }
+    }
+    Ok((Response { head, body: ResponseBody::Empty }, Some(range)))
+}
+
+/// The requested range, which is empty for an empty part or object; `None` for the whole object.
+fn requested_range(call: &Call<'_>, info: &ObjectInfo) -> S3Result<Option<Range<u64>>> {
+    let range = call.header("range").and_then(ByteRange::parse);
+    if call.query("partNumber").is_some() {
+        if range.is_some() {
+            return Err(Code::InvalidRequest
+                .with_message("Cannot specify both Range header and partNumber query parameter"));
+        }
+        return part_range(info, part_number(call)?).map(Some);
+    }
+    let Some(range) = range else { return Ok(None) };
+    let has_changed = |value: &str| !if_range_matches(value, &info.etag, info.modified_unix_ms);
+    if call.header("if-range").is_some_and(has_changed) {
+        return Ok(None);
+    }
+    range.resolve(info.size).map(Some).map_err(|_| {
+        S3Error::from(Code::InvalidRange)
+            .with_detail("RangeRequested", call.header("range").unwrap_or_default())
+            .with_detail("ActualObjectSize", info.size.to_string())
+            .with_header("Content-Range", format!("bytes */{}", info.size))
+    })
+}
+
+/// The range of one part. An object that was not uploaded in parts is its own part 1.
+fn part_range(info: &ObjectInfo, number: u16) -> S3Result<Range<u64>> {
+    if info.parts.is_empty() && number == 1 {
+        return Ok(0..info.size);
+    }
+    let mut start = 0;
+    for part in &info.parts {
+        if part.number == number {
+            return Ok(start..start + part.size);
+        }
+        start += part.size;
+    }
+    Err(S3Error::from(Code::InvalidPartNumber)
+        .with_detail("PartNumberRequested", number.to_string())
+        .with_detail("ActualPartCount", info.parts.len().max(1).to_string()))
+}
+
+/// Adds the stored headers or the client's overrides, and the headers that every object has.
+fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, head: &mut ResponseHead) {
+    head.header("Last-Modified", last_modified(info.modified_unix_ms).as_str());
+    head.etag(&info.etag);
+    version_header(head, info.version);
+    let lock = ObjectLock {
+        retention: info.lock.retention.filter(|_| visible.retention),
+        legal_hold: info.lock.legal_hold.filter(|_| visible.legal_hold),
+    };
+    add_lock(&lock, |name, value| head.header(name, value));
+    encryption::add_headers(head, info.encryption.as_ref());
+    head.header("Accept-Ranges", "bytes");
+    let mut content_type = None;
+    for (name, kept) in &info.headers {
+        if name == TAGGING {
+            if !visible.tags {
+                continue;
+            }
+            head.number("x-amz-tagging-count", Tags::of_object(&info.headers).len() as u64);
+            continue;
+        }
+        if name == ACL || name.starts_with(REPLICATION_TO) {
+            continue;
+        }
+        let value = object_headers::response_override(call.target, name).unwrap_or(kept);
+        if name == "content-type" {
+            content_type = Some(value);
+        }
+        head.header(name, value);
+    }
+    if header_of(&info.headers, REPLICATION_STATUS).is_none() {
+        let status = if is_replica(call.head) { Some(ORIGINAL) } else { status_of_copies(&info.headers) };
+        status.iter().for_each(|status| head.header(REPLICATION_STATUS, status));
+        if is_replica(call.head) {
+            head.header(WRITTEN, &written(call, info.modified_unix_ms));
+        }
+    }
+    if !call.target.query_is_empty() {
+        for (name, value) in object_headers::other_overrides(call.target, &info.headers) {
+            if name == "content-type" {
+                content_type = Some(value);
+            }
+            head.header(name, value);
+        }
+    }
+    match content_type {
+        Some(content_type) if call.options.console.is_some() && console::may_run_scripts(content_type) => {
+            head.header("Content-Security-Policy", console::SANDBOX);
+        }
+        Some(_) => {}
+        None => head.header("content-type", DEFAULT_CONTENT_TYPE),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_engine::api::SeenVersion;
+    use buckets_ring::id::ObjectId;
+
+    #[test]
+    fn a_part_is_found_by_its_number() {
+        let mut info = ObjectInfo {
+            size: 30,
+            etag: "e".to_owned(),
+            version: None,
+            modified_unix_ms: 0,
+            headers: Vec::new(),
+            lock: ObjectLock::default(),
+            encryption: None,
+            checksum: None,
+            parts: Vec::new(),
+            warm: None,
+            seen: SeenVersion { object: ObjectId::from_bytes([1; 16]), size: 30, tagging: 0 },
+        };
+        assert_eq!(part_range(&info, 1), Ok(0..30));
+        assert_eq!(part_range(&info, 2).unwrap_err().code, Code::InvalidPartNumber);
+        let part = |(number, size)| StoredPart { number, size, checksum: None };
+        info.parts = [(1, 20), (2, 10), (3, 0)].map(part).into();
+        for (number, expected) in
+            [(1, Ok(0..20)), (2, Ok(20..30)), (3, Ok(30..30)), (4, Err(Code::InvalidPartNumber))]
+        {
+            assert_eq!(part_range(&info, number).map_err(|error| error.code), expected, "{number}");
+        }
+    }
+}

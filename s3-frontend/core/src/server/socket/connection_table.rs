@@ -1,0 +1,347 @@
+//! The connections of a core: their deadlines, checked by one task, and which one is closed when there are too many.
+//!
+//! What must hold: a deadline costs a few stores and no timer, as every read and write of every connection has one; a
+//! missed deadline is noticed within [`SWEEP_INTERVAL`]; a connection with a request in progress is never
+//! evicted; one that was evicted serves at most one more request.
+
+use buckets_env::Instant;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+/// How often deadlines are checked.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The deadline has passed, or the connection was evicted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TimedOut;
+
+/// What a connection is waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionState {
+    /// Its first request.
+    New,
+    /// Its next request.
+    Idle,
+    /// Data of a request in progress.
+    Active,
+}
+
+impl ConnectionState {
+    /// How long a draining server waits for a request. A new client sends its first one at once, and a busy one the
+    /// next as soon as it has a response, which says then that the connection ends. Closed at once, the connection
+    /// could be reset while a request is on its way.
+    pub(crate) fn drain_timeout(self) -> Option<Duration> {
+        match self {
+            ConnectionState::New => Some(Duration::from_secs(5)),
+            ConnectionState::Idle => Some(Duration::from_millis(500)),
+            ConnectionState::Active => None,
+        }
+    }
+}
+
+/// Connections that one search for the longest idle ones returns: it visits all connections.
+const EVICTION_BATCH: usize = 256;
+
+/// One connection as the table sees it.
+pub struct TrackedConnection {
+    deadline: Cell<Instant>,
+    /// That of its table.
+    earliest_deadline: Rc<Cell<Instant>>,
+    state: Cell<ConnectionState>,
+    expired: Cell<bool>,
+    waker: RefCell<Option<Waker>>,
+    /// When the connection was opened or its last signed request ended; `None` while a request is in progress. Unsigned
+    /// ones leave it as it was, except those for websites.
+    idle_since: Cell<Option<Instant>>,
+    /// It makes way for another one: its reads and writes time out at once, except those of a request that came in time.
+    evicted: Cell<bool>,
+    /// How long the response to the present request is held back.
+    response_delay: Cell<Option<Duration>>,
+}
+
+impl TrackedConnection {
+    fn new(now: Instant, earliest_deadline: Rc<Cell<Instant>>) -> TrackedConnection {
+        TrackedConnection {
+            deadline: Cell::new(Instant(u64::MAX)),
+            earliest_deadline,
+            state: Cell::new(ConnectionState::Active),
+            expired: Cell::new(false),
+            waker: RefCell::new(None),
+            idle_since: Cell::new(Some(now)),
+            evicted: Cell::new(false),
+            response_delay: Cell::new(None),
+        }
+    }
+
+    /// A request starts. Until it ends, the connection stays, even if it was evicted. Returns since when it was idle.
+    pub(crate) fn begin_request(&self) -> Option<Instant> {
+        self.idle_since.take()
+    }
+
+    /// Whether the connection has to end after its present request. Otherwise clients that do not wait for responses could
+    /// have more connections than there may be.
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.evicted.get()
+    }
+
+    /// A request has ended. The connection counts as idle since then.
+    pub(crate) fn end_request(&self, since: Instant) {
+        self.idle_since.set(Some(since));
+    }
+
+    /// Holds back the response to the present request, which was refused.
+    pub(crate) fn delay_response(&self, delay: Duration) {
+        self.response_delay.set(Some(delay));
+    }
+
+    pub(crate) fn take_response_delay(&self) -> Option<Duration> {
+        self.response_delay.take()
+    }
+
+    /// Ends with the result of `work`, or `TimedOut` after `deadline`; then `work` is dropped.
+    pub(crate) async fn with_deadline<T>(
+        &self,
+        deadline: Instant,
+        state: ConnectionState,
+        work: impl Future<Output = T>,
+    ) -> Result<T, TimedOut> {
+        let mut work = pin!(work);
+        self.set_deadline(deadline);
+        self.state.set(state);
+        self.expired.set(self.evicted.get() && self.idle_since.get().is_some());
+        let result = std::future::poll_fn(|cx| {
+            if let Poll::Ready(value) = work.as_mut().poll(cx) {
+                return Poll::Ready(Ok(value));
+            }
+            if self.expired.get() {
+                return Poll::Ready(Err(TimedOut));
+            }
+            let mut waker = self.waker.borrow_mut();
+            match waker.as_ref() {
+                Some(known) if known.will_wake(cx.waker()) => {}
+                _ => *waker = Some(cx.waker().clone()),
+            }
+            Poll::Pending
+        })
+        .await;
+        self.deadline.set(Instant(u64::MAX));
+        self.state.set(ConnectionState::Active);
+        result
+    }
+
+    fn set_deadline(&self, deadline: Instant) {
+        self.deadline.set(deadline);
+        self.earliest_deadline.set(self.earliest_deadline.get().min(deadline));
+    }
+
+    fn expire(&self) {
+        self.expired.set(true);
+        if let Some(waker) = self.waker.borrow().as_ref() {
+            waker.wake_by_ref();
+        }
+    }
+}
+
+/// All connections of a core.
+#[derive(Default)]
+pub(crate) struct ConnectionTable {
+    next: Cell<u64>,
+    all: RefCell<BTreeMap<u64, Rc<TrackedConnection>>>,
+    /// No connection has an earlier one, so a sweep before it has nothing to look for.
+    earliest_deadline: Rc<Cell<Instant>>,
+    /// The longest idle connections of the last search, the longest idle one last. Those whose requests have ended since
+    /// then are found by the next search.
+    longest_idle: RefCell<Vec<(Instant, u64)>>,
+}
+
+impl ConnectionTable {
+    /// Adds a connection, which is removed when the entry is dropped.
+    pub(crate) fn add(self: &Rc<Self>, now: Instant) -> TableEntry {
+        let number = self.next.get();
+        self.next.set(number + 1);
+        let connection = Rc::new(TrackedConnection::new(now, self.earliest_deadline.clone()));
+        self.all.borrow_mut().insert(number, connection.clone());
+        TableEntry { table: self.clone(), number, connection }
+    }
+
+    /// Times out the operations whose deadline has passed.
+    pub(crate) fn sweep(&self, now: Instant) {
+        if now < self.earliest_deadline.get() {
+            return;
+        }
+        let mut earliest = Instant(u64::MAX);
+        for connection in self.all.borrow().values() {
+            earliest = earliest.min(connection.deadline.get());
+            if connection.deadline.get() <= now {
+                connection.expire();
+            }
+        }
+        self.earliest_deadline.set(earliest);
+    }
+
+    /// Evicts the connection that has been idle for the longest. False where every connection has a request in progress.
+    pub(crate) fn evict_longest_idle(&self) -> bool {
+        let mut longest_idle = self.longest_idle.borrow_mut();
+        if self.evict_one_of(&mut longest_idle) {
+            return true;
+        }
+        longest_idle.extend(self.all.borrow().iter().filter_map(|(number, connection)| {
+            let since = connection.idle_since.get().filter(|_| !connection.evicted.get())?;
+            Some((since, *number))
+        }));
+        if longest_idle.len() > EVICTION_BATCH {
+            longest_idle.select_nth_unstable(EVICTION_BATCH);
+            longest_idle.truncate(EVICTION_BATCH);
+        }
+        longest_idle.sort_unstable_by(|a, b| b.cmp(a));
+        self.evict_one_of(&mut longest_idle)
+    }
+
+    /// Evicts the last of `candidates` that is still idle, and removes it and those after it from the list.
+    fn evict_one_of(&self, candidates: &mut Vec<(Instant, u64)>) -> bool {
+        let all = self.all.borrow();
+        while let Some((since, number)) = candidates.pop() {
+            if let Some(connection) =
+                all.get(&number).filter(|connection| connection.idle_since.get() == Some(since))
+            {
+                connection.evicted.set(true);
+                connection.expire();
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Shortens the deadlines of connections that wait for a request.
+    pub(crate) fn drain(&self, now: Instant) {
+        for connection in self.all.borrow().values() {
+            if let Some(timeout) = connection.state.get().drain_timeout() {
+                connection.set_deadline(connection.deadline.get().min(now.after(timeout)));
+            }
+        }
+    }
+}
+
+/// A connection and its key in the table.
+pub(crate) struct TableEntry {
+    table: Rc<ConnectionTable>,
+    number: u64,
+    connection: Rc<TrackedConnection>,
+}
+
+impl std::ops::Deref for TableEntry {
+    type Target = TrackedConnection;
+    fn deref(&self) -> &TrackedConnection {
+        &self.connection
+    }
+}
+
+impl Drop for TableEntry {
+    fn drop(&mut self) {
+        self.table.all.borrow_mut().remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    #[test]
+    fn a_wait_ends_with_its_work_or_its_deadline() {
+        let table = Rc::new(ConnectionTable::default());
+        let entry = table.add(Instant(0));
+        assert_eq!(
+            entry.with_deadline(Instant(5), ConnectionState::Active, async { 7 }).now_or_never(),
+            Some(Ok(7))
+        );
+        // The deadline of finished work does not count.
+        table.sweep(Instant(10));
+        let mut wait =
+            Box::pin(entry.with_deadline(Instant(20), ConnectionState::Active, std::future::pending::<()>()));
+        assert_eq!(wait.as_mut().now_or_never(), None);
+        table.sweep(Instant(19));
+        assert_eq!(wait.as_mut().now_or_never(), None);
+        table.sweep(Instant(20));
+        assert_eq!(wait.as_mut().now_or_never(), Some(Err(TimedOut)));
+    }
+
+    #[test]
+    fn deadlines_are_noticed_in_whichever_order_they_were_set() {
+        let table = Rc::new(ConnectionTable::default());
+        let entries = [(); 2].map(|()| table.add(Instant(0)));
+        let wait = |at: usize, deadline| {
+            let never = std::future::pending::<()>();
+            let mut wait =
+                Box::pin(entries[at].with_deadline(Instant(deadline), ConnectionState::Idle, never));
+            assert_eq!(wait.as_mut().now_or_never(), None);
+            wait
+        };
+        let late = wait(0, 30);
+        table.sweep(Instant(1));
+        let early = wait(1, 20);
+        table.sweep(Instant(20));
+        assert_eq!(early.now_or_never(), Some(Err(TimedOut)));
+        table.sweep(Instant(21));
+        table.sweep(Instant(30));
+        assert_eq!(late.now_or_never(), Some(Err(TimedOut)));
+    }
+
+    #[test]
+    fn the_longest_idle_connection_is_evicted_first_and_never_one_with_a_request() {
+        let table = Rc::new(ConnectionTable::default());
+        let count = EVICTION_BATCH as u64 + 10;
+        let all: Vec<TableEntry> = (0..count).map(|at| table.add(Instant(at))).collect();
+        let is_evicted = |at: usize| {
+            let wait = all[at].with_deadline(
+                Instant(u64::MAX),
+                ConnectionState::Active,
+                std::future::pending::<()>(),
+            );
+            wait.now_or_never() == Some(Err(TimedOut))
+        };
+        all[0].begin_request();
+        all[1].begin_request();
+        all[1].end_request(Instant(count));
+        for at in 2..all.len() {
+            assert!(!is_evicted(at));
+            assert!(table.evict_longest_idle());
+            assert!(is_evicted(at), "{at}");
+        }
+        assert!(!is_evicted(1));
+        assert!(table.evict_longest_idle());
+        assert!(is_evicted(1));
+        assert!(!table.evict_longest_idle());
+        assert!(!is_evicted(0));
+        // A request that came in time is served, and is the last one: the connection makes way for one other.
+        all[1].begin_request();
+        assert!(!is_evicted(1) && all[1].is_evicted());
+        all[1].end_request(Instant(count + 1));
+        assert!(is_evicted(1) && !table.evict_longest_idle());
+    }
+
+    #[test]
+    fn a_drain_shortens_the_waits_for_requests_alone() {
+        let table = Rc::new(ConnectionTable::default());
+        let second = 1_000_000_000;
+        for (state, ends_after) in
+            [(ConnectionState::Idle, 1), (ConnectionState::New, 5), (ConnectionState::Active, 20)]
+        {
+            let entry = table.add(Instant(0));
+            let mut wait =
+                Box::pin(entry.with_deadline(Instant(20 * second), state, std::future::pending::<()>()));
+            assert_eq!(wait.as_mut().now_or_never(), None);
+            table.drain(Instant(0));
+            table.sweep(Instant(ends_after * second - second));
+            assert_eq!(wait.as_mut().now_or_never(), None, "{state:?}");
+            table.sweep(Instant(ends_after * second));
+            assert_eq!(wait.as_mut().now_or_never(), Some(Err(TimedOut)), "{state:?}");
+        }
+        assert!(table.all.borrow().is_empty());
+    }
+}

@@ -1,0 +1,136 @@
+//! Many objects as one tar file, made while it is sent.
+//!
+//! What must hold: no object becomes another file than its own. Programs make a folder of each name that ends with a slash, and take what
+//! follows for the next file, so such an object has no content here.
+
+use super::receiver::{CheckedObject, Receiver};
+use crate::server::Shared;
+use buckets_engine::api::{BodyBlock, EncryptionScheme, ObjectError};
+use buckets_engine::object::get::BodyStream;
+use bytes::Bytes;
+use std::rc::Rc;
+use tar::{EntryType, Header};
+
+/// Everything in a tar file is padded to a multiple of this.
+const BLOCK_BYTES: u64 = 512;
+/// Longest name in a header.
+const NAME_BYTES: usize = 100;
+
+/// Archives that a core sends at the same time: each has all its keys in memory.
+const STREAMS_MAX: usize = 16;
+
+/// Counts the archives that a core sends: each has a clone.
+#[derive(Clone, Default)]
+pub(crate) struct TarStreams(Rc<()>);
+
+impl TarStreams {
+    fn is_full(&self) -> bool {
+        Rc::strong_count(&self.0) > STREAMS_MAX
+    }
+}
+
+/// The objects with these keys. Left out are those that were deleted meanwhile, those that only their writer's key decrypts (SSE-C), and those
+/// whose keys have a null character, which ends a name in a tar file, or a part `..`, which leads out of a folder.
+pub struct TarStream {
+    _counted: TarStreams,
+    receiver: Receiver,
+    keys: std::vec::IntoIter<(String, Option<CheckedObject>)>,
+    /// The object that is being sent, and the padding after it.
+    current: Option<(BodyStream, usize)>,
+    has_ended: bool,
+}
+
+impl TarStream {
+    /// `None` if the core sends too many already.
+    pub(crate) fn new(counted: &TarStreams, receiver: Receiver) -> Option<TarStream> {
+        (!counted.is_full()).then(|| TarStream {
+            _counted: counted.clone(),
+            receiver,
+            keys: Vec::new().into_iter(),
+            current: None,
+            has_ended: false,
+        })
+    }
+
+    /// Objects whose tags or access control lists were a reason to allow it are only sent if these are the same.
+    pub(crate) fn with_keys(self, keys: Vec<(String, Option<CheckedObject>)>) -> TarStream {
+        TarStream { keys: keys.into_iter(), ..self }
+    }
+
+    /// The next bytes, never empty; `None` at the end.
+    pub(crate) async fn next(&mut self, shared: &Shared) -> Result<Option<BodyBlock>, ObjectError> {
+        if let Some((body, padding)) = &mut self.current {
+            if let Some(block) = body.next().await? {
+                return Ok(Some(block));
+            }
+            let padding = zeros(*padding);
+            self.current = None;
+            if !padding.is_empty() {
+                return Ok(Some(padding));
+            }
+        }
+        for (key, checked) in self.keys.by_ref() {
+            self.receiver.check(shared)?;
+            let store = self.receiver.store(shared);
+            let object = match store.open(self.receiver.bucket_name(), &key, None).await {
+                Err(ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. }) => continue,
+                object => object?,
+            };
+            if key.contains('\0')
+                || key.split('/').any(|part| part == "..")
+                || matches!(object.info().encryption, Some(EncryptionScheme::Customer { .. }))
+            {
+                continue;
+            }
+            if checked.is_some_and(|checked| checked != CheckedObject::of(object.info())) {
+                return Err(ObjectError::Conflict(
+                    "an object and the permission to read it have changed".to_owned(),
+                ));
+            }
+            let size = if is_folder(&key) { 0 } else { object.info().size };
+            // Some programs extract an absolute name to that place.
+            let name = if key.starts_with('/') { format!(".{key}") } else { key };
+            let headers = headers(&name, size, object.info().modified_unix_ms / 1000);
+            let padding = size.next_multiple_of(BLOCK_BYTES) - size;
+            self.current = Some((object.read(0..size), padding as usize));
+            return Ok(Some(BodyBlock::Inline(headers.into())));
+        }
+        // Two empty blocks end the file.
+        Ok((!std::mem::replace(&mut self.has_ended, true)).then(|| zeros(2 * BLOCK_BYTES as usize)))
+    }
+}
+
+fn zeros(count: usize) -> BodyBlock {
+    BodyBlock::Inline(Bytes::from(vec![0; count]))
+}
+
+fn is_folder(key: &str) -> bool {
+    key.ends_with('/')
+}
+
+fn headers(key: &str, size: u64, modified_unix_s: u64) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(BLOCK_BYTES as usize);
+    if key.len() > NAME_BYTES {
+        // The whole name comes before, as GNU's tar writes it.
+        bytes.extend_from_slice(&header("././@LongLink", EntryType::GNULongName, key.len() as u64 + 1, 0));
+        bytes.extend_from_slice(key.as_bytes());
+        bytes.resize((bytes.len() + 1).next_multiple_of(BLOCK_BYTES as usize), 0);
+    }
+    let kind = if is_folder(key) { EntryType::Directory } else { EntryType::Regular };
+    bytes.extend_from_slice(&header(key, kind, size, modified_unix_s));
+    bytes
+}
+
+fn header(name: &str, kind: EntryType, size: u64, modified_unix_s: u64) -> [u8; BLOCK_BYTES as usize] {
+    let mut header = Header::new_gnu();
+    if let Some(gnu) = header.as_gnu_mut() {
+        let name = &name.as_bytes()[..name.len().min(NAME_BYTES)];
+        gnu.name[..name.len()].copy_from_slice(name);
+    }
+    header.set_entry_type(kind);
+    header.set_size(size);
+    header.set_mode(if kind == EntryType::Directory { 0o755 } else { 0o644 });
+    header.set_mtime(modified_unix_s);
+    header.set_cksum();
+    *header.as_bytes()
+}

@@ -1,0 +1,8 @@
+//! Where metrics, traces and audit entries are kept until somebody reads them.
+
+pub(super) mod audit_log;
+pub mod log_limit;
+pub mod metrics;
+pub mod slow_requests;
+pub(super) mod span_queue;
+pub(super) mod trace;

@@ -1,0 +1,104 @@
+//! Who has a managed policy.
+
+use super::Iam;
+use super::page::{ITEMS_MAX, ListsPage};
+use crate::admin::aws_query::error::QueryResult;
+use buckets_identity::{
+    Group, Permissions, Policy, Record, Role, User, list_of_account, list_of_account_from,
+};
+use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
+
+/// How a policy is used: the values of `PolicyUsageFilter`.
+pub(super) const USAGES: [&str; 2] = ["PermissionsPolicy", "PermissionsBoundary"];
+
+/// What users, groups and roles have in common.
+struct PolicyHolder<'a> {
+    id: &'a str,
+    path: &'a str,
+    permissions: &'a Permissions,
+    boundary: Option<&'a str>,
+}
+
+fn of_group(Group { id, path, permissions, .. }: &Group) -> PolicyHolder<'_> {
+    PolicyHolder { id, path, permissions, boundary: None }
+}
+
+fn of_user(User { id, path, permissions, boundary, .. }: &User) -> PolicyHolder<'_> {
+    PolicyHolder { id, path, permissions, boundary: boundary.as_deref() }
+}
+
+fn of_role(Role { id, path, permissions, boundary, .. }: &Role) -> PolicyHolder<'_> {
+    PolicyHolder { id, path, permissions, boundary: boundary.as_deref() }
+}
+
+/// ListEntitiesForPolicy.
+pub(super) async fn list(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
+    let parameters = iam.parameters;
+    let (policy, _) = iam.policy("PolicyArn")?;
+    let usage = parameters.choice("PolicyUsageFilter", &USAGES)?;
+    let kinds = ["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"];
+    let kind = parameters.choice("EntityFilter", &kinds)?;
+    let prefix = parameters.text("PathPrefix").unwrap_or("/");
+    let is_wanted = |holder: &PolicyHolder<'_>| {
+        let is_attached = holder.permissions.attached.contains(policy);
+        let is_boundary = holder.boundary == Some(policy);
+        let has_it = match usage {
+            Some("PermissionsPolicy") => is_attached,
+            Some(_) => is_boundary,
+            None => is_attached || is_boundary,
+        };
+        has_it && holder.path.starts_with(prefix)
+    };
+    let mut page = ListsPage::read(parameters, ITEMS_MAX)?;
+    write(iam, xml, &mut page, kind, &is_wanted, of_group).await;
+    write(iam, xml, &mut page, kind, &is_wanted, of_user).await;
+    write(iam, xml, &mut page, kind, &is_wanted, of_role).await;
+    page.end(xml)
+}
+
+async fn write<R: Record>(
+    iam: &Iam<'_>,
+    xml: &mut XmlWriter,
+    page: &mut ListsPage<'_>,
+    kind: Option<&str>,
+    is_wanted: &dyn Fn(&PolicyHolder<'_>) -> bool,
+    of: fn(&R) -> PolicyHolder<'_>,
+) {
+    let noun = R::NOUN;
+    let (list, name_field, id_field) = (format!("Policy{noun}s"), format!("{noun}Name"), format!("{noun}Id"));
+    let is_kind_wanted = kind.is_none_or(|kind| kind == noun);
+    page.write(
+        &iam.call.env,
+        xml,
+        &list,
+        |first| {
+            list_of_account_from::<R>(&iam.records, iam.account, first).take_while(move |_| is_kind_wanted)
+        },
+        |record| is_wanted(&of(record)),
+        |xml, name, record| {
+            xml.text(&name_field, name);
+            xml.text(&id_field, of(&record).id);
+        },
+    )
+    .await;
+}
+
+/// Counts who has each built-in policy. Only the record of a policy can have these numbers, and built-in ones have none.
+pub(super) async fn count_builtin(iam: &Iam<'_>, policies: &mut [(String, Policy)]) {
+    if policies.iter().any(|(_, policy)| policy.id.is_empty()) {
+        count(iam, policies, of_group).await;
+        count(iam, policies, of_user).await;
+        count(iam, policies, of_role).await;
+    }
+}
+
+async fn count<R: Record>(iam: &Iam<'_>, policies: &mut [(String, Policy)], of: fn(&R) -> PolicyHolder<'_>) {
+    for (_, record) in list_of_account::<R>(&iam.records, iam.account) {
+        let PolicyHolder { permissions, boundary, .. } = of(&record);
+        for (name, policy) in policies.iter_mut().filter(|(_, policy)| policy.id.is_empty()) {
+            policy.attachments += u32::from(permissions.attached.contains(name.as_str()));
+            policy.boundaries += u32::from(boundary == Some(name.as_str()));
+        }
+        iam.call.env.yield_if_needed().await;
+    }
+}

@@ -1,0 +1,182 @@
+//! Temporary credentials for people whom an identity provider knows. These requests have no signature.
+//!
+//! What must hold: everything that the provider says of them is believed only after it, or its signature, has confirmed it.
+
+use super::answer;
+use super::error::{QueryError, QueryResult};
+use super::parameters::Parameters;
+use super::sts::{
+    FoundRole, ROLE_SECONDS_MAX, account_of_role, assumed_role_user, assumed_seconds, check_not_denied,
+    check_supported, credentials, find_role, keys_of_session, session_name, session_policies,
+};
+use buckets_identity::{
+    Caller, Credentials, DEFAULT_ACCOUNT, OpenIdProvider, Session, SessionOf, SignInError, SignedIn,
+    list_of_account, openid_provider_arn,
+};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::console::sign_in::{PROVIDER_TIMEOUT, is_console};
+use buckets_s3_core::server::telemetry::log_limit::Line;
+
+const WEB_IDENTITY: &str = "AssumeRoleWithWebIdentity";
+/// MinIO's name for the same with the access token of a program.
+const CLIENT_GRANTS: &str = "AssumeRoleWithClientGrants";
+const LDAP_IDENTITY: &str = "AssumeRoleWithLDAPIdentity";
+
+pub(super) fn is_sign_in(action: &str) -> bool {
+    [WEB_IDENTITY, CLIENT_GRANTS, LDAP_IDENTITY].contains(&action)
+}
+
+pub(super) async fn perform(
+    call: &Call<'_>,
+    action: &str,
+    parameters: &Parameters,
+) -> QueryResult<answer::Result> {
+    check_supported(parameters)?;
+    let seconds = assumed_seconds(call, parameters)?;
+    let mut xml = XmlWriter::part();
+    if action == LDAP_IDENTITY {
+        let [user, password] =
+            ["LDAPUsername", "LDAPPassword"].map(|name| parameters.required(name).map(str::to_owned));
+        let who = sign_in(call, Credentials::LdapPassword { user: user?, password: password? }).await?;
+        // Nobody asks the directory again, so only its end takes a session from somebody who was removed there.
+        let session = session_of_policies(call, &who, parameters, seconds.min(ROLE_SECONDS_MAX))?;
+        credentials(call, &session, &mut xml).await?;
+        return Ok(xml);
+    }
+    let who = sign_in(call, web_identity(call, action, parameters)?).await?;
+    let session = match session_of_role(call, &who, parameters, seconds)? {
+        Some(session) => session,
+        None => {
+            let session = session_of_policies(call, &who, parameters, seconds)?;
+            check_duration(call, &session, seconds)?;
+            session
+        }
+    };
+    let holder = credentials(call, &session, &mut xml).await?;
+    let subject = if action == CLIENT_GRANTS { "SubjectFromToken" } else { "SubjectFromWebIdentityToken" };
+    xml.text(subject, &who.subject);
+    xml.text("Audience", &who.audience);
+    xml.text("Provider", &who.provider);
+    assumed_role_user(&mut xml, &holder);
+    Ok(xml)
+}
+
+/// MinIO lets the policies of those who sign in deny sessions by `sts:DurationSeconds`. Others are not asked: a policy that denies
+/// everything outside of one bucket is not meant to keep its holders from signing in.
+fn check_duration(call: &Call<'_>, session: &Session, seconds: u32) -> QueryResult<()> {
+    let (records, root_key) = (call.access.callers.records(), call.options.root_key.load());
+    let load = || Caller::of_session(&records, session, &root_key.access_key);
+    // Whoever issues the credentials says why they cannot be loaded.
+    let Ok(who) = call.access.callers.within_limit(&session.account, load)? else { return Ok(()) };
+    match who.policies(None).identity.iter().any(|policy| policy.text().contains("sts:DurationSeconds")) {
+        true => check_not_denied(call, &who, Action::AssumeRoleWithWebIdentity, seconds),
+        false => Ok(()),
+    }
+}
+
+/// A token, or, from the console, the code for one.
+fn web_identity(call: &Call<'_>, action: &str, parameters: &Parameters) -> QueryResult<Credentials> {
+    let required = |name| parameters.required(name).map(str::to_owned);
+    if parameters.text("AuthorizationCode").is_none() {
+        let records = call.access.callers.records();
+        let registered = list_of_account::<OpenIdProvider>(&records, DEFAULT_ACCOUNT);
+        let registered = registered.map(|(_, provider)| provider).collect();
+        let token = required(if action == CLIENT_GRANTS { "Token" } else { "WebIdentityToken" })?;
+        return Ok(Credentials::WebIdentityToken { token, registered });
+    }
+    let redirect_uri = required("RedirectUri")?;
+    if !is_console(call.head, &redirect_uri) {
+        return Err(QueryError::invalid("RedirectUri is not the address of this console.".to_owned()));
+    }
+    Ok(Credentials::AuthorizationCode {
+        provider: parameters.text("ProviderId").unwrap_or_default().to_owned(),
+        issuer: parameters.text("Issuer").map(str::to_owned),
+        code: required("AuthorizationCode")?,
+        verifier: required("CodeVerifier")?,
+        redirect_uri,
+    })
+}
+
+async fn sign_in(call: &Call<'_>, given: Credentials) -> QueryResult<SignedIn> {
+    let is_token = !matches!(given, Credentials::LdapPassword { .. });
+    let result = match &call.options.identity_providers {
+        None => Err(SignInError::NotConfigured),
+        Some(providers) => {
+            let answer = call.env.called_back(PROVIDER_TIMEOUT, |answer| providers.sign_in(given, answer));
+            answer.await.unwrap_or_else(|| Err(SignInError::Unavailable("it does not answer".to_owned())))
+        }
+    };
+    result.map_err(|error| {
+        if let Some(Line { suppressed }) = call.access.refused_sign_ins.line(call.env.now()) {
+            let client = call.context.client.map(tracing::field::display);
+            tracing::warn!(client, %error, suppressed, "a sign-in was refused");
+        }
+        let (status, code) = match &error {
+            SignInError::NotConfigured => (501, "NotImplemented"),
+            SignInError::Rejected(_) if is_token => (400, "InvalidIdentityToken"),
+            SignInError::Rejected(_) => (403, "AccessDenied"),
+            SignInError::Expired => (400, "ExpiredTokenException"),
+            SignInError::Unavailable(_) => (400, "IDPCommunicationError"),
+        };
+        QueryError::new(status, code, format!("Sign-in failed: {error}."))
+    })
+}
+
+/// The session of a role whose trust policy names the provider. `None` if no role of this deployment is asked for.
+fn session_of_role(
+    call: &Call<'_>,
+    who: &SignedIn,
+    parameters: &Parameters,
+    seconds: u32,
+) -> QueryResult<Option<Session>> {
+    let records = call.access.callers.records();
+    let arn = parameters.text("RoleArn").unwrap_or_default();
+    let Some(account) = account_of_role(call, &records, arn) else { return Ok(None) };
+    let name_of_session = session_name(parameters, "RoleSessionName", 64)?;
+    let mut keys = keys_of_session(seconds);
+    for (key, value) in [("aud", &who.audience), ("sub", &who.subject)] {
+        keys.add(&format!("{}:{key}", who.provider), value);
+    }
+    // The audience is the one for which the provider is registered, whatever else the token is for.
+    let is_other = |claim: &str| !["aud", "sub"].iter().any(|known| known.eq_ignore_ascii_case(claim));
+    for (claim, value) in who.token_claims.iter().filter(|(claim, _)| is_other(claim)) {
+        keys.add(&format!("{}:{claim}", who.provider), value);
+    }
+    keys.add("sts:RoleSessionName", name_of_session);
+    let provider = openid_provider_arn(account, &who.provider);
+    let found = find_role(call, account, arn, seconds, keys, |entity, keys| {
+        call.decide_for_federated(&provider, Action::AssumeRoleWithWebIdentity, entity, keys)
+    })?;
+    let Some(FoundRole { account, name, role }) = found else {
+        return Err(QueryError::denied(format!(
+            "Not authorized to perform {}",
+            Action::AssumeRoleWithWebIdentity
+        )));
+    };
+    let policies = session_policies(call, &records, account, parameters)?;
+    let session = name_of_session.to_owned();
+    let of = SessionOf::Role { name: name.to_owned(), id: role.id, session };
+    Ok(Some(Session::new(account, of, policies, call.context.unix_ms, seconds, &|| call.env.random_u64())))
+}
+
+/// A session with the policies and groups that the provider names, in the default account.
+fn session_of_policies(
+    call: &Call<'_>,
+    who: &SignedIn,
+    parameters: &Parameters,
+    seconds: u32,
+) -> QueryResult<Session> {
+    let records = call.access.callers.records();
+    let policies = session_policies(call, &records, DEFAULT_ACCOUNT, parameters)?;
+    let of = who.permissions(&records, DEFAULT_ACCOUNT).ok_or_else(|| {
+        let SignedIn { subject, policies, groups, .. } = who;
+        let message = format!(
+            "{subject} has no permissions: the identity provider names the policies {policies:?} and groups {groups:?}, but none of them \
+             exists here."
+        );
+        QueryError::denied(message)
+    })?;
+    Ok(Session::new(DEFAULT_ACCOUNT, of, policies, call.context.unix_ms, seconds, &|| call.env.random_u64()))
+}

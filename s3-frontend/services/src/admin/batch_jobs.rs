@@ -1,0 +1,246 @@
+//! The part of the admin API for batch jobs.
+
+use super::{AdminResult, Refused, check_deployment, missing, read_json};
+use crate::admin::session_key::seal_session;
+use crate::batch::record::{JobRecord, NEW_BYTES_MAX, NamedKeys, Position, update};
+use buckets_admin_api::{BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ObjectName};
+use buckets_engine::api::{JOBS_MAX, ObjectError};
+use buckets_identity::{NewSession, SessionPolicies};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::names::Resource;
+use buckets_s3_core::protocol::s3::tags::Tags;
+use buckets_s3_core::server::authorize::Subject;
+use buckets_s3_core::server::call::{Call, NewValues};
+use buckets_s3_core::server::op::bucket_notification::present_rules;
+use buckets_s3_core::server::op::encryption;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// All jobs, the oldest one first.
+pub(super) fn list(call: &Call<'_>) -> Vec<BatchJob> {
+    let records = call.store.jobs();
+    let mut jobs: Vec<BatchJob> =
+        records.values().filter_map(|record| Some(JobRecord::decode(record)?.shown)).collect();
+    jobs.sort_by_key(|job| job.started_unix_ms);
+    jobs
+}
+
+/// The jobs all of whose buckets the caller may see.
+pub(super) async fn list_allowed(call: &Call<'_>) -> S3Result<Vec<BatchJob>> {
+    check_deployment(call, Action::ListBatchJobs)?;
+    let mut shown = Vec::new();
+    for job in list(call) {
+        let mut is_allowed = true;
+        for name in bucket_names(&job.task) {
+            is_allowed &= call.is_admin_on(Action::ListBatchJobs, name).await?;
+        }
+        if is_allowed {
+            shown.push(job);
+        }
+    }
+    Ok(shown)
+}
+
+/// Starts or changes a job.
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<BatchJob> {
+    let client = call.context.client.map(tracing::field::display);
+    let request: BatchRequest = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    let call = call.with_newest_caller()?;
+    call.check_deployment_admin()?;
+    call.note_details(|| json!({ "batchJob": request }));
+    let job = change(&call, request).await?;
+    tracing::info!(by = call.caller_name(), client, id = job.id, state = %job.state, "a batch job was changed");
+    Ok(job)
+}
+
+async fn change(call: &Call<'_>, request: BatchRequest) -> AdminResult<BatchJob> {
+    let (job, from, to): (String, &[BatchState], BatchState) = match request {
+        BatchRequest::Start(task) => return start(call, task).await,
+        BatchRequest::Pause { job } => (job, &[BatchState::Running], BatchState::Paused),
+        BatchRequest::Resume { job } => (job, &[BatchState::Paused, BatchState::Failed], BatchState::Running),
+        BatchRequest::Cancel { job } => {
+            (job, &[BatchState::Running, BatchState::Paused, BatchState::Failed], BatchState::Cancelled)
+        }
+    };
+    let action = if to == BatchState::Running { Action::StartBatchJob } else { Action::CancelBatchJob };
+    // This fetches the newest records: another node may just have added the job.
+    call.store.buckets().await?;
+    let no_such_job = || missing(format!("There is no batch job {job}."));
+    let Some(known) = list(call).into_iter().find(|known| known.id == job) else {
+        check_deployment(call, action)?;
+        return Err(no_such_job());
+    };
+    authorize(call, action, &known.task).await?;
+    let set = |record: &mut JobRecord| {
+        let shown = &mut record.shown;
+        let may_change = from.contains(&shown.state) || shown.state == to;
+        (shown.state, shown.why) = (to, None);
+        shown.ended_unix_ms = (to == BatchState::Cancelled).then_some(call.context.unix_ms);
+        may_change
+    };
+    if let Some(changed) = update(&call.store, &job, set).await? {
+        return Ok(changed.shown);
+    }
+    match list(call).into_iter().find(|known| known.id == job) {
+        Some(known) => {
+            let why = format!("The job is {}, so it cannot become {to}.", known.state);
+            Err(Refused { status: 409, ..Refused::from(Code::InvalidRequest.with_message(why)) })
+        }
+        None => Err(no_such_job()),
+    }
+}
+
+/// Fails unless the caller may do this on all buckets of a job.
+async fn authorize(call: &Call<'_>, action: Action, task: &BatchTask) -> S3Result<()> {
+    for name in bucket_names(task) {
+        call.check_deployment_admin_on(action, name).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<BatchJob> {
+    authorize(call, Action::StartBatchJob, &task).await?;
+    check(call, &task).await?;
+    let Some(caller) = &call.caller else { return Err(S3Error::from(Code::AccessDenied).into()) };
+    let random = || call.env.random_u64();
+    let none = SessionPolicies::default();
+    let session = caller.start_session(NewSession::OfCaller, none, call.context.unix_ms, u32::MAX, &random);
+    let session = session.ok_or_else(|| {
+        Code::AccessDenied.with_message(
+            "Federated users cannot start batch jobs, because a job needs the permissions of a user.",
+        )
+    })?;
+    let keys = match &task.keys {
+        Some(keys) => Some(open_keys(call, keys).await?),
+        None => None,
+    };
+    let id = format!("{:08x}", random() as u32);
+    let record = JobRecord {
+        buckets: buckets_of(call, &task).await?,
+        shown: new_job(call, id, task),
+        access_key: session.access_key.clone(),
+        token: seal_session(call, &session).await?,
+        client: call.context.client,
+        is_encrypted: call.context.is_encrypted,
+        steps: 0,
+        position: Position::default(),
+        keys,
+    };
+    let encoded = record.encode();
+    if encoded.len() > NEW_BYTES_MAX {
+        let why = format!(
+            "The description of the job and the permissions of the user who starts it take {} bytes, more than {NEW_BYTES_MAX}. Choose \
+             shorter prefixes or fewer tags.",
+            encoded.len()
+        );
+        return Err(Code::InvalidRequest.with_message(why).into());
+    }
+    add(call, &record).await?;
+    Ok(record.shown)
+}
+
+/// A running job of the caller that has done nothing yet.
+pub(super) fn new_job(call: &Call<'_>, id: String, task: BatchTask) -> BatchJob {
+    BatchJob {
+        id,
+        task,
+        started_by: call.caller.as_ref().map(|caller| caller.identity.arn.clone()).unwrap_or_default(),
+        started_unix_ms: call.env.unix_millis(),
+        ended_unix_ms: None,
+        state: BatchState::Running,
+        why: None,
+        done: 0,
+        skipped: 0,
+        failed: 0,
+        missing: 0,
+        expected: None,
+        worked_ms: 0,
+        problems: Vec::new(),
+    }
+}
+
+/// Records a new job. The oldest one that has ended makes room for it.
+pub(super) async fn add(call: &Call<'_>, record: &JobRecord) -> Result<(), ObjectError> {
+    let jobs = list(call);
+    if jobs.len() >= JOBS_MAX
+        && let Some(oldest) = jobs.iter().find(|job| job.ended_unix_ms.is_some())
+    {
+        // Somebody else may have removed it.
+        let present = call.store.jobs().get(&oldest.id).cloned();
+        let _ = call.store.change_job(&oldest.id, present, None).await;
+    }
+    call.store.change_job(&record.shown.id, None, Some(record.encode())).await
+}
+
+/// Refuses what could only fail.
+async fn check(call: &Call<'_>, task: &BatchTask) -> S3Result<()> {
+    let BatchTask { action, objects, keys, report, parallel, .. } = task;
+    let refuse = |why: String| Err(Code::InvalidRequest.with_message(why));
+    if !(1..=100).contains(parallel) {
+        return refuse(format!("parallel must be from 1 to 100 (found {parallel})."));
+    }
+    match action {
+        BatchAction::Copy { to } | BatchAction::Move { to } if to.are_among(objects) => {
+            // The listing would find the copies, too.
+            return refuse(format!("The copies would be among the objects of the job: {objects}."));
+        }
+        BatchAction::Replicate {} => {
+            let bucket =
+                Call { resource: Resource::Bucket(&objects.bucket), caller: call.caller.clone(), ..*call };
+            if present_rules(&bucket).await?.0.replication.is_none() {
+                return refuse(format!("The bucket {} has no replication rules.", objects.bucket));
+            }
+        }
+        BatchAction::Migrate {} => {
+            return refuse("Such a job is started by `bucketsctl migrate --live`.".to_owned());
+        }
+        BatchAction::Tag { tags } => drop(Tags::from_pairs(tags.clone().into_iter().collect())?),
+        _ => {}
+    }
+    if keys.is_none() && report.as_ref().is_some_and(|report| report.are_among(objects)) {
+        return refuse(format!("The report would be among the objects of the job: {objects}."));
+    }
+    let subject = Subject { bucket: &objects.bucket, key: "", version: None, is_new: false };
+    let values = NewValues { listed_key: Some(objects.prefix.clone()), ..NewValues::default() };
+    call.with_values(&values).check(Action::ListBucket, subject).await?;
+    let deletes = matches!(action, BatchAction::Delete { .. } | BatchAction::Move { .. });
+    if deletes && call.bucket_access(&objects.bucket).await?.info.settings.gateway().is_some() {
+        // A job only deletes what is unchanged, and not every remote store has that condition.
+        return refuse(format!(
+            "A batch job cannot delete or move objects of the gateway bucket {}.",
+            objects.bucket
+        ));
+    }
+    Ok(())
+}
+
+/// All buckets that a job uses.
+fn bucket_names(task: &BatchTask) -> impl Iterator<Item = &String> {
+    let to = match &task.action {
+        BatchAction::Copy { to } | BatchAction::Move { to } => Some(&to.bucket),
+        _ => None,
+    };
+    let (report, keys) = (task.report.as_ref(), task.keys.as_ref());
+    let others = [to, report.map(|report| &report.bucket), keys.map(|keys| &keys.bucket)];
+    [&task.objects.bucket].into_iter().chain(others.into_iter().flatten())
+}
+
+/// The ids of all buckets that a job uses, by name.
+async fn buckets_of(call: &Call<'_>, task: &BatchTask) -> S3Result<BTreeMap<String, String>> {
+    let mut buckets = BTreeMap::new();
+    for name in bucket_names(task) {
+        buckets.insert(name.clone(), call.bucket_access(name).await?.info.id.to_string());
+    }
+    Ok(buckets)
+}
+
+/// Checks that the job can read the object with the keys.
+async fn open_keys(call: &Call<'_>, ObjectName { bucket, key }: &ObjectName) -> S3Result<NamedKeys> {
+    call.check(Action::GetObject, Subject { bucket, key, version: None, is_new: false }).await?;
+    let object = call.store.head(bucket, key, None).await?;
+    encryption::check_key(object.encryption.as_ref(), None)?;
+    Ok(NamedKeys::of(&object))
+}

@@ -1,0 +1,175 @@
+//! The part of the admin API that is about what buckets hold.
+
+use super::{AdminResult, Refused, check_deployment};
+use crate::usage_reports;
+use buckets_admin_api::{BucketUsage, Compression, ETags, KEEP_PARAMETER, Quota, UsageSample};
+use buckets_engine::api::{BucketDocument, DocumentId, ObjectError};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::server::access::bucket::BucketAccess;
+use buckets_s3_core::server::call::Call;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::rc::Rc;
+
+/// How often a document is changed again because somebody else has changed it.
+const ATTEMPTS_MAX: usize = 10;
+
+/// What a bucket holds, or all of them. People of the default account see the buckets of all accounts that their policies allow.
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<BucketUsage>> {
+    if let Some(bucket) = named_bucket(call).await? {
+        let usage = call.store.usage(&bucket.info.name).await?;
+        return Ok(vec![usage_reports::bucket_usage(call, &bucket.info, usage).await?]);
+    }
+    call.check_admin(Action::DataUsageInfo)?;
+    Ok(usage_reports::usages(call, Action::DataUsageInfo).await?)
+}
+
+/// What a bucket held in the past, or all of them.
+pub(super) async fn history(call: &Call<'_>) -> AdminResult<Vec<UsageSample>> {
+    let bucket = named_bucket(call).await?.map(|bucket| bucket.info.id);
+    if bucket.is_none() {
+        check_deployment(call, Action::DataUsageInfo)?;
+        call.check_admin_on_all(Action::DataUsageInfo).await?;
+    }
+    let history = call.store.usage_history(bucket).await?.into_iter();
+    Ok(history
+        .map(|(unix_ms, usage)| UsageSample {
+            unix_ms,
+            objects: usage.objects,
+            noncurrent_versions: usage.noncurrent_versions,
+            bytes: usage.bytes,
+        })
+        .collect())
+}
+
+/// The bucket that the request names, if it names one. Only people of the default account may ask about those of other accounts.
+async fn named_bucket(call: &Call<'_>) -> AdminResult<Option<Rc<BucketAccess>>> {
+    let Some(name) = call.query("bucket").filter(|name| !name.is_empty()) else { return Ok(None) };
+    Ok(Some(call.administered_bucket(Action::DataUsageInfo, name).await?))
+}
+
+/// Replaces the quota of a bucket.
+pub(super) async fn set_quota(call: &Call<'_>, new: Quota) -> AdminResult<()> {
+    let text = (new != Quota::default()).then(|| to_json(&new));
+    let name = set_document(call, Action::SetBucketQuota, BucketDocument::Quota, text).await?;
+    log_quota(call, name, new);
+    Ok(())
+}
+
+/// Changes how many bytes a bucket may hold, and not how many objects.
+pub(crate) async fn set_quota_bytes(call: &Call<'_>, bytes: Option<u64>) -> S3Result<()> {
+    let (name, bucket) = changed_bucket(call, Action::SetBucketQuota).await?;
+    let new =
+        change_document(call, &bucket, BucketDocument::Quota, |present| Quota { bytes, ..present }).await?;
+    log_quota(call, name, new);
+    Ok(())
+}
+
+fn log_quota(call: &Call<'_>, name: &str, new: Quota) {
+    tracing::info!(
+        by = call.caller_name(),
+        bucket = name,
+        bytes = new.bytes,
+        objects = new.objects,
+        "the quota of a bucket was changed"
+    );
+}
+
+/// Replaces what says which new objects of a bucket are compressed, and whether answers are.
+pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> AdminResult<()> {
+    let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
+    if new.suffixes.iter().chain(&new.types).any(String::is_empty) {
+        let message = "A suffix or type is empty. The type * compresses all objects.";
+        return Err(Code::InvalidRequest.with_message(message).into());
+    }
+    let (keeps_objects, keeps_gzip) = match call.query(KEEP_PARAMETER) {
+        None => (false, false),
+        Some("objects") => (true, false),
+        Some("gzip") => (false, true),
+        Some(other) => {
+            let message = format!("{KEEP_PARAMETER} must be `objects` or `gzip` (found `{other}`).");
+            return Err(Code::InvalidRequest.with_message(message).into());
+        }
+    };
+    let change = |present: Compression| {
+        let gzip = if keeps_gzip { present.gzip } else { new.gzip };
+        Compression { gzip, ..if keeps_objects { present } else { new.clone() } }
+    };
+    let new = change_document(call, &bucket, BucketDocument::Compression, change).await?;
+    tracing::info!(
+        by = call.caller_name(),
+        bucket = name,
+        suffixes = new.suffixes.join(" "),
+        types = new.types.join(" "),
+        gzip = new.gzip,
+        "the compression of a bucket was changed"
+    );
+    Ok(())
+}
+
+/// Sets what the ETags of new objects of a bucket are made of.
+pub(super) async fn set_etags(call: &Call<'_>, new: ETags) -> AdminResult<()> {
+    let text = (new != ETags::default()).then(|| to_json(&new));
+    let name = set_document(call, Action::ConfigUpdate, BucketDocument::ETags, text).await?;
+    tracing::info!(
+        by = call.caller_name(),
+        bucket = name,
+        etags = serde_json::json!(new).as_str(),
+        "the ETags of a bucket's new objects were changed"
+    );
+    Ok(())
+}
+
+/// Sets or removes a document of the bucket that the request names, and returns its name.
+async fn set_document<'a>(
+    call: &Call<'a>,
+    action: Action,
+    document: BucketDocument,
+    text: Option<Vec<u8>>,
+) -> AdminResult<&'a str> {
+    let (name, bucket) = changed_bucket(call, action).await?;
+    call.store.set_document(&bucket.info, document, text.map(Into::into)).await.map_err(Refused::from)?;
+    Ok(name)
+}
+
+/// The bucket that the request names, if the caller may change it with this action.
+pub(super) async fn changed_bucket<'a>(
+    call: &Call<'a>,
+    action: Action,
+) -> S3Result<(&'a str, Rc<BucketAccess>)> {
+    // People of an account must not lift what the operator has set.
+    call.check_deployment_admin()?;
+    let name = call.query("bucket").filter(|name| !name.is_empty());
+    let name =
+        name.ok_or_else(|| Code::InvalidRequest.with_message("The bucket is missing: add ?bucket=NAME."))?;
+    Ok((name, call.administered_bucket(action, name).await?))
+}
+
+/// Changes a part of a document, without undoing what others change meanwhile. Returns the new value.
+async fn change_document<T: Default + PartialEq + Serialize + DeserializeOwned>(
+    call: &Call<'_>,
+    bucket: &BucketAccess,
+    document: BucketDocument,
+    change: impl Fn(T) -> T,
+) -> S3Result<T> {
+    for _ in 0..ATTEMPTS_MAX {
+        let present = call.store.document(&bucket.info.name, document).await?;
+        let value = present.as_deref().map(serde_json::from_slice::<T>).transpose();
+        let value =
+            value.map_err(|_| Code::InternalError.with_message("The present setting cannot be read."))?;
+        let new = change(value.unwrap_or_default());
+        let text = (new != T::default()).then(|| to_json(&new).into());
+        match call
+            .store
+            .replace_document(&bucket.info, document, present.as_deref().map(DocumentId::of), text)
+            .await
+        {
+            Ok(()) => return Ok(new),
+            Err(ObjectError::OperationAborted) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(Code::OperationAborted.into())
+}

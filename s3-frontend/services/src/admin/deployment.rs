@@ -1,0 +1,75 @@
+//! The part of the admin API that changes nodes, disks and what applies to the whole deployment.
+
+use super::{AdminResult, CHANGE_BYTES_MAX, check_deployment, read_json};
+use buckets_admin_api::{
+    DRY_RUN_PARAMETER, NODE_PARAMETER, ScrubChange, ScrubChanged, TopologyChange, TopologyMoves,
+};
+use buckets_engine::api::ObjectError;
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::json;
+
+/// The node that the request names.
+pub(super) fn named_node<'a>(call: &Call<'a>) -> S3Result<&'a str> {
+    let node = call.query(NODE_PARAMETER).filter(|node| !node.is_empty());
+    node.ok_or_else(|| Code::InvalidRequest.with_message("The node is missing: add ?node=host:port."))
+}
+
+/// Drains a node, or ends that.
+pub(super) async fn drain(call: &Call<'_>, is_draining: bool) -> AdminResult<()> {
+    check_deployment(call, Action::ServiceCordon)?;
+    let node = named_node(call)?;
+    call.note_details(|| json!({ "drain": node, "isDrained": is_draining }));
+    Ok(call.node_admin.drain(node, is_draining).await?)
+}
+
+/// Changes sets and disks, or says what would move because of that.
+pub(super) async fn change_topology(
+    call: &Call<'_>,
+    body: &mut RequestBody<'_>,
+) -> AdminResult<TopologyMoves> {
+    check_deployment(call, Action::Decommission)?;
+    let change: TopologyChange = read_json(body, CHANGE_BYTES_MAX).await?;
+    // The sender may have lost the permission while the body arrived.
+    check_deployment(&call.with_newest_caller()?, Action::Decommission)?;
+    let is_dry_run = call.query(DRY_RUN_PARAMETER) == Some("true");
+    call.notes.only_reads.set(is_dry_run.then_some(true));
+    call.note_details(|| json!({ "changeTopology": change }));
+    if let TopologyChange::AddClassSet { class, .. } = &change
+        && call.store.is_tier(class)
+    {
+        return Err(ObjectError::Conflict(format!("a tier has the storage class {class} already")).into());
+    }
+    let moves = call.node_admin.change_topology(change, is_dry_run).await?;
+    if !is_dry_run {
+        tracing::info!(by = call.caller_name(), "sets and disks were changed");
+    }
+    Ok(moves)
+}
+
+/// Starts, pauses or resumes the scrubs of all disks.
+pub(super) async fn change_scrubs(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<ScrubChanged> {
+    check_deployment(call, Action::Heal)?;
+    let change: ScrubChange = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    check_deployment(&call.with_newest_caller()?, Action::Heal)?;
+    call.note_details(|| json!({ "scrub": change }));
+    let changed = call.node_admin.change_scrubs(change).await;
+    tracing::info!(
+        by = call.caller_name(),
+        change = json!(change).as_str(),
+        "the scrubs of the disks were changed"
+    );
+    Ok(changed)
+}
+
+/// Sets whether objects are encrypted in buckets without a default encryption.
+pub(super) async fn encrypt_by_default(call: &Call<'_>, is_on: bool) -> AdminResult<()> {
+    check_deployment(call, Action::ConfigUpdate)?;
+    call.note_details(|| json!({ "encryptsByDefault": is_on }));
+    call.store.encrypt_by_default(is_on).await?;
+    tracing::info!(by = call.caller_name(), is_on, "the default encryption of all buckets was changed");
+    Ok(())
+}

@@ -1,0 +1,624 @@
+//! The part of the admin API that is about accounts, users, groups, policies and access keys.
+
+use super::limits::{from_record, limit};
+use super::{AdminResult, Refused, definitions, missing, read_json};
+use crate::admin::identity_change::{ChangeError, change};
+use crate::admin::session_key::seal_session;
+use crate::usage_reports;
+use buckets_admin_api::{
+    AccountInfo, AccountUsage, CreatedKey, GroupInfo, IdentityRequest, KeyInfo, LimitHolder, PolicyDraft,
+    PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, Simulation, UserInfo,
+};
+use buckets_engine::api::AccountId;
+use buckets_identity::{
+    AccessKey, Account, Caller, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey,
+    NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, UserQuota, access_key_record,
+    canonical_id, check_access_key, get, get_of_account, keys_of, list, list_of_account, policies, user_arn,
+};
+use buckets_policy::{Action, ConditionKey, Document, PolicyKind, ResourceType};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::Code;
+use buckets_s3_core::server::authorize::Subject;
+use buckets_s3_core::server::authorize::bucket_admin::ACTIONS_ON_BUCKETS;
+use buckets_s3_core::server::call::{Call, NewValues};
+use buckets_s3_core::server::request_body::RequestBody;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// How long root can act as the root user of another account with the same credentials.
+const ROOT_SESSION_SECONDS: u32 = 3600;
+
+/// Answers a request, and logs what it changes. The JSON of the answer; `None` for status 204.
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
+    answer_request(call, read_json(body, SMALL_XML_BYTES_MAX).await?).await
+}
+
+pub(super) async fn answer_request(
+    call: &Call<'_>,
+    request: IdentityRequest,
+) -> AdminResult<Option<Vec<u8>>> {
+    let client = call.context.client.map(tracing::field::display);
+    let change = change_for_log(&request);
+    match &change {
+        Some(change) => call.note_details(|| change.clone()),
+        None => call.notes.only_reads.set(Some(true)),
+    }
+    // The sender may have lost the permission while the body arrived.
+    let answer = serve(&call.with_newest_caller()?, request).await?;
+    if let Some(change) = change {
+        tracing::info!(by = call.caller_name(), client, %change, "identities were changed");
+    }
+    Ok(answer)
+}
+
+async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<Vec<u8>>> {
+    let action = action_of(&request);
+    // `limit` decides on the bucket.
+    if !matches!(request, IdentityRequest::Limit { of: LimitHolder::Bucket(_), account: None, .. }) {
+        call.check_admin(action)?;
+    }
+    let records = call.access.callers.records();
+    let account = match account_of(&request) {
+        Some(named) => {
+            let found = buckets_identity::find_account(&records, named);
+            let found = found.and_then(|id| AccountId::parse(&id));
+            // Before the answer tells which accounts there are.
+            if found != Some(call.account()) {
+                call.check_deployment_admin()?;
+            }
+            found.ok_or_else(|| missing(format!("There is no account {named}.")))?
+        }
+        None => call.account(),
+    };
+    call.check_admin_in(account.as_str(), action)?;
+    let account = account.as_str();
+    let root = call.options.root_key.load().access_key.clone();
+    let is_free =
+        |key: &str| check_access_key(key).is_ok() && key != root && get::<AccessKey>(&records, key).is_none();
+    let first_key = |access_key: Option<&str>, secret_key: Option<String>| NewAccessKey {
+        // Access keys are unique among all accounts, so others do not get the names that they like.
+        access_key: access_key.filter(|_| account == DEFAULT_ACCOUNT).map(str::to_owned),
+        secret_key,
+        expires_unix_ms: call.end_of_new_key(None),
+        ..NewAccessKey::default()
+    };
+    match request {
+        IdentityRequest::ListAccounts {} => {
+            call.check_deployment_admin()?;
+            return Ok(Some(to_json(&accounts(call, action, &records).await?)));
+        }
+        IdentityRequest::AddAccount { name, id } => {
+            call.check_deployment_admin()?;
+            call.refuse_if_denied(Action::CreateServiceAccount)?;
+            call.check_may_create_key(false)?;
+            if id.is_some() && !call.caller.as_deref().is_some_and(Caller::is_unlimited_root) {
+                let message =
+                    "Only a root user can choose the id of an account: policies may trust it already.";
+                return Err(Code::AccessDenied.with_message(message).into());
+            }
+            let created = change(call, |edit| {
+                let id = edit.create_account(&name, id.as_deref())?;
+                let new =
+                    NewAccessKey { expires_unix_ms: call.end_of_new_key(None), ..NewAccessKey::default() };
+                new_key(edit, &id, None, new)
+            });
+            return Ok(Some(to_json(&created.await?)));
+        }
+        IdentityRequest::AssumeRoot { .. } => {
+            return Ok(Some(to_json(&assume_root(call, account).await?)));
+        }
+        IdentityRequest::RemoveAccount { .. } => {
+            call.check_deployment_admin()?;
+            let buckets = call.store.buckets().await.map_err(Refused::from)?;
+            let left = buckets.iter().filter(|bucket| bucket.owner.as_str() == account).count();
+            if left > 0 {
+                return Err(conflict(format!("The account still has buckets ({left}).")));
+            }
+            change(call, |edit| edit.delete_account(account)).await?;
+        }
+        IdentityRequest::SetAccountQuota { bytes, objects, .. } => {
+            call.check_deployment_admin()?;
+            let set = |account: &mut Account| (account.quota_bytes, account.quota_objects) = (bytes, objects);
+            change(call, |edit| edit.change_account(account, set)).await?;
+        }
+        IdentityRequest::BlockPublicAccess { block, .. } => {
+            // Who is denied this by AWS's name must not do it here either.
+            call.refuse_if_denied_in(account, Action::PutAccountPublicAccessBlock)?;
+            let block = (block != PublicAccessBlock::default()).then(|| block_to_record(block));
+            change(call, |edit| edit.change_account(account, |account| account.public_access_block = block))
+                .await?;
+        }
+        IdentityRequest::ListUsers { .. } => return Ok(Some(to_json(&users(&records, account)))),
+        IdentityRequest::ListUserUsages { .. } => {
+            let usages =
+                usage_reports::user_usages(&call.store, &records, account).await.map_err(Refused::from)?;
+            return Ok(Some(to_json(&usages)));
+        }
+        IdentityRequest::SetUserQuota { name, quota: Quota { bytes, objects }, .. } => {
+            change(call, |edit| edit.set_user_quota(account, &name, UserQuota { bytes, objects })).await?;
+        }
+        IdentityRequest::AddUser { name, secret_key, policies, groups, .. } => {
+            call.check_may_create_key(false)?;
+            if !policies.is_empty() {
+                call.check_admin(Action::AttachUserOrGroupPolicy)?;
+                call.check_admin_in(account, Action::AttachUserOrGroupPolicy)?;
+            }
+            if !groups.is_empty() {
+                call.check_admin(Action::AddUserToGroup)?;
+                call.check_admin_in(account, Action::AddUserToGroup)?;
+            }
+            let created = change(call, |edit| {
+                let name = name.clone().unwrap_or_else(|| edit.random_name());
+                edit.create_user(account, &name, "/", Default::default())?;
+                for policy in &policies {
+                    edit.attach_policy(account, Holder::User(&name), policy)?;
+                }
+                for group in &groups {
+                    edit.add_to_group(account, &name, group)?;
+                }
+                new_key(edit, account, Some(&name), first_key(Some(&name), secret_key.clone()))
+            });
+            return Ok(Some(to_json(&created.await?)));
+        }
+        IdentityRequest::RemoveUser { name, .. } => {
+            change(call, |edit| edit.delete_user(account, &name)).await?;
+        }
+        IdentityRequest::EnableUser { name, is_enabled, .. } => {
+            change(call, |edit| edit.set_user_disabled(account, &name, !is_enabled)).await?;
+        }
+        IdentityRequest::ListKeys { user, .. } => {
+            if let Some(name) = &user
+                && get_of_account::<User>(&records, account, name).is_none()
+            {
+                return Err(missing(format!("There is no user {name}.")));
+            }
+            return Ok(Some(to_json(&keys(call, &records, account, user.as_deref()).await)));
+        }
+        IdentityRequest::AddKey {
+            user,
+            access_key,
+            secret_key,
+            policy,
+            expires_unix_ms,
+            description,
+            ..
+        } => {
+            let own = call.caller.as_ref().and_then(|caller| caller.own_user().map(str::to_owned));
+            let user = user.or(own.filter(|_| account == call.account().as_str()));
+            call.check_may_create_key(user.is_none())?;
+            let created = change(call, |edit| {
+                let new = NewAccessKey {
+                    access_key: access_key.clone(),
+                    secret_key: secret_key.clone(),
+                    policy: policy
+                        .as_deref()
+                        .map(|text| call.policy_to_store(text, PolicyKind::Session))
+                        .transpose()?
+                        .map(Into::into),
+                    expires_unix_ms: call.end_of_new_key(expires_unix_ms),
+                    name: String::new(),
+                    description: description.clone(),
+                };
+                new_key(edit, account, user.as_deref(), new)
+            });
+            return Ok(Some(to_json(&created.await?)));
+        }
+        IdentityRequest::RemoveKey { access_key } => {
+            let key = check_key(call, action, &records, &access_key)?;
+            change(call, |edit| {
+                edit.check_key_owner(&access_key, &key)?;
+                edit.delete_key(&access_key)
+            })
+            .await?;
+        }
+        IdentityRequest::EnableKey { access_key, is_enabled } => {
+            let key = check_key(call, action, &records, &access_key)?;
+            let disable = || KeyChange { is_disabled: Some(!is_enabled), ..KeyChange::default() };
+            change(call, |edit| {
+                edit.check_key_owner(&access_key, &key)?;
+                edit.change_key(&access_key, disable())
+            })
+            .await?;
+        }
+        IdentityRequest::ListGroups { .. } => return Ok(Some(to_json(&groups(&records, account)))),
+        IdentityRequest::AddToGroup { group, users, .. } => {
+            change(call, |edit| {
+                match edit.create_group(account, &group, "/") {
+                    Err(IdentityError { problem: Problem::EntityAlreadyExists, .. }) => {}
+                    created => drop(created?),
+                }
+                users.iter().try_for_each(|user| edit.add_to_group(account, user, &group))
+            })
+            .await?;
+        }
+        IdentityRequest::RemoveFromGroup { group, users, .. } => {
+            change(call, |edit| {
+                users.iter().try_for_each(|user| edit.remove_from_group(account, user, &group))
+            })
+            .await?;
+        }
+        IdentityRequest::RemoveGroup { group, .. } => {
+            change(call, |edit| edit.delete_group(account, &group)).await?;
+        }
+        IdentityRequest::ListPolicies { .. } => {
+            let all = policies(&records, account).into_iter().map(|(name, policy)| PolicyInfo {
+                name,
+                is_builtin: policy.id.is_empty(),
+                attachments: policy.uses(),
+                text: policy.text,
+            });
+            return Ok(Some(to_json(&all.collect::<Vec<_>>())));
+        }
+        IdentityRequest::PutPolicy { name, text, .. } => {
+            change(call, |edit| {
+                edit.put_policy(account, &name, &call.policy_to_store(&text, PolicyKind::Identity)?)
+            })
+            .await?;
+        }
+        IdentityRequest::RemovePolicy { name, .. } => {
+            change(call, |edit| edit.delete_policy(account, &name)).await?;
+        }
+        IdentityRequest::AttachPolicy { name, to, is_attached, .. } => {
+            let holder = match &to {
+                PolicyHolder::User(user) => Holder::User(user),
+                PolicyHolder::Group(group) => Holder::Group(group),
+            };
+            change(call, |edit| match is_attached {
+                true => edit.attach_policy(account, holder, &name),
+                false => {
+                    // Lists show the policies of somebody's own beside the managed ones. Whoever takes one away means either.
+                    let is_detached = edit.detach_policy(account, holder, &name);
+                    edit.delete_inline_policy(account, holder, &name).or(is_detached)
+                }
+            })
+            .await?;
+        }
+        IdentityRequest::Export { .. } => {
+            return Ok(Some(to_json(&definitions::export(&records, account))));
+        }
+        IdentityRequest::Define { name, definition, .. } => {
+            call.refuse_if_denied_in(account, Action::CreateServiceAccount)?;
+            call.check_may_create_key(false)?;
+            let defined =
+                change(call, |edit| match definitions::define(edit, account, &name, &definition)? {
+                    true => new_key(
+                        edit,
+                        account,
+                        Some(&name),
+                        first_key(Some(&*name).filter(|name| is_free(name)), None),
+                    )
+                    .map(Some),
+                    false => Ok(None),
+                });
+            return Ok(Some(to_json(&defined.await?)));
+        }
+        IdentityRequest::Limit { of, limits, .. } => {
+            return Ok(Some(to_json(&limit(call, action, account, &of, limits).await?)));
+        }
+        IdentityRequest::Simulate { user, action, resource, draft, conditions, .. } => {
+            let caller = match &draft {
+                Some(PolicyDraft::Identity(text)) => {
+                    let mut caller = Caller::somebody(account);
+                    let text =
+                        call.policy_to_store(text, PolicyKind::Identity).map_err(ChangeError::Refused)?;
+                    caller.add_policy(&text, "this policy").map_err(ChangeError::Refused)?;
+                    Some(caller)
+                }
+                _ if user.is_empty() => None,
+                _ => {
+                    let load = || Caller::of_holder(&records, account, Holder::User(&user));
+                    let found = call.access.callers.within_limit(account, load)?;
+                    Some(found.map_err(|error| missing(format!("User {user}: {error}.")))?)
+                }
+            };
+            let simulation = simulate(call, caller, &action, &resource, draft.as_ref(), conditions);
+            return Ok(Some(to_json(&simulation.await?)));
+        }
+    }
+    Ok(None)
+}
+
+fn new_key(
+    edit: &mut Edit<'_>,
+    account: &str,
+    user: Option<&str>,
+    new: NewAccessKey,
+) -> Result<CreatedKey, IdentityError> {
+    let (access_key, secret_key) = edit.create_key(account, user, new)?;
+    Ok(CreatedKey { account: account.to_owned(), user: user.map(str::to_owned), access_key, secret_key })
+}
+
+/// A change as logs show it, without secret keys; `None` for requests that only read.
+fn change_for_log(request: &IdentityRequest) -> Option<serde_json::Value> {
+    let is_reading = matches!(
+        request,
+        IdentityRequest::ListAccounts {}
+            | IdentityRequest::ListUsers { .. }
+            | IdentityRequest::ListUserUsages { .. }
+            | IdentityRequest::ListKeys { .. }
+            | IdentityRequest::ListGroups { .. }
+            | IdentityRequest::ListPolicies { .. }
+            | IdentityRequest::Limit { limits: None, .. }
+            | IdentityRequest::Export { .. }
+            | IdentityRequest::Simulate { .. }
+    );
+    let mut json = serde_json::to_value(request).ok().filter(|_| !is_reading)?;
+    for fields in json.as_object_mut()?.values_mut() {
+        fields.as_object_mut()?.remove("secretKey");
+    }
+    Some(json)
+}
+
+/// The permission that a request needs, by the names of `mc admin`.
+fn action_of(request: &IdentityRequest) -> Action {
+    match request {
+        IdentityRequest::ListAccounts {}
+        | IdentityRequest::AddAccount { .. }
+        | IdentityRequest::RemoveAccount { .. }
+        | IdentityRequest::SetAccountQuota { .. }
+        | IdentityRequest::BlockPublicAccess { .. } => Action::ConfigUpdate,
+        IdentityRequest::AssumeRoot { .. } => Action::AssumeRoot,
+        IdentityRequest::ListUsers { .. } => Action::ListUsers,
+        IdentityRequest::ListUserUsages { .. } => Action::DataUsageInfo,
+        IdentityRequest::Limit { limits: None, .. } => Action::ListUsers,
+        IdentityRequest::AddUser { .. }
+        | IdentityRequest::SetUserQuota { .. }
+        | IdentityRequest::Limit { of: LimitHolder::User(_), .. } => Action::CreateUser,
+        IdentityRequest::Limit { .. } => Action::ConfigUpdate,
+        IdentityRequest::RemoveUser { .. } => Action::DeleteUser,
+        IdentityRequest::EnableUser { is_enabled: true, .. } => Action::EnableUser,
+        IdentityRequest::EnableUser { .. } => Action::DisableUser,
+        IdentityRequest::ListKeys { .. } => Action::ListServiceAccounts,
+        IdentityRequest::AddKey { .. } => Action::CreateServiceAccount,
+        IdentityRequest::RemoveKey { .. } => Action::RemoveServiceAccount,
+        IdentityRequest::EnableKey { .. } => Action::UpdateServiceAccount,
+        IdentityRequest::ListGroups { .. } => Action::ListGroups,
+        IdentityRequest::AddToGroup { .. } => Action::AddUserToGroup,
+        IdentityRequest::RemoveFromGroup { .. } | IdentityRequest::RemoveGroup { .. } => {
+            Action::RemoveUserFromGroup
+        }
+        IdentityRequest::ListPolicies { .. } => Action::ListUserPolicies,
+        IdentityRequest::PutPolicy { .. } => Action::CreatePolicy,
+        IdentityRequest::RemovePolicy { .. } => Action::DeletePolicy,
+        IdentityRequest::AttachPolicy { .. } => Action::AttachUserOrGroupPolicy,
+        IdentityRequest::Export { .. } => Action::ExportIAM,
+        IdentityRequest::Define { .. } => Action::ImportIAM,
+        IdentityRequest::Simulate { .. } => Action::GetPolicy,
+    }
+}
+
+fn account_of(request: &IdentityRequest) -> Option<&str> {
+    match request {
+        IdentityRequest::RemoveAccount { account }
+        | IdentityRequest::AssumeRoot { account }
+        | IdentityRequest::SetAccountQuota { account, .. }
+        | IdentityRequest::Limit { of: LimitHolder::Account(account), .. } => Some(account),
+        IdentityRequest::BlockPublicAccess { account, .. }
+        | IdentityRequest::ListUsers { account }
+        | IdentityRequest::ListUserUsages { account }
+        | IdentityRequest::SetUserQuota { account, .. }
+        | IdentityRequest::AddUser { account, .. }
+        | IdentityRequest::RemoveUser { account, .. }
+        | IdentityRequest::EnableUser { account, .. }
+        | IdentityRequest::ListKeys { account, .. }
+        | IdentityRequest::AddKey { account, .. }
+        | IdentityRequest::ListGroups { account }
+        | IdentityRequest::AddToGroup { account, .. }
+        | IdentityRequest::RemoveFromGroup { account, .. }
+        | IdentityRequest::RemoveGroup { account, .. }
+        | IdentityRequest::ListPolicies { account }
+        | IdentityRequest::PutPolicy { account, .. }
+        | IdentityRequest::RemovePolicy { account, .. }
+        | IdentityRequest::AttachPolicy { account, .. }
+        | IdentityRequest::Limit { account, .. }
+        | IdentityRequest::Export { account }
+        | IdentityRequest::Define { account, .. }
+        | IdentityRequest::Simulate { account, .. } => account.as_deref(),
+        IdentityRequest::ListAccounts {}
+        | IdentityRequest::AddAccount { .. }
+        | IdentityRequest::RemoveKey { .. }
+        | IdentityRequest::EnableKey { .. } => None,
+    }
+}
+
+/// Keys are named without their account. Those of a root user are for root users only, as at MinIO: whoever has one may do everything.
+fn check_key(call: &Call<'_>, action: Action, records: &Records, access_key: &str) -> AdminResult<AccessKey> {
+    let key = get::<AccessKey>(records, access_key);
+    let key = key.ok_or_else(|| missing(format!("There is no access key {access_key}.")))?;
+    call.check_admin_in(&key.account, action)?;
+    let is_root = call.caller.as_deref().is_some_and(Caller::is_unlimited_root);
+    if key.user.is_none() && !is_root {
+        let message = "Only a root user can change the access keys of a root user.";
+        return Err(Code::AccessDenied.with_message(message).into());
+    }
+    Ok(key)
+}
+
+/// Temporary credentials of the root user of an account. They end with the key of whoever asks.
+async fn assume_root(call: &Call<'_>, account: &str) -> AdminResult<SessionCredentials> {
+    let random = || call.env.random_u64();
+    let root = call.caller.as_deref().filter(|caller| caller.is_unlimited_root());
+    let session = root.and_then(|root| {
+        let (new, policies) = (NewSession::OfRoot { account }, SessionPolicies::default());
+        root.start_session(new, policies, call.context.unix_ms, ROOT_SESSION_SECONDS, &random)
+    });
+    let message = "Only a root user can act as the root user of another account.";
+    let session = session.ok_or_else(|| Code::AccessDenied.with_message(message))?;
+    let session_token = seal_session(call, &session).await?;
+    let Session { access_key, secret_key, .. } = session;
+    Ok(SessionCredentials { access_key, secret_key, session_token })
+}
+
+fn conflict(message: String) -> Refused {
+    ChangeError::Refused(IdentityError { problem: Problem::DeleteConflict, message }).into()
+}
+
+/// The accounts in which the caller may do this.
+async fn accounts(call: &Call<'_>, action: Action, records: &Records) -> AdminResult<Vec<AccountInfo>> {
+    let buckets = call.store.buckets().await.map_err(Refused::from)?;
+    let mut all: Vec<_> = list::<Account>(records).map(|(id, account)| (id.to_owned(), account)).collect();
+    if !all.iter().any(|(id, _)| id == DEFAULT_ACCOUNT) {
+        let account = Account { name: "default".to_owned(), ..Account::default() };
+        all.insert(0, (DEFAULT_ACCOUNT.to_owned(), account));
+    }
+    all.retain(|(id, _)| call.is_admin_in(id, action));
+    let usages = call.store.usage_of_all().await.ok();
+    let usage_of = |account: &str| {
+        let usages = usages.as_ref()?;
+        let owned = buckets.iter().filter(|bucket| bucket.owner.as_str() == account);
+        let mut sum = AccountUsage::default();
+        for usage in owned.filter_map(|bucket| usages.get(&bucket.id)) {
+            sum.objects += usage.objects;
+            sum.noncurrent_versions += usage.noncurrent_versions;
+            sum.bytes += usage.bytes;
+        }
+        Some(sum)
+    };
+    let info = all.into_iter().map(|(id, account)| AccountInfo {
+        usage: usage_of(&id),
+        canonical_id: canonical_id(&id),
+        users: list_of_account::<User>(records, &id).count(),
+        buckets: buckets.iter().filter(|bucket| bucket.owner.as_str() == id).count(),
+        public_access_block: block_from_record(account.public_access_block.unwrap_or_default()),
+        limits: from_record(account.limits),
+        quota_bytes: account.quota_bytes,
+        quota_objects: account.quota_objects,
+        name: account.name,
+        id,
+    });
+    Ok(info.collect())
+}
+
+/// A block as it is stored.
+fn block_to_record(block: PublicAccessBlock) -> buckets_identity::PublicAccessBlock {
+    buckets_identity::PublicAccessBlock {
+        block_public_acls: block.block_public_acls,
+        ignore_public_acls: block.ignore_public_acls,
+        block_public_policy: block.block_public_policy,
+        restrict_public_buckets: block.restrict_public_buckets,
+    }
+}
+
+/// A block as the API shows it.
+fn block_from_record(block: buckets_identity::PublicAccessBlock) -> PublicAccessBlock {
+    PublicAccessBlock {
+        block_public_acls: block.block_public_acls,
+        ignore_public_acls: block.ignore_public_acls,
+        block_public_policy: block.block_public_policy,
+        restrict_public_buckets: block.restrict_public_buckets,
+    }
+}
+
+fn users(records: &Records, account: &str) -> Vec<UserInfo> {
+    let info = list_of_account::<User>(records, account).map(|(name, user)| UserInfo {
+        name: name.to_owned(),
+        arn: user_arn(account, &user.path, name),
+        created_unix_ms: user.created_unix_ms,
+        is_enabled: !user.is_disabled,
+        quota: usage_reports::of_user(records, account, &user),
+        policies: policy_names(&user.permissions),
+        groups: user.groups.into_iter().collect(),
+        access_keys: user.keys.into_iter().collect(),
+        limits: from_record(user.limits),
+    });
+    info.collect()
+}
+
+/// Managed policies, and those of somebody's own.
+fn policy_names(permissions: &Permissions) -> Vec<String> {
+    let names: BTreeSet<&String> = permissions.attached.iter().chain(permissions.inline.keys()).collect();
+    names.into_iter().cloned().collect()
+}
+
+/// The keys of a user, or those of all users and of the root user.
+async fn keys(call: &Call<'_>, records: &Records, account: &str, user: Option<&str>) -> Vec<KeyInfo> {
+    let mut found = match user {
+        Some(_) => keys_of(records, account, user),
+        None => {
+            let users = list_of_account::<User>(records, account).map(|(name, _)| Some(name));
+            users.chain([None]).flat_map(|user| keys_of(records, account, user)).collect()
+        }
+    };
+    found.sort_by(|(a, _), (b, _)| a.cmp(b));
+    let names: Vec<String> = found.iter().map(|(access_key, _)| access_key_record(access_key)).collect();
+    // During an upgrade, the leader of the root group may run an older version, which does not know them.
+    let last_uses = call.store.last_uses(&names).await.unwrap_or_default();
+    let last_uses = last_uses.into_iter().chain(std::iter::repeat(None));
+    let info = found.into_iter().zip(last_uses).map(|((access_key, key), last_used_unix_ms)| KeyInfo {
+        access_key,
+        user: key.user.map(|(name, _)| name),
+        created_unix_ms: key.created_unix_ms,
+        last_used_unix_ms,
+        expires_unix_ms: key.expires_unix_ms,
+        is_enabled: !key.is_disabled,
+        policy: key.policy,
+        description: key.description,
+    });
+    info.collect()
+}
+
+fn groups(records: &Records, account: &str) -> Vec<GroupInfo> {
+    let mut users = BTreeMap::<String, Vec<String>>::new();
+    for (name, user) in list_of_account::<User>(records, account) {
+        for group in user.groups {
+            users.entry(group).or_default().push(name.to_owned());
+        }
+    }
+    let info = list_of_account::<Group>(records, account).map(|(name, group)| GroupInfo {
+        name: name.to_owned(),
+        users: users.remove(name).unwrap_or_default(),
+        policies: policy_names(&group.permissions),
+        is_enabled: !group.is_disabled,
+    });
+    info.collect()
+}
+
+/// `caller`: who would send the request; `None`: nobody signs it.
+async fn simulate(
+    call: &Call<'_>,
+    caller: Option<Caller>,
+    action: &str,
+    resource: &str,
+    draft: Option<&PolicyDraft>,
+    conditions: BTreeMap<String, Vec<String>>,
+) -> AdminResult<Simulation> {
+    let unknown = || missing(format!("There is no action {action}. Write one such as s3:GetObject."));
+    let action = Action::from_name(action).ok_or_else(unknown)?;
+    let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
+    let is_on_bucket = match action.resource_type() {
+        ResourceType::Account => {
+            ACTIONS_ON_BUCKETS.contains(&action) && call.store.cached_bucket(bucket).is_some()
+        }
+        _ => !bucket.is_empty(),
+    };
+    let mut access = match is_on_bucket {
+        // The answers tell what is in the bucket's policy, and in the tags of its objects.
+        true => Some(call.administered_bucket(Action::GetPolicy, bucket).await?),
+        false => None,
+    };
+    let subject = Subject { bucket, key, version: None, is_new: false };
+    if let Some(PolicyDraft::Bucket(text)) = draft {
+        let text = call.policy_to_store(text, PolicyKind::Bucket(bucket)).map_err(ChangeError::Refused)?;
+        let parsed = Document::parse(&text, PolicyKind::Bucket(bucket)).map_err(IdentityError::from);
+        let policy = parsed.map_err(ChangeError::Refused)?;
+        if let Some(access) = &mut access {
+            // Changes a copy if the cache has the bucket, too.
+            Rc::make_mut(access).policy = Some(policy);
+        }
+    }
+    let mut simulated = NewValues::default();
+    for (name, values) in conditions {
+        let unknown =
+            || missing(format!("There is no condition key {name}. Write one such as aws:SourceIp."));
+        let key = ConditionKey::parse(&name).ok_or_else(unknown)?;
+        for value in &values {
+            simulated.add_simulated(&key, value)?;
+        }
+    }
+    let call = call.as_sent_by(caller.map(Rc::new));
+    let call = call.with_values(&simulated);
+    let decided = call.simulate(action, subject, access.as_deref()).await?;
+    let reason = decided.explain(call.caller.as_deref()).into_owned();
+    Ok(Simulation { is_allowed: decided.decision.is_allowed(), reason })
+}

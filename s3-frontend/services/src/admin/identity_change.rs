@@ -1,0 +1,66 @@
+//! Changes of accounts, users, policies and access keys.
+
+use buckets_engine::api::{AccountId, IdentityChange, ObjectError};
+use buckets_identity::{Edit, IdentityError, Problem, RecordChange, account_of_record};
+use buckets_s3_core::server::call::Call;
+use bytes::Bytes;
+
+/// How often a change is decided again because something else has changed the same records.
+const ATTEMPTS_MAX: usize = 20;
+
+/// Why a change was refused.
+#[derive(Debug)]
+pub(crate) enum ChangeError {
+    Refused(IdentityError),
+    Store(ObjectError),
+}
+
+/// All accounts share the space for these records. The last tenth is for people of the default account, so that others cannot stop them.
+fn check_space(call: &Call<'_>, changes: &[RecordChange]) -> Result<(), ChangeError> {
+    let bytes = |record: &Option<Bytes>| record.as_ref().map_or(0, Bytes::len);
+    let added: usize = changes.iter().map(|change| bytes(&change.next)).sum();
+    let removed: usize = changes.iter().map(|change| bytes(&change.present)).sum();
+    let is_of_operator = call.account() == AccountId::DEFAULT;
+    if is_of_operator || added <= removed || !call.store.is_nearly_full_of_identities() {
+        return Ok(());
+    }
+    let message = "This deployment has almost no space left for users, policies and access keys.".to_owned();
+    Err(ChangeError::Refused(IdentityError { problem: Problem::LimitExceeded, message }))
+}
+
+/// Makes a change. `decide` may run several times: it always sees the newest records.
+pub(crate) async fn change<T>(
+    call: &Call<'_>,
+    decide: impl Fn(&mut Edit<'_>) -> Result<T, IdentityError>,
+) -> Result<T, ChangeError> {
+    let root = call.options.root_key.load().access_key.clone();
+    let random = || call.env.random_u64();
+    let seal = |name: &str, secret: &str| call.store.encrypt_secret(name, secret);
+    // No tenant can keep the operator waiting.
+    let turn = call.store.identity_turn(call.account() == AccountId::DEFAULT);
+    for _ in 0..ATTEMPTS_MAX {
+        let records = call.access.callers.records();
+        let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
+        let decided = decide(&mut edit).map_err(ChangeError::Refused)?;
+        let changes = edit.into_changes().map_err(ChangeError::Refused)?;
+        check_space(call, &changes)?;
+        let changes = changes.into_iter().map(|RecordChange { name, present, next }| {
+            // The default account may have no record, before and after.
+            let removed = account_of_record(&name).filter(|_| present.is_some() && next.is_none());
+            let needs_no_buckets_of = removed.and_then(AccountId::parse);
+            IdentityChange { name, present, next, needs_no_buckets_of }
+        });
+        match call.store.change_identities(changes.chain([turn.clone()]).collect()).await {
+            Ok(()) => return Ok(decided),
+            // The other change may have taken the permission away. The client sends the request again, and it is authorized again.
+            Err(ObjectError::OperationAborted) if has_caller_changed(call) => break,
+            Err(ObjectError::OperationAborted) => {}
+            Err(error) => return Err(ChangeError::Store(error)),
+        }
+    }
+    Err(ChangeError::Store(ObjectError::SlowDown))
+}
+
+fn has_caller_changed(call: &Call<'_>) -> bool {
+    !call.with_newest_caller().is_ok_and(|newest| newest.caller == call.caller)
+}

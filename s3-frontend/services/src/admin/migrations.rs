@@ -1,0 +1,188 @@
+//! The part of the admin API for live migrations.
+//!
+//! What must hold: the keys for the former server only go to the engine. They are in no job, log, audit entry or error.
+
+use super::batch_jobs::{self, add, new_job};
+use super::{AdminResult, check_deployment};
+use crate::batch::migration::job_id;
+use crate::batch::record::{JobRecord, Position, update};
+use buckets_admin_api::{
+    BatchAction, BatchState, BatchTask, FormerServer, LeftToMigrate, LiveMigration, MigrationRequest,
+    Objects, RemoteLocation, RemoteService,
+};
+use buckets_engine::api::{BucketInfo, ObjectError, RemoteAccess, RemoteUsage};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error};
+use buckets_s3_core::server::access::bucket::BucketAccess;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The buckets that are being migrated, and those with the job of a migration that was finished.
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<LiveMigration>> {
+    check_deployment(call, Action::ListTier)?;
+    let buckets = call.store.buckets().await?;
+    let has_any = buckets.iter().any(|bucket| bucket.settings.origin().is_some());
+    let statuses = if has_any { call.store.remote_statuses(true).await } else { Vec::new() };
+    let mut jobs: Vec<JobRecord> =
+        call.store.jobs().values().filter_map(|record| JobRecord::decode(record)).collect();
+    jobs.retain(|job| job.shown.task.action == BatchAction::Migrate {});
+    let of = |bucket: &Arc<BucketInfo>| {
+        let origin = bucket.settings.origin();
+        let job = jobs.iter().find(|job| match origin {
+            Some(origin) => job.shown.id == job_id(origin),
+            None => job.buckets.get(&bucket.name) == Some(&bucket.id.to_string()),
+        });
+        let from = origin.map(|origin| {
+            let status = statuses.iter().find(|status| status.id == origin.remote);
+            let left = |RemoteUsage { bodies, bytes, changes }| LeftToMigrate { bodies, bytes, changes };
+            FormerServer {
+                location: status
+                    .and_then(|status| RemoteLocation::from_address(&status.address))
+                    .unwrap_or_default(),
+                mirror: origin.mirrors,
+                has_all_keys: origin.has_all_keys,
+                left: status.and_then(|status| status.usage).map(left),
+                failure: status.and_then(|status| status.failure.clone()),
+            }
+        });
+        let job = job.map(|job| job.shown.clone());
+        (from.is_some() || job.is_some()).then(|| LiveMigration { bucket: bucket.name.clone(), from, job })
+    };
+    let mut shown = Vec::new();
+    for migration in buckets.iter().filter_map(of) {
+        if call.is_admin_on(Action::ListTier, &migration.bucket).await? {
+            shown.push(migration);
+        }
+    }
+    Ok(shown)
+}
+
+/// Begins or finishes a migration.
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    let client = call.context.client.map(tracing::field::display);
+    let document = body.read_document(SMALL_XML_BYTES_MAX).await?;
+    let call = &call.with_newest_caller()?;
+    call.check_deployment_admin()?;
+    // The text of the parser's error may quote a secret.
+    let request = serde_json::from_slice(&document).map_err(|error| {
+        let (line, column) = (error.line(), error.column());
+        Code::InvalidRequest
+            .with_message(format!("The JSON is no MigrationRequest: see line {line}, column {column}."))
+    })?;
+    match request {
+        MigrationRequest::Begin { bucket, location, keys, mirror, paused } => {
+            let refuse = |why: String| Code::InvalidRequest.with_message(why);
+            let location = location.checked_with(&keys).map_err(refuse)?;
+            call.note_details(|| json!({ "migration": { "begin": { "bucket": bucket, "location": location, "mirror": mirror } } }));
+            if location.service != RemoteService::S3 {
+                return Err(refuse("Only a server of S3 can be migrated from.".to_owned()).into());
+            }
+            let access = RemoteAccess { address: location.to_address(), keys: keys.to_text() };
+            let present = migrated_bucket(call, &bucket).await?;
+            // Whoever only forgets to ask for it again must not lose the way back.
+            let mirror = mirror || present.info.settings.origin().is_some_and(|origin| origin.mirrors);
+            // The former server decides which objects the bucket shows, and a mirror gets all that is written.
+            call.check_all_objects(Action::PutObject, &present)?;
+            if mirror {
+                call.check_all_objects(Action::GetObject, &present)?;
+            }
+            call.store.begin_migration(&present.info, access, mirror).await?;
+            tracing::info!(by = call.caller_name(), client, bucket, %location, mirror, "a live migration has begun");
+            run_job(
+                call,
+                &*newest(call, &bucket).await?,
+                if paused { BatchState::Paused } else { BatchState::Running },
+            )
+            .await
+        }
+        MigrationRequest::Finish { bucket, ignore_problems } => {
+            call.note_details(|| json!({ "migration": { "finish": { "bucket": bucket, "ignoreProblems": ignore_problems } } }));
+            let present = migrated_bucket(call, &bucket).await?;
+            if ignore_problems {
+                // The objects that were not copied vanish from the bucket.
+                call.check_all_objects(Action::DeleteObject, &present)?;
+            }
+            call.store.end_migration(&present.info, ignore_problems).await?;
+            tracing::info!(
+                by = call.caller_name(),
+                client,
+                bucket,
+                ignore_problems,
+                "a live migration was finished"
+            );
+            let cancel = |record: &mut JobRecord| {
+                let is_done = record.shown.state == BatchState::Done;
+                record.end(BatchState::Cancelled, None, call.context.unix_ms);
+                !is_done
+            };
+            if let Some(origin) = present.info.settings.origin() {
+                update(&call.store, &job_id(origin), cancel).await?;
+            }
+            Ok(())
+        }
+    }
+}
+
+/// The newest state of a bucket whose migration the caller may manage.
+async fn migrated_bucket(call: &Call<'_>, name: &str) -> AdminResult<BucketAccess> {
+    let allowed = call.administered_bucket(Action::SetTier, name).await?;
+    let info = newest(call, name).await?;
+    if info.id != allowed.info.id {
+        return Err(ObjectError::OperationAborted.into());
+    }
+    let mut bucket = Rc::unwrap_or_clone(allowed);
+    bucket.info = info;
+    Ok(bucket)
+}
+
+/// A bucket with all changes so far, also those that another node has made.
+async fn newest(call: &Call<'_>, name: &str) -> AdminResult<Arc<BucketInfo>> {
+    let bucket = call.store.buckets().await?.into_iter().find(|bucket| bucket.name == name);
+    Ok(bucket.ok_or_else(|| S3Error::from(Code::NoSuchBucket).with_detail("BucketName", name))?)
+}
+
+/// Gives the job of a migration this state, unless it is done. It goes on where it was.
+async fn run_job(call: &Call<'_>, bucket: &BucketInfo, state: BatchState) -> AdminResult<()> {
+    let id = job_id(bucket.settings.origin().ok_or(ObjectError::OperationAborted)?);
+    if batch_jobs::list(call).iter().any(|job| job.id == id) {
+        let resume = |JobRecord { shown, .. }: &mut JobRecord| {
+            let is_done = shown.state == BatchState::Done;
+            (shown.state, shown.why, shown.ended_unix_ms) = (state, None, None);
+            !is_done
+        };
+        update(&call.store, &id, resume).await?;
+        return Ok(());
+    }
+    if bucket.settings.origin().is_some_and(|origin| origin.has_all_keys) {
+        return Ok(());
+    }
+    let objects = Objects { bucket: bucket.name.clone(), prefix: String::new() };
+    let task = BatchTask {
+        action: BatchAction::Migrate {},
+        objects,
+        keys: None,
+        report: None,
+        dry_run: false,
+        parallel: 1,
+    };
+    let mut shown = new_job(call, id, task);
+    shown.state = state;
+    // It sends no requests in the name of a user, so it has no session.
+    let record = JobRecord {
+        shown,
+        access_key: String::new(),
+        token: String::new(),
+        client: None,
+        is_encrypted: false,
+        steps: 0,
+        position: Position::default(),
+        keys: None,
+        buckets: BTreeMap::from([(bucket.name.clone(), bucket.id.to_string())]),
+    };
+    Ok(add(call, &record).await?)
+}

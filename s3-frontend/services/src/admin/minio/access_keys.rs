@@ -1,0 +1,291 @@
+//! Access keys that people have besides the one with their name. MinIO calls them service accounts.
+
+use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_SERVICE_ACCOUNT, Refusal, Status, parse};
+use super::encrypted_body;
+use super::owner::Owner;
+use super::policies::time_text;
+use super::users::{no_such_user, required};
+use crate::admin::identity_change::{ChangeError, change};
+use buckets_identity::{
+    AccessKey, KeyChange, NewAccessKey, Records, User, get, get_of_account, keys_of, list_of_account,
+};
+use buckets_policy::{Action, PolicyKind, minio};
+use buckets_s3_core::protocol::date::parse_iso8601_millis;
+use buckets_s3_core::protocol::s3::error::Code;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The end of keys that never end, in Unix milliseconds, as MinIO writes it.
+const NEVER: u64 = 0;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct KeyInfo {
+    access_key: String,
+    parent_user: String,
+    account_status: &'static str,
+    /// Whether it may do all that its user may.
+    implied_policy: bool,
+    /// Its own policy; only in answers about one key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<String>,
+    name: String,
+    description: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expiration: Option<String>,
+}
+
+impl KeyInfo {
+    fn new(call: &Call<'_>, access_key: &str, key: AccessKey) -> KeyInfo {
+        KeyInfo {
+            access_key: access_key.to_owned(),
+            parent_user: owner_of(&key).name(call),
+            account_status: if key.is_disabled { "off" } else { "on" },
+            implied_policy: key.policy.is_none(),
+            policy: key.policy.map(|text| call.policy_to_show(&text, PolicyKind::Session)),
+            name: key.name,
+            description: key.description,
+            expiration: key.expires_unix_ms.map(time_text),
+        }
+    }
+
+    fn without_policy(self) -> KeyInfo {
+        KeyInfo { policy: None, ..self }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct NewKey {
+    policy: Option<Value>,
+    target_user: Option<String>,
+    access_key: Option<String>,
+    secret_key: Option<String>,
+    name: Option<String>,
+    description: Option<String>,
+    /// What older clients call the description.
+    comment: Option<String>,
+    expiration: Option<String>,
+    /// MinIO's SDK for Python sends it.
+    status: Option<Status>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ChangedKey {
+    new_policy: Option<Value>,
+    new_secret_key: Option<String>,
+    new_status: Option<String>,
+    new_name: Option<String>,
+    new_description: Option<String>,
+    new_expiration: Option<String>,
+}
+
+fn owner_of(key: &AccessKey) -> Owner {
+    key.user.as_ref().map_or(Owner::Root, |(name, _)| Owner::User(name.clone()))
+}
+
+/// The keys of an owner, without that which is named like its user.
+fn keys_of_owner(call: &Call<'_>, records: &Records, owner: &Owner) -> Vec<KeyInfo> {
+    let found = keys_of(records, call.account().as_str(), owner.user()).into_iter();
+    let found = found.filter(|(access_key, _)| owner.user() != Some(access_key));
+    found.map(|(access_key, key)| KeyInfo::new(call, &access_key, key).without_policy()).collect()
+}
+
+/// The access keys of the sender, or of another user.
+pub(super) async fn list_of_owner(call: &Call<'_>) -> MinioResult {
+    let owner = match call.query("user").filter(|name| !name.is_empty()) {
+        Some(name) => Owner::named(call, name),
+        None => sender(call)?,
+    };
+    owner.check_read(call, Action::ListServiceAccounts)?;
+    let records = call.access.callers.records();
+    check_owner(call, &records, &owner)?;
+    let mut keys = keys_of_owner(call, &records, &owner);
+    // `mc` crashes without an end.
+    for key in &mut keys {
+        key.expiration.get_or_insert_with(|| time_text(NEVER));
+    }
+    Ok(Answer::encrypted(&json!({ "accounts": keys }), None))
+}
+
+/// The access keys of several users, or (`all=true`) of all. Temporary ones are not stored, so none are shown.
+pub(super) async fn list_of_many(call: &Call<'_>) -> MinioResult {
+    let records = call.access.callers.records();
+    let named = call.target.query_pairs().filter(|(name, _)| *name == "users");
+    let mut owners: BTreeSet<Owner> = named.map(|(_, name)| Owner::named(call, name)).collect();
+    if call.query("all") == Some("true") {
+        // After exactly this message, `mc` asks for the sender's own keys.
+        let denied = |_| Code::AccessDenied.with_message("Access Denied.");
+        call.check_admin(Action::ListServiceAccounts).map_err(denied)?;
+        let account = call.account();
+        let users = list_of_account::<User>(&records, account.as_str());
+        owners = users.map(|(name, _)| Owner::User(name.to_owned())).chain([Owner::Root]).collect();
+    } else if owners.is_empty() {
+        owners.insert(sender(call)?);
+    }
+    let has_keys = !matches!(call.query("listType"), Some("users-only" | "sts-only"));
+    let mut answer: BTreeMap<String, Value> = BTreeMap::new();
+    for owner in owners {
+        owner.check_read(call, Action::ListServiceAccounts)?;
+        check_owner(call, &records, &owner)?;
+        let keys = if has_keys { keys_of_owner(call, &records, &owner) } else { Vec::new() };
+        answer.insert(owner.name(call), json!({ "serviceAccounts": keys, "stsKeys": [] }));
+        call.env.yield_if_needed().await;
+    }
+    Ok(Answer::encrypted(&answer, None))
+}
+
+pub(super) async fn info(call: &Call<'_>) -> MinioResult {
+    let (access_key, key) = requested_key(call)?;
+    owner_of(&key).check_read(call, Action::ListServiceAccounts)?;
+    Ok(Answer::encrypted(&KeyInfo::new(call, access_key, key), None))
+}
+
+/// The same for newer clients, which do not know what kind of access key it is.
+pub(super) async fn info_of_any(call: &Call<'_>) -> MinioResult {
+    let (access_key, key) = requested_key(call)?;
+    owner_of(&key).check_read(call, Action::ListServiceAccounts)?;
+    let Value::Object(mut answer) = json!(KeyInfo::new(call, access_key, key)) else {
+        unreachable!("a structure becomes an object")
+    };
+    answer.insert("userType".to_owned(), "Service Account".into());
+    answer.insert("userProvider".to_owned(), "builtin".into());
+    Ok(Answer::encrypted(&answer, None))
+}
+
+pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    let (text, body_key) = encrypted_body::read(call, body).await?;
+    let new: NewKey = parse(&text)?;
+    let given = |text: Option<String>| text.filter(|text| !text.is_empty());
+    let owner = match given(new.target_user) {
+        Some(name) => Owner::named(call, &name),
+        None => sender(call)?,
+    };
+    let call = &call.with_newest_caller()?;
+    owner.check_change(call, Action::CreateServiceAccount)?;
+    call.check_may_create_key(owner == Owner::Root)?;
+    let (account, records) = (call.account(), call.access.callers.records());
+    check_owner(call, &records, &owner)?;
+    let is_disabled = new.status == Some(Status::Disabled);
+    let new = NewAccessKey {
+        access_key: given(new.access_key),
+        secret_key: given(new.secret_key),
+        policy: policy_text(call, new.policy.as_ref())?,
+        expires_unix_ms: call
+            .end_of_new_key(expiration(call, new.expiration.as_deref())?.filter(|end| *end > 0)),
+        name: new.name.unwrap_or_default(),
+        description: given(new.description).or(new.comment).unwrap_or_default(),
+    };
+    let created = change(call, |edit| {
+        let (access_key, secret_key) = edit.create_key(account.as_str(), owner.user(), new.clone())?;
+        if is_disabled {
+            edit.change_key(&access_key, KeyChange { is_disabled: Some(true), ..KeyChange::default() })?;
+        }
+        Ok((access_key, secret_key))
+    });
+    let (access_key, secret_key) = created.await?;
+    let mut credentials = json!({ "accessKey": access_key, "secretKey": secret_key });
+    if let Some(end) = new.expires_unix_ms {
+        credentials["expiration"] = time_text(end).into();
+    }
+    Ok(Answer::encrypted(&json!({ "credentials": credentials }), Some(body_key)))
+}
+
+pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    let (text, _) = encrypted_body::read(call, body).await?;
+    let new: ChangedKey = parse(&text)?;
+    let call = &call.with_newest_caller()?;
+    let (access_key, key) = requested_key(call)?;
+    let owner = owner_of(&key);
+    owner.check_change(call, Action::UpdateServiceAccount)?;
+    if new.new_policy.is_some() || new.new_secret_key.is_some() || new.new_expiration.is_some() {
+        // Otherwise the key could become one that the sender may not create.
+        call.refuse_if_denied(Action::CreateServiceAccount)?;
+        call.check_may_create_key(owner == Owner::Root)?;
+        call.check_may_replace_secret_key()?;
+    }
+    let status =
+        new.new_status.as_deref().filter(|status| !status.is_empty()).map(Status::parse).transpose()?;
+    let policy = policy_text(call, new.new_policy.as_ref())?;
+    let changed = KeyChange {
+        is_disabled: status.map(|status| status == Status::Disabled),
+        // An empty policy removes the limit.
+        policy: new.new_policy.is_some().then(|| policy.unwrap_or_default()),
+        expires_unix_ms: expiration(call, new.new_expiration.as_deref())?,
+        secret_key: new.new_secret_key.filter(|secret_key| !secret_key.is_empty()),
+        name: new.new_name.filter(|name| !name.is_empty()),
+        description: new.new_description.filter(|description| !description.is_empty()),
+    };
+    change(call, |edit| {
+        edit.check_key_owner(access_key, &key)?;
+        edit.change_key(access_key, changed.clone())
+    })
+    .await?;
+    Ok(Answer::NoContent)
+}
+
+pub(super) async fn remove(call: &Call<'_>) -> MinioResult {
+    let (access_key, key) = requested_key(call)?;
+    owner_of(&key).check_change(call, Action::RemoveServiceAccount)?;
+    change(call, |edit| {
+        edit.check_key_owner(access_key, &key)?;
+        edit.delete_key(access_key)
+    })
+    .await?;
+    Ok(Answer::NoContent)
+}
+
+/// The key that the request names. Keys named like their user belong to the requests about users.
+fn requested_key<'a>(call: &Call<'a>) -> MinioResult<(&'a str, AccessKey)> {
+    let access_key = required(call, "accessKey")?;
+    let account = call.account();
+    let key = get::<AccessKey>(&call.access.callers.records(), access_key)
+        .filter(|key| key.account == account.as_str() && owner_of(key).user() != Some(access_key));
+    // Clients compare the whole message.
+    Ok((access_key, key.ok_or_else(|| NO_SUCH_SERVICE_ACCOUNT.with_message(""))?))
+}
+
+fn sender(call: &Call<'_>) -> MinioResult<Owner> {
+    let no_keys =
+        || INVALID_ARGUMENT.with_message("Temporary credentials have no service accounts. Name a user.");
+    Owner::sender(call).ok_or_else(no_keys)
+}
+
+fn check_owner(call: &Call<'_>, records: &Records, owner: &Owner) -> Result<(), Refusal> {
+    match owner.user() {
+        Some(name) if get_of_account::<User>(records, call.account().as_str(), name).is_none() => {
+            Err(no_such_user(name))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Clients send the policy as an object, or as its text. `None`: no policy.
+fn policy_text(call: &Call<'_>, policy: Option<&Value>) -> MinioResult<Option<String>> {
+    let text = match policy {
+        None | Some(Value::Null) => return Ok(None),
+        Some(Value::String(text)) => text.clone(),
+        Some(policy) => policy.to_string(),
+    };
+    // Terraform sends a blank one for a key without a policy.
+    if text.is_empty() || minio::is_blank(&text) {
+        return Ok(None);
+    }
+    Ok(Some(call.policy_to_store(&text, PolicyKind::Session).map_err(ChangeError::Refused)?.into_owned()))
+}
+
+/// The end in Unix milliseconds. 0: never, which clients write as 1970.
+fn expiration(call: &Call<'_>, text: Option<&str>) -> MinioResult<Option<u64>> {
+    let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(None) };
+    let invalid =
+        || INVALID_ARGUMENT.with_message(format!("{text:?} is not a time such as 2030-01-31T00:00:00Z."));
+    let end = u64::try_from(parse_iso8601_millis(text).ok_or_else(invalid)?).unwrap_or(0);
+    if end > 0 && end <= call.context.unix_ms {
+        return Err(INVALID_ARGUMENT.with_message("The expiration must be in the future."));
+    }
+    Ok(Some(end))
+}

@@ -1,0 +1,70 @@
+//! What the sender may do: `accountinfo`.
+
+use super::answer::{Answer, MinioResult};
+use super::info::backend;
+use super::policies::time_text;
+use buckets_engine::api::Versioning;
+use buckets_identity::Caller;
+use buckets_policy::{Action, builtin_policy};
+use buckets_s3_core::server::authorize::Subject;
+use buckets_s3_core::server::call::Call;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Name, policy and buckets of the sender. Needs no permission.
+pub(super) async fn info(call: &Call<'_>) -> MinioResult {
+    let Some(caller) = &call.caller else { unreachable!("admin requests are signed") };
+    // The erasure code is for people of the default account only.
+    let server = match call.check_deployment_admin() {
+        Ok(()) => backend(&call.node_admin.info(Duration::ZERO).await?),
+        Err(_) => json!({}),
+    };
+    let account = call.account();
+    let mut buckets = Vec::new();
+    let listed = call.decide_in_account(Action::ListAllMyBuckets);
+    let is_denied = listed.is_refused();
+    let own = call.store.buckets().await?.into_iter().filter(|bucket| bucket.owner == account && !is_denied);
+    for bucket in own {
+        let name = bucket.name.as_str();
+        let read =
+            allows(call, Action::ListBucket, name).await? || allows(call, Action::GetObject, name).await?;
+        let write = allows(call, Action::PutObject, name).await?;
+        if read || write {
+            buckets.push(json!({
+                "name": name,
+                "created": time_text(bucket.created_unix_ms),
+                "access": { "read": read, "write": write },
+                "details": {
+                    "versioning": bucket.settings.versioning == Versioning::Enabled,
+                    "versioningSuspended": bucket.settings.versioning == Versioning::Suspended,
+                    "locking": bucket.settings.lock.is_some(),
+                },
+            }));
+        }
+        call.env.yield_if_needed().await;
+    }
+    let name = caller.identity.user_name.as_ref().unwrap_or(&caller.access_key);
+    let policy = policy(caller);
+    Ok(Answer::json(&json!({ "AccountName": name, "Server": server, "Policy": policy, "Buckets": buckets })))
+}
+
+async fn allows(call: &Call<'_>, action: Action, bucket: &str) -> MinioResult<bool> {
+    let subject = Subject { bucket, key: "", version: None, is_new: true };
+    let access = call.bucket_access(bucket).await?;
+    Ok(call.simulate(action, subject, Some(&*access)).await?.decision.is_allowed())
+}
+
+/// All statements that allow or deny the sender something, as one document.
+fn policy(caller: &Caller) -> Value {
+    let everything = caller.is_unlimited_root().then(|| builtin_policy("consoleAdmin")).flatten();
+    let policies = caller.policies(None).identity.iter().map(|policy| policy.text());
+    let texts = policies.chain(everything.as_ref().map(|policy| policy.text()));
+    let mut statements = Vec::new();
+    for mut policy in texts.filter_map(|text| serde_json::from_str::<Value>(text).ok()) {
+        match policy["Statement"].take() {
+            Value::Array(more) => statements.extend(more),
+            single => statements.push(single),
+        }
+    }
+    json!({ "Version": "2012-10-17", "Statement": statements })
+}

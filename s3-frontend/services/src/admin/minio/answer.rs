@@ -1,0 +1,200 @@
+//! What a request is answered with. Errors are JSON with a code, which programs compare: some of MinIO's codes are here for them.
+
+use super::encryption::BodyKey;
+use crate::admin::Refused;
+use crate::admin::identity_change::ChangeError;
+use buckets_engine::api::ObjectError;
+use buckets_identity::{IdentityError, Problem};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error};
+use buckets_s3_core::server::response::{RequestContext, Response};
+use buckets_s3_core::server::streams::live_requests::RequestStream;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The answer to a request that succeeds.
+pub(super) enum Answer {
+    /// Nothing.
+    Done,
+    /// Nothing, with the status 204: some clients insist on it.
+    NoContent,
+    Json(Vec<u8>),
+    /// JSON that clients expect encrypted with the secret key of the sender. A key that was made for the body of the request is used again:
+    /// making one takes long.
+    Encrypted(Vec<u8>, Option<Box<BodyKey>>),
+    /// The requests of all clients, for as long as the sender watches.
+    Requests(Box<RequestStream>),
+}
+
+impl Answer {
+    pub(super) fn json(answer: &impl Serialize) -> Answer {
+        Answer::Json(to_json(answer))
+    }
+
+    pub(super) fn encrypted(answer: &impl Serialize, key: Option<Box<BodyKey>>) -> Answer {
+        Answer::Encrypted(to_json(answer), key)
+    }
+}
+
+/// Why a request is refused.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    status: u16,
+    code: &'static str,
+    message: String,
+}
+
+pub(super) type MinioResult<T = Answer> = Result<T, Refusal>;
+
+/// Status and code of an error.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct ErrorCode(u16, &'static str);
+
+pub(super) const INVALID_ARGUMENT: ErrorCode = ErrorCode(400, "XMinioAdminInvalidArgument");
+pub(super) const NO_SUCH_USER: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchUser");
+pub(super) const NO_SUCH_GROUP: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchGroup");
+pub(super) const NO_SUCH_POLICY: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchPolicy");
+pub(super) const NO_SUCH_SERVICE_ACCOUNT: ErrorCode = ErrorCode(404, "XMinioInvalidIAMCredentials");
+pub(super) const NO_SUCH_CONFIGURATION: ErrorCode = ErrorCode(404, "XMinioAdminNoSuchConfigTarget");
+pub(super) const NO_SUCH_TIER: ErrorCode = ErrorCode(404, "XMinioAdminTierNotFound");
+pub(super) const NO_SUCH_TARGET: ErrorCode = ErrorCode(404, "XMinioAdminRemoteTargetNotFoundError");
+pub(super) const GROUP_NOT_EMPTY: ErrorCode = ErrorCode(400, "XMinioAdminGroupNotEmpty");
+pub(super) const POLICY_IN_USE: ErrorCode = ErrorCode(400, "XMinioIAMPolicyInUse");
+pub(super) const POLICY_UNCHANGED: ErrorCode = ErrorCode(400, "XMinioAdminPolicyChangeAlreadyApplied");
+/// It is possible, but not now.
+pub(super) const CONFLICT: ErrorCode = ErrorCode(409, "OperationAborted");
+/// Clients that get this try an older version of the protocol.
+pub(super) const VERSION_MISMATCH: ErrorCode = ErrorCode(426, "XMinioAdminVersionMismatch");
+pub(super) const NOT_IMPLEMENTED: ErrorCode = ErrorCode(501, "NotImplemented");
+
+impl ErrorCode {
+    pub(super) fn with_message(self, message: impl Into<String>) -> Refusal {
+        let ErrorCode(status, code) = self;
+        let message = match self.compared_text() {
+            Some(text) => format!("{text} {}", message.into()).trim_end().to_owned(),
+            None => message.into(),
+        };
+        Refusal { status, code, message }
+    }
+
+    /// How its messages begin. Programs such as MinIO's provider for Terraform learn from this text, not from the code, that something is gone.
+    fn compared_text(self) -> Option<&'static str> {
+        Some(match self {
+            NO_SUCH_USER => "The specified user does not exist.",
+            NO_SUCH_GROUP => "The specified group does not exist.",
+            NO_SUCH_POLICY => "The canned policy does not exist.",
+            NO_SUCH_SERVICE_ACCOUNT => {
+                "The specified service account is not found (Specified service account does not exist)"
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl From<S3Error> for Refusal {
+    fn from(error: S3Error) -> Refusal {
+        ErrorCode(error.code.status(), error.code.name()).with_message(error.message)
+    }
+}
+
+impl From<ObjectError> for Refusal {
+    fn from(error: ObjectError) -> Refusal {
+        S3Error::from(error).into()
+    }
+}
+
+impl From<Refused> for Refusal {
+    fn from(Refused { status, error }: Refused) -> Refusal {
+        match status {
+            400 | 404 => INVALID_ARGUMENT.with_message(error.message),
+            403 => Code::AccessDenied.with_message(error.message).into(),
+            409 => CONFLICT.with_message(error.message),
+            _ => Code::ServiceUnavailable.with_message(error.message).into(),
+        }
+    }
+}
+
+impl From<ChangeError> for Refusal {
+    fn from(error: ChangeError) -> Refusal {
+        let error = match error {
+            ChangeError::Store(error) => return error.into(),
+            ChangeError::Refused(error) => error,
+        };
+        let code = match error.problem {
+            Problem::NoSuchEntity => ErrorCode(404, "NoSuchEntity"),
+            Problem::EntityAlreadyExists => ErrorCode(409, "EntityAlreadyExists"),
+            Problem::DeleteConflict => ErrorCode(409, "DeleteConflict"),
+            Problem::LimitExceeded => ErrorCode(409, "LimitExceeded"),
+            Problem::MalformedPolicyDocument => ErrorCode(400, "MalformedPolicyDocument"),
+            Problem::InvalidInput => INVALID_ARGUMENT,
+            Problem::Unreadable => ErrorCode(500, "InternalError"),
+        };
+        code.with_message(error.message)
+    }
+}
+
+/// Gives a problem the code that it has at MinIO.
+pub(super) fn coded(problem: Problem, code: ErrorCode) -> impl Fn(ChangeError) -> Refusal {
+    move |error| match error {
+        ChangeError::Refused(IdentityError { problem: found, message }) if found == problem => {
+            code.with_message(message)
+        }
+        error => error.into(),
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ErrorDocument<'a> {
+    code: &'a str,
+    message: &'a str,
+    resource: &'a str,
+    request_id: &'a str,
+    host_id: &'a str,
+}
+
+impl Refusal {
+    /// The response. `path` is that of the request.
+    pub(super) fn response(&self, context: &RequestContext<'_>, path: &str) -> Response {
+        let document = ErrorDocument {
+            code: self.code,
+            message: &self.message,
+            resource: path,
+            request_id: context.request_id,
+            host_id: context.host_id,
+        };
+        Response::document(context.start_response(self.status), "application/json", to_json(&document))
+    }
+}
+
+/// Reads the JSON of a request.
+pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> MinioResult<T> {
+    let parsed = serde_json::from_slice(json);
+    parsed.map_err(|error| INVALID_ARGUMENT.with_message(format!("The JSON is not valid: {error}.")))
+}
+
+/// Whether somebody can do anything, as requests and answers say it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Status {
+    #[default]
+    #[serde(alias = "", alias = "on")]
+    Enabled,
+    #[serde(alias = "off")]
+    Disabled,
+}
+
+impl Status {
+    pub(super) fn of(is_disabled: bool) -> Status {
+        if is_disabled { Status::Disabled } else { Status::Enabled }
+    }
+
+    pub(super) fn parse(text: &str) -> MinioResult<Status> {
+        match text {
+            "enabled" | "on" => Ok(Status::Enabled),
+            "disabled" | "off" => Ok(Status::Disabled),
+            _ => Err(INVALID_ARGUMENT
+                .with_message(format!("The status is either enabled or disabled (found {text:?})."))),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Groups of users.
+
+use super::answer::{
+    Answer, GROUP_NOT_EMPTY, MinioResult, NO_SUCH_GROUP, NO_SUCH_USER, Refusal, Status, coded, parse,
+};
+use super::audit;
+use super::users::{join, required};
+use crate::admin::identity_change::{ChangeError, change};
+use buckets_identity::{Group, IdentityError, Problem, User, get_of_account, list_of_account};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize)]
+struct GroupInfo<'a> {
+    name: &'a str,
+    status: Status,
+    members: Vec<&'a str>,
+    /// Their names, separated by commas.
+    policy: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct MemberChange {
+    group: String,
+    members: Option<Vec<String>>,
+    #[serde(default)]
+    is_remove: bool,
+    #[serde(default)]
+    group_status: Status,
+}
+
+pub(super) fn list(call: &Call<'_>) -> MinioResult {
+    call.check_admin(Action::ListGroups)?;
+    let records = call.access.callers.records();
+    let account = call.account();
+    let names: Vec<&str> =
+        list_of_account::<Group>(&records, account.as_str()).map(|(name, _)| name).collect();
+    Ok(Answer::json(&names))
+}
+
+pub(super) async fn info(call: &Call<'_>) -> MinioResult {
+    call.check_admin(Action::GetGroup)?;
+    let (account, name) = (call.account(), required(call, "group")?);
+    let records = call.access.callers.records();
+    let missing = || no_such_group(name);
+    let group = get_of_account::<Group>(&records, account.as_str(), name).ok_or_else(missing)?;
+    let mut members = Vec::new();
+    for (user, record) in list_of_account::<User>(&records, account.as_str()) {
+        if record.groups.contains(name) {
+            members.push(user);
+        }
+        call.env.yield_if_needed().await;
+    }
+    let status = Status::of(group.is_disabled);
+    Ok(Answer::json(&GroupInfo { name, status, members, policy: join(&group.permissions.attached) }))
+}
+
+/// Adds users to a group, which is created if there is none, or removes users from it. A removal without users removes the group.
+pub(super) async fn update_members(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    let document = body.read_document(SMALL_XML_BYTES_MAX).await?;
+    audit::note(call, &document);
+    let MemberChange { group, members, is_remove, group_status } = parse(&document)?;
+    let call = &call.with_newest_caller()?;
+    call.check_admin(if is_remove { Action::RemoveUserFromGroup } else { Action::AddUserToGroup })?;
+    let (account, members) = (call.account(), members.unwrap_or_default());
+    let account = account.as_str();
+    if is_remove && get_of_account::<Group>(&call.access.callers.records(), account, &group).is_none() {
+        return Err(no_such_group(&group));
+    }
+    let changed = change(call, |edit| match is_remove {
+        true if members.is_empty() => edit.delete_group(account, &group),
+        true => members.iter().try_for_each(|name| {
+            // As in MinIO, a user who is no member is no error.
+            match get_of_account::<User>(edit.records(), account, name) {
+                Some(user) if call.options.is_as_minio() && !user.groups.contains(&group) => Ok(()),
+                _ => edit.remove_from_group(account, name, &group),
+            }
+        }),
+        false => {
+            match edit.create_group(account, &group, "/") {
+                Err(IdentityError { problem: Problem::EntityAlreadyExists, .. }) => {}
+                created => {
+                    created?;
+                    edit.set_group_disabled(account, &group, group_status == Status::Disabled)?;
+                }
+            }
+            members.iter().try_for_each(|user| edit.add_to_group(account, user, &group))
+        }
+    });
+    let missing = if members.is_empty() { NO_SUCH_GROUP } else { NO_SUCH_USER };
+    match changed.await {
+        Ok(()) => Ok(Answer::Done),
+        Err(error @ ChangeError::Refused(IdentityError { problem: Problem::DeleteConflict, .. })) => {
+            Err(coded(Problem::DeleteConflict, GROUP_NOT_EMPTY)(error))
+        }
+        Err(error) => Err(coded(Problem::NoSuchEntity, missing)(error)),
+    }
+}
+
+fn no_such_group(name: &str) -> Refusal {
+    NO_SUCH_GROUP.with_message(format!("There is no group {name}."))
+}
+
+pub(super) async fn set_status(call: &Call<'_>) -> MinioResult {
+    let is_disabled = Status::parse(required(call, "status")?)? == Status::Disabled;
+    call.check_admin(if is_disabled { Action::DisableGroup } else { Action::EnableGroup })?;
+    let (account, name) = (call.account(), required(call, "group")?);
+    let changed = change(call, |edit| edit.set_group_disabled(account.as_str(), name, is_disabled)).await;
+    changed.map_err(coded(Problem::NoSuchEntity, NO_SUCH_GROUP))?;
+    Ok(Answer::Done)
+}

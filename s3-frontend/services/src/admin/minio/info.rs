@@ -1,0 +1,234 @@
+//! The state of the deployment. A set of disks is shown as what MinIO calls a pool, with one erasure set.
+//!
+//! What must hold: what is not known is left out. Clients then show 0, and an error where the protocol has a place for one.
+
+use super::answer::{Answer, MinioResult};
+use super::policies::time_text;
+use crate::usage_reports;
+use buckets_admin_api::{BucketUsage, DiskCondition, DiskInfo, NodeCondition, NodeInfo, ServerInfo, SetInfo};
+use buckets_policy::Action;
+use buckets_s3_core::server::call::Call;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The number that stands for erasure coding.
+const BACKEND_ERASURE: u8 = 2;
+
+/// `mc admin info`.
+pub(super) async fn info(call: &Call<'_>) -> MinioResult {
+    let info = server_info(call, Action::ServerInfo).await?;
+    let usages = usage_reports::usages(call, Action::ServerInfo).await?;
+    let sum = |of: fn(&BucketUsage) -> u64| usages.iter().map(of).sum::<u64>();
+    let disks = || info.disks();
+    let online = disks().filter(|disk| disk.condition.is_in_service()).count();
+    let pools: BTreeMap<usize, Value> =
+        info.sets.iter().enumerate().map(|(index, set)| (index, json!({ "0": erasure_set(set) }))).collect();
+    Ok(Answer::json(&json!({
+        "mode": "online",
+        "region": call.options.region,
+        "domain": call.options.domains,
+        "deploymentID": info.deployment_id.to_string(),
+        "buckets": { "count": usages.len() },
+        "objects": { "count": sum(|usage| usage.objects) },
+        "versions": { "count": sum(|usage| usage.objects + usage.noncurrent_versions) },
+        "deletemarkers": { "error": "Buckets counts delete markers as versions" },
+        "usage": { "size": sum(|usage| usage.bytes) },
+        "services": {},
+        "backend": {
+            "backendType": "Erasure",
+            "onlineDisks": online,
+            "offlineDisks": disks().count() - online,
+            "standardSCParity": info.sets.first().map(|set| set.erasure.m()),
+            "totalSets": vec![1; info.sets.len()],
+            "totalDrivesPerSet": info.sets.iter().map(|set| set.disks.len()).collect::<Vec<_>>(),
+        },
+        "servers": servers(call, &info),
+        "pools": pools,
+    })))
+}
+
+/// The disks of all nodes.
+pub(super) async fn storage(call: &Call<'_>) -> MinioResult {
+    let info = server_info(call, Action::StorageInfo).await?;
+    Ok(Answer::json(&json!({ "Disks": drives(&info, |_| true), "Backend": backend(&info) })))
+}
+
+/// Capacity, and what each bucket holds.
+pub(super) async fn data_usage(call: &Call<'_>) -> MinioResult {
+    let info = server_info(call, Action::DataUsageInfo).await?;
+    let space = Space::sum(info.sets.iter().map(Space::of_set));
+    let usages = usage_reports::usages(call, Action::DataUsageInfo).await?;
+    let sum = |of: fn(&BucketUsage) -> u64| usages.iter().map(of).sum::<u64>();
+    let of_bucket = |usage: &BucketUsage| {
+        let info = json!({
+            "size": usage.bytes,
+            "objectsCount": usage.objects,
+            "versionsCount": usage.objects + usage.noncurrent_versions,
+        });
+        (usage.name.clone(), info)
+    };
+    Ok(Answer::json(&json!({
+        "lastUpdate": time_text(call.context.unix_ms),
+        "objectsCount": sum(|usage| usage.objects),
+        "versionsCount": sum(|usage| usage.objects + usage.noncurrent_versions),
+        "objectsTotalSize": sum(|usage| usage.bytes),
+        "bucketsCount": usages.len(),
+        "bucketsUsageInfo": usages.iter().map(of_bucket).collect::<Map<_, _>>(),
+        "bucketsSizes": usages.iter().map(|usage| (usage.name.as_str(), usage.bytes)).collect::<BTreeMap<_, _>>(),
+        "objectsReplicationInfo": {},
+        "capacity": space.total,
+        "freeCapacity": space.total - space.used,
+        "usedCapacity": space.used,
+    })))
+}
+
+/// Nodes and disks are shown to people of the default account only.
+async fn server_info(call: &Call<'_>, action: Action) -> MinioResult<ServerInfo> {
+    call.check_admin(action)?;
+    call.check_deployment_admin()?;
+    Ok(call.node_admin.info(Duration::ZERO).await?)
+}
+
+/// Bytes of disks whose node reports them.
+#[derive(Clone, Copy, Default)]
+struct Space {
+    total: u64,
+    used: u64,
+    /// Estimated: of K+M used bytes, K are of objects.
+    used_by_objects: u64,
+}
+
+impl Space {
+    fn of_set(set: &SetInfo) -> Space {
+        let known = set.disks.iter().filter_map(|disk| Some((disk.total_bytes?, disk.free_bytes?)));
+        let (total, used) =
+            known.fold((0, 0), |(total, used), (all, free)| (total + all, used + all.saturating_sub(free)));
+        let used_by_objects = used / u64::from(set.erasure.n()) * u64::from(set.erasure.k());
+        Space { total, used, used_by_objects }
+    }
+
+    fn sum(all: impl Iterator<Item = Space>) -> Space {
+        all.fold(Space::default(), |sum, one| Space {
+            total: sum.total + one.total,
+            used: sum.used + one.used,
+            used_by_objects: sum.used_by_objects + one.used_by_objects,
+        })
+    }
+}
+
+fn erasure_set(set: &SetInfo) -> Value {
+    let space = Space::of_set(set);
+    let rebuilding = set.disks.iter().filter(|disk| disk.condition == DiskCondition::Rebuilding).count();
+    json!({
+        "id": 0,
+        "rawUsage": space.used,
+        "rawCapacity": space.total,
+        "usage": space.used_by_objects,
+        "healDisks": rebuilding,
+    })
+}
+
+/// What `storageinfo` and `accountinfo` say of the erasure code.
+pub(super) fn backend(info: &ServerInfo) -> Value {
+    let (mut online, mut offline) = (BTreeMap::new(), BTreeMap::new());
+    for disk in info.disks() {
+        let counts = if disk.condition.is_in_service() { &mut online } else { &mut offline };
+        *counts.entry(disk.node.as_deref().unwrap_or("local")).or_insert(0) += 1;
+    }
+    let of_sets = |value: fn(&SetInfo) -> usize| -> Vec<usize> { info.sets.iter().map(value).collect() };
+    json!({
+        "Type": BACKEND_ERASURE,
+        "OnlineDisks": online,
+        "OfflineDisks": offline,
+        "StandardSCData": of_sets(|set| set.erasure.k().into()),
+        "StandardSCParities": of_sets(|set| set.erasure.m().into()),
+        "StandardSCParity": info.sets.first().map(|set| set.erasure.m()),
+        "TotalSets": of_sets(|_| 1),
+        "DrivesPerSet": of_sets(|set| set.disks.len()),
+    })
+}
+
+/// All nodes. Local disks without nodes belong to the one that answers.
+fn servers(call: &Call<'_>, info: &ServerInfo) -> Vec<Value> {
+    if info.nodes.is_empty() {
+        let endpoint = call.header("host").unwrap_or_default();
+        let mut server = server(info, endpoint, "online", true, drives(info, |_| true));
+        server["version"] = info.version.as_str().into();
+        server["uptime"] = info.uptime_seconds.into();
+        return vec![server];
+    }
+    let of_node = |node: &NodeInfo| {
+        let state = match node.condition {
+            NodeCondition::Up | NodeCondition::Draining => "online",
+            NodeCondition::Awaited => "initializing",
+            NodeCondition::Unreachable => "offline",
+            NodeCondition::Unknown => "unknown",
+        };
+        let drives = drives(info, |disk| disk.node.as_deref() == Some(&node.name));
+        let mut server = server(info, &node.name, state, node.own, drives);
+        server["version"] = node.version.as_deref().into();
+        server["uptime"] = node.uptime_seconds.into();
+        server
+    };
+    info.nodes.iter().map(of_node).collect()
+}
+
+fn server(info: &ServerInfo, endpoint: &str, state: &str, is_own: bool, drives: Vec<Value>) -> Value {
+    let pools: Vec<i64> =
+        drives.iter().filter_map(|drive| drive["pool_index"].as_i64()).map(|pool| pool + 1).collect();
+    let pools: std::collections::BTreeSet<i64> = pools.into_iter().collect();
+    json!({
+        "endpoint": endpoint,
+        "state": state,
+        "network": network(info, endpoint, state, is_own),
+        "poolNumber": pools.first(),
+        "poolNumbers": pools,
+        "drives": drives,
+    })
+}
+
+/// The nodes that a node reaches. Of other nodes only the connection to the one that answers is known.
+fn network(info: &ServerInfo, endpoint: &str, state: &str, is_own: bool) -> Map<String, Value> {
+    let is_online = |node: &NodeInfo| matches!(node.condition, NodeCondition::Up | NodeCondition::Draining);
+    let state_of = |node: &NodeInfo| if is_online(node) { "online" } else { "offline" };
+    match is_own && !info.nodes.is_empty() {
+        true => info.nodes.iter().map(|node| (node.name.clone(), state_of(node).into())).collect(),
+        false => [(endpoint.to_owned(), state.into())].into_iter().collect(),
+    }
+}
+
+fn drives(info: &ServerInfo, is_shown: impl Fn(&DiskInfo) -> bool) -> Vec<Value> {
+    let of_sets = info.sets.iter().enumerate();
+    let of_sets = of_sets.flat_map(|(pool, set)| set.disks.iter().enumerate().map(move |disk| (pool, disk)));
+    of_sets
+        .filter(|(_, (_, disk))| is_shown(disk))
+        .map(|(pool, (index, disk))| drive(pool, index, disk))
+        .collect()
+}
+
+fn drive(pool: usize, index: usize, disk: &DiskInfo) -> Value {
+    let state = match disk.condition {
+        DiskCondition::Ok | DiskCondition::Rebuilding => "ok",
+        DiskCondition::Fenced => "faulty",
+        DiskCondition::Damaged => "corrupt",
+        DiskCondition::Missing => "offline",
+        DiskCondition::Unknown => "unknown",
+    };
+    let mut drive = json!({
+        "endpoint": disk.endpoint,
+        "path": disk.path,
+        "state": state,
+        "healing": disk.condition == DiskCondition::Rebuilding,
+        "uuid": disk.uuid.to_string(),
+        "pool_index": pool,
+        "set_index": 0,
+        "disk_index": index,
+    });
+    if let (Some(total), Some(free)) = (disk.total_bytes, disk.free_bytes) {
+        drive["totalspace"] = total.into();
+        drive["availspace"] = free.into();
+        drive["usedspace"] = total.saturating_sub(free).into();
+    }
+    drive
+}

@@ -1,0 +1,163 @@
+//! MinIO's admin protocol, versions 3 and 4, so that `mc admin` and MinIO's admin SDKs work.
+//!
+//! What must hold: requests are signed like those of S3, their bodies included. The policies of the sender must allow them by the names that
+//! MinIO gives the actions. Everything is about the account of the sender.
+
+mod access_keys;
+mod account;
+mod answer;
+mod audit;
+mod encrypted_body;
+mod encryption;
+mod groups;
+mod identity_providers;
+mod info;
+mod instead;
+mod owner;
+mod policies;
+mod quota;
+mod replication;
+mod service;
+mod sites;
+mod tiers;
+mod trace;
+mod users;
+
+use answer::{Answer, MinioResult, Refusal, VERSION_MISMATCH};
+use buckets_s3_core::protocol::http::head::Method::{Delete, Get, Post, Put};
+use buckets_s3_core::protocol::s3::error::S3Error;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::server::response::{RequestContext, Response, ResponseBody, StreamedBody};
+use buckets_s3_core::server::services::MINIO_KMS_PREFIX;
+
+pub(crate) use replication::change_rules as change_replication_rules;
+
+/// The requests of version 3.
+const VERSION_PREFIX: &str = "admin/v3/";
+
+/// Those of version 4. Its clients fall back to version 3 with the same request, so what is served has one form in both.
+const NEWER_VERSION_PREFIX: &str = "admin/v4/";
+
+/// The path of a request after its version; `None` for a version that is not served.
+fn request_of<'a>(call: &Call<'a>) -> Option<&'a str> {
+    call.key().strip_prefix(VERSION_PREFIX).or_else(|| call.key().strip_prefix(NEWER_VERSION_PREFIX))
+}
+
+/// Answers a request of somebody whose signature is valid.
+pub(crate) async fn admin(call: &Call<'_>, body: &mut RequestBody<'_>) -> Response {
+    let answered = match perform(call, body).await {
+        Ok(Answer::Done) => return call.empty(200),
+        Ok(Answer::NoContent) => return call.empty(204),
+        Ok(Answer::Requests(stream)) => {
+            let mut head = call.start_response(200);
+            head.header("Content-Type", "text/event-stream");
+            return Response { head, body: ResponseBody::Streamed(StreamedBody::Requests(stream)) };
+        }
+        Ok(Answer::Json(json)) => Ok((json, "application/json")),
+        Ok(Answer::Encrypted(json, key)) => {
+            let encrypted = encrypted_body::encrypt(call, key, &json).await;
+            encrypted.map(|document| (document, "application/octet-stream"))
+        }
+        Err(refusal) => Err(refusal),
+    };
+    match answered {
+        Ok((document, content_type)) => Response::document(call.start_response(200), content_type, document),
+        Err(refusal) => refusal.response(call.context, call.target.path()),
+    }
+}
+
+/// The response to a request whose sender is not known.
+pub(crate) fn refuse(context: &RequestContext<'_>, error: S3Error, path: &str) -> Response {
+    Refusal::from(error).response(context, path)
+}
+
+async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    if call.key().starts_with(MINIO_KMS_PREFIX) {
+        return Err(instead::of_keys());
+    }
+    let Some(request) = request_of(call) else {
+        let message = "Buckets supports the versions 3 and 4 of the admin protocol: /minio/admin/v3/ and /minio/admin/v4/.";
+        return Err(VERSION_MISMATCH.with_message(message));
+    };
+    audit::note(call, b"");
+    let tier = request.strip_prefix(tiers::PREFIX).unwrap_or_default();
+    let answer = match (call.head.method(), request) {
+        (Get, "info") => info::info(call).await,
+        (Get, "storageinfo") => info::storage(call).await,
+        (Get, "datausageinfo") => info::data_usage(call).await,
+        (Get, "get-bucket-quota") => quota::get(call).await,
+        (Put, "set-bucket-quota") => quota::set(call, body).await,
+        (Get, "accountinfo") => account::info(call).await,
+        (Get, "trace") => trace::trace(call),
+        (Post, "service") if call.query("action") == Some("restart") => service::restart(call).await,
+
+        (Get, "list-users") => users::list(call).await,
+        (Get, "user-info") => users::info(call).await,
+        (Put, "add-user") => users::add(call, body).await,
+        (Put, "set-user-status") => users::set_status(call).await,
+        (Delete, "remove-user") => users::remove(call).await,
+
+        (Get, "groups") => groups::list(call),
+        (Get, "group") => groups::info(call).await,
+        (Put, "update-group-members") => groups::update_members(call, body).await,
+        (Put, "set-group-status") => groups::set_status(call).await,
+
+        (Get, "list-canned-policies") => policies::list(call).await,
+        (Get, "info-canned-policy") => policies::info(call),
+        (Put, "add-canned-policy") => policies::put(call, body).await,
+        (Delete, "remove-canned-policy") => policies::remove(call).await,
+        (Put, "set-user-or-group-policy") => policies::replace(call).await,
+        (Post, "idp/builtin/policy/attach") => policies::associate(call, body, true).await,
+        (Post, "idp/builtin/policy/detach") => policies::associate(call, body, false).await,
+        (Get, "idp/builtin/policy-entities") => policies::entities(call),
+
+        (Get, request) if request.starts_with(identity_providers::PREFIX) => {
+            identity_providers::get(call, request)
+        }
+
+        (Get, "list-service-accounts") => access_keys::list_of_owner(call).await,
+        (Get, "list-access-keys-bulk") => access_keys::list_of_many(call).await,
+        (Get, "info-service-account") => access_keys::info(call).await,
+        (Get, "info-access-key") => access_keys::info_of_any(call).await,
+        (Put, "add-service-account") => access_keys::add(call, body).await,
+        (Post, "update-service-account") => access_keys::update(call, body).await,
+        (Delete, "delete-service-account") => access_keys::remove(call).await,
+
+        (Get, "tier") => tiers::list(call).await,
+        (Get, "tier-stats") => tiers::usage(call).await,
+        (Put, "tier") => tiers::add(call, body).await,
+        (Get, _) if !tier.is_empty() => tiers::check(call, tier).await,
+        (Post, _) if !tier.is_empty() => tiers::update(call, body, tier).await,
+        (Delete, _) if !tier.is_empty() => tiers::remove(call, tier).await,
+
+        (Get, "list-remote-targets") => replication::list_targets(call).await,
+        (Put, "set-remote-target") => replication::set_target(call, body).await,
+        (Delete, "remove-remote-target") => replication::remove_target(call).await,
+
+        (Put, "site-replication/add") => sites::add(call, body).await,
+        (Get, "site-replication/info") => sites::info(call).await,
+        (Get, "site-replication/status") => sites::progress(call).await,
+        (Put, "site-replication/edit") => sites::update(call, body).await,
+        (Put, "site-replication/remove") => sites::remove(call, body).await,
+        (Put, "site-replication/resync/op") => sites::resync(call, body).await,
+
+        (Get, "get-config-kv") if call.query("key") == Some("subnet") => Err(instead::of_support()),
+        _ if call.key().starts_with(NEWER_VERSION_PREFIX) => Err(VERSION_MISMATCH
+            .with_message("Buckets does not have this request in version 4 of the admin protocol.")),
+        _ => Err(instead::refusal(request)),
+    };
+    if answer.is_ok() && call.head.method() != Get {
+        let client = call.context.client.map(tracing::field::display);
+        // A body may have secrets; what the query names has none.
+        let of = ["accessKey", "userOrGroup", "group", "name"].iter().find_map(|name| call.query(name));
+        tracing::info!(
+            by = call.caller_name(),
+            client,
+            change = request,
+            of,
+            "an administrator made a change"
+        );
+    }
+    answer
+}

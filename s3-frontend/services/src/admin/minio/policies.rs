@@ -1,0 +1,241 @@
+//! Managed policies, and who has them.
+
+use super::answer::{
+    Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_GROUP, NO_SUCH_POLICY, NO_SUCH_USER, POLICY_IN_USE,
+    POLICY_UNCHANGED, coded, parse,
+};
+use super::users::required;
+use super::{audit, encrypted_body};
+use crate::admin::identity_change::change;
+use buckets_identity::{
+    Group, Holder, Permissions, Policy, Problem, Records, User, get_of_account, list_of_account, policies,
+};
+use buckets_policy::{Action, PolicyKind};
+use buckets_s3_core::protocol::date::iso8601_millis;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::Code;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a client wants to attach or detach.
+#[derive(Deserialize)]
+struct Association {
+    policies: Vec<String>,
+    #[serde(default)]
+    user: String,
+    #[serde(default)]
+    group: String,
+}
+
+/// By name. What this version cannot read is left out.
+pub(super) async fn list(call: &Call<'_>) -> MinioResult {
+    call.check_admin(Action::ListUserPolicies)?;
+    let records = call.access.callers.records();
+    let mut documents = Map::new();
+    for (name, policy) in policies(&records, call.account().as_str()) {
+        let document = serde_json::from_str(&call.policy_to_show(&policy.text, PolicyKind::Identity));
+        documents.extend(document.ok().map(|document| (name, document)));
+        call.env.yield_if_needed().await;
+    }
+    Ok(Answer::json(&documents))
+}
+
+/// The document; with `v=2` also when it was created and changed.
+pub(super) fn info(call: &Call<'_>) -> MinioResult {
+    call.check_admin(Action::GetPolicy)?;
+    let (records, name) = (call.access.callers.records(), required(call, "name")?);
+    let found = policies(&records, call.account().as_str()).into_iter().find(|(known, _)| known == name);
+    let (_, policy) = found.ok_or_else(|| no_such_policy(name))?;
+    let text = call.policy_to_show(&policy.text, PolicyKind::Identity);
+    if call.query("v") != Some("2") {
+        return Ok(Answer::Json(text.into_bytes()));
+    }
+    let document: Value = parse(text.as_bytes())?;
+    let mut info = json!({ "PolicyName": name, "Policy": document });
+    if !policy.id.is_empty() {
+        info["CreateDate"] = time_text(policy.created_unix_ms).into();
+        info["UpdateDate"] = time_text(policy.updated_unix_ms).into();
+    }
+    Ok(Answer::json(&info))
+}
+
+pub(super) fn time_text(unix_ms: u64) -> String {
+    iso8601_millis(unix_ms).as_str().to_owned()
+}
+
+pub(super) async fn put(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    let document = body.read_document(SMALL_XML_BYTES_MAX).await?;
+    audit::note(call, &document);
+    let call = &call.with_newest_caller()?;
+    call.check_admin(Action::CreatePolicy)?;
+    let (account, name) = (call.account(), required(call, "name")?);
+    let text =
+        std::str::from_utf8(&document).map_err(|_| Code::MalformedPolicy.with_message("It is not UTF-8."))?;
+    change(call, |edit| {
+        edit.put_policy(account.as_str(), name, &call.policy_to_store(text, PolicyKind::Identity)?)
+    })
+    .await?;
+    Ok(Answer::Done)
+}
+
+pub(super) async fn remove(call: &Call<'_>) -> MinioResult {
+    call.check_admin(Action::DeletePolicy)?;
+    let (account, name) = (call.account(), required(call, "name")?);
+    let records = call.access.callers.records();
+    match check_exists(&records, account.as_str(), [name]) {
+        Err(_) if call.options.is_as_minio() => return Ok(Answer::Done),
+        exists => exists?,
+    }
+    let removed = change(call, |edit| edit.delete_policy(account.as_str(), name)).await;
+    removed.map_err(coded(Problem::DeleteConflict, POLICY_IN_USE))?;
+    Ok(Answer::Done)
+}
+
+/// Attaches or detaches policies. Those that are attached already, or are not attached, do not count; it is an error if none is left.
+pub(super) async fn associate(call: &Call<'_>, body: &mut RequestBody<'_>, is_attach: bool) -> MinioResult {
+    let (text, key) = encrypted_body::read(call, body).await?;
+    let call = &call.with_newest_caller()?;
+    call.check_admin(Action::AttachUserOrGroupPolicy)?;
+    let Association { policies, user, group } = parse(&text)?;
+    let holder = match (user.as_str(), group.as_str()) {
+        (user, "") if !user.is_empty() => Holder::User(user),
+        ("", group) if !group.is_empty() => Holder::Group(group),
+        _ => return Err(INVALID_ARGUMENT.with_message("Name either a user or a group.")),
+    };
+    let (account, records) = (call.account(), call.access.callers.records());
+    let account = account.as_str();
+    if is_attach {
+        check_exists(&records, account, policies.iter().map(String::as_str))?;
+    }
+    let has = attached(&records, account, holder)?;
+    let changed: BTreeSet<String> =
+        policies.into_iter().filter(|policy| has.contains(policy) != is_attach).collect();
+    if changed.is_empty() {
+        return Err(POLICY_UNCHANGED.with_message("The specified policy change is already in effect."));
+    }
+    change(call, |edit| {
+        changed.iter().try_for_each(|policy| match is_attach {
+            true => edit.attach_policy(account, holder, policy),
+            false => edit.detach_policy(account, holder, policy),
+        })
+    })
+    .await?;
+    let field = if is_attach { "policiesAttached" } else { "policiesDetached" };
+    Ok(Answer::encrypted(&json!({ field: changed, "updatedAt": time_text(call.context.unix_ms) }), Some(key)))
+}
+
+/// Replaces the policies of a user or group, as clients before 2023 do.
+pub(super) async fn replace(call: &Call<'_>) -> MinioResult {
+    call.check_admin(Action::AttachUserOrGroupPolicy)?;
+    let name = required(call, "userOrGroup")?;
+    let holder = if call.query("isGroup") == Some("true") { Holder::Group(name) } else { Holder::User(name) };
+    let names = call.query("policyName").unwrap_or_default().split(',').map(str::trim);
+    let policies: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
+    let (account, records) = (call.account(), call.access.callers.records());
+    let account = account.as_str();
+    check_exists(&records, account, policies.iter().copied())?;
+    attached(&records, account, holder)?;
+    change(call, |edit| {
+        // Somebody else may have changed them just now.
+        let has = attached(edit.records(), account, holder).unwrap_or_default();
+        for former in has.iter().filter(|policy| !policies.contains(policy.as_str())) {
+            edit.detach_policy(account, holder, former)?;
+        }
+        policies.iter().try_for_each(|policy| edit.attach_policy(account, holder, policy))
+    })
+    .await?;
+    Ok(Answer::Done)
+}
+
+fn check_exists<'a>(
+    records: &Records,
+    account: &str,
+    names: impl IntoIterator<Item = &'a str>,
+) -> MinioResult<()> {
+    let known: BTreeMap<String, Policy> = policies(records, account).into_iter().collect();
+    match names.into_iter().find(|name| !known.contains_key(*name)) {
+        Some(missing) => Err(no_such_policy(missing)),
+        None => Ok(()),
+    }
+}
+
+fn no_such_policy(name: &str) -> super::answer::Refusal {
+    NO_SUCH_POLICY.with_message(format!("There is no policy {name}."))
+}
+
+/// The managed policies of somebody.
+fn attached(records: &Records, account: &str, holder: Holder<'_>) -> MinioResult<BTreeSet<String>> {
+    let permissions = match holder {
+        Holder::Group(name) => {
+            let group = get_of_account::<Group>(records, account, name);
+            group.ok_or_else(|| NO_SUCH_GROUP.with_message(format!("There is no group {name}.")))?.permissions
+        }
+        Holder::User(name) | Holder::Role(name) => {
+            let user = get_of_account::<User>(records, account, name);
+            user.ok_or_else(|| NO_SUCH_USER.with_message(format!("There is no user {name}.")))?.permissions
+        }
+    };
+    Ok(permissions.attached)
+}
+
+/// Who has which policies. Parameters choose users, groups and policies; without any all are shown.
+pub(super) fn entities(call: &Call<'_>) -> MinioResult {
+    for action in [Action::ListGroups, Action::ListUsers, Action::ListUserPolicies] {
+        call.check_admin(action)?;
+    }
+    let chosen = |kind: &str| -> BTreeSet<&str> {
+        call.target.query_pairs().filter(|(name, _)| *name == kind).map(|(_, value)| value).collect()
+    };
+    let (users, groups, policies) = (chosen("user"), chosen("group"), chosen("policy"));
+    let shows_all = users.is_empty() && groups.is_empty() && policies.is_empty();
+    let (account, records) = (call.account(), call.access.callers.records());
+    let with_policies = |(name, permissions): (&str, Permissions)| {
+        (!permissions.attached.is_empty()).then(|| (name.to_owned(), permissions.attached))
+    };
+    let all_users = list_of_account::<User>(&records, account.as_str());
+    let all_users: BTreeMap<_, _> =
+        all_users.map(|(name, user)| (name, user.permissions)).filter_map(with_policies).collect();
+    let all_groups = list_of_account::<Group>(&records, account.as_str());
+    let all_groups: BTreeMap<_, _> =
+        all_groups.map(|(name, group)| (name, group.permissions)).filter_map(with_policies).collect();
+
+    let mappings = |kind: &str, all: &BTreeMap<String, BTreeSet<String>>, chosen: &BTreeSet<&str>| -> Value {
+        let shown = all.iter().filter(|(name, _)| shows_all || chosen.contains(name.as_str()));
+        shown.map(|(name, policies)| json!({ kind: name, "policies": policies })).collect()
+    };
+    // The users and the groups of each policy.
+    let mut holders: BTreeMap<&str, [Vec<&str>; 2]> = BTreeMap::new();
+    for (kind, all) in [&all_users, &all_groups].into_iter().enumerate() {
+        for (name, attached) in all {
+            attached.iter().for_each(|policy| holders.entry(policy).or_default()[kind].push(name));
+        }
+    }
+    let shown = holders.into_iter().filter(|(policy, _)| shows_all || policies.contains(policy));
+    let of_policies: Value = shown
+        .map(|(policy, [users, groups])| json!({ "policy": policy, "users": users, "groups": groups }))
+        .collect();
+    // A user that is asked for also has the policies of its groups.
+    let with_groups = |name: &&str| {
+        let user = get_of_account::<User>(&records, account.as_str(), name)?;
+        let of_groups = mappings("group", &all_groups, &user.groups.iter().map(String::as_str).collect());
+        let has_any =
+            all_users.contains_key(*name) || user.groups.iter().any(|group| all_groups.contains_key(group));
+        has_any.then(
+            || json!({ "user": name, "policies": user.permissions.attached, "memberOfMappings": of_groups }),
+        )
+    };
+    let of_users = match shows_all {
+        true => mappings("user", &all_users, &users),
+        false => users.iter().filter_map(with_groups).collect(),
+    };
+    let answer = json!({
+        "timestamp": time_text(call.context.unix_ms),
+        "userMappings": of_users,
+        "groupMappings": mappings("group", &all_groups, &groups),
+        "policyMappings": of_policies,
+    });
+    Ok(Answer::encrypted(&answer, None))
+}

@@ -1,0 +1,197 @@
+//! `mc replicate`: the targets of a bucket, and what MinIO does together with a change of its rules.
+
+use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, NO_SUCH_TARGET, NOT_IMPLEMENTED};
+use super::encrypted_body;
+use super::users::required;
+use crate::admin::batch_jobs;
+use crate::admin::remotes::parse_with_keys;
+use crate::admin::replication_targets::{self, checked, is_same_bucket, rules_of};
+use crate::replication::rules::{delete_bucket_replication, put_bucket_replication};
+use crate::replication::stored_targets::StoredTarget;
+use buckets_admin_api::{BatchAction, BatchTask, Objects, RemoteKeys, RemoteLocation, ReplicationTargetInfo};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::replication::{minio_arn, target_of_arn};
+use buckets_s3_core::protocol::s3::route::{Operation, RESYNC};
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::server::response::Response;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// Objects that the job for existing objects copies at the same time.
+const PARALLEL: u16 = 16;
+
+/// The fields that are not given are empty.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NewTarget {
+    endpoint: String,
+    secure: bool,
+    targetbucket: String,
+    region: String,
+    credentials: Option<TargetKeys>,
+    arn: String,
+    bandwidthlimit: i64,
+    #[serde(rename = "replicationSync")]
+    is_synchronous: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct TargetKeys {
+    access_key: String,
+    secret_key: String,
+}
+
+/// Adds a target, or with `update=true` replaces its keys. The answer is its ARN.
+pub(super) async fn set_target(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioResult {
+    let bucket = required(call, "bucket")?;
+    call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await?;
+    let new: NewTarget = parse_with_keys(&encrypted_body::read(call, body).await?.0)?;
+    call.bucket_access(bucket).await?;
+    if new.is_synchronous || new.bandwidthlimit > 0 {
+        return Err(NOT_IMPLEMENTED.with_message(
+            "The replication of a bucket is never synchronous, and has no limit for the bandwidth.",
+        ));
+    }
+    let is_update = call.query("update") == Some("true");
+    if is_update && call.query("creds") != Some("true") {
+        return Err(NOT_IMPLEMENTED.with_message("Only the keys of a target can be changed."));
+    }
+    let TargetKeys { access_key, secret_key } = new.credentials.unwrap_or_default();
+    let keys = RemoteKeys::AccessKey { access_key, secret_key };
+    let location = RemoteLocation {
+        endpoint: Some(format!("{}://{}", if new.secure { "https" } else { "http" }, new.endpoint)),
+        region: Some(new.region),
+        bucket: new.targetbucket,
+        ..RemoteLocation::default()
+    };
+    let location = checked(location, &keys)?.location();
+    if location.bucket == bucket && call.header("host") == Some(new.endpoint.as_str()) {
+        return Err(INVALID_ARGUMENT.with_message("A bucket cannot be its own target."));
+    }
+    let (name, arn) = if is_update {
+        let name = target_of_arn(&new.arn);
+        if StoredTarget::find(call, name).is_none() {
+            return Err(NO_SUCH_TARGET.with_message("No target with this ARN was added."));
+        }
+        (name.to_owned(), new.arn.clone())
+    } else {
+        // An earlier attempt of `mc` may have failed after this step.
+        let known = targets_of(call, bucket).find(|known| is_same_bucket(&known.location, &location));
+        let name = known.map_or_else(|| format!("{:016x}", call.env.random_u64()), |known| known.name);
+        let arn = minio_arn(&name, &location.bucket);
+        (name, arn)
+    };
+    replication_targets::add(call, &name, location, keys, Some(bucket)).await?;
+    Ok(Answer::json(&arn))
+}
+
+fn targets_of(call: &Call<'_>, bucket: &str) -> impl Iterator<Item = StoredTarget> {
+    StoredTarget::all(call).into_iter().filter(move |target| target.source_bucket() == Some(bucket))
+}
+
+/// The targets that were added for a bucket, and those that its rules name.
+pub(super) async fn list_targets(call: &Call<'_>) -> MinioResult {
+    let bucket = required(call, "bucket")?;
+    call.check_deployment_admin_on(Action::GetBucketTarget, bucket).await?;
+    let rules = rules_of(call, bucket).await?;
+    let own: Vec<String> = targets_of(call, bucket).map(|target| target.name).collect();
+    let is_wanted = |name: &str| own.iter().any(|own| own == name) || rules.arn_of(name).is_some();
+    let describe = |ReplicationTargetInfo { name, location, failure, .. }| {
+        let (scheme, host) = location.endpoint.as_deref()?.split_once("://")?;
+        Some(json!({
+            "sourcebucket": bucket, "endpoint": host, "secure": scheme == "https", "targetbucket": location.bucket,
+            "region": location.region, "arn": rules.arn_of(&name).unwrap_or_else(|| minio_arn(&name, &location.bucket)),
+            "type": "replication", "api": "s3v4", "path": "auto", "disableProxy": true, "isOnline": failure.is_none(),
+            // `mc` crashes without it.
+            "credentials": {},
+        }))
+    };
+    let targets = replication_targets::list(call, is_wanted).await?;
+    Ok(Answer::json(&targets.into_iter().filter_map(describe).collect::<Vec<Value>>()))
+}
+
+/// `mc` asks for this after it has removed a rule. A target that was not added for this bucket stays.
+pub(super) async fn remove_target(call: &Call<'_>) -> MinioResult {
+    let bucket = required(call, "bucket")?;
+    call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await?;
+    let name = target_of_arn(required(call, "arn")?);
+    if targets_of(call, bucket).any(|target| target.name == name) {
+        replication_targets::remove(call, name).await?;
+    }
+    Ok(Answer::NoContent)
+}
+
+/// PutBucketReplication and DeleteBucketReplication, with what they do beyond the rules. The sender is allowed to change those.
+pub(crate) async fn change_rules(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
+    if call.operation == Operation::PutBucketReplication && call.target.has_query(RESYNC) {
+        return resync(call).await;
+    }
+    let before = rules_of(call, call.bucket()).await?;
+    if call.operation == Operation::DeleteBucketReplication {
+        let response = delete_bucket_replication(call).await?;
+        for target in targets_of(call, call.bucket()) {
+            // It stays if the sender may not remove targets, or if another bucket uses it.
+            drop(replication_targets::remove(call, &target.name).await);
+        }
+        return Ok(response);
+    }
+    // Also a request that fails may have set the rules. Its repetition would find nothing new in them.
+    let response = put_bucket_replication(call, body).await;
+    if rules_of(call, call.bucket()).await?.asks_for_more_existing_objects(&before) {
+        copy_existing(call).await.map_err(|error| {
+            // SDKs would repeat the request after a 503.
+            let code = if error.code == Code::AccessDenied { error.code } else { Code::InvalidRequest };
+            code.with_message(format!(
+                "The rules are set, but existing objects are not copied; run `bucketsctl batch replicate {}`. {}",
+                call.bucket(),
+                error.message
+            ))
+        })?;
+    }
+    response
+}
+
+/// `mc replicate resync start`.
+async fn resync(call: &Call<'_>) -> S3Result<Response> {
+    call.check_deployment_admin_on(Action::StartBatchJob, call.bucket()).await?;
+    if call.query("older-than").is_some_and(|age| !matches!(age, "" | "0s")) {
+        return Err(S3Error::not_implemented("older-than"));
+    }
+    let arn = call.query("arn").unwrap_or_default();
+    if !arn.is_empty() && rules_of(call, call.bucket()).await?.arn_of(target_of_arn(arn)).is_none() {
+        return Err(Code::InvalidRequest.with_message("No replication rule of the bucket has this ARN."));
+    }
+    let answer = json!({ "target": [{ "arn": arn, "resetid": copy_existing(call).await? }] });
+    Ok(Response::document(call.start_response(200), "application/json", to_json(&answer)))
+}
+
+/// Starts the job of `bucketsctl batch replicate`, and returns its id.
+async fn copy_existing(call: &Call<'_>) -> S3Result<String> {
+    let task = BatchTask {
+        action: BatchAction::Replicate {},
+        objects: Objects { bucket: call.bucket().to_owned(), prefix: String::new() },
+        keys: None,
+        report: None,
+        dry_run: false,
+        parallel: PARALLEL,
+    };
+    let job = batch_jobs::start(call, task).await.map_err(|refused| {
+        let code = match refused.status {
+            403 => Code::AccessDenied,
+            500.. => Code::ServiceUnavailable,
+            _ => Code::InvalidRequest,
+        };
+        code.with_message(refused.message())
+    })?;
+    tracing::info!(
+        by = call.caller_name(),
+        id = job.id,
+        bucket = call.bucket(),
+        "a batch job replicates existing objects"
+    );
+    Ok(job.id)
+}

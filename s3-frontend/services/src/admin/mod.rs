@@ -1,0 +1,385 @@
+//! Serves the admin API ([`buckets_admin_api`]). Requests are signed like any S3 request; errors have the codes of S3 and IAM.
+
+pub(super) mod aws_query;
+mod batch_jobs;
+mod buckets;
+pub(super) mod control;
+mod definitions;
+mod deployment;
+mod identities;
+pub(super) mod identity_change;
+mod limits;
+mod lost_partitions;
+mod measurements;
+mod migrations;
+pub(super) mod minio;
+mod permissions;
+mod presign;
+mod remotes;
+mod replication_targets;
+mod requests;
+mod secrets;
+pub(super) mod session_key;
+mod sites;
+mod snapshots;
+mod users;
+pub(super) mod verify;
+
+use crate::remotes::{list_in_time, with_remotes};
+use crate::site_reports::{other_sites, with_sites};
+use buckets_admin_api::REPLICATION_TARGETS_PATH;
+use buckets_admin_api::{
+    ACCESS_KEY_PARAMETER, ACTIVITY_PATH, AGE_MAX_PARAMETER, AdminError, BATCH_JOBS_PATH, BUCKETS_PATH,
+    BYTES_PARAMETER, COMPRESSION_PATH, DEDUPLICATION_PATH, DEFAULT_ENCRYPTION_PATH, DISK_SPEED_PATH,
+    DRAIN_PATH, DRY_RUN_PARAMETER, ETAGS_PATH, EVENT_TARGETS_PATH, FORMER_MASTER_KEYS_PATH, IDENTITIES_PATH,
+    INFO_PATH, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH, NETWORK_SPEED_PATH, NODE_PARAMETER, PERMISSIONS_PATH,
+    PRESIGN_PATH, PROFILE_PATH, REMOTES_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH, REQUESTS_PATH,
+    SCRUB_PATH, SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, TOPOLOGY_FILE_PATH,
+    TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
+};
+use buckets_admin_api::{MIGRATIONS_PATH, SITES_PATH};
+use buckets_engine::api::ObjectError;
+use buckets_identity::{IdentityError, Problem};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::http::head::{Framing, Method};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::names::RESERVED_BUCKET;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::server::response::Response;
+use futures::future::join3;
+use identity_change::ChangeError;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+
+/// Longest description of a change of sets and disks: some thousands of new disks.
+const CHANGE_BYTES_MAX: usize = 1 << 20;
+
+pub(crate) async fn admin(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
+    let (status, json) = match perform(call, body).await {
+        Ok(Some(answer)) => (200, answer),
+        Ok(None) => return Ok(call.empty(204)),
+        Err(Refused { status, error }) => (status, to_json(&error)),
+    };
+    Ok(Response::document(call.start_response(status), "application/json", json))
+}
+
+pub(crate) use buckets::set_quota_bytes;
+
+/// Why a request was refused.
+pub(crate) struct Refused {
+    status: u16,
+    error: AdminError,
+}
+
+type AdminResult<T> = Result<T, Refused>;
+
+impl Refused {
+    pub(crate) fn message(self) -> String {
+        self.error.message
+    }
+}
+
+impl From<S3Error> for Refused {
+    fn from(error: S3Error) -> Refused {
+        let (status, code) = (error.code.status(), error.code.name().to_owned());
+        Refused { status, error: AdminError { code, message: error.message.to_string() } }
+    }
+}
+
+impl From<ObjectError> for Refused {
+    fn from(error: ObjectError) -> Refused {
+        // S3 clients get AWS's sentence before the reason.
+        if let ObjectError::Unavailable(message) = error {
+            let code = Code::ServiceUnavailable;
+            let error = AdminError { code: code.name().to_owned(), message };
+            return Refused { status: code.status(), error };
+        }
+        let is_conflict = matches!(error, ObjectError::Conflict(_));
+        let refused = Refused::from(S3Error::from(error));
+        Refused { status: if is_conflict { 409 } else { refused.status }, ..refused }
+    }
+}
+
+impl From<ChangeError> for Refused {
+    fn from(error: ChangeError) -> Refused {
+        let error = match error {
+            ChangeError::Store(error) => return error.into(),
+            ChangeError::Refused(error) => error,
+        };
+        let (status, code) = match error.problem {
+            Problem::NoSuchEntity => (404, "NoSuchEntity"),
+            Problem::EntityAlreadyExists => (409, "EntityAlreadyExists"),
+            Problem::DeleteConflict => (409, "DeleteConflict"),
+            Problem::LimitExceeded => (409, "LimitExceeded"),
+            Problem::MalformedPolicyDocument => (400, "MalformedPolicyDocument"),
+            Problem::InvalidInput => (400, "InvalidInput"),
+            Problem::Unreadable => (500, "InternalError"),
+        };
+        Refused { status, error: AdminError { code: code.to_owned(), message: error.message } }
+    }
+}
+
+fn missing(message: String) -> Refused {
+    ChangeError::Refused(IdentityError { problem: Problem::NoSuchEntity, message }).into()
+}
+
+/// The JSON of the answer; `None` for status 204.
+async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
+    let path = format!("/{RESERVED_BUCKET}/{}", call.key());
+    if matches!(call.head.method(), Method::Post | Method::Delete) {
+        refuse_unknown_parameters(call, &path)?;
+        refuse_unused_body(call, &path)?;
+    }
+    let check = |action: Action| check_deployment(call, action);
+    let json = match (call.head.method(), path.as_str()) {
+        (Method::Post, IDENTITIES_PATH) => return identities::answer(call, body).await,
+        (_, USERS_PATH) => return users::answer(call, body).await,
+        (Method::Get, PERMISSIONS_PATH) => to_json(&permissions::list(call).await?),
+        (Method::Get, PRESIGN_PATH) => to_json(&presign::presign(call)?),
+        (Method::Get, BUCKETS_PATH) => to_json(&buckets::list(call).await?),
+        (Method::Get, USAGE_HISTORY_PATH) => to_json(&buckets::history(call).await?),
+        (Method::Post, BUCKETS_PATH) => {
+            let quota = read_json(body, SMALL_XML_BYTES_MAX).await?;
+            buckets::set_quota(&call.with_newest_caller()?, quota).await?;
+            return Ok(None);
+        }
+        (Method::Post, COMPRESSION_PATH) => {
+            let compression = read_json(body, SMALL_XML_BYTES_MAX).await?;
+            buckets::set_compression(&call.with_newest_caller()?, &compression).await?;
+            return Ok(None);
+        }
+        (Method::Post, ETAGS_PATH) => {
+            let etags = read_json(body, SMALL_XML_BYTES_MAX).await?;
+            buckets::set_etags(&call.with_newest_caller()?, etags).await?;
+            return Ok(None);
+        }
+        (Method::Post, DEDUPLICATION_PATH) => {
+            let is_on = read_json(body, SMALL_XML_BYTES_MAX).await?;
+            snapshots::set_deduplication(&call.with_newest_caller()?, is_on).await?;
+            return Ok(None);
+        }
+        (Method::Get, SNAPSHOTS_PATH) => to_json(&snapshots::list(call).await?),
+        (Method::Post, SNAPSHOTS_PATH) => {
+            let request = read_json(body, SMALL_XML_BYTES_MAX).await?;
+            return snapshots::answer(&call.with_newest_caller()?, request).await;
+        }
+        (Method::Get, SHARING_PATH) => to_json(&snapshots::sharing(call).await?),
+        (Method::Get, REMOTES_PATH) => to_json(&remotes::list(call).await?),
+        (Method::Post, REMOTES_PATH) => return remotes::answer(call, body).await.map(|()| None),
+        (Method::Get, REPLICATION_TARGETS_PATH) => to_json(&replication_targets::list_allowed(call).await?),
+        (Method::Post, REPLICATION_TARGETS_PATH) => {
+            return replication_targets::answer(call, body).await.map(|()| None);
+        }
+        (Method::Get, SITES_PATH) => to_json(&sites::status(call).await?),
+        (Method::Post, SITES_PATH) => return sites::answer(call, body).await.map(|()| None),
+        (Method::Get, INFO_PATH) => {
+            check(Action::ServerInfo)?;
+            let info = call.node_admin.info(age_max(call));
+            let (info, remotes, sites) = join3(info, list_in_time(&call.store), other_sites(call)).await;
+            to_json(&with_sites(with_remotes(info?, remotes), sites))
+        }
+        (Method::Get, ACTIVITY_PATH) => {
+            check(Action::ServerInfo)?;
+            to_json(&call.node_admin.activity(age_max(call)).await?)
+        }
+        (Method::Get, WORKERS_PATH) => {
+            check(Action::ServerInfo)?;
+            to_json(&call.node_admin.workers(call.query(NODE_PARAMETER), age_max(call)).await?)
+        }
+        (Method::Get, REQUESTS_PATH) => {
+            check(Action::ServerTrace)?;
+            to_json(&requests::live_requests(call).await?)
+        }
+        (Method::Get, SLOW_REQUESTS_PATH) => {
+            check(Action::ServerTrace)?;
+            to_json(&requests::slow_requests(call).await?)
+        }
+        (Method::Get, WARNINGS_PATH) => {
+            check(Action::ConsoleLog)?;
+            to_json(&measurements::warnings(call).await)
+        }
+        (Method::Get, EVENT_TARGETS_PATH) => {
+            check(Action::ServerInfo)?;
+            to_json(&call.options.event_targets.as_ref().map(|targets| targets.list()).unwrap_or_default())
+        }
+        (Method::Post, DISK_SPEED_PATH) => {
+            check(Action::OBDInfo)?;
+            call.notes.only_reads.set(Some(true));
+            to_json(&measurements::measure_disks(call).await?)
+        }
+        (Method::Post, NETWORK_SPEED_PATH) => {
+            check(Action::OBDInfo)?;
+            call.notes.only_reads.set(Some(true));
+            to_json(&measurements::measure_network(call).await)
+        }
+        (Method::Post, PROFILE_PATH) => {
+            check(Action::Profiling)?;
+            call.notes.only_reads.set(Some(true));
+            measurements::profile_cpu(call).await?
+        }
+        (Method::Get, DRAIN_PATH) => {
+            check(Action::ServerInfo)?;
+            to_json(&call.node_admin.stop_check(deployment::named_node(call)?).await?)
+        }
+        (method @ (Method::Post | Method::Delete), DRAIN_PATH) => {
+            deployment::drain(call, method == Method::Post).await?;
+            return Ok(None);
+        }
+        (Method::Get, TOPOLOGY_PATH) => {
+            check(Action::PoolInfo)?;
+            to_json(&call.node_admin.moves().await)
+        }
+        (Method::Get, TOPOLOGY_FILE_PATH) => {
+            check(Action::PoolInfo)?;
+            call.store.topology().to_bytes()
+        }
+        (Method::Post, TOPOLOGY_PATH) => to_json(&deployment::change_topology(call, body).await?),
+        (Method::Get, LOST_PARTITIONS_PATH) => to_json(&lost_partitions::list(call).await?),
+        (Method::Get, LOST_OBJECTS_PATH) => to_json(&lost_partitions::objects(call).await?),
+        (Method::Post, LOST_PARTITIONS_PATH) => to_json(&lost_partitions::give_up(call, body).await?),
+        (Method::Post, SCRUB_PATH) => to_json(&deployment::change_scrubs(call, body).await?),
+        (Method::Get, BATCH_JOBS_PATH) => to_json(&batch_jobs::list_allowed(call).await?),
+        (Method::Post, BATCH_JOBS_PATH) => to_json(&batch_jobs::answer(call, body).await?),
+        (Method::Get, MIGRATIONS_PATH) => to_json(&migrations::list(call).await?),
+        (Method::Post, MIGRATIONS_PATH) => return migrations::answer(call, body).await.map(|()| None),
+        (Method::Post, VERIFY_PATH) => {
+            check(Action::Heal)?;
+            call.notes.only_reads.set(Some(true));
+            let request: VerifyRequest = read_json(body, CHANGE_BYTES_MAX).await?;
+            check_deployment(&call.with_newest_caller()?, Action::Heal)?;
+            verify::serve(&call.store, request).await?
+        }
+        (Method::Post, RENEW_SECRETS_PATH) => to_json(&secrets::renew_secrets(call).await?),
+        (Method::Post, REPLACE_DEPLOYMENT_KEY_PATH) => to_json(&secrets::replace_deployment_key(call).await?),
+        (Method::Delete, FORMER_MASTER_KEYS_PATH) => {
+            secrets::drop_former_master_keys(call).await?;
+            return Ok(None);
+        }
+        (Method::Get, DEFAULT_ENCRYPTION_PATH) => {
+            check(Action::ServerInfo)?;
+            to_json(&call.store.encrypts_by_default())
+        }
+        (method @ (Method::Post | Method::Delete), DEFAULT_ENCRYPTION_PATH) => {
+            deployment::encrypt_by_default(call, method == Method::Post).await?;
+            return Ok(None);
+        }
+        (
+            _,
+            INFO_PATH
+            | ACTIVITY_PATH
+            | WORKERS_PATH
+            | REQUESTS_PATH
+            | SLOW_REQUESTS_PATH
+            | WARNINGS_PATH
+            | EVENT_TARGETS_PATH
+            | DISK_SPEED_PATH
+            | NETWORK_SPEED_PATH
+            | PROFILE_PATH
+            | BATCH_JOBS_PATH
+            | MIGRATIONS_PATH
+            | BUCKETS_PATH
+            | USAGE_HISTORY_PATH
+            | COMPRESSION_PATH
+            | ETAGS_PATH
+            | DEDUPLICATION_PATH
+            | SNAPSHOTS_PATH
+            | SHARING_PATH
+            | REMOTES_PATH
+            | SITES_PATH
+            | REPLICATION_TARGETS_PATH
+            | DEFAULT_ENCRYPTION_PATH
+            | IDENTITIES_PATH
+            | PERMISSIONS_PATH
+            | DRAIN_PATH
+            | SCRUB_PATH
+            | VERIFY_PATH
+            | TOPOLOGY_PATH
+            | TOPOLOGY_FILE_PATH
+            | LOST_PARTITIONS_PATH
+            | LOST_OBJECTS_PATH
+            | PRESIGN_PATH
+            | RENEW_SECRETS_PATH
+            | REPLACE_DEPLOYMENT_KEY_PATH
+            | FORMER_MASTER_KEYS_PATH,
+        ) => return Err(S3Error::from(Code::MethodNotAllowed).into()),
+        _ => {
+            let unknown = Refused::from(Code::InvalidRequest.with_message("There is no such admin request."));
+            return Err(Refused { status: 404, ..unknown });
+        }
+    };
+    Ok(Some(json))
+}
+
+/// Refuses parameters that a POST or DELETE would ignore: their sender may expect a dry run, or a smaller change.
+fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
+    let known: &[&str] = match path {
+        BUCKETS_PATH | ETAGS_PATH | DEDUPLICATION_PATH | SNAPSHOTS_PATH => &["bucket"],
+        COMPRESSION_PATH => &["bucket", buckets_admin_api::KEEP_PARAMETER],
+        DISK_SPEED_PATH => &[BYTES_PARAMETER],
+        DRAIN_PATH => &[NODE_PARAMETER],
+        PROFILE_PATH => &[NODE_PARAMETER, SECONDS_PARAMETER],
+        TOPOLOGY_PATH => &[DRY_RUN_PARAMETER],
+        USERS_PATH if call.head.method() == Method::Delete => &[ACCESS_KEY_PARAMETER],
+        _ => &[],
+    };
+    for (name, value) in call.target.query_pairs() {
+        // Presigned URLs have their signature in parameters.
+        if !known.contains(&name) && !name.starts_with("X-Amz-") {
+            return Err(Code::InvalidRequest.with_message(format!("{path} has no parameter `{name}`.")));
+        }
+        if name == DRY_RUN_PARAMETER && !matches!(value, "true" | "false") {
+            let message = format!("{name} must be `true` or `false` (found `{value}`).");
+            return Err(Code::InvalidRequest.with_message(message));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a body that a change would ignore, such as `false` for the default encryption.
+fn refuse_unused_body(call: &Call<'_>, path: &str) -> S3Result<()> {
+    let takes_none = matches!(
+        path,
+        DEFAULT_ENCRYPTION_PATH
+            | DRAIN_PATH
+            | FORMER_MASTER_KEYS_PATH
+            | RENEW_SECRETS_PATH
+            | REPLACE_DEPLOYMENT_KEY_PATH
+    );
+    if takes_none && matches!(call.head.framing(), Framing::Length(1..)) {
+        return Err(Code::InvalidRequest.with_message(format!("{path} takes no body.")));
+    }
+    Ok(())
+}
+
+/// Checks the permission for something that is about the whole deployment: that is for people of the default account.
+fn check_deployment(call: &Call<'_>, action: Action) -> S3Result<()> {
+    call.check_admin(action)?;
+    call.check_deployment_admin()
+}
+
+async fn read_json<T: DeserializeOwned>(body: &mut RequestBody<'_>, bytes_max: usize) -> S3Result<T> {
+    let document = body.read_document(bytes_max).await?;
+    serde_json::from_slice(&document)
+        .map_err(|error| Code::InvalidRequest.with_message(format!("The JSON is not valid: {error}")))
+}
+
+/// How old the answer may be.
+fn age_max(call: &Call<'_>) -> Duration {
+    let age_ms = call.query(AGE_MAX_PARAMETER).and_then(|text| text.parse().ok());
+    age_ms.map_or(Duration::ZERO, Duration::from_millis)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn administrators_only_get_the_reason() {
+        let refused = Refused::from(ObjectError::Unavailable("start node n1".to_owned()));
+        let AdminError { code, message } = refused.error;
+        assert_eq!((refused.status, &*code, &*message), (503, "ServiceUnavailable", "start node n1"));
+    }
+}

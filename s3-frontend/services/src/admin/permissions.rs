@@ -1,0 +1,45 @@
+//! What the sender may do with the admin API, so that the console shows nothing else.
+
+use super::AdminResult;
+use buckets_policy::Action;
+use buckets_s3_core::server::authorize::Subject;
+use buckets_s3_core::server::call::Call;
+
+/// What people of other accounts than the default one may do, too: it is about their own account.
+const OF_ACCOUNTS: [Action; 20] = [
+    Action::AddUserToGroup,
+    Action::AttachUserOrGroupPolicy,
+    Action::CreatePolicy,
+    Action::CreateServiceAccount,
+    Action::CreateUser,
+    Action::DataUsageInfo,
+    Action::DeletePolicy,
+    Action::DeleteUser,
+    Action::DisableUser,
+    Action::EnableUser,
+    Action::ForkBucket,
+    Action::GetPolicy,
+    Action::ListGroups,
+    Action::ListServiceAccounts,
+    Action::ListUserPolicies,
+    Action::ListUsers,
+    Action::ManageSnapshots,
+    Action::RemoveServiceAccount,
+    Action::RemoveUserFromGroup,
+    Action::UpdateServiceAccount,
+];
+
+/// The names of the allowed actions.
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<String>> {
+    let is_of_default = call.check_deployment_admin().is_ok();
+    let subject = Subject { bucket: "", key: "", version: None, is_new: false };
+    let mut allowed = Vec::new();
+    for action in Action::ALL.iter().filter(|action| action.service() == "admin") {
+        let can_use = is_of_default || OF_ACCOUNTS.contains(action);
+        if can_use && call.simulate(*action, subject, None).await?.decision.is_allowed() {
+            allowed.push(action.to_string());
+        }
+        call.env.yield_if_needed().await;
+    }
+    Ok(allowed)
+}

@@ -1,0 +1,230 @@
+//! The part of the admin API that is about tiers and gateway buckets.
+//!
+//! What must hold:
+//! - Only administrators of the deployment name or see a location: the nodes send requests there.
+//! - Keys get into no answer, error, log or audit entry. A location gets there only after its check, which refuses a password in it.
+
+use super::{AdminResult, Refused, check_deployment};
+use crate::remotes;
+use buckets_admin_api::{
+    GatewayCache, IntelligentTiering, RemoteChange, RemoteKeys, RemoteKind, RemoteLocation, Remotes,
+};
+use buckets_engine::api::{self, BucketDocument, BucketInfo, NewBucket, ObjectError, RemoteAccess};
+use buckets_identity::Caller;
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::names::Resource;
+use buckets_s3_core::server::access::bucket::Ownership;
+use buckets_s3_core::server::authorize::Subject;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::snapshots::check_new_name;
+use buckets_s3_core::server::request_body::RequestBody;
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// A year. The engine adds it to times in milliseconds.
+const CACHE_SECONDS_MAX: u64 = 365 * 86_400;
+
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Remotes> {
+    check_deployment(call, Action::ListTier)?;
+    let mut shown = Vec::new();
+    for remote in remotes::list(&call.store).await {
+        if remote.kind == RemoteKind::Tier || call.is_admin_on(Action::ListTier, &remote.name).await? {
+            shown.push(remote);
+        }
+    }
+    let setting = call.store.intelligent_tiering();
+    Ok(Remotes {
+        remotes: shown,
+        intelligent_tiering: setting
+            .map(|api::IntelligentTiering { class, days }| IntelligentTiering { class, days }),
+    })
+}
+
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    call.check_deployment_admin()?;
+    let request = parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?;
+    change(call, request).await
+}
+
+/// The parser's own errors quote values.
+pub(super) fn parse_with_keys<T: DeserializeOwned>(json: &[u8]) -> S3Result<T> {
+    serde_json::from_slice(json).map_err(|error| {
+        invalid(format!(
+            "The JSON is not valid, or not what is expected, at line {}, column {}.",
+            error.line(),
+            error.column()
+        ))
+    })
+}
+
+fn invalid(message: String) -> S3Error {
+    Code::InvalidRequest.with_message(message)
+}
+
+/// Makes a change, if the sender may.
+pub(super) async fn change(call: &Call<'_>, mut request: RemoteChange) -> AdminResult<()> {
+    // The sender may have lost the permission while the body arrived.
+    let call = &call.with_newest_caller()?;
+    match &request {
+        RemoteChange::AddGateway { bucket, .. }
+        | RemoteChange::SetGatewayKeys { bucket, .. }
+        | RemoteChange::SetGatewayCache { bucket, .. }
+        | RemoteChange::RemoveGateway { bucket } => {
+            call.check_deployment_admin_on(Action::SetTier, bucket).await?
+        }
+        _ => check_deployment(call, Action::SetTier)?,
+    }
+    if let RemoteChange::AddTier { location, keys, .. } | RemoteChange::AddGateway { location, keys, .. } =
+        &mut request
+    {
+        *location = location.clone().checked_with(keys).map_err(invalid)?;
+    }
+    let shown = without_keys(&request);
+    call.note_details(|| shown.clone());
+    Box::pin(apply(call, request)).await?;
+    tracing::info!(by = call.caller_name(), change = %shown, "a tier or a gateway bucket was changed");
+    Ok(())
+}
+
+fn without_keys(request: &RemoteChange) -> Value {
+    let mut shown = json!(request);
+    let variants = shown.as_object_mut().into_iter().flat_map(|variants| variants.values_mut());
+    for fields in variants.filter_map(Value::as_object_mut) {
+        fields.remove("keys");
+    }
+    shown
+}
+
+async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
+    let store = &call.store;
+    match request {
+        RemoteChange::AddTier { name, location, keys } => {
+            check_apart(call, &location, RemoteKind::Gateway).await?;
+            store.add_tier(&name, access(&location, &keys)).await?;
+        }
+        RemoteChange::SetTierKeys { name, keys } => {
+            let (id, address) = store.address_of_tier(&name).await?;
+            store.change_keys(id, &keys_for(&address, &keys)?).await?;
+        }
+        RemoteChange::EmptyTier { name } => store.drain_tier(&name, true).await?,
+        RemoteChange::StopEmptyingTier { name } => store.drain_tier(&name, false).await?,
+        RemoteChange::RemoveTier { name } => store.remove_tier(&name).await?,
+        RemoteChange::SetIntelligentTiering(setting) => {
+            let setting =
+                setting.map(|IntelligentTiering { class, days }| api::IntelligentTiering { class, days });
+            store.set_intelligent_tiering(setting).await?;
+        }
+        RemoteChange::AddGateway { bucket, location, keys, cache: GatewayCache { bytes, seconds } } => {
+            check_cache_age(seconds)?;
+            let new = new_bucket(&about(call, &bucket)?)?;
+            check_apart(call, &location, RemoteKind::Tier).await?;
+            store.add_gateway(new, access(&location, &keys), bytes, seconds).await.map_err(|error| {
+                match error {
+                    ObjectError::BucketExists => Code::BucketAlreadyExists
+                        .with_message(format!(
+                            "There is a bucket {bucket} already; a gateway bucket needs a new name."
+                        ))
+                        .into(),
+                    error => Refused::from(error),
+                }
+            })?;
+        }
+        RemoteChange::SetGatewayKeys { bucket, keys } => {
+            let (_, gateway) = gateway(&about(call, &bucket)?).await?;
+            store
+                .change_keys(gateway.remote, &keys_for(&store.address_of(gateway.remote).await?, &keys)?)
+                .await?;
+        }
+        RemoteChange::SetGatewayCache { bucket, bytes, seconds } => {
+            seconds.map_or(Ok(()), check_cache_age)?;
+            store.set_cache(&gateway(&about(call, &bucket)?).await?.0, bytes, seconds).await?;
+        }
+        RemoteChange::RemoveGateway { bucket } => {
+            let call = &about(call, &bucket)?;
+            let (info, _) = gateway(call).await?;
+            call.check(
+                Action::DeleteBucket,
+                Subject { bucket: &bucket, key: "", version: None, is_new: false },
+            )
+            .await?;
+            store.remove_gateway(&info).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a tier and a gateway bucket in the same place. It catches mistakes: other names of the same server are not recognized.
+async fn check_apart(call: &Call<'_>, new: &RemoteLocation, from: RemoteKind) -> Result<(), ObjectError> {
+    let overlaps = |known: &RemoteLocation| {
+        (known.service, &known.endpoint, &known.account, &known.bucket)
+            == (new.service, &new.endpoint, &new.account, &new.bucket)
+            && (known.prefix.starts_with(&new.prefix) || new.prefix.starts_with(&known.prefix))
+    };
+    let mut known = remotes::list_known(&call.store).await.into_iter();
+    match known.find(|known| known.kind == from && known.location.as_ref().is_some_and(overlaps)) {
+        Some(known) => Err(ObjectError::Conflict(format!(
+            "the {} {} uses this place, and clients of a gateway bucket could delete the data of a tier; choose another bucket or prefix",
+            from.name(),
+            known.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn access(location: &RemoteLocation, keys: &RemoteKeys) -> RemoteAccess {
+    RemoteAccess { address: location.to_address(), keys: keys.to_text() }
+}
+
+/// The text of keys that fit the service at this address.
+fn keys_for(address: &str, keys: &RemoteKeys) -> S3Result<String> {
+    let location = RemoteLocation::from_address(address);
+    location.map_or(Ok(()), |location| keys.check(location.service)).map_err(invalid)?;
+    Ok(keys.to_text())
+}
+
+fn check_cache_age(seconds: u64) -> S3Result<()> {
+    match seconds <= CACHE_SECONDS_MAX {
+        true => Ok(()),
+        false => Err(invalid("The age of a cache is at most 365 days.".to_owned())),
+    }
+}
+
+/// The same request, as one about this bucket.
+fn about<'a>(call: &Call<'a>, bucket: &'a str) -> S3Result<Call<'a>> {
+    let resource = Resource::Bucket(bucket);
+    resource.check()?;
+    Ok(Call { resource, caller: call.caller.clone(), ..*call })
+}
+
+async fn gateway(call: &Call<'_>) -> AdminResult<(Arc<BucketInfo>, api::Gateway)> {
+    let info = call.store.bucket(call.bucket()).await?;
+    let gateway = info
+        .settings
+        .gateway()
+        .ok_or_else(|| ObjectError::Conflict(format!("{} is no gateway bucket", info.name)))?;
+    Ok((info, gateway))
+}
+
+/// What a CreateBucket without options would create. The sender is of the default account, which is never removed.
+fn new_bucket(call: &Call<'_>) -> S3Result<NewBucket> {
+    call.check_in_account(Action::CreateBucket)?;
+    check_new_name(call)?;
+    let ownership = call.options.new_buckets_have_acls.then_some(Ownership::ObjectWriter.name());
+    let creator = call.caller.as_deref().and_then(Caller::user_id);
+    let documents = [
+        ownership.map(|name| (BucketDocument::Ownership, Bytes::from_static(name.as_bytes()))),
+        creator.map(|user| (BucketDocument::Creator, Bytes::copy_from_slice(user.as_bytes()))),
+    ];
+    Ok(NewBucket {
+        name: call.bucket().to_owned(),
+        location: String::new(),
+        owner: call.account(),
+        needs_record: None,
+        has_lock: false,
+        documents: documents.into_iter().flatten().collect(),
+    })
+}

@@ -1,0 +1,206 @@
+//! The part of the admin API that is about the targets of bucket replication.
+//!
+//! What must hold:
+//! - Only administrators of the deployment name or see a location: the nodes send requests there.
+//! - Keys get into no answer, error, log or audit entry. A location gets there only after its check, which refuses a password in it.
+//! - A target is stored only after it has answered, and never gets another location: the rules and versions that name it mean that bucket.
+
+use super::remotes::parse_with_keys;
+use super::{AdminResult, check_deployment, missing};
+use crate::replication::stored_targets::StoredTarget;
+use crate::replication::target::RemoteObject;
+use crate::replication::target::configured_target;
+use crate::replication::target::find_target;
+use buckets_admin_api::{RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo};
+use buckets_engine::api::ObjectError;
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::protocol::s3::names::Resource;
+use buckets_s3_core::protocol::s3::replication::ReplicationRules;
+use buckets_s3_core::server::ReplicationTarget;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::bucket_notification::{present_rules, rules_in};
+use buckets_s3_core::server::request_body::RequestBody;
+use futures::{StreamExt, stream};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Stored targets. Every node has them in memory, and a list asks each.
+const TARGETS_MAX: usize = 1000;
+/// A name is a part of a header of each object that is copied.
+const NAME_BYTES_MAX: usize = 80;
+/// Targets that a list asks at the same time.
+const ASKED_AT_ONCE: usize = 100;
+/// For the answer of a target to a list.
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the answer of a new one.
+const ADD_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// All targets, except those that were added for a bucket that the caller may not see.
+pub(super) async fn list_allowed(call: &Call<'_>) -> AdminResult<Vec<ReplicationTargetInfo>> {
+    check_deployment(call, Action::GetBucketTarget)?;
+    let mut hidden = BTreeSet::new();
+    for target in StoredTarget::all(call) {
+        if let Some(bucket) = target.source_bucket()
+            && !call.is_admin_on(Action::GetBucketTarget, bucket).await?
+        {
+            hidden.insert(target.name);
+        }
+    }
+    list(call, |name| !hidden.contains(name)).await
+}
+
+/// The targets whose names are wanted. The permission was checked.
+pub(super) async fn list(
+    call: &Call<'_>,
+    is_wanted: impl Fn(&str) -> bool,
+) -> AdminResult<Vec<ReplicationTargetInfo>> {
+    let stored = StoredTarget::all(call).into_iter().map(|target| (target.name, (target.location, false)));
+    let configured = call.options.replication.iter().flat_map(|replication| &replication.targets);
+    let configured = configured.map(|(name, target)| (name.clone(), (target.location(), true)));
+    let all: BTreeMap<_, _> = stored.chain(configured).filter(|(name, _)| is_wanted(name)).collect();
+    let asked = stream::iter(all).map(async |(name, (location, is_configured))| {
+        let failure = match find_target(call, &name) {
+            Some(target) => has_versioning(call, &target, LIST_TIMEOUT).await.err(),
+            None => Some("this node cannot decrypt its keys; add it again".to_owned()),
+        };
+        ReplicationTargetInfo { name, location, is_configured, failure }
+    });
+    Ok(asked.buffered(ASKED_AT_ONCE).collect().await)
+}
+
+async fn has_versioning(
+    call: &Call<'_>,
+    target: &ReplicationTarget,
+    limit: Duration,
+) -> Result<bool, String> {
+    let bucket = RemoteObject::at(call, target, "").ok_or("this node cannot send requests")?;
+    match call.env.timeout(limit, bucket.has_versioning()).await {
+        Some(answer) => answer.map_err(|failure| failure.why),
+        None => Err(format!("it does not answer within {} seconds", limit.as_secs())),
+    }
+}
+
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    check_deployment(call, Action::SetBucketTarget)?;
+    match parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)? {
+        ReplicationTargetChange::Add { name, location, keys } => add(call, &name, location, keys, None).await,
+        ReplicationTargetChange::Remove { name } => remove(call, &name).await,
+    }
+}
+
+fn conflict<T>(why: String) -> AdminResult<T> {
+    Err(ObjectError::Conflict(why).into())
+}
+
+/// A target, or why these are not the location and the keys of one.
+pub(super) fn checked(location: RemoteLocation, keys: &RemoteKeys) -> S3Result<ReplicationTarget> {
+    let location = location.checked_with(keys).map_err(|why| Code::InvalidRequest.with_message(why))?;
+    let is_whole_bucket = location.prefix.is_empty() && location.storage_class.is_none();
+    ReplicationTarget::new(&location, keys.clone()).filter(|_| is_whole_bucket).ok_or_else(|| {
+        Code::InvalidRequest.with_message(
+            "A target needs an endpoint without a path, a bucket and an access key. It has no prefix and no storage class.",
+        )
+    })
+}
+
+/// Whether two locations that [`checked`] has returned name the same bucket.
+pub(super) fn is_same_bucket(one: &RemoteLocation, other: &RemoteLocation) -> bool {
+    (&one.endpoint, &one.bucket) == (&other.endpoint, &other.bucket)
+}
+
+/// Adds a target, or replaces its keys.
+pub(super) async fn add(
+    call: &Call<'_>,
+    name: &str,
+    location: RemoteLocation,
+    keys: RemoteKeys,
+    source_bucket: Option<&str>,
+) -> AdminResult<()> {
+    // The sender may have lost the permission while the body arrived.
+    let call = &call.with_newest_caller()?;
+    authorize_change(call, source_bucket).await?;
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+        let why = format!(
+            "The name of a target has up to {NAME_BYTES_MAX} small letters, digits, `-`, `_` and `.`."
+        );
+        return Err(Code::InvalidRequest.with_message(why).into());
+    }
+    let target = checked(location, &keys)?;
+    let location = target.location();
+    call.note_details(|| json!({ "addReplicationTarget": { "name": name, "location": location } }));
+    call.store.check_stored_targets().await?;
+    refuse_configured(call, name)?;
+    let present = StoredTarget::find(call, name);
+    // A target stays that of the bucket for which it was added, whichever one the request names.
+    let source_bucket = present.as_ref().map_or(source_bucket, StoredTarget::source_bucket);
+    authorize_change(call, source_bucket).await?;
+    match &present {
+        Some(present) if !is_same_bucket(&present.location, &location) => {
+            return conflict(format!("the target {name} is {}; choose another name", present.location));
+        }
+        None if StoredTarget::all(call).len() >= TARGETS_MAX => {
+            return conflict(format!("there are {TARGETS_MAX} targets, which is the maximum"));
+        }
+        _ => {}
+    }
+    match has_versioning(call, &target, ADD_TIMEOUT).await {
+        Ok(true) => {}
+        Ok(false) => return conflict(format!("{location} has no versioning; enable it there")),
+        Err(why) => return conflict(format!("{location} cannot be used: {why}")),
+    }
+    StoredTarget::put(call, name, (&location, &keys), source_bucket, present.as_ref()).await?;
+    tracing::info!(by = call.caller_name(), name, %location, "a target of replication was stored");
+    Ok(())
+}
+
+/// Fails unless the caller may change the targets of this bucket; `None`: those that were added for no bucket.
+async fn authorize_change(call: &Call<'_>, source_bucket: Option<&str>) -> S3Result<()> {
+    match source_bucket {
+        Some(bucket) => call.check_deployment_admin_on(Action::SetBucketTarget, bucket).await,
+        None => check_deployment(call, Action::SetBucketTarget),
+    }
+}
+
+fn refuse_configured(call: &Call<'_>, name: &str) -> AdminResult<()> {
+    match configured_target(call, name) {
+        Some(_) => {
+            conflict(format!("the target {name} is in the configuration of the nodes; change it there"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Removes a target that no rule names. The changes of a rule that is set at the same moment wait until the target is added again.
+pub(super) async fn remove(call: &Call<'_>, name: &str) -> AdminResult<()> {
+    let call = &call.with_newest_caller()?;
+    // This also fetches the newest records.
+    let buckets = call.store.buckets().await?;
+    let target = StoredTarget::find(call, name);
+    authorize_change(call, target.as_ref().and_then(StoredTarget::source_bucket)).await?;
+    let Some(target) = target else {
+        refuse_configured(call, name)?;
+        return Err(missing(format!("There is no target {name:?}.")));
+    };
+    call.note_details(|| json!({ "removeReplicationTarget": { "name": name } }));
+    for bucket in buckets.iter().filter(|bucket| bucket.settings.notification.is_some()) {
+        let (rules, _) = rules_in(&call.store, &bucket.name).await?;
+        if rules.replication.is_some_and(|rules| rules.arn_of(name).is_some()) {
+            return conflict(format!(
+                "a replication rule of the bucket {} names the target {name}",
+                bucket.name
+            ));
+        }
+    }
+    target.remove(call).await?;
+    tracing::info!(by = call.caller_name(), name, "a target of replication was removed");
+    Ok(())
+}
+
+pub(super) async fn rules_of(call: &Call<'_>, bucket: &str) -> S3Result<ReplicationRules> {
+    let call = Call { resource: Resource::Bucket(bucket), caller: call.caller.clone(), ..*call };
+    Ok(present_rules(&call).await?.0.replication.unwrap_or_default())
+}

@@ -1,0 +1,31 @@
+//! Makes session tokens.
+
+use super::identity_change::{ChangeError, change};
+use buckets_engine::api::ObjectError;
+use buckets_identity::{Session, SessionKey};
+use buckets_s3_core::server::call::Call;
+use std::rc::Rc;
+
+/// The token of a session.
+pub(crate) async fn seal_session(call: &Call<'_>, session: &Session) -> Result<String, ChangeError> {
+    let key = session_key(call).await?;
+    let mut nonce = [0; 12];
+    nonce.copy_from_slice(&call.env.random_id()[..12]);
+    Ok(key.seal(session, nonce))
+}
+
+/// The key of session tokens, created on first use. One that this node cannot decrypt is replaced: the deployment's secret was changed, and
+/// with it all tokens became invalid.
+async fn session_key(call: &Call<'_>) -> Result<Rc<SessionKey>, ChangeError> {
+    let callers = &call.access.callers;
+    if let Some(key) = callers.session_key() {
+        return Ok(key);
+    }
+    change(call, |edit| {
+        let known = SessionKey::load(edit.records(), |name, sealed| call.store.decrypt_secret(name, sealed));
+        edit.create_session_secret(known.is_none())
+    })
+    .await?;
+    let missing = || ObjectError::Unavailable("the key for session tokens is not known yet".into());
+    callers.session_key().ok_or_else(|| ChangeError::Store(missing()))
+}

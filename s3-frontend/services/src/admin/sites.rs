@@ -1,0 +1,64 @@
+//! The part of the admin API that is about sites.
+//!
+//! What must hold:
+//! - Only administrators of the deployment see or change sites: a site gets all objects and keys.
+//! - Keys get into no answer, error, log or audit entry. A URL gets there only after it was accepted, because it could have a password.
+
+use super::remotes::parse_with_keys;
+use super::{AdminResult, check_deployment};
+use crate::sites;
+use buckets_admin_api::{SiteRequest, Sites};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::request_body::RequestBody;
+use serde_json::{Value, json};
+
+pub(super) async fn status(call: &Call<'_>) -> AdminResult<Sites> {
+    check_deployment(call, Action::SiteReplicationInfo)?;
+    Ok(Box::pin(sites::status(call)).await?)
+}
+
+pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<()> {
+    call.check_deployment_admin()?;
+    change(call, parse_with_keys(&body.read_document(SMALL_XML_BYTES_MAX).await?)?).await
+}
+
+/// Makes a change, if the sender may.
+pub(super) async fn change(call: &Call<'_>, request: SiteRequest) -> AdminResult<()> {
+    // The sender may have lost the permission while the body arrived.
+    let call = &call.with_newest_caller()?;
+    let (refused, accepted) = (described(&request, false), described(&request, true));
+    call.note_details(|| refused);
+    let action = match request {
+        SiteRequest::Add { .. } | SiteRequest::Update { .. } => Action::SiteReplicationAdd,
+        SiteRequest::Remove { .. } => Action::SiteReplicationRemove,
+        SiteRequest::Compare { .. } => Action::SiteReplicationResync,
+    };
+    check_deployment(call, action)?;
+    let is_add = matches!(request, SiteRequest::Add { .. });
+    Box::pin(sites::change(call, request)).await?;
+    tracing::info!(by = call.caller_name(), change = %accepted, "an administrator changed the sites");
+    call.note_details(|| accepted);
+    if is_add {
+        Box::pin(sites::check_ways_back(call)).await?;
+    }
+    Ok(())
+}
+
+fn described(request: &SiteRequest, with_urls: bool) -> Value {
+    let site = |name: &str, url: &str| json!({ "name": name, "url": with_urls.then_some(url) });
+    match request {
+        SiteRequest::Add { own, sites } => {
+            let own = own.as_ref().map(|(name, url)| site(name, url));
+            let sites: Vec<Value> = sites.iter().map(|new| site(&new.name, &new.url)).collect();
+            json!({ "addSites": { "own": own, "sites": sites } })
+        }
+        SiteRequest::Remove { names } => json!({ "removeSites": { "names": names } }),
+        SiteRequest::Update { name, url, bytes_per_second_max } => {
+            let url = url.as_ref().filter(|_| with_urls);
+            json!({ "updateSite": { "name": name, "url": url, "bytesPerSecondMax": bytes_per_second_max } })
+        }
+        SiteRequest::Compare { name } => json!({ "compareSites": { "name": name } }),
+    }
+}

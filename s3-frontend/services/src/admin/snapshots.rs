@@ -1,0 +1,242 @@
+//! The part of the admin API that is about snapshots and deduplication.
+//!
+//! What must hold: a restore changes a key only if its sender may read the object of the snapshot, and write or delete the present one.
+
+use super::buckets::changed_bucket;
+use super::{AdminResult, check_deployment};
+use crate::sharing;
+use crate::usage_reports;
+use buckets_admin_api::{
+    ChangedKey, KeyChange, SharingInfo, SnapshotChanges, SnapshotRange, SnapshotRequest, SnapshotSchedule,
+    Snapshots,
+};
+use buckets_engine::api::{
+    self, ACL, Created, Deletion, Difference, EncryptionScheme, ObjectInfo, ObjectLock, PutRequest,
+    REPLICATION_TO, SettingsChange, SharingChange, SnapshotUsage, UploadSettings, WriteCondition,
+};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use buckets_s3_core::protocol::s3::names::Resource;
+use buckets_s3_core::protocol::s3::object_headers::{REPLICATION_STATUS, SOURCE_VERSION, header_of};
+use buckets_s3_core::protocol::s3::tags::Tags;
+use buckets_s3_core::server::access::acl::Acl;
+use buckets_s3_core::server::access::bucket::{BlockedEncryption, BucketAccess};
+use buckets_s3_core::server::authorize::Subject;
+use buckets_s3_core::server::call::{Call, NewValues};
+use buckets_s3_core::server::logs::requester::requester;
+use buckets_s3_core::server::op::acl;
+use buckets_s3_core::server::op::bucket_replication::add_targets;
+use buckets_s3_core::server::op::snapshots::{managed_bucket, own_bucket, remove, take_named};
+use buckets_s3_core::server::quota;
+use futures::{StreamExt, stream};
+use serde_json::json;
+use std::time::Duration;
+
+/// Keys that a restore changes at the same time.
+const RESTORED_AT_ONCE: usize = 64;
+/// `bucketsctl info` asks for the sums, and must not wait for partitions without a leader.
+const SHARING_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn missing_bucket() -> S3Error {
+    Code::InvalidRequest.with_message("The bucket is missing: add ?bucket=NAME.")
+}
+
+pub(super) async fn list(call: &Call<'_>) -> AdminResult<Snapshots> {
+    let name = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing_bucket)?;
+    let bucket = match own_bucket(call, name, Action::ManageSnapshots).await {
+        Ok(bucket) => bucket,
+        Err(error) if error.code == Code::NoSuchBucket => return Err(error.into()),
+        Err(_) => call.administered_bucket(Action::DataUsageInfo, name).await?,
+    };
+    let bucket = &bucket.info;
+    Ok(Snapshots {
+        snapshots: sharing::snapshots_of(&call.store, bucket).await?,
+        schedule: sharing::schedule_of(bucket),
+    })
+}
+
+pub(super) async fn sharing(call: &Call<'_>) -> AdminResult<SharingInfo> {
+    check_deployment(call, Action::DataUsageInfo)?;
+    let info = async {
+        let buckets = usage_reports::buckets_with_usage(&call.store).await?;
+        call.check_admin_on_all(Action::DataUsageInfo).await?;
+        Ok(sharing::info(&call.store, &buckets).await?)
+    };
+    let late = || Err(Code::ServiceUnavailable.with_message("Some partitions do not answer.").into());
+    call.env.timeout(SHARING_TIMEOUT, info).await.unwrap_or_else(late)
+}
+
+pub(super) async fn set_deduplication(call: &Call<'_>, is_on: bool) -> AdminResult<()> {
+    let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
+    if is_on || bucket.info.settings.sharing.is_some() {
+        call.store
+            .change_settings(&bucket.info, SettingsChange::Sharing(SharingChange::Deduplication(is_on)))
+            .await?;
+    }
+    tracing::info!(
+        by = call.caller_name(),
+        bucket = name,
+        is_on,
+        "the deduplication of a bucket was changed"
+    );
+    Ok(())
+}
+
+/// The JSON of the answer, if there is one.
+pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminResult<Option<Vec<u8>>> {
+    call.note_details(|| json!(request));
+    let name = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing_bucket)?;
+    let bucket = match request {
+        // `compare` checks that the caller may list the prefix.
+        SnapshotRequest::Compare(_) | SnapshotRequest::Restore(_) => {
+            own_bucket(call, name, Action::ManageSnapshots).await?
+        }
+        _ => managed_bucket(call, name, Action::ManageSnapshots).await?,
+    };
+    let info = &bucket.info;
+    Ok(match request {
+        SnapshotRequest::Take { name } => {
+            let snapshot = take_named(call, info, &name).await?;
+            Some(to_json(&sharing::describe(info, &snapshot, SnapshotUsage::default(), Vec::new())))
+        }
+        SnapshotRequest::Remove { snapshot } => remove(call, info, &snapshot).await.map(|()| None)?,
+        SnapshotRequest::Schedule(None) if info.settings.sharing.is_none() => None,
+        SnapshotRequest::Schedule(schedule) => {
+            let schedule = schedule.map(|SnapshotSchedule { every_seconds, keep }| api::SnapshotSchedule {
+                every_seconds,
+                keep,
+            });
+            call.store
+                .change_settings(info, SettingsChange::Sharing(SharingChange::Schedule(schedule)))
+                .await?;
+            tracing::info!(
+                by = call.caller_name(),
+                bucket = name,
+                every_seconds = schedule.map(|schedule| schedule.every_seconds),
+                keep = schedule.map(|schedule| schedule.keep),
+                "the schedule of snapshots was changed"
+            );
+            None
+        }
+        SnapshotRequest::Compare(range) => {
+            call.notes.only_reads.set(Some(true));
+            Some(to_json(&compare(call, &bucket, range).await?.1))
+        }
+        SnapshotRequest::Restore(range) => {
+            let (epoch, SnapshotChanges { changes, next }) = compare(call, &bucket, range).await?;
+            let undone = stream::iter(changes).map(async |changed| {
+                let error = undo(call, &bucket, epoch, &changed).await.err();
+                ChangedKey {
+                    error: error.map(|error| format!("{}: {}", error.code.name(), error.message)),
+                    ..changed
+                }
+            });
+            Some(to_json(&SnapshotChanges {
+                changes: undone.buffered(RESTORED_AT_ONCE).collect().await,
+                next,
+            }))
+        }
+    })
+}
+
+/// Whether a header belongs to the object, and not to the replication of one write.
+fn is_restored(name: &str) -> bool {
+    !name.starts_with(REPLICATION_TO) && ![REPLICATION_STATUS, SOURCE_VERSION].contains(&name)
+}
+
+/// Also returns the epoch of the snapshot.
+async fn compare(
+    call: &Call<'_>,
+    bucket: &BucketAccess,
+    range: SnapshotRange,
+) -> S3Result<(u64, SnapshotChanges)> {
+    let (store, name) = (call.store.only(bucket.info.id), bucket.info.name.as_str());
+    call.may_list_key(Subject { bucket: name, key: &range.prefix, version: None, is_new: false }).await?;
+    let epoch = store.snapshot_named(name, &range.snapshot).await?.epoch;
+    let page = store.differences((name, epoch), &range.prefix, range.after, is_restored).await?;
+    let changes = page.keys.into_iter().filter_map(|(key, difference)| {
+        let change = match difference {
+            Difference::Added if range.keep_added => return None,
+            Difference::Added => KeyChange::Added,
+            Difference::Changed => KeyChange::Changed,
+            Difference::Deleted => KeyChange::Deleted,
+        };
+        Some(ChangedKey { key, change, error: None })
+    });
+    Ok((epoch, SnapshotChanges { changes: changes.collect(), next: page.next }))
+}
+
+/// Makes a key what it is in the snapshot, as a copy or a deletion by the sender would: with events, replication, quotas and locks.
+async fn undo(call: &Call<'_>, bucket: &BucketAccess, epoch: u64, changed: &ChangedKey) -> S3Result<()> {
+    let (store, name, key) =
+        (call.store.only(bucket.info.id), bucket.info.name.as_str(), changed.key.as_str());
+    let call =
+        &Call { resource: Resource::Object { bucket: name, key }, caller: call.caller.clone(), ..*call };
+    let subject = Subject { bucket: name, key, version: None, is_new: false };
+    if changed.change == KeyChange::Added {
+        call.check(Action::DeleteObject, subject).await?;
+        let deletion = Deletion { key: key.to_owned(), ..Deletion::default() };
+        let deleted = store.delete_many(name, vec![deletion], requester(call)).await;
+        return Ok(deleted.into_iter().try_for_each(|deleted| deleted.map(drop))?);
+    }
+    let source = store.clone().at(Some(epoch)).open_to_copy(name, key, None).await?;
+    let (mut headers, size) = (source.info().headers.clone(), source.info().size);
+    check_restore(call, bucket, epoch, subject, source.info()).await?;
+    quota::check_room(&call.access, bucket, size).await?;
+    headers.retain(|(name, _)| is_restored(name));
+    add_targets(call, &mut headers).await;
+    let request = PutRequest {
+        bucket: name.to_owned(),
+        key: key.to_owned(),
+        headers,
+        created_by: Created::Copy,
+        requester: requester(call),
+        lock: ObjectLock::default(),
+        encryption: None,
+        length: Some(size),
+        condition: WriteCondition::Always,
+        content_md5: None,
+        checksum: None,
+        compression: bucket.compression.clone(),
+        etags: bucket.etags,
+    };
+    Ok(Box::pin(store.restore(request, source)).await.map(drop)?)
+}
+
+/// Fails unless the sender could read this object of a snapshot, and write one like it.
+async fn check_restore(
+    call: &Call<'_>,
+    bucket: &BucketAccess,
+    epoch: u64,
+    subject: Subject<'_>,
+    object: &ObjectInfo,
+) -> S3Result<()> {
+    let ObjectInfo { headers, encryption, .. } = object;
+    let (tags, target) = (Tags::of_object(headers), Subject { is_new: true, ..subject });
+    let has_tags = tags.len() > 0;
+    let (lock, initiator) = (ObjectLock::default(), String::new());
+    let restored =
+        Some(UploadSettings { headers: headers.clone(), lock, encryption: encryption.clone(), initiator });
+    let values = NewValues { tags: Some(tags), restored, ..NewValues::default() };
+    let writing = call.with_values(&values);
+    let of_source = NewValues { source_snapshot: Some(epoch), ..NewValues::default() };
+    let in_snapshot = call.with_values(&of_source);
+    let reading = in_snapshot.about(headers);
+    reading.check(Action::GetObject, subject).await?;
+    writing.check(Action::PutObject, target).await?;
+    if has_tags {
+        reading.check(Action::GetObjectTagging, subject).await?;
+        writing.check(Action::PutObjectTagging, target).await?;
+    }
+    if let Some(list) = header_of(headers, ACL).and_then(Acl::from_stored).filter(|_| bucket.has_acls()) {
+        writing.check(Action::PutObjectAcl, target).await?;
+        acl::check_public(call, bucket, &list)?;
+    }
+    match (encryption, bucket.blocked_encryption) {
+        (Some(EncryptionScheme::Customer { .. }), Some(BlockedEncryption::CustomerKeys)) => {
+            Err(Code::AccessDenied.with_message("The bucket no longer accepts objects with customer keys."))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,76 @@
+//! What a step of a batch job has done, and how its record changes with it.
+
+use super::record::{ERROR_CHARS_MAX, JobRecord, Migrated, PROBLEMS_BYTES_MAX, Phase, Position};
+use buckets_admin_api::{BatchOutcome, BatchResult, BatchState};
+use buckets_s3_core::protocol::s3::error::S3Error;
+use std::time::Duration;
+
+/// Problems that are shown without the report.
+const PROBLEMS_MAX: usize = 10;
+
+/// What a step has done.
+pub(super) struct Progress {
+    /// Where the next step begins.
+    pub(super) position: Position,
+    /// No objects are left.
+    pub(super) is_last: bool,
+    /// The result for each object that was processed.
+    pub(super) outcomes: Vec<BatchOutcome>,
+    pub(super) worked: Duration,
+    /// Why the job cannot go on after this.
+    pub(super) failure: Option<String>,
+    /// Why it got no further, although it goes on.
+    pub(super) waits_for: Option<String>,
+}
+
+impl Progress {
+    pub(super) fn add_to(&self, record: &mut JobRecord, now_unix_ms: u64) {
+        let JobRecord { shown, steps, position, keys, .. } = record;
+        *steps += 1;
+        if position.migration.is_some_and(|before| before.phase == Phase::Again) {
+            (shown.done, shown.failed, shown.worked_ms, shown.problems) = (0, 0, 0, Vec::new());
+        }
+        *position = self.position.clone();
+        let count = |result| self.outcomes.iter().filter(|outcome| outcome.result == result).count() as u64;
+        shown.done += count(BatchResult::Done);
+        shown.skipped += count(BatchResult::Skipped);
+        shown.failed += count(BatchResult::Failed);
+        shown.missing += self.outcomes.iter().filter(|outcome| outcome.missing).count() as u64;
+        shown.worked_ms += u64::try_from(self.worked.as_millis()).unwrap_or(u64::MAX);
+        let problems = self.outcomes.iter().filter(|outcome| outcome.result != BatchResult::Done);
+        shown.problems.extend(problems.cloned());
+        shown.problems.drain(..shown.problems.len().saturating_sub(PROBLEMS_MAX));
+        while serde_json::to_vec(&shown.problems).map_or(0, |json| json.len()) > PROBLEMS_BYTES_MAX {
+            shown.problems.remove(0);
+        }
+        if let Some(keys) = keys {
+            // As many as in the bytes that were read.
+            let share = (position.offset as f64 + 1.0) / (keys.bytes as f64 + 1.0);
+            shown.expected = Some((shown.tried() as f64 / share) as u64);
+        }
+        if let Some(Migrated { phase, keys, bodies }) = position.migration {
+            // An object is done when its body is here.
+            shown.done = shown.done.max(keys.saturating_sub(bodies));
+            if phase != Phase::Everything {
+                shown.expected = Some(keys + shown.failed);
+            }
+        }
+        if shown.state == BatchState::Running {
+            shown.why = self.waits_for.clone();
+        }
+        if shown.state == BatchState::Cancelled {
+            return;
+        }
+        if self.failure.is_some() {
+            record.end(BatchState::Failed, self.failure.clone(), now_unix_ms);
+        } else if self.is_last {
+            shown.expected = Some(shown.tried());
+            record.end(BatchState::Done, None, now_unix_ms);
+        }
+    }
+}
+
+/// The code and the message.
+pub(super) fn describe(error: &S3Error) -> String {
+    format!("{}: {}", error.code.name(), error.message).chars().take(ERROR_CHARS_MAX).collect()
+}

@@ -1,0 +1,171 @@
+//! Knows which targets the rules of buckets name for an event, and tells them.
+
+use crate::replication::{self, Change, LARGE_BYTES_MIN};
+use crate::sites;
+use buckets_engine::api::{ConfirmLead, Event, EventHandler, Notifications, SiteChange, site_of_queue};
+use buckets_s3_core::protocol::date::parse_iso8601_millis;
+use buckets_s3_core::protocol::s3::notification::target_of;
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::event_rules::Known;
+use buckets_s3_core::server::event_targets::Undelivered;
+use buckets_s3_core::server::streams::event_record::{Recipient, document};
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use serde_json::Value;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+/// For the answer of a target. It is longer than a target's own limits for connecting and for sending together.
+const TIMEOUT: Duration = Duration::from_secs(25);
+
+/// Serves the partitions that one core leads.
+pub(super) struct EventSender(Weak<Shared>);
+
+impl EventSender {
+    pub(super) fn new(shared: &Rc<Shared>) -> EventSender {
+        EventSender(Rc::downgrade(shared))
+    }
+
+    async fn find_route(&self, event: &Event) -> Option<Notifications> {
+        let shared = self.0.upgrade()?;
+        // The last events of a bucket get their notifications before it is removed.
+        let Some(known) = shared.event_rules(event.bucket, Some(event.rules)).await.ok()? else {
+            return Some(Notifications::new());
+        };
+        let details = &event.details;
+        let recipient = Recipient::Target { number: event.number };
+        let mut notifications = Notifications::new();
+        for rule in known.rules.rules.iter().filter(|_| details.target.is_none()) {
+            let target = target_of(&rule.arn).unwrap_or_default();
+            if notifications.iter().all(|(known, _)| known != target)
+                && let Some(notification) = document(&shared.options, &known.bucket, rule, details, recipient)
+            {
+                notifications.push((target.to_owned(), notification.to_string().into()));
+            }
+        }
+        if let Some(rules) = &known.rules.replication {
+            notifications.extend(replication::changes(rules, event.bucket, details));
+        }
+        Some(notifications)
+    }
+}
+
+/// Makes a change at another deployment, unless the rules of the bucket do not want that any more.
+async fn replicate(
+    shared: &Shared,
+    target: &str,
+    change: &[u8],
+    confirm_lead: &ConfirmLead,
+) -> Result<Option<Bytes>, String> {
+    let change = Change::read(change)?;
+    let known = shared.event_rules(change.bucket(), None).await;
+    let known = known.map_err(|()| "the replication rules of the bucket cannot be read")?;
+    match known.filter(|known| change.is_wanted(known.rules.replication.as_ref(), target)) {
+        Some(Known { bucket, .. }) => {
+            replication::replicate(shared, &bucket.name, target, &change, confirm_lead).await
+        }
+        None => {
+            replication::abandon(shared, target, &change).await;
+            Ok(None)
+        }
+    }
+}
+
+async fn send(shared: &Shared, target: &str, notification: &[u8]) -> Result<(), String> {
+    let targets = shared.options.event_targets.as_ref().filter(|targets| targets.has(target));
+    let targets = targets.ok_or("it is missing in the configuration of this node")?;
+    let document = String::from_utf8_lossy(notification).into_owned();
+    let delivered = shared.env.called_back(TIMEOUT, |answer| targets.deliver(target, document, answer));
+    match delivered.await.ok_or("it does not answer")? {
+        Ok(()) => {}
+        Err(Undelivered::ForNow(why)) => return Err(why),
+        // It would hold up the later events of its key for ever, and in the end the writes to its bucket.
+        Err(Undelivered::ForGood(why)) => {
+            let document: Value = serde_json::from_slice(notification).unwrap_or_default();
+            let (event, key) = (document["EventName"].as_str(), document["Key"].as_str());
+            tracing::error!(target, event, key, why, "a target will never accept an event: it is dropped");
+            shared.store.count_dropped_event();
+        }
+    }
+    Ok(())
+}
+
+impl EventHandler for EventSender {
+    fn route<'a>(&'a self, event: &'a Event) -> LocalBoxFuture<'a, Option<Notifications>> {
+        self.find_route(event).boxed_local()
+    }
+
+    fn notify<'a>(
+        &'a self,
+        target: &'a str,
+        notification: &'a [u8],
+        confirm_lead: &'a ConfirmLead,
+    ) -> LocalBoxFuture<'a, Result<Option<Bytes>, String>> {
+        async move {
+            let shared = self.0.upgrade().ok_or("the node is stopping")?;
+            if let Some(queue) = site_of_queue(target) {
+                return sites::deliver(&shared, queue, notification).await.map(|()| None);
+            }
+            match replication::target_of_queue(target) {
+                Some(target) => replicate(&shared, target, notification, confirm_lead).await,
+                None => send(&shared, target, notification).await.map(|()| None),
+            }
+        }
+        .boxed_local()
+    }
+
+    fn is_large(&self, target: &str, notification: &[u8]) -> bool {
+        if let Some((_, is_to_compare)) = site_of_queue(target) {
+            return !is_to_compare
+                && SiteChange::read(notification).is_some_and(|change| change.bytes() >= LARGE_BYTES_MIN);
+        }
+        replication::target_of_queue(target).is_some()
+            && Change::read(notification).is_ok_and(|change| change.is_large())
+    }
+
+    fn time_of(&self, target: &str, notification: &[u8]) -> Option<u64> {
+        if site_of_queue(target).is_some() {
+            return SiteChange::read(notification).map(|change| change.unix_ms);
+        }
+        if replication::target_of_queue(target).is_some() {
+            return Change::read(notification).ok().map(|change| change.unix_ms());
+        }
+        let document: Value = serde_json::from_slice(notification).ok()?;
+        let time = document["Records"][0]["eventTime"].as_str()?;
+        u64::try_from(parse_iso8601_millis(time)?).ok()
+    }
+
+    fn object_key(&self, target: &str, notification: &[u8]) -> Option<String> {
+        if site_of_queue(target).is_some() {
+            return SiteChange::read(notification).map(|change| change.key);
+        }
+        if replication::target_of_queue(target).is_some() {
+            return Change::read(notification).ok().map(Change::into_key);
+        }
+        // `BUCKET/KEY`. Unlike the key in the record, it is not URL-encoded.
+        let document: Value = serde_json::from_slice(notification).ok()?;
+        let (_, key) = document["Key"].as_str()?.split_once('/')?;
+        Some(key.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn queued_notifications_and_changes_name_their_exact_keys() {
+        let sender = EventSender(Weak::new());
+        let key_of = |target: &str, queued: &Value| sender.object_key(target, queued.to_string().as_bytes());
+        let bucket = [7u8; 16];
+        for key in ["a", "/a//b/", "a b+c%20d", "\u{e4}\"\n"] {
+            let notification = json!({ "Key": format!("photos/{key}"), "Records": [] });
+            assert_eq!(key_of("orders", &notification).as_deref(), Some(key));
+            let change = json!({ "bucket": bucket, "key": key, "kind": "write", "size": 1, "unix_ms": 1 });
+            assert_eq!(key_of("replication/backup", &change).as_deref(), Some(key));
+        }
+        assert_eq!([key_of("orders", &json!({})), key_of("replication/backup", &json!({}))], [None, None]);
+    }
+}

@@ -1,0 +1,111 @@
+//! What a node offers beside the operations of S3: the admin APIs, STS and IAM, batch jobs, notifications, replication and sites.
+//!
+//! What must hold: a plain read or write of an object runs none of this code. The profile `release` therefore hardly optimizes it.
+
+mod admin;
+mod batch;
+mod events;
+mod remotes;
+mod replication;
+mod server;
+mod sharing;
+mod site_reports;
+mod sites;
+mod usage_reports;
+
+pub use admin::verify::answer_verification;
+pub use server::Server;
+
+use admin::aws_query::{self, ReadingBodies};
+use admin::{control, minio};
+use buckets_engine::api::VersionId;
+use buckets_s3_core::protocol::http::head::Method;
+use buckets_s3_core::protocol::s3::error::{S3Error, S3Result};
+use buckets_s3_core::protocol::s3::names::MINIO_BUCKET;
+use buckets_s3_core::protocol::s3::route::Operation;
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::logs::outcome::Outcome;
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::server::response::{RequestContext, Response};
+use buckets_s3_core::server::services::{PEER_KEY, Services, query};
+use buckets_s3_core::server::socket::connection_table::TrackedConnection;
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use sites::SiteState;
+use std::any::Any;
+
+/// What the services of one server remember.
+#[derive(Default)]
+struct AllServices {
+    /// Bodies that are read before their signatures can be verified.
+    query_bodies: ReadingBodies,
+    sign_in_bodies: ReadingBodies,
+    sites: SiteState,
+}
+
+impl AllServices {
+    fn of(shared: &Shared) -> &AllServices {
+        let services: &dyn Any = &*shared.services;
+        services
+            .downcast_ref()
+            .unwrap_or_else(|| unreachable!("only a server of `Server::new` calls this crate"))
+    }
+}
+
+impl Services for AllServices {
+    fn administer<'a>(
+        &self,
+        call: &'a Call<'_>,
+        body: &'a mut RequestBody<'_>,
+    ) -> LocalBoxFuture<'a, S3Result<Response>> {
+        if call.operation == Operation::S3Control {
+            Box::pin(control::perform(call, body))
+        } else if call.bucket() == MINIO_BUCKET {
+            Box::pin(minio::admin(call, body).map(Ok))
+        } else if call.key() == PEER_KEY && call.head.method() == Method::Post {
+            Box::pin(sites::serve(call, body))
+        } else {
+            Box::pin(admin::admin(call, body))
+        }
+    }
+
+    fn refuse_minio_admin(&self, context: &RequestContext<'_>, error: S3Error, path: &str) -> Response {
+        minio::refuse(context, error, path)
+    }
+
+    fn answer_query<'a: 'b, 'b>(
+        &self,
+        shared: &'a Shared,
+        entry: &'a TrackedConnection,
+        request: query::Request<'b>,
+        body: &'b mut RequestBody<'_>,
+    ) -> LocalBoxFuture<'b, Outcome<'a>> {
+        Box::pin(aws_query::serve(shared, entry, request, body))
+    }
+
+    fn change_replication_rules<'a>(
+        &self,
+        call: &'a Call<'_>,
+        body: &'a mut RequestBody<'_>,
+    ) -> LocalBoxFuture<'a, S3Result<Response>> {
+        Box::pin(minio::change_replication_rules(call, body))
+    }
+
+    fn fetch_from_site<'a>(
+        &self,
+        shared: &'a Shared,
+        name: (&'a str, &'a str),
+        version: Option<VersionId>,
+    ) -> LocalBoxFuture<'a, S3Result<bool>> {
+        Box::pin(sites::fetch(shared, name, version))
+    }
+
+    fn named_metrics<'a>(&self, shared: &'a Shared) -> LocalBoxFuture<'a, String> {
+        Box::pin(async {
+            remotes::metrics(&shared.store).await
+                + &site_reports::metrics(shared).await
+                + &usage_reports::metrics(&shared.store, &shared.access).await
+        })
+    }
+}

@@ -1,0 +1,45 @@
+//! PutBucketReplication and DeleteBucketReplication.
+
+use crate::replication::target::find_target;
+use buckets_engine::api::Versioning;
+use buckets_policy::Action;
+use buckets_s3_core::protocol::limits::RULES_XML_BYTES_MAX;
+use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::protocol::s3::replication::ReplicationRules;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::op::bucket_notification::{change_rules, is_sdk_of_minio, present_rules};
+use buckets_s3_core::server::request_body::RequestBody;
+use buckets_s3_core::server::response::Response;
+
+pub(crate) async fn put_bucket_replication(
+    call: &Call<'_>,
+    body: &mut RequestBody<'_>,
+) -> S3Result<Response> {
+    // The targets belong to the deployment: other accounts could overwrite there what is not theirs.
+    call.check_deployment_admin()?;
+    let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
+    let rules = ReplicationRules::from_xml(&document, |name| find_target(call, name).is_some())?;
+    let earlier = present_rules(call).await?.0.replication.unwrap_or_default();
+    if rules.copies_other_objects(&earlier) {
+        // No policy for this bucket applies to the copies.
+        let bucket = call.allowed_bucket()?;
+        call.check_all_objects(Action::GetObject, &bucket)?;
+    }
+    if rules.asks_for_more_existing_objects(&earlier) {
+        // A batch job copies them.
+        call.administered_bucket(Action::StartBatchJob, call.bucket()).await?;
+    }
+    if call.allowed_bucket()?.info.settings.versioning != Versioning::Enabled {
+        return Err(Code::InvalidRequest.with_message(
+            "Versioning must be 'Enabled' on the bucket to apply a replication configuration",
+        ));
+    }
+    change_rules(call, |present| present.replication = Some(rules.clone())).await?;
+    Ok(call.empty(200))
+}
+
+pub(crate) async fn delete_bucket_replication(call: &Call<'_>) -> S3Result<Response> {
+    change_rules(call, |present| present.replication = None).await?;
+    // MinIO's SDK for Go takes AWS's status for an error.
+    Ok(call.empty(if is_sdk_of_minio(call) { 200 } else { 204 }))
+}

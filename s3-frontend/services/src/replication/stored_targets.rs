@@ -1,0 +1,114 @@
+//! Targets that were added while running. They are among the identity records, so every node has them.
+//!
+//! What must hold: the keys are only stored encrypted, and for one name and address. So they are of no use to whoever can only change the
+//! address.
+
+use buckets_admin_api::{RemoteKeys, RemoteLocation};
+use buckets_engine::api::{IdentityChange, ObjectError};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::server::Shared;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::ops::Bound;
+
+/// The start of the names of their records.
+const PREFIX: &str = "replication-target/";
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Record {
+    /// See [`RemoteLocation::to_address`].
+    address: String,
+    /// [`RemoteKeys::to_text`], encrypted for [`secret_name`].
+    sealed_keys: Vec<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source_bucket: Option<String>,
+}
+
+/// A target as it was read.
+pub(crate) struct StoredTarget {
+    pub(crate) name: String,
+    pub(crate) location: RemoteLocation,
+    record: Record,
+    encoded: Bytes,
+}
+
+fn secret_name(name: &str, address: &str) -> String {
+    format!("{PREFIX}{name}/{address}")
+}
+
+impl StoredTarget {
+    fn decode(name: &str, encoded: &Bytes) -> Option<StoredTarget> {
+        let record: Record = serde_json::from_slice(encoded).ok()?;
+        let location = RemoteLocation::from_address(&record.address)?;
+        Some(StoredTarget { name: name.to_owned(), location, record, encoded: encoded.clone() })
+    }
+
+    pub(crate) fn find(shared: &Shared, name: &str) -> Option<StoredTarget> {
+        StoredTarget::decode(name, shared.access.callers.records().get(&format!("{PREFIX}{name}"))?)
+    }
+
+    /// By name.
+    pub(crate) fn all(shared: &Shared) -> Vec<StoredTarget> {
+        let records = shared.access.callers.records();
+        let from = records.range((Bound::Included(PREFIX.to_owned()), Bound::Unbounded));
+        let named = from.map_while(|(name, encoded)| Some((name.strip_prefix(PREFIX)?, encoded)));
+        named.filter_map(|(name, encoded)| StoredTarget::decode(name, encoded)).collect()
+    }
+
+    /// The bucket that `mc` added it for: in MinIO's protocol each bucket has its own targets.
+    pub(crate) fn source_bucket(&self) -> Option<&str> {
+        self.record.source_bucket.as_deref()
+    }
+
+    /// `None` if this node lacks the secret that they were encrypted with.
+    pub(crate) fn keys(&self, shared: &Shared) -> Option<RemoteKeys> {
+        let name = secret_name(&self.name, &self.record.address);
+        RemoteKeys::from_text(&shared.store.decrypt_secret(&name, &self.record.sealed_keys)?)
+    }
+
+    /// Stores a target. This and the following fail with `OperationAborted` if somebody else has changed it since it was read.
+    pub(crate) async fn put(
+        shared: &Shared,
+        name: &str,
+        (location, keys): (&RemoteLocation, &RemoteKeys),
+        source_bucket: Option<&str>,
+        present: Option<&StoredTarget>,
+    ) -> Result<(), ObjectError> {
+        let address = location.to_address();
+        let sealed_keys = shared.store.encrypt_secret(&secret_name(name, &address), &keys.to_text()).to_vec();
+        let record = Record { address, sealed_keys, source_bucket: source_bucket.map(str::to_owned) };
+        replace(shared, name, present, Some(&record)).await
+    }
+
+    pub(crate) async fn remove(&self, shared: &Shared) -> Result<(), ObjectError> {
+        replace(shared, &self.name, Some(self), None).await
+    }
+
+    /// Encrypts the keys of all targets with the deployment's current secret.
+    pub(crate) async fn renew_all(shared: &Shared) -> Result<(), ObjectError> {
+        for target in StoredTarget::all(shared) {
+            let name = secret_name(&target.name, &target.record.address);
+            if let Some(sealed) = shared.store.renew_secret(&name, &target.record.sealed_keys) {
+                let record = Record { sealed_keys: sealed.to_vec(), ..target.record.clone() };
+                replace(shared, &target.name, Some(&target), Some(&record)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn replace(
+    shared: &Shared,
+    name: &str,
+    present: Option<&StoredTarget>,
+    next: Option<&Record>,
+) -> Result<(), ObjectError> {
+    let change = IdentityChange {
+        name: format!("{PREFIX}{name}"),
+        present: present.map(|present| present.encoded.clone()),
+        next: next.map(|next| to_json(next).into()),
+        needs_no_buckets_of: None,
+    };
+    shared.store.change_identities(vec![change]).await
+}

@@ -1,0 +1,334 @@
+//! Objects of other servers, as S3's protocol shows them.
+
+use super::failure::{Failure, FailureKind, RequestOutcome};
+use super::stored_targets::StoredTarget;
+use buckets_engine::object::get::BodyStream;
+use buckets_env::{CoreReceiver, Env};
+use buckets_s3_core::protocol::s3::auth::outgoing::{
+    SignedParts, Signer, UNSIGNED_PAYLOAD, canonical_query, escape_path,
+};
+use buckets_s3_core::protocol::s3::object_headers::{REPLICA, REPLICATION_STATUS};
+use buckets_s3_core::protocol::s3::xml::reader::{self, MalformedXml};
+use buckets_s3_core::server::HttpResponse;
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::admission::Throttle;
+use buckets_s3_core::server::{HttpClient, HttpRequest, ReplicationTarget};
+use bytes::Bytes;
+use futures::channel::mpsc::{UnboundedSender, unbounded};
+use futures::channel::oneshot;
+use futures::future::{Either, select};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+/// Blocks that are read ahead of what was sent.
+const BLOCKS_AHEAD: usize = 4;
+/// Parts that are listed at the same time. The response must not be longer than what [`HttpClient`] returns of it.
+const LISTED_PARTS_MAX: &str = "100";
+/// Of an answer, unless more is asked for: the documents in answers are short.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// For the other server to take the next block.
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);
+/// For its answer after the last one. Completing an upload can take long.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
+/// For a whole request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// The target of this name in the configuration of this node.
+pub(crate) fn configured_target<'a>(shared: &'a Shared, name: &str) -> Option<&'a ReplicationTarget> {
+    shared.options.replication.as_ref()?.targets.get(name)
+}
+
+/// The same, or else the one that the deployment has stored.
+pub(crate) fn find_target<'a>(shared: &'a Shared, name: &str) -> Option<Cow<'a, ReplicationTarget>> {
+    configured_target(shared, name).map(Cow::Borrowed).or_else(|| {
+        let stored = StoredTarget::find(shared, name)?;
+        ReplicationTarget::new(&stored.location, stored.keys(shared)?).map(Cow::Owned)
+    })
+}
+
+/// Size and ETag of each part that an upload has.
+pub(crate) type SentParts = BTreeMap<u16, (u64, String)>;
+
+/// The body of a request.
+pub(crate) enum Body {
+    Empty,
+    Text(String),
+    Object(Box<BodyStream>, u64),
+    /// For another site: a message, and perhaps an object with its length.
+    Message {
+        head: Bytes,
+        object: Option<(Box<BodyStream>, u64)>,
+        throttle: Throttle,
+    },
+}
+
+/// What has a key in the bucket of a target.
+pub(crate) struct RemoteObject<'a> {
+    env: &'a Env,
+    target: Cow<'a, ReplicationTarget>,
+    http: &'a dyn HttpClient,
+    key: &'a str,
+    answer_bytes_max: usize,
+}
+
+impl<'a> RemoteObject<'a> {
+    /// `None` if this node does not know the target.
+    pub(crate) fn of(shared: &'a Shared, target: &str, key: &'a str) -> Option<RemoteObject<'a>> {
+        RemoteObject::new(shared, find_target(shared, target)?, key)
+    }
+
+    /// `None` if this node cannot send requests.
+    pub(crate) fn at(
+        shared: &'a Shared,
+        target: &'a ReplicationTarget,
+        key: &'a str,
+    ) -> Option<RemoteObject<'a>> {
+        RemoteObject::new(shared, Cow::Borrowed(target), key)
+    }
+
+    fn new(shared: &'a Shared, target: Cow<'a, ReplicationTarget>, key: &'a str) -> Option<RemoteObject<'a>> {
+        let http = &*shared.options.replication.as_ref()?.http;
+        Some(RemoteObject { env: &shared.env, target, http, key, answer_bytes_max: ANSWER_BYTES_MAX })
+    }
+
+    /// The same for answers that may be this long.
+    pub(crate) fn with_answers_up_to(self, answer_bytes_max: usize) -> RemoteObject<'a> {
+        RemoteObject { answer_bytes_max, ..self }
+    }
+
+    fn bucket(&self) -> RemoteObject<'_> {
+        RemoteObject { key: "", target: Cow::Borrowed(&*self.target), ..*self }
+    }
+
+    /// Removes the parts of an upload that nobody continues. If that fails, they stay as long as the other server keeps them.
+    pub(crate) async fn abort(&self, upload: Option<&str>) {
+        if let Some(upload) = upload {
+            drop(self.request("DELETE", vec![("uploadId", upload)], Vec::new(), Body::Empty).await);
+        }
+    }
+
+    /// The parts that an upload has; `None` if there is no such upload any more.
+    pub(crate) async fn parts_of(&self, upload: &str) -> Result<Option<SentParts>, Failure> {
+        let (mut parts, mut after) = (SentParts::new(), 0_u16);
+        loop {
+            let marker = after.to_string();
+            let marker = ("part-number-marker", marker.as_str());
+            let parameters = vec![("max-parts", LISTED_PARTS_MAX), marker, ("uploadId", upload)];
+            let response = self.exchange("GET", parameters, vec![], Body::Empty).await?;
+            if response.status != 200 {
+                return match response.element("Error/Code").as_deref() {
+                    Some("NoSuchUpload") => Ok(None),
+                    // Whoever cannot list them sends all of them again.
+                    Some("AccessDenied" | "NotImplemented") => Ok(Some(parts)),
+                    _ => Err(response.failure()),
+                };
+            }
+            let (mut number, mut size, mut etag, mut has_more) = (0_u16, 0_u64, String::new(), false);
+            let read = reader::read(&response.body, |path, text| {
+                let text = text.trim();
+                match path {
+                    "ListPartsResult/Part/PartNumber" => number = text.parse().map_err(|_| MalformedXml)?,
+                    "ListPartsResult/Part/Size" => size = text.parse().map_err(|_| MalformedXml)?,
+                    "ListPartsResult/Part/ETag" => text.clone_into(&mut etag),
+                    "ListPartsResult/Part" => drop(parts.insert(number, (size, std::mem::take(&mut etag)))),
+                    "ListPartsResult/IsTruncated" => has_more = text == "true",
+                    _ => {}
+                }
+                Ok(())
+            });
+            read.map_err(|error| FailureKind::Doubtful.because(error.to_string()))?;
+            let last = parts.last_key_value().map_or(0, |(number, _)| *number);
+            if !has_more || last <= after {
+                return Ok(Some(parts));
+            }
+            after = last;
+        }
+    }
+
+    /// Fails unless only the object is missing: a bucket, or a server behind a proxy, can come back with it.
+    pub(crate) async fn confirm_absence(&self) -> Result<(), Failure> {
+        let response = self.exchange("GET", vec![], first_byte(), Body::Empty).await?;
+        match response.element("Error/Code").as_deref() {
+            Some("NoSuchKey") => Ok(()),
+            _ => Err(response.failure()),
+        }
+    }
+
+    /// Whether versioning is enabled for the bucket.
+    pub(crate) async fn has_versioning(&self) -> Result<bool, Failure> {
+        let response = self.bucket().request("GET", vec![("versioning", "")], vec![], Body::Empty).await;
+        let response =
+            response.map_err(|Failure { kind, why }| kind.because(format!("GetBucketVersioning: {why}")))?;
+        Ok(response.element("VersioningConfiguration/Status").as_deref() == Some("Enabled"))
+    }
+
+    /// Fails unless it is, so that a deletion destroys nothing.
+    pub(crate) async fn confirm_versioning(&self) -> Result<(), Failure> {
+        match self.has_versioning().await? {
+            true => Ok(()),
+            false => Err(FailureKind::Lasting
+                .because("the deletion could destroy a copy; enable versioning for the bucket there")),
+        }
+    }
+
+    /// The object that the key has at the target. With status 404 there is none, but perhaps a delete marker.
+    pub(crate) async fn newest(&self) -> Result<HttpResponse, Failure> {
+        let response = self.exchange("HEAD", vec![], vec![replica()], Body::Empty).await?;
+        match response.status {
+            200 | 404 if self.key.starts_with('/') && response.header("server") == Some("MinIO") => {
+                Err(FailureKind::Lasting
+                    .because("MinIO would drop the / at its beginning, and change another object"))
+            }
+            200 | 404 => Ok(response),
+            400 => {
+                // Only the answer to a GET says why.
+                let failure = self.request("GET", vec![], first_byte(), Body::Empty).await.err();
+                match failure.unwrap_or_else(|| response.failure()) {
+                    // It may say the same about every key.
+                    Failure { kind: FailureKind::NotUnderstood, why } if !self.is_bucket_usable().await => {
+                        Err(why.into())
+                    }
+                    failure => Err(failure),
+                }
+            }
+            _ => Err(response.failure()),
+        }
+    }
+
+    /// Whether the server answers, accepts the keys and has the bucket.
+    pub(crate) async fn is_bucket_usable(&self) -> bool {
+        let bucket = self.bucket();
+        bucket.exchange("HEAD", vec![], vec![], Body::Empty).await.is_ok_and(|answer| answer.status == 200)
+    }
+
+    /// Sends a request that must succeed.
+    pub(crate) async fn request(
+        &self,
+        method: &'static str,
+        parameters: Vec<(&str, &str)>,
+        headers: Vec<(String, String)>,
+        body: Body,
+    ) -> Result<HttpResponse, Failure> {
+        let response = self.exchange(method, parameters, headers, body).await?;
+        match response.status {
+            200..300 => Ok(response),
+            412 => Err(FailureKind::Doubtful.because("the object was changed there in the meantime")),
+            _ => Err(response.failure()),
+        }
+    }
+
+    /// Sends a request, and returns the answer whatever it is.
+    pub(crate) async fn exchange(
+        &self,
+        method: &'static str,
+        parameters: Vec<(&str, &str)>,
+        mut headers: Vec<(String, String)>,
+        body: Body,
+    ) -> Result<HttpResponse, String> {
+        let env = self.env;
+        let url = self.sign(method, &parameters, &mut headers);
+        let (blocks, received) = unbounded();
+        let (takes, taken) = env.queue(BLOCKS_AHEAD + 1);
+        // Dropped with this function.
+        let (_waits, awaited) = oneshot::channel();
+        let request = HttpRequest {
+            method,
+            url,
+            headers,
+            length: match &body {
+                Body::Empty => 0,
+                Body::Text(text) => text.len() as u64,
+                Body::Object(_, length) => *length,
+                Body::Message { head, object, .. } => {
+                    head.len() as u64 + object.as_ref().map_or(0, |(_, length)| *length)
+                }
+            },
+            body: received,
+            is_awaited: awaited,
+            answer_bytes_max: self.answer_bytes_max,
+            taken: Box::new(move || {
+                // The queue has space for all blocks on their way.
+                let _ = takes.send(());
+            }),
+        };
+        let answer = pin!(env.called_back(REQUEST_TIMEOUT, |answer| self.http.send(request, answer)));
+        let answer = match select(answer, pin!(send_body(env, body, blocks, &taken))).await {
+            // It may answer before it has the whole body.
+            Either::Left((answer, _)) => answer,
+            Either::Right((sent, answer)) => {
+                sent?;
+                env.timeout(ANSWER_TIMEOUT, answer).await.flatten()
+            }
+        };
+        answer.unwrap_or_else(|| Err("it does not answer".to_owned()))
+    }
+
+    /// Adds the signature to the headers of a request, and returns its URL.
+    fn sign(&self, method: &str, parameters: &[(&str, &str)], headers: &mut Vec<(String, String)>) -> String {
+        let ReplicationTarget { scheme, host, bucket, access_key, secret_key, region } = &*self.target;
+        let request = SignedParts {
+            method,
+            host,
+            path: &escape_path(&format!("/{bucket}/{}", self.key)),
+            query: &canonical_query(parameters),
+            headers: &headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect::<Vec<_>>(),
+            payload: UNSIGNED_PAYLOAD,
+        };
+        let now = i64::try_from(self.env.unix_millis() / 1000).unwrap_or(0);
+        let mut signer = Signer::new(access_key, secret_key, region, now);
+        let added = signer.sign(&request).map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let url = format!("{scheme}{host}{}", request.target());
+        headers.extend(added);
+        url
+    }
+}
+
+async fn send_body(
+    env: &Env,
+    body: Body,
+    blocks: UnboundedSender<Result<Bytes, String>>,
+    taken: &CoreReceiver<()>,
+) -> Result<(), String> {
+    // Fails if the request has ended, which the answer explains.
+    let push = |block| drop(blocks.unbounded_send(block));
+    let (head, stream, throttle) = match body {
+        Body::Empty => return Ok(()),
+        Body::Text(text) => (Bytes::from(text), None, Throttle::default()),
+        Body::Object(stream, _) => (Bytes::new(), Some(stream), Throttle::default()),
+        Body::Message { head, object, throttle } => (head, object.map(|(stream, _)| stream), throttle),
+    };
+    let (mut ahead, mut rest, mut stream) = (0, head, stream);
+    loop {
+        while !rest.is_empty() {
+            let block = rest.split_to(rest.len().min(throttle.part_bytes_max()));
+            throttle.wait_for(env, block.len()).await;
+            push(Ok(block));
+            ahead += 1;
+            if ahead == BLOCKS_AHEAD {
+                let next = env.timeout(BLOCK_TIMEOUT, taken.recv()).await;
+                next.ok_or("it stopped reading the object")?;
+                ahead -= 1;
+            }
+        }
+        let Some(stream) = &mut stream else { return Ok(()) };
+        rest = match stream.next().await {
+            Ok(Some(block)) => Bytes::copy_from_slice(&block),
+            Ok(None) => return Ok(()),
+            Err(error) => {
+                push(Err(error.to_string()));
+                return Err(format!("the object cannot be read: {error}"));
+            }
+        };
+    }
+}
+
+/// Marks a request as a copy, which is not copied again: two buckets can be copied to each other.
+pub(crate) fn replica() -> (String, String) {
+    (REPLICATION_STATUS.to_owned(), REPLICA.to_owned())
+}
+
+fn first_byte() -> Vec<(String, String)> {
+    vec![("range".to_owned(), "bytes=0-0".to_owned())]
+}

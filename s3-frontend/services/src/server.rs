@@ -1,0 +1,56 @@
+//! The server of one core, with all services.
+
+use crate::events::EventSender;
+use crate::{AllServices, batch, sites};
+use buckets_engine::object::store::Store;
+use buckets_env::{Env, Listener};
+use buckets_s3_core::server::{self, Metrics, NodeAdmin, Options};
+use buckets_tls::ServedCertificates;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// One core's S3 server. A clone is a handle to the same server.
+#[derive(Clone)]
+pub struct Server(server::Server);
+
+impl Server {
+    /// A server for core number `core`, which counts into that core's part of `metrics`.
+    pub fn new(
+        env: Env,
+        store: Store,
+        node_admin: Box<dyn NodeAdmin>,
+        metrics: Arc<Metrics>,
+        core: usize,
+        options: Options,
+    ) -> Server {
+        let services = Box::new(AllServices::default());
+        let server = server::Server::new(env, store, node_admin, services, metrics, core, options);
+        let shared = server.shared();
+        if shared.serves_clients() {
+            shared.store.handle_events(Rc::new(EventSender::new(shared)));
+        }
+        Server(server)
+    }
+
+    /// Starts to accept connections until the server drains; with `certificates` they are HTTPS.
+    pub fn spawn(&self, listener: Listener, certificates: Option<ServedCertificates>) {
+        self.0.spawn(listener, certificates);
+    }
+
+    /// Works on batch jobs, and with other sites, while this core leads the root group. For one server of each core.
+    pub fn work_on_jobs(&self) {
+        batch::run_jobs(self.0.shared());
+        sites::work_with_sites(self.0.shared());
+    }
+
+    /// See [`server::Server::drain`].
+    pub async fn drain(&self, timeout: Duration) -> bool {
+        self.0.drain(timeout).await
+    }
+
+    /// Connections that are open now.
+    pub fn connections(&self) -> usize {
+        self.0.connections()
+    }
+}

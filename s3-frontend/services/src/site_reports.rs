@@ -1,0 +1,119 @@
+//! What `info` and the metrics say about the other sites.
+//!
+//! What must hold: a report waits for no other site, and only briefly for the partitions here. What is not known is not shown as well.
+
+use crate::sites;
+use buckets_admin_api::{Concern, OtherSite, ServerInfo, Severity};
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::telemetry::metrics::metric_header;
+use std::fmt::Write;
+use std::time::Duration;
+
+/// Partitions without a leader would hold up the whole report.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// A site that is away or behind for less than this needs no attention: a restart takes as long.
+const NORMAL_SECONDS: u64 = 60;
+
+/// `None` if the partitions do not answer.
+pub(super) async fn other_sites(shared: &Shared) -> Option<Vec<OtherSite>> {
+    if !sites::is_site(shared) {
+        return Some(Vec::new());
+    }
+    Some(shared.env.timeout(STATUS_TIMEOUT, Box::pin(sites::status(shared))).await?.ok()?.others)
+}
+
+/// Adds the sites to the state of the deployment. Whoever may see that need not be allowed to see their URLs.
+pub(super) fn with_sites(mut info: ServerInfo, others: Option<Vec<OtherSite>>) -> ServerInfo {
+    match &others {
+        Some(others) => info.attention.extend(others.iter().flat_map(concerns)),
+        None => info.attention.push(warning(
+            "it is not known how far the other sites are behind".to_owned(),
+            "some partitions here do not answer".to_owned(),
+        )),
+    }
+    info.attention.sort_by_key(|concern| concern.severity);
+    info.sites = others.unwrap_or_default();
+    info.sites.iter_mut().for_each(|site| site.address.url.clear());
+    info
+}
+
+fn warning(title: String, detail: String) -> Concern {
+    let command = Some("bucketsctl site status".to_owned());
+    Concern { severity: Severity::Warning, title, detail, command, node: None, disk: None, is_job: false }
+}
+
+fn concerns(site: &OtherSite) -> Vec<Concern> {
+    let (name, mut found) = (&site.address.name, Vec::new());
+    let problems = site.problems.split_first().map(|(first, more)| match more.len() {
+        0 => first.clone(),
+        more => format!("{first} (and {more} more)"),
+    });
+    if let Some(seconds) = site.away_seconds.filter(|seconds| *seconds >= NORMAL_SECONDS) {
+        let cause = problems.map_or_else(String::new, |cause| format!("; the cause: {cause}"));
+        let detail = format!("writes continue here, and it catches up when it is back{cause}");
+        return vec![warning(format!("the site {name} has not answered for {}", span(seconds)), detail)];
+    }
+    if site.behind_seconds >= NORMAL_SECONDS {
+        let title = format!("the site {name} is {} behind", span(site.behind_seconds));
+        let detail = "it may lack what has changed here since then; writes continue here";
+        found.push(warning(title, detail.to_owned()));
+    }
+    // The problem of a site that is away is why it does not answer.
+    if let Some(problems) = problems.filter(|_| site.away_seconds.is_none()) {
+        found.push(warning(format!("something cannot be copied to or from the site {name}"), problems));
+    }
+    found.extend(
+        site.warnings
+            .iter()
+            .map(|detail| warning(format!("the site {name} needs attention"), detail.clone())),
+    );
+    found
+}
+
+fn span(seconds: u64) -> String {
+    match seconds / 60 {
+        minutes @ ..120 => format!("{minutes} min"),
+        minutes @ ..2880 => format!("{} h", minutes / 60),
+        minutes => format!("{} d", minutes / 1440),
+    }
+}
+
+type Gauge = (&'static str, &'static str, fn(&OtherSite) -> u64);
+
+const GAUGES: [Gauge; 6] = [
+    ("buckets_site_up", "1 while the other site answers.", |site| site.away_seconds.is_none().into()),
+    (
+        "buckets_site_behind_seconds",
+        "Age of the oldest change here that the other site may lack; 0 if it has all.",
+        |site| site.behind_seconds,
+    ),
+    (
+        "buckets_site_behind_changes",
+        "Changes of objects that wait for the other site, without those that only a comparison will find.",
+        |site| site.behind_changes,
+    ),
+    ("buckets_site_behind_bytes", "Length of their bodies; an estimate if they are many.", |site| {
+        site.behind_bytes
+    }),
+    ("buckets_site_comparing", "1 while a comparison with the other site is under way or due.", |site| {
+        site.comparison.is_some().into()
+    }),
+    (
+        "buckets_site_problems",
+        "Things that cannot be copied to or from the other site; `bucketsctl site status` names them.",
+        |site| site.problems.len() as u64,
+    ),
+];
+
+/// In Prometheus' text format.
+pub(super) async fn metrics(shared: &Shared) -> String {
+    let (others, mut out) = (other_sites(shared).await.unwrap_or_default(), String::new());
+    for (metric, help, value_of) in GAUGES {
+        metric_header(&mut out, metric, help, "gauge");
+        for site in &others {
+            // Writing to a string does not fail.
+            let _ = writeln!(out, "{metric}{{site=\"{}\"}} {}", site.address.name, value_of(site));
+        }
+    }
+    out
+}

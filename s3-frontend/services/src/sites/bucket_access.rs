@@ -1,0 +1,66 @@
+//! Keeps an object from reaching another site before the settings that decide who may read its bucket.
+//!
+//! Each change of a key carries the stamps of these settings, and the receiver stores nothing until it has merged them. Only the leader of a
+//! root group stamps and merges a bucket, because that takes several steps. So the sender and the receiver each wait for their leader.
+
+use super::buckets::{self, settings};
+use super::known::ABSENT;
+use super::message::{AccessStamps, Failure, NamedBucket};
+use buckets_ring::id::BucketId;
+use buckets_s3_core::server::Shared;
+use std::time::Duration;
+
+/// A leader normally needs less than a second. After this time, the change of the key fails and is sent again later.
+const WAIT_MAX: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Waits until the access settings that this node knows have stamps, and returns the stamps.
+pub(super) async fn stamps(shared: &Shared, name: &str, id: BucketId) -> Result<AccessStamps, Failure> {
+    let began = shared.env.now();
+    while shared.env.now().since(began) < WAIT_MAX {
+        let known = buckets::known(shared, name);
+        let bucket = buckets::shared_bucket(shared, name)
+            .filter(|bucket| bucket.id == id && known.id == id.to_string())
+            .ok_or("the bucket has just been removed")?;
+        let stamped = settings::access_hashes(&bucket).map(|(field, hash)| {
+            let (stamp, stamped_hash) = known.fields.get(&field).copied().unwrap_or((0, ABSENT));
+            (stamped_hash == hash).then_some((field, stamp))
+        });
+        // During a merge, a client may undo a change whose stamp is not recorded yet.
+        if known.incoming.is_none()
+            && let Some(mut stamps) = stamped.collect::<Option<AccessStamps>>()
+        {
+            stamps.retain(|_, stamp| *stamp > 0);
+            return Ok(stamps);
+        }
+        shared.env.sleep(POLL_INTERVAL).await;
+    }
+    Err(Failure::refusal(format!("the access settings of the bucket {name} are still changing")))
+}
+
+/// Waits until this site has the access settings with these stamps, or later ones.
+pub(super) async fn wait_for(
+    shared: &Shared,
+    named: &NamedBucket,
+    stamps: &AccessStamps,
+) -> Result<(), Failure> {
+    if stamps.is_empty() {
+        return Ok(());
+    }
+    let began = shared.env.now();
+    while shared.env.now().since(began) < WAIT_MAX {
+        if buckets::meant(shared, named)?.is_none() {
+            return Ok(());
+        }
+        let fields = buckets::known(shared, &named.name).fields;
+        if stamps.iter().all(|(field, stamp)| fields.get(field).is_some_and(|(own, _)| own >= stamp)) {
+            return Ok(());
+        }
+        shared.env.sleep(POLL_INTERVAL).await;
+    }
+    let why = format!(
+        "it has not taken over the access settings of the bucket {} yet; if this lasts, run `bucketsctl site status` there",
+        named.name
+    );
+    Err(Failure::refusal(why))
+}

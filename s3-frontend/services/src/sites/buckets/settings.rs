@@ -1,0 +1,265 @@
+//! The settings of a bucket as the fields of an item. Its rules for replication are not among them: they name targets of one site.
+
+use crate::sites::known::{ABSENT, Present, hash};
+use crate::sites::message::Failure;
+use crate::sites::state::SiteState;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use buckets_engine::api::{
+    BucketDocument, BucketInfo, BucketLock, DefaultEncryption, DefaultRetention, DocumentId, ObjectError,
+    RetentionMode, RetentionPeriod, SettingsChange, SharingChange, Versioning,
+};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::notification::{NotificationRules, target_of};
+use buckets_s3_core::server::Shared;
+use bytes::Bytes;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const VERSIONING: &str = "versioning";
+const LOCK: &str = "lock";
+const ENCRYPTION: &str = "encryption";
+const DEDUPLICATION: &str = "deduplication";
+/// The start of the fields that are documents. Their codes follow.
+const DOCUMENT: &str = "document/";
+/// As many as there can be buckets.
+const HASHES_MAX: usize = 100_000;
+
+/// The documents that decide who may read objects. Policies can ask for the tags of a bucket.
+const ACCESS: [BucketDocument; 8] = [
+    BucketDocument::Policy,
+    BucketDocument::Acl,
+    BucketDocument::Ownership,
+    BucketDocument::PublicAccessBlock,
+    BucketDocument::Tagging,
+    BucketDocument::Abac,
+    BucketDocument::Cors,
+    BucketDocument::Website,
+];
+
+/// The fields that decide who may read objects, and their hashes.
+pub(in crate::sites) fn access_hashes(bucket: &BucketInfo) -> impl Iterator<Item = (String, u64)> {
+    ACCESS.into_iter().map(|document| {
+        (format!("{DOCUMENT}{}", document.code()), bucket.document(document).map_or(ABSENT, |id| id.0))
+    })
+}
+
+fn document_of(field: &str) -> Option<BucketDocument> {
+    BucketDocument::of_code(field.strip_prefix(DOCUMENT)?.parse().ok()?)
+}
+
+fn documents(bucket: &BucketInfo) -> impl Iterator<Item = (String, BucketDocument, DocumentId)> {
+    let of_settings = [
+        (BucketDocument::Lifecycle, bucket.settings.lifecycle),
+        (BucketDocument::Notification, bucket.settings.notification),
+    ];
+    let all = of_settings
+        .into_iter()
+        .filter_map(|(document, id)| Some((document, id?)))
+        .chain(bucket.documents.iter().copied());
+    all.map(|(document, id)| (format!("{DOCUMENT}{}", document.code()), document, id))
+}
+
+/// The fields that are no documents.
+fn short_values(bucket: &BucketInfo) -> BTreeMap<String, Value> {
+    let settings = &bucket.settings;
+    let retention = |DefaultRetention { mode, period }| match period {
+        RetentionPeriod::Days(days) => (mode == RetentionMode::Compliance, days, false),
+        RetentionPeriod::Years(years) => (mode == RetentionMode::Compliance, years, true),
+    };
+    let values = [
+        (
+            VERSIONING,
+            (settings.versioning != Versioning::Off)
+                .then(|| json!(settings.versioning == Versioning::Enabled)),
+        ),
+        (LOCK, settings.lock.as_ref().map(|lock| json!([lock.default.map(retention)]))),
+        (
+            ENCRYPTION,
+            settings
+                .encryption
+                .as_ref()
+                .map(|default| json!([default.kms_key_id, default.bucket_key, default.has_two_layers])),
+        ),
+        (DEDUPLICATION, settings.deduplication().map(|_| json!(true))),
+    ];
+    values.into_iter().filter_map(|(field, value)| Some((field.to_owned(), value?))).collect()
+}
+
+/// Changes with every setting.
+pub(in crate::sites) fn fingerprint(bucket: &BucketInfo) -> u64 {
+    let documents: Vec<_> = documents(bucket).map(|(field, _, id)| (field, id.0)).collect();
+    hash(&to_json(&(bucket.id, short_values(bucket), documents)))
+}
+
+/// Fails with `OperationAborted` if they are changing.
+async fn document(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    document: BucketDocument,
+    id: DocumentId,
+) -> Result<Bytes, ObjectError> {
+    let text = shared.store.document(&bucket.name, document).await?;
+    text.filter(|text| DocumentId::of(text) == id).ok_or(ObjectError::OperationAborted)
+}
+
+async fn rules(shared: &Shared, bucket: &BucketInfo) -> Result<NotificationRules, ObjectError> {
+    let Some(id) = bucket.settings.notification else { return Ok(NotificationRules::default()) };
+    let text = document(shared, bucket, BucketDocument::Notification, id).await?;
+    serde_json::from_slice(&text)
+        .map_err(|_| ObjectError::Internal("this version cannot read the rules of a bucket".into()))
+}
+
+/// Its rules for notifications as a document of their own.
+async fn notifications(shared: &Shared, bucket: &BucketInfo) -> Result<Option<Bytes>, ObjectError> {
+    let rules = NotificationRules { replication: None, ..rules(shared, bucket).await? };
+    Ok((!rules.is_empty()).then(|| to_json(&rules).into()))
+}
+
+pub(super) async fn present(shared: &Shared, bucket: &BucketInfo) -> Result<Present, ObjectError> {
+    let mut hashes: BTreeMap<_, _> =
+        short_values(bucket).into_iter().map(|(field, value)| (field, hash(&to_json(&value)))).collect();
+    for (field, document, DocumentId(mut id)) in documents(bucket) {
+        if document == BucketDocument::Notification {
+            let known = SiteState::of(shared).notification_hashes.borrow().get(&id).copied();
+            let own = match known {
+                Some(known) => known,
+                None => notifications(shared, bucket).await?.map_or(ABSENT, |text| hash(&text)),
+            };
+            let mut all = SiteState::of(shared).notification_hashes.borrow_mut();
+            if all.len() >= HASHES_MAX {
+                all.clear();
+            }
+            all.insert(id, own);
+            id = own;
+        }
+        hashes.extend((id != ABSENT).then_some((field, id)));
+    }
+    Ok(Present { id: bucket.id.to_string(), hashes })
+}
+
+pub(in crate::sites) async fn present_of(
+    shared: &Shared,
+    bucket: Option<&BucketInfo>,
+) -> Result<Option<Present>, ObjectError> {
+    match bucket {
+        Some(bucket) => present(shared, bucket).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// `None` if they are changing.
+pub(super) async fn values(shared: &Shared, bucket: &BucketInfo) -> Option<BTreeMap<String, Value>> {
+    let mut values = short_values(bucket);
+    for (field, kind, id) in documents(bucket) {
+        let text = match kind {
+            BucketDocument::Notification => notifications(shared, bucket).await.ok()?,
+            _ => Some(document(shared, bucket, kind, id).await.ok()?),
+        };
+        values.extend(text.map(|text| (field, STANDARD.encode(text).into())));
+    }
+    Some(values)
+}
+
+fn text_of(value: &Value) -> Result<Bytes, Failure> {
+    Ok(value
+        .as_str()
+        .and_then(|text| STANDARD.decode(text).ok())
+        .ok_or("this version cannot read a setting")?
+        .into())
+}
+
+/// The documents with which a bucket is created, so that it is never without its policy.
+pub(super) fn first_documents(values: &BTreeMap<String, Value>) -> Vec<(BucketDocument, Bytes)> {
+    let all = values.iter().filter_map(|(field, value)| Some((document_of(field)?, text_of(value).ok()?)));
+    all.filter(|(document, _)| !matches!(document, BucketDocument::Lifecycle | BucketDocument::Notification))
+        .collect()
+}
+
+fn read<T: serde::de::DeserializeOwned>(value: &Value) -> Result<T, Failure> {
+    Ok(T::deserialize(value).map_err(|_| "this version cannot read a setting")?)
+}
+
+/// Gives a field the value of another site. Locks and replication need versioning and overrule its suspension: that is a new change then.
+pub(super) async fn set(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    field: &str,
+    value: Option<&Value>,
+) -> Result<(), Failure> {
+    let store = &shared.store;
+    let enable = async || match bucket.settings.versioning {
+        Versioning::Enabled => Ok(()),
+        _ => store.change_settings(bucket, SettingsChange::Versioning(Versioning::Enabled)).await,
+    };
+    let change = match (field, document_of(field), value) {
+        (VERSIONING, _, Some(Value::Bool(true))) => return Ok(enable().await?),
+        (VERSIONING, _, Some(_)) => {
+            if bucket.settings.lock.is_some() || rules(shared, bucket).await?.replication.is_some() {
+                return Ok(());
+            }
+            SettingsChange::SuspendVersioning { checked_rules: bucket.settings.notification }
+        }
+        (LOCK, _, Some(value)) => {
+            let (default,): (Option<(bool, u32, bool)>,) = read(value)?;
+            let retention = |(is_compliance, count, is_years)| DefaultRetention {
+                mode: if is_compliance { RetentionMode::Compliance } else { RetentionMode::Governance },
+                period: if is_years { RetentionPeriod::Years(count) } else { RetentionPeriod::Days(count) },
+            };
+            enable().await?;
+            SettingsChange::Lock(BucketLock { default: default.map(retention) })
+        }
+        // They cannot be switched off.
+        (VERSIONING | LOCK, _, None) => return Ok(()),
+        (ENCRYPTION, _, None) => SettingsChange::Encryption(None),
+        (ENCRYPTION, _, Some(value)) => {
+            let (kms_key_id, bucket_key, has_two_layers) = read(value)?;
+            SettingsChange::Encryption(Some(DefaultEncryption { kms_key_id, bucket_key, has_two_layers }))
+        }
+        (DEDUPLICATION, ..) => SettingsChange::Sharing(SharingChange::Deduplication(value.is_some())),
+        (_, Some(BucketDocument::Lifecycle), _) => SettingsChange::Lifecycle(value.map(text_of).transpose()?),
+        (_, Some(BucketDocument::Notification), _) => {
+            let theirs = value.map(rules_of).transpose()?.unwrap_or_default();
+            let all = NotificationRules { replication: rules(shared, bucket).await?.replication, ..theirs };
+            let rules = (!all.is_empty()).then(|| to_json(&all).into());
+            SettingsChange::Notification {
+                rules,
+                has_feed: all.has_feed,
+                replaces: bucket.settings.notification,
+            }
+        }
+        (_, Some(document), _) => {
+            let text = value.map(text_of).transpose()?;
+            return Ok(store.replace_document(bucket, document, bucket.document(document), text).await?);
+        }
+        (_, None, _) => return Err("this version does not know a setting".into()),
+    };
+    Ok(store.change_settings(bucket, change).await?)
+}
+
+fn rules_of(value: &Value) -> Result<NotificationRules, Failure> {
+    Ok(serde_json::from_slice(&text_of(value)?)
+        .map_err(|_| "this version cannot read its notification rules")?)
+}
+
+/// Fails if this site could take no writes with a setting: it has no master key, or its events would wait for ever.
+pub(super) async fn check(shared: &Shared, field: &str, value: &Value) -> Result<(), Failure> {
+    if field == ENCRYPTION {
+        shared.store.check_master_key().await?;
+    } else if document_of(field) == Some(BucketDocument::Notification) {
+        let is_known =
+            |name: &&str| shared.options.event_targets.as_ref().is_some_and(|targets| targets.has(name));
+        if let Some(name) = rules_of(value)?
+            .rules
+            .iter()
+            .map(|rule| target_of(&rule.arn).unwrap_or_default())
+            .find(|name| !is_known(name))
+        {
+            return Err(format!(
+                "its notifications need the target {name} in the configuration of this site"
+            )
+            .into());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,209 @@
+//! Requests to another site. They are signed like those of any administrator, and sent like those of replication.
+//!
+//! A body is the length of a message (4 bytes), the message, and perhaps the bytes of an object. Messages and answers are encrypted with the
+//! secret key, because they have the secrets of users. An answer only fits its request.
+
+use super::group::Site;
+use super::message::{Failure, Message};
+use super::state::SiteState;
+use crate::replication::failure::RequestOutcome;
+use crate::replication::target::{Body, RemoteObject};
+use buckets_admin_api::{RemoteKeys, RemoteLocation};
+use buckets_engine::object::get::BodyStream;
+use buckets_env::Env;
+use buckets_identity::access_key_record;
+use buckets_identity::sites::sealed_secret;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::protocol::s3::names::RESERVED_BUCKET;
+use buckets_s3_core::server::ReplicationTarget;
+use buckets_s3_core::server::Shared;
+use buckets_s3_core::server::admission::{LimitHolder, Throttle};
+use buckets_s3_core::server::services::PEER_KEY;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::digest::{SHA256, digest};
+use serde::de::DeserializeOwned;
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+/// The header with the id of the deployment that a message is for. Two sites have the same key in both directions, so one whose URL for the
+/// other leads to itself would take its own answers for deliveries. The first builds with sites neither send nor read it.
+pub(super) const RECEIVER: &str = "x-buckets-receiver";
+/// The longest message or answer.
+pub(super) const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// For the answer to a message without a large body.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Bodies up to this length are sent without asking whether they are needed.
+pub(super) const SMALL_BYTES_MAX: u64 = 256 << 10;
+/// With a limit of bandwidth, a core sends one request at a time for each so many bytes per second. So none waits long between its blocks.
+const BYTES_PER_SECOND_OF_REQUEST: u64 = 64 << 10;
+const LIMITED_REQUESTS: (u64, u64) = (4, 64);
+const LIMITED_PAUSE: Duration = Duration::from_millis(20);
+
+/// Encrypts and decrypts messages.
+pub(super) struct Seal(LessSafeKey);
+
+impl Seal {
+    pub(super) fn new(secret_key: &str) -> Seal {
+        let key = digest(&SHA256, format!("buckets sites\0{secret_key}").as_bytes());
+        let Ok(key) = UnboundKey::new(&AES_256_GCM, key.as_ref()) else {
+            unreachable!("the digest has the length of a key")
+        };
+        Seal(LessSafeKey::new(key))
+    }
+
+    /// `answers`: the start of the request, or nothing.
+    pub(super) fn close(&self, env: &Env, answers: &[u8], mut text: Vec<u8>) -> Vec<u8> {
+        let random = env.random_id();
+        let nonce: [u8; NONCE_LEN] = std::array::from_fn(|at| random[at]);
+        let closed = self.0.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::from(answers),
+            &mut text,
+        );
+        assert!(closed.is_ok(), "only texts of many gigabytes are refused");
+        [&nonce[..], &text].concat()
+    }
+
+    pub(super) fn open<'a>(&self, answers: &[u8], sealed: &'a mut [u8]) -> Option<&'a [u8]> {
+        let (nonce, text) = sealed.split_first_chunk_mut::<NONCE_LEN>()?;
+        Some(self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(answers), text).ok()?)
+    }
+
+    /// By what an answer names its request.
+    pub(super) fn start_of(sealed: &[u8]) -> Vec<u8> {
+        sealed.get(..NONCE_LEN).unwrap_or_default().to_vec()
+    }
+}
+
+pub(super) struct Channel<'a> {
+    pub(super) shared: &'a Shared,
+    target: ReplicationTarget,
+    seal: Seal,
+    /// See [`RECEIVER`]; not known before it has joined.
+    receiver: Option<String>,
+    /// The number of the site, and its limit.
+    limit: Option<(u8, NonZeroU64)>,
+}
+
+/// A request that is being sent within a limit.
+struct Limited<'a>(&'a Shared, u8);
+
+impl Drop for Limited<'_> {
+    fn drop(&mut self) {
+        SiteState::of(self.0).limited.borrow_mut().entry(self.1).and_modify(|count| *count -= 1);
+    }
+}
+
+/// Fails unless it is the URL of a server, without a path.
+pub(super) fn target_at(url: &str, access_key: &str, secret_key: &str) -> Result<ReplicationTarget, String> {
+    let location = RemoteLocation {
+        endpoint: Some(url.to_owned()),
+        bucket: RESERVED_BUCKET.to_owned(),
+        ..RemoteLocation::default()
+    };
+    let keys = RemoteKeys::AccessKey { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() };
+    let is_host = |host: &str| {
+        !host.is_empty()
+            && host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-_:[]".contains(letter))
+    };
+    let target = ReplicationTarget::new(&location, keys)
+        .filter(|target| matches!(&*target.scheme, "http://" | "https://") && is_host(&target.host));
+    target.ok_or_else(|| {
+        "the URL of a site is like https://HOST or http://HOST:PORT, without keys or a path".to_owned()
+    })
+}
+
+impl<'a> Channel<'a> {
+    /// With the keys of an administrator.
+    pub(super) fn at(
+        shared: &'a Shared,
+        url: &str,
+        access_key: &str,
+        secret_key: &str,
+    ) -> Result<Channel<'a>, Failure> {
+        Ok(Channel {
+            shared,
+            target: target_at(url, access_key, secret_key)?,
+            seal: Seal::new(secret_key),
+            receiver: None,
+            limit: None,
+        })
+    }
+
+    pub(super) fn to(shared: &'a Shared, site: &Site) -> Result<Channel<'a>, Failure> {
+        let record = shared.access.callers.records().get(&access_key_record(&site.access_key)).cloned();
+        let secret =
+            record.and_then(|record| shared.store.decrypt_secret(&site.access_key, &sealed_secret(&record)?));
+        let secret = secret.ok_or("the key for that site is gone: repeat `bucketsctl site add`")?;
+        let limit = site.bytes_per_second_max.and_then(NonZeroU64::new).map(|limit| (site.number, limit));
+        let receiver = Some(site.address.deployment_id.clone());
+        Ok(Channel { receiver, limit, ..Channel::at(shared, &site.address.url, &site.access_key, &secret)? })
+    }
+
+    /// Sends a message, whatever the limit of bandwidth is.
+    pub(super) async fn ask<T: DeserializeOwned>(&self, message: &Message) -> Result<T, Failure> {
+        let answer =
+            self.shared.env.timeout(TIMEOUT, self.exchange(message, None, Throttle::default())).await;
+        answer.ok_or("it does not answer")?
+    }
+
+    /// Sends a message and the bytes of an object.
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        message: &Message,
+        body: BodyStream,
+        length: u64,
+    ) -> Result<T, Failure> {
+        let (shared, body) = (self.shared, Some((Box::new(body), length)));
+        let Some((site, limit)) = self.limit else {
+            let exchange = self.exchange(message, body, Throttle::default());
+            return match length <= SMALL_BYTES_MAX {
+                true => shared.env.timeout(TIMEOUT, exchange).await.ok_or("it does not answer")?,
+                false => exchange.await,
+            };
+        };
+        let max = (limit.get() / BYTES_PER_SECOND_OF_REQUEST).clamp(LIMITED_REQUESTS.0, LIMITED_REQUESTS.1)
+            as usize;
+        while SiteState::of(shared).limited.borrow().get(&site).is_some_and(|count| *count >= max) {
+            shared.env.sleep(LIMITED_PAUSE).await;
+        }
+        *SiteState::of(shared).limited.borrow_mut().entry(site).or_default() += 1;
+        let _place = Limited(shared, site);
+        self.exchange(message, body, Throttle::of(shared, LimitHolder::Site(site), limit)).await
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        message: &Message,
+        object: Option<(Box<BodyStream>, u64)>,
+        throttle: Throttle,
+    ) -> Result<T, Failure> {
+        let remote =
+            RemoteObject::at(self.shared, &self.target, PEER_KEY).ok_or("this node cannot send requests")?;
+        let sealed = self.seal.close(&self.shared.env, &[], to_json(message));
+        let head = [&(sealed.len() as u32).to_le_bytes()[..], &sealed].concat().into();
+        let body = Body::Message { head, object, throttle };
+        let headers = self.receiver.iter().map(|id| (RECEIVER.to_owned(), id.clone())).collect();
+        let mut response =
+            remote.with_answers_up_to(MESSAGE_BYTES_MAX).exchange("POST", vec![], headers, body).await?;
+        match response.status {
+            200 => {}
+            404 | 405 | 501 => return Err("it is not Buckets, or runs a version without sites".into()),
+            _ => {
+                let why = response.failure().why;
+                let is_key = ["SignatureDoesNotMatch", "InvalidAccessKeyId"]
+                    .iter()
+                    .find(|code| why.starts_with(*code));
+                return Err(is_key
+                    .map_or(why, |code| format!("it does not accept the keys ({code})"))
+                    .into());
+            }
+        }
+        let text = self
+            .seal
+            .open(&Seal::start_of(&sealed), &mut response.body)
+            .ok_or("its answer is not that of a site")?;
+        serde_json::from_slice::<Result<T, Failure>>(text)
+            .map_err(|_| "this version cannot read its answer")?
+    }
+}

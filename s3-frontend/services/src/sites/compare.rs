@@ -1,0 +1,285 @@
+//! Compares the keys of buckets with another site, a range at a time, and sends what it lacks. That site does the same in the other direction.
+//!
+//! What must hold: a change that is in no queue is in a bucket that a later comparison includes. Its position is recorded, so the next leader
+//! of the root group continues it.
+
+use super::buckets;
+use super::channel::Channel;
+use super::group::{Group, Site};
+use super::held::{self, Held};
+use super::link::{self, Comparison, Link, Scope};
+use super::message::{Failure, Keys, Message};
+use super::send::Sender;
+use buckets_engine::api::{BucketInfo, ObjectError};
+use buckets_env::Instant;
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::server::Shared;
+use futures::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Keys that one digest stands for.
+const PAGE_KEYS: usize = 1000;
+/// Keys that are sent at the same time.
+const AT_ONCE: usize = 64;
+const INTERVAL: Duration = Duration::from_millis(500);
+/// How often the position is recorded.
+const RECORD_INTERVAL: Duration = Duration::from_secs(1);
+/// A page or a bucket that keeps failing while the site answers is left for the next comparison.
+const ATTEMPTS_MAX: u32 = 8;
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// That one follows after this time. After the same time without a third site, its last changes are passed on.
+const AGAIN_AFTER_MS: u64 = 10 * 60_000;
+/// How often a site is asked whether it accepts the buckets that are held.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
+/// Everything is compared so often.
+const EVERY_DAYS: u64 = 7;
+
+fn digest(keys: &[(String, u64)]) -> u64 {
+    super::known::hash(&to_json(&keys))
+}
+
+/// Answers [`Message::Compare`].
+pub(super) async fn answer(
+    shared: &Shared,
+    bucket: &BucketInfo,
+    (after, until): (&str, Option<&str>),
+    theirs: u64,
+) -> Result<Option<Keys>, ObjectError> {
+    let mut found = Keys { keys: Vec::new(), has_more: true };
+    while found.has_more && found.keys.len() <= PAGE_KEYS {
+        let from = found.keys.last().map_or(after, |(key, _)| key);
+        let page = shared.store.key_digests(bucket, from, until, PAGE_KEYS).await?;
+        found.keys.extend(page.keys);
+        found.has_more = page.has_more;
+    }
+    Ok((found.has_more || digest(&found.keys) != theirs).then_some(found))
+}
+
+/// Makes the comparisons with a site, as long as `group` returns one that has it.
+pub(super) async fn compare(shared: &Shared, number: u8, group: impl Fn() -> Option<Group>) {
+    let mut released = None::<Instant>;
+    while let Some(now) = group()
+        && let Some(site) = now.other(number)
+    {
+        if released.is_none_or(|released| shared.env.now().since(released) >= RELEASE_INTERVAL) {
+            shared.store.attempted(
+                "resume a bucket that another site has refused",
+                held::release(shared, site).await,
+            );
+            released = Some(shared.env.now());
+        }
+        let result = match Link::of(shared, number).running {
+            Some(comparison) => {
+                Comparer { shared, number, group: &group, comparison, recorded: shared.env.now() }.run().await
+            }
+            None => link::update(shared, number, |link| begin_if_due(shared, &now, link)).await,
+        };
+        if shared.store.attempted("compare objects with another site", result).is_none()
+            || Link::of(shared, number).running.is_none()
+        {
+            shared.env.sleep(INTERVAL).await;
+        }
+    }
+}
+
+fn begin_if_due(shared: &Shared, group: &Group, link: &mut Link) {
+    let now = shared.env.unix_millis();
+    if link.running.is_some() || link.away_since_unix_ms.is_some() {
+        return;
+    }
+    let lost = group
+        .others
+        .iter()
+        .filter_map(|site| Link::of(shared, site.number).away_since_unix_ms)
+        .map(|since| since + AGAIN_AFTER_MS);
+    let is_due = |began: u64| {
+        lost.chain([began + EVERY_DAYS * shared.store.day_ms()]).any(|due| began < due && due <= now)
+    };
+    if link.began_unix_ms.is_none_or(is_due) {
+        link.want(&Scope::default());
+    }
+    if let Some(scope) = link.wanted.take_if(|scope| scope.due_unix_ms <= now) {
+        if scope.buckets.is_none() {
+            link.began_unix_ms = Some(now);
+        }
+        link.running = Some(Comparison { scope, began_unix_ms: now, ..Comparison::default() });
+    }
+}
+
+struct Comparer<'a> {
+    shared: &'a Shared,
+    number: u8,
+    group: &'a dyn Fn() -> Option<Group>,
+    comparison: Comparison,
+    recorded: Instant,
+}
+
+/// What was done for a range of keys.
+#[derive(Default)]
+struct Page {
+    /// Its last key; `None` at the end of the bucket.
+    last: Option<String>,
+    keys: u64,
+    sent: Vec<(String, Result<u64, Failure>)>,
+}
+
+impl Comparer<'_> {
+    async fn run(mut self) -> Result<(), ObjectError> {
+        let shared = self.shared;
+        for bucket in shared.store.buckets().await? {
+            let Comparison { scope, progress, after, .. } = &mut self.comparison;
+            if bucket.name < progress.bucket
+                || scope.buckets.as_ref().is_some_and(|names| !names.contains(&bucket.name))
+            {
+                continue;
+            }
+            if bucket.name > progress.bucket {
+                (progress.bucket, *after) = (bucket.name.clone(), Some(String::new()));
+            }
+            if !self.compare_bucket(&bucket.name).await? {
+                return Ok(());
+            }
+        }
+        let (Comparison { scope, began_unix_ms, progress, unsent, .. }, now) =
+            (&self.comparison, shared.env.unix_millis());
+        let has_held = held::all(&shared.access.callers.records(), self.number).next().is_some();
+        let end = |link: &mut Link| {
+            if link.running.take_if(|running| running.began_unix_ms == *began_unix_ms).is_none() {
+                return;
+            }
+            if scope.buckets.is_none() || !unsent.is_empty() || link.compared_unix_ms.is_none() {
+                link.unsent.clone_from(unsent);
+            }
+            if progress.failed_keys > 0 {
+                // Of all buckets, so that its end says whether anything is left.
+                link.want(&Scope {
+                    buckets: None,
+                    missed_unix_ms: scope.missed_unix_ms.or(Some(*began_unix_ms)),
+                    due_unix_ms: now + AGAIN_AFTER_MS,
+                });
+            } else if scope.buckets.is_none() && !has_held {
+                link.compared_unix_ms = Some(*began_unix_ms);
+            }
+        };
+        link::update(shared, self.number, end).await
+    }
+
+    /// Returns false if this core is not to go on.
+    async fn compare_bucket(&mut self, name: &str) -> Result<bool, ObjectError> {
+        let (shared, mut attempts) = (self.shared, 0);
+        while let Some(after) = self.comparison.after.clone() {
+            let Some(site) = (self.group)().and_then(|group| group.other(self.number).cloned()) else {
+                return Ok(false);
+            };
+            let mut page = match Channel::to(shared, &site) {
+                Ok(channel) => self.page(&channel, &site, name, &after).await,
+                Err(failure) => Err(failure),
+            };
+            if attempts == ATTEMPTS_MAX || held::is_held(shared, self.number, name) {
+                self.hold_refused(name, &mut page).await?;
+            }
+            let is_passing =
+                |sent: &Result<u64, Failure>| sent.as_ref().is_err_and(|failure| !failure.is_lasting);
+            let Comparison { progress, unsent, after, .. } = &mut self.comparison;
+            for bytes in page.iter().flat_map(|page| &page.sent).filter_map(|(_, sent)| sent.as_ref().ok()) {
+                (progress.sent_keys, progress.sent_bytes) =
+                    (progress.sent_keys + 1, progress.sent_bytes + bytes);
+            }
+            let has_failed =
+                !page.as_ref().is_ok_and(|page| !page.sent.iter().any(|(_, sent)| is_passing(sent)));
+            if has_failed && attempts < ATTEMPTS_MAX {
+                attempts += u32::from(Link::of(shared, self.number).away_since_unix_ms.is_none());
+                shared.env.sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            let page = page.unwrap_or_else(|failure| Page {
+                sent: vec![(String::new(), Err(failure.why.into()))],
+                ..Page::default()
+            });
+            for (key, sent) in &page.sent {
+                progress.failed_keys += u64::from(is_passing(sent));
+                if let Err(failure) = sent {
+                    link::note(unsent, &format!("{name}/{key} cannot be sent: {}", failure.why));
+                }
+            }
+            (progress.keys, *after, attempts) = (progress.keys + page.keys, page.last, 0);
+            if shared.env.now().since(self.recorded) >= RECORD_INTERVAL {
+                self.recorded = shared.env.now();
+                let is_ours =
+                    |running: &&mut Comparison| running.began_unix_ms == self.comparison.began_unix_ms;
+                link::update(shared, self.number, |link| {
+                    link.running
+                        .iter_mut()
+                        .filter(is_ours)
+                        .for_each(|running| running.clone_from(&self.comparison))
+                })
+                .await?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Takes what the other site has refused out of a page, and holds the bucket for it.
+    async fn hold_refused(&self, name: &str, page: &mut Result<Page, Failure>) -> Result<(), ObjectError> {
+        let refused = match page {
+            Ok(page) => page
+                .sent
+                .extract_if(.., |(_, sent)| sent.as_ref().is_err_and(|failure| failure.is_refusal))
+                .last(),
+            Err(failure) if failure.is_refusal => {
+                let refused = (String::new(), Err(failure.clone()));
+                *page = Ok(Page::default());
+                Some(refused)
+            }
+            Err(_) => None,
+        };
+        let Some((key, Err(Failure { why, .. }))) = refused else { return Ok(()) };
+        let since_unix_ms = self.comparison.scope.missed_unix_ms.unwrap_or(self.comparison.began_unix_ms);
+        held::hold(self.shared, self.number, name, &Held { since_unix_ms, key, why }).await
+    }
+
+    async fn page(
+        &self,
+        channel: &Channel<'_>,
+        site: &Site,
+        name: &str,
+        after: &str,
+    ) -> Result<Page, Failure> {
+        let Some(bucket) = buckets::shared_bucket(self.shared, name) else { return Ok(Page::default()) };
+        // From then on, its changes are queued.
+        let has_site = bucket.settings.sites().is_some_and(|sites| sites.others.contains(&self.number));
+        let named = buckets::named(self.shared, &bucket)
+            .filter(|_| has_site)
+            .ok_or("the bucket is not ready for other sites yet")?;
+        let mut own = self.shared.store.key_digests(&bucket, after, None, PAGE_KEYS).await?;
+        let mut last = own.keys.last().filter(|_| own.has_more).map(|(key, _)| key.clone());
+        let compare = Message::Compare {
+            bucket: named.clone(),
+            after: after.to_owned(),
+            until: last.clone(),
+            digest: digest(&own.keys),
+        };
+        let Some(theirs) = channel.ask::<Option<Keys>>(&compare).await? else {
+            return Ok(Page { last, keys: own.keys.len() as u64, sent: Vec::new() });
+        };
+        if theirs.has_more {
+            let (reached, _) =
+                theirs.keys.last().filter(|(key, _)| key.as_str() > after).ok_or("it lists no keys")?;
+            own.keys.retain(|(key, _)| key <= reached);
+            last = Some(reached.clone());
+        }
+        let (own, theirs): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            (own.keys.into_iter().collect(), theirs.keys.into_iter().collect());
+        // Of a key that only the other site has, this one may have removals.
+        let differing: BTreeSet<&String> =
+            own.keys().chain(theirs.keys()).filter(|key| own.get(*key) != theirs.get(*key)).collect();
+        let sent = stream::iter(differing).map(async |key| {
+            let sender = Sender { channel, site, named: &named, bucket: &bucket, key };
+            (key.clone(), sender.all(0, !theirs.contains_key(key)).await)
+        });
+        let mut sent: Vec<_> = sent.buffer_unordered(AT_ONCE).collect().await;
+        sent.retain(|(key, sent)| sent.is_err() || own.contains_key(key));
+        Ok(Page { last, keys: own.len() as u64, sent })
+    }
+}

@@ -1,0 +1,95 @@
+//! Denies an identity while this site refuses a change of it: the change may have taken a permission away, and objects do not wait for it.
+//!
+//! A denial is a record of this site only. It holds the stamps that the identity lacks, and ends when the identity has them or is removed.
+//! It also ends when the other site hands over the identity and this one accepts it: stamps that were never recorded there never arrive.
+
+use super::group::{Group, record_change};
+use super::known::{Item, Known};
+use buckets_engine::api::{IdentityRecords, ObjectError};
+use buckets_identity::sites::{DENIAL_PREFIX, denial_record, is_in_effect};
+use buckets_s3_core::protocol::json::to_json;
+use buckets_s3_core::server::Shared;
+use std::collections::BTreeMap;
+
+/// Stamps that a denial keeps for each site, so that it fits a record. A merge brings all fields of an item at once.
+const FIELDS_MAX: usize = 16;
+
+/// The refused changes, by the number of the site that has sent them.
+type Refused = BTreeMap<u8, Known>;
+
+fn refused(records: &IdentityRecords, name: &str) -> Refused {
+    records
+        .get(&denial_record(name))
+        .and_then(|record| serde_json::from_slice(record).ok())
+        .unwrap_or_default()
+}
+
+fn lacks(records: &IdentityRecords, name: &str, theirs: &Known) -> bool {
+    let own = Known::of(records, name);
+    let has_news = !theirs.exists() || !own.later_fields(theirs).is_empty();
+    is_in_effect(records, name)
+        && (theirs.born > own.born || theirs.born == own.born && own.exists() && has_news)
+}
+
+async fn update(
+    shared: &Shared,
+    records: &IdentityRecords,
+    name: &str,
+    change: impl FnOnce(&mut Refused),
+) -> Result<(), ObjectError> {
+    let denial = denial_record(name);
+    let mut refused = refused(records, name);
+    change(&mut refused);
+    refused.retain(|_, theirs| lacks(records, name, theirs));
+    let change = record_change(records, &denial, (!refused.is_empty()).then(|| to_json(&refused).into()));
+    if change.next == change.present {
+        return Ok(());
+    }
+    shared.store.change_identities(vec![change]).await
+}
+
+/// Records that an item of the site `from` was refused.
+pub(super) async fn deny(shared: &Shared, from: u8, item: &Item) -> Result<(), ObjectError> {
+    let records = shared.access.callers.records();
+    let own = Known::of(&records, &item.name);
+    let fields = own.later_fields(&item.known).into_iter().map(|(field, stamped)| (field.clone(), stamped));
+    let lacking = Known { fields: fields.take(FIELDS_MAX).collect(), ..item.known.clone() };
+    update(shared, &records, &item.name, |refused| drop(refused.insert(from, lacking))).await
+}
+
+fn denied(records: &IdentityRecords) -> impl Iterator<Item = &str> {
+    records.range(DENIAL_PREFIX.to_owned()..).map_while(|(name, _)| name.strip_prefix(DENIAL_PREFIX))
+}
+
+/// The identities that are denied for changes of a site.
+pub(super) fn denied_for(records: &IdentityRecords, site: u8) -> impl Iterator<Item = &str> {
+    denied(records).filter(move |name| refused(records, name).contains_key(&site))
+}
+
+/// Ends the denial of an item that a site has handed over, and that was accepted. `before`: the records from before the site was asked, so that
+/// a denial for a later change stays.
+pub(super) async fn lift_accepted(shared: &Shared, before: &IdentityRecords, site: u8, name: &str) {
+    match update(shared, before, name, |refused| drop(refused.remove(&site))).await {
+        Err(ObjectError::OperationAborted) => {}
+        result => {
+            shared.store.attempted("end the denial of an identity", result);
+        }
+    }
+}
+
+/// The denials for changes of a site, as people are told.
+pub(super) fn problems(records: &IdentityRecords, site: u8) -> impl Iterator<Item = String> {
+    denied_for(records, site).map(|name| {
+        format!("{name} is denied here until its change there can be taken over, or it is removed")
+    })
+}
+
+/// Ends the denials whose changes were merged or overruled, or came from a site that is gone.
+pub(super) async fn lift(shared: &Shared, group: &Group) -> Result<(), ObjectError> {
+    let records = shared.access.callers.records();
+    for name in denied(&records) {
+        update(shared, &records, name, |refused| refused.retain(|site, _| group.other(*site).is_some()))
+            .await?;
+    }
+    Ok(())
+}

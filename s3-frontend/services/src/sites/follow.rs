@@ -1,0 +1,222 @@
+//! Takes over the buckets and identities of one other site, and records whether it answers.
+
+use super::channel::Channel;
+use super::group::{Group, Site};
+use super::known::{self, BUCKET, Item, Now};
+use super::link::{self, Link, PROBLEMS_MAX};
+use super::message::{Behind, Differences, Failure, Items, Message};
+use super::state::SiteState;
+use super::{buckets, denials, identities, join, survey};
+use buckets_engine::api::{Heard, heard_record};
+use buckets_env::Instant;
+use buckets_identity::sites::rank;
+use buckets_s3_core::server::Shared;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// A site that takes longer to say whether anything differs counts as away.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Before an item is tried again that could not be taken over.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Most of these end by themselves, so they are shown only after this time.
+const PROBLEM_AFTER: Duration = Duration::from_secs(5);
+/// How often a site is asked what it still has to send. Objects expire so much later.
+const HEARINGS_PER_DAY: u64 = 1440;
+const HEARING_INTERVAL_MIN: Duration = Duration::from_secs(3);
+/// A site counts as older for this time after an older node has answered. During an upgrade, its nodes answer differently.
+const OLDER_FOR: Duration = Duration::from_secs(10);
+/// Items that are asked for at once.
+const ITEMS_AT_ONCE: usize = 500;
+
+/// An item that could not be taken over.
+struct Stuck {
+    why: String,
+    since: Instant,
+    tried: Instant,
+}
+
+/// The result of asking a site for its buckets and identities.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pulled {
+    /// Both sites had the same.
+    Same,
+    /// It has handed over all buckets that differ. They go on differing while one of the sites refuses a change.
+    AllBuckets,
+    /// It has kept back a bucket that is changing.
+    Partly,
+}
+
+/// What has been noticed here: the [`survey::fingerprint`] of the items that all have their stamps.
+pub(super) type Noticed = std::cell::Cell<Option<u64>>;
+
+/// Follows a site as long as `group` returns one that has it.
+pub(super) async fn follow(
+    shared: &Shared,
+    number: u8,
+    noticed: &Noticed,
+    group: impl Fn() -> Option<Group>,
+) {
+    let (mut stuck, mut asked) = (BTreeMap::new(), None::<Instant>);
+    let hearing_interval =
+        Duration::from_millis(shared.store.day_ms() / HEARINGS_PER_DAY).max(HEARING_INTERVAL_MIN);
+    while let Some(group) = group()
+        && let Some(site) = group.other(number)
+    {
+        let fingerprint = noticed.get();
+        let began_unix_ms = shared.env.unix_millis();
+        let pulled = pull(shared, &group, site, &mut stuck).await;
+        let (now, unix_ms) = (shared.env.now(), shared.env.unix_millis());
+        // Otherwise it may have new lifecycle rules that it has not handed over yet.
+        let has_settings = pulled.as_ref().is_ok_and(|pulled| *pulled != Pulled::Partly)
+            && stuck.values().all(|stuck| now.since(stuck.since) >= PROBLEM_AFTER);
+        if has_settings && asked.is_none_or(|asked| now.since(asked) >= hearing_interval) {
+            asked = hear(shared, site, began_unix_ms).await.map(|()| now);
+        }
+        let lasting =
+            stuck.iter().filter(|(_, stuck)| now.since(stuck.since) >= PROBLEM_AFTER).take(PROBLEMS_MAX);
+        let problems: Vec<String> = match &pulled {
+            Ok(_) => {
+                let (since, dangling) = &*SiteState::of(shared).dangling.borrow();
+                let dangling = dangling
+                    .iter()
+                    .filter(|_| now.since(*since) >= PROBLEM_AFTER)
+                    .take(PROBLEMS_MAX)
+                    .cloned();
+                lasting
+                    .map(|(name, stuck)| format!("{name} cannot be taken over: {}", stuck.why))
+                    .chain(dangling)
+                    .collect()
+            }
+            Err(failure) => vec![failure.why.clone()],
+        };
+        let is_older = SiteState::of(shared)
+            .older_seen
+            .borrow()
+            .get(&number)
+            .is_some_and(|seen| now.since(*seen) < OLDER_FOR);
+        let record = |link: &mut Link| {
+            link.is_older = is_older;
+            link.away_since_unix_ms = pulled.is_err().then(|| link.away_since_unix_ms.unwrap_or(unix_ms));
+            link.problems.clear();
+            problems.iter().for_each(|problem| link::note(&mut link.problems, problem));
+            match pulled {
+                Ok(Pulled::Same) => (link.same_at, link.differs_since_unix_ms) = (fingerprint, None),
+                Err(_) if link.same_at == fingerprint => {}
+                _ => {
+                    (link.same_at, link.differs_since_unix_ms) =
+                        (None, link.differs_since_unix_ms.or(Some(unix_ms)))
+                }
+            }
+        };
+        if let (Err(failure), None) = (&pulled, Link::of(shared, number).away_since_unix_ms) {
+            tracing::warn!(site = site.address.name, why = failure.why, "another site does not answer");
+        }
+        shared
+            .store
+            .attempted("record the state of another site", link::update(shared, number, record).await);
+        shared.env.sleep(INTERVAL).await;
+    }
+}
+
+/// Records up to when this site has all changes of another one, for lifecycle rules. It had its settings at `unix_ms`.
+async fn hear(shared: &Shared, site: &Site, unix_ms: u64) -> Option<()> {
+    let channel = Channel::to(shared, site).ok()?;
+    let behind = match channel.ask::<Option<Behind>>(&Message::BehindByBucket).await {
+        Err(failure) if failure.is_unknown_message() => Behind {
+            all_ms: channel.ask::<Option<u64>>(&Message::Behind).await.ok()??,
+            held_ms: BTreeMap::new(),
+        },
+        answer => answer.ok()??,
+    };
+    let heard = Heard {
+        until_unix_ms: unix_ms.saturating_sub(behind.all_ms),
+        held: behind.held_ms.into_iter().map(|(bucket, ms)| (bucket, unix_ms.saturating_sub(ms))).collect(),
+    };
+    let id = heard_record(site.number);
+    let present = shared.store.jobs().get(&id).cloned();
+    shared.store.change_job(&id, present, Some(heard.encode().into())).await.ok()
+}
+
+async fn pull(
+    shared: &Shared,
+    group: &Group,
+    site: &Site,
+    stuck: &mut BTreeMap<String, Stuck>,
+) -> Result<Pulled, Failure> {
+    let (channel, day_ms) = (Channel::to(shared, site)?, shared.store.day_ms());
+    let since_unix_ms =
+        (shared.env.unix_millis() / day_ms).saturating_sub(survey::REMOVAL_DAYS).max(1) * day_ms;
+    let records = shared.access.callers.records();
+    let digests = survey::digests(shared, &records, since_unix_ms).await;
+    let (mut names, mut next, mut is_same) = (Vec::new(), Some(0), true);
+    while let Some(from) = next {
+        let survey = Message::Survey { digests: digests.clone(), since_unix_ms, from };
+        let found: Differences =
+            shared.env.timeout(SURVEY_TIMEOUT, channel.ask(&survey)).await.ok_or("it does not answer")??;
+        if !found.removed.is_subset(&group.removed) {
+            join::remove(shared, &found.removed).await?;
+            return Ok(Pulled::Partly);
+        }
+        if !found.orders_access {
+            SiteState::of(shared).older_seen.borrow_mut().insert(site.number, shared.env.now());
+        }
+        let differs = |(name, digest): &(String, u64)| known::digest(&records, name) != Some(*digest);
+        names.extend(found.items.into_iter().filter(differs).map(|(name, _)| name));
+        (next, is_same) = (found.next.filter(|next| *next > from), is_same && found.is_same);
+    }
+    let denied: BTreeSet<&str> = denials::denied_for(&records, site.number).collect();
+    names.retain(|name: &String| !denied.contains(name.as_str()));
+    names.extend(denied.iter().map(|name| (*name).to_owned()));
+    // Buckets come after their accounts.
+    names.sort_by_cached_key(|name| (rank(name).unwrap_or(usize::MAX), name.clone()));
+    let before = std::mem::take(stuck);
+    let now = shared.env.now();
+    let pauses = |name: &String| before.get(name).is_some_and(|stuck| now.since(stuck.tried) < RETRY_PAUSE);
+    let (paused, names): (Vec<_>, Vec<_>) = names.into_iter().partition(pauses);
+    let (mut rest, mut failed) = (&names[..], Vec::new());
+    let mut buckets_left = names.iter().filter(|name| name.starts_with(BUCKET)).count();
+    while !rest.is_empty() {
+        let asked = &rest[..rest.len().min(ITEMS_AT_ONCE)];
+        let (items, count): Items = channel.ask(&Message::Items(asked.to_vec())).await?;
+        buckets_left =
+            buckets_left.saturating_sub(items.iter().filter(|item| item.name.starts_with(BUCKET)).count());
+        let handed: Vec<&str> =
+            items.iter().filter_map(|item| denied.get(item.name.as_str()).copied()).collect();
+        let refused = take_over(shared, group, site.number, items).await;
+        for name in handed.into_iter().filter(|name| refused.iter().all(|(refused, _)| refused != name)) {
+            denials::lift_accepted(shared, &records, site.number, name).await;
+        }
+        failed.extend(refused);
+        rest = &rest[count.clamp(1, asked.len())..];
+    }
+    let since = |name: &String| before.get(name).map_or(now, |stuck| stuck.since);
+    stuck.extend(
+        failed.into_iter().map(|(name, why)| (name.clone(), Stuck { why, since: since(&name), tried: now })),
+    );
+    stuck.extend(before.into_iter().filter(|(name, _)| paused.contains(name)));
+    Ok(match buckets_left {
+        _ if is_same => Pulled::Same,
+        0 => Pulled::AllBuckets,
+        _ => Pulled::Partly,
+    })
+}
+
+/// Returns the names of the items that could not be taken over, and why.
+async fn take_over(shared: &Shared, group: &Group, from: u8, items: Vec<Item>) -> Vec<(String, String)> {
+    let (of_buckets, others): (Vec<_>, Vec<_>) =
+        items.into_iter().partition(|item| item.name.starts_with(BUCKET));
+    let now = || Now { unix_ms: shared.env.unix_millis(), site: group.own.number };
+    let failed = identities::take_over(shared, group, from, &others, &shared.store.identity_turn(true)).await;
+    let mut failed: Vec<_> = failed.into_iter().map(|(name, failure)| (name, failure.why)).collect();
+    for item in &of_buckets {
+        // Without the lock: a site may be away.
+        let emptied =
+            buckets::have_removals_arrived(shared, group, &item.name[BUCKET.len()..], &item.known).await;
+        let _one_at_a_time = SiteState::of(shared).changing.lock().await;
+        if let Err(failure) = buckets::merge(shared, group, item, emptied, now()).await {
+            failed.push((item.name.clone(), failure.why));
+        }
+    }
+    failed
+}

@@ -1,0 +1,39 @@
+//! Sites: deployments that keep their buckets, objects and identities equal, in every direction.
+//!
+//! Objects are *pushed*: each change is a row in a queue of its partition, as for replication ([`send`]). What no queue has is found by
+//! comparing digests ([`compare`]). Buckets and identities are *pulled* by the core that leads the root group ([`follow`]).
+//!
+//! What must hold:
+//! - Every message can be lost, repeated or late. Sites that have got the same changes are equal.
+//! - No object arrives before a change of access that was acknowledged before it was written ([`bucket_access`], [`identity_push`]).
+//! - No request of a client waits for another site, except a read of something that this one lacks ([`fetch`]).
+
+mod bucket_access;
+mod buckets;
+mod channel;
+mod compare;
+mod denials;
+mod fetch;
+mod follow;
+mod group;
+mod held;
+mod identities;
+mod identity_push;
+mod join;
+mod known;
+mod link;
+mod message;
+mod send;
+mod serve;
+mod state;
+mod status;
+mod survey;
+mod worker;
+
+pub(crate) use fetch::fetch;
+pub(crate) use join::{change, check_ways_back};
+pub(crate) use send::deliver;
+pub(crate) use serve::serve;
+pub(crate) use state::SiteState;
+pub(crate) use status::{is_site, status};
+pub(crate) use worker::work_with_sites;

@@ -1,0 +1,119 @@
+//! How far the other sites are behind this one.
+
+use super::group::Group;
+use super::link::{Link, PROBLEMS_MAX};
+use super::message::Behind;
+use super::survey::fingerprint;
+use super::{denials, held};
+use buckets_admin_api::{OtherSite, Sites};
+use buckets_engine::api::ObjectError;
+use buckets_s3_core::server::Shared;
+use futures::future::try_join_all;
+
+/// A refusal that has lasted for less is no problem yet: a new bucket causes some.
+const PROBLEM_AFTER_MS: u64 = 10_000;
+
+const OLDER_RELEASE: &str = "it runs an older release, so objects can arrive before changes of access, in both directions: upgrade it";
+
+/// Whether this deployment has other sites, as far as this node knows.
+pub(crate) fn is_site(shared: &Shared) -> bool {
+    Group::of(shared).is_some()
+}
+
+/// For how long a site has lacked changes of objects here; `None` before its first comparison has ended.
+pub(super) async fn behind(shared: &Shared, site: u8) -> Result<Option<Behind>, ObjectError> {
+    let backlog = shared.store.site_backlog(site, None).await?;
+    shared.store.check_may_be_site().await?;
+    // Before the link, because a bucket is released only after its comparison is recorded.
+    let records = shared.access.callers.records();
+    let (link, now) = (Link::of(shared, site), shared.env.unix_millis());
+    let is_first = link.began_unix_ms.is_none() || link.compared_unix_ms.is_none() && link.running.is_some();
+    // Not what a comparison has failed to send: that may never change.
+    let missed =
+        link.scopes().filter(|scope| scope.due_unix_ms == 0).filter_map(|scope| scope.missed_unix_ms);
+    let all_ms = missed.map(|unix_ms| now.saturating_sub(unix_ms)).fold(backlog.oldest_ms, u64::max);
+    let held_ms = held::all(&records, site)
+        .map(|(bucket, held)| (bucket.to_owned(), now.saturating_sub(held.since_unix_ms)))
+        .collect();
+    Ok((!is_first).then_some(Behind { all_ms, held_ms }))
+}
+
+/// Asks all partitions here, but no other site.
+pub(crate) async fn status(shared: &Shared) -> Result<Sites, ObjectError> {
+    let Some(group) = Group::of(shared) else { return Ok(Sites::default()) };
+    // First, because a change leaves its queue only after the comparison for it is recorded.
+    let backlogs =
+        try_join_all(group.others.iter().map(|site| shared.store.site_backlog(site.number, None))).await?;
+    let buckets = shared.store.buckets().await?;
+    let (fingerprint, now) = (fingerprint(shared, &buckets).await, shared.env.unix_millis());
+    let records = shared.access.callers.records();
+    let age = |unix_ms: u64| now.saturating_sub(unix_ms);
+    let others = group.others.iter().zip(backlogs).map(|(site, backlog)| {
+        let link = Link::of(shared, site.number);
+        let held: Vec<_> = held::all(&records, site.number).collect();
+        let waiting = held
+            .iter()
+            .take(PROBLEMS_MAX)
+            .map(|(bucket, held)| format!("objects of the bucket {bucket} wait: {}", held.why));
+        let first = link
+            .running
+            .as_ref()
+            .filter(|_| link.compared_unix_ms.is_none())
+            .map(|running| running.began_unix_ms);
+        let missed = link
+            .scopes()
+            .filter_map(|scope| scope.missed_unix_ms)
+            .chain(link.differs_since_unix_ms)
+            .chain(first)
+            .chain(held.iter().map(|(_, held)| held.since_unix_ms))
+            .map(age);
+        let is_refused = !backlog.why.is_empty()
+            && backlog.oldest_ms >= PROBLEM_AFTER_MS
+            && link.away_since_unix_ms.is_none();
+        let unsent = link
+            .running
+            .as_ref()
+            .map(|running| &running.unsent)
+            .filter(|unsent| !unsent.is_empty())
+            .unwrap_or(&link.unsent);
+        // It may lack what a third site has only sent here.
+        let lost = group
+            .others
+            .iter()
+            .filter(|third| third.number != site.number)
+            .filter_map(|third| Link::of(shared, third.number).away_since_unix_ms);
+        let is_due = link.wanted.is_some() || link.began_unix_ms.is_none() || lost.max() > link.began_unix_ms;
+        OtherSite {
+            address: site.address.clone(),
+            bytes_per_second_max: site.bytes_per_second_max,
+            away_seconds: link.away_since_unix_ms.map(|since| age(since) / 1000),
+            behind_seconds: missed.fold(backlog.oldest_ms, u64::max) / 1000,
+            behind_changes: backlog.changes + held.len() as u64,
+            behind_bytes: backlog.bytes,
+            has_same_settings: link.same_at == Some(fingerprint),
+            comparison: link
+                .running
+                .as_ref()
+                .map(|running| running.progress.clone())
+                .or_else(|| is_due.then(Default::default)),
+            compared_unix_ms: link.compared_unix_ms,
+            warnings: link.is_older.then(|| OLDER_RELEASE.to_owned()).into_iter().collect(),
+            problems: link
+                .problems
+                .iter()
+                .chain(unsent)
+                .cloned()
+                .chain(denials::problems(&records, site.number).take(PROBLEMS_MAX))
+                .chain(waiting)
+                .chain(is_refused.then_some(backlog.why))
+                .collect(),
+        }
+    });
+    let local =
+        buckets.iter().filter(|bucket| !bucket.settings.may_have_sites()).map(|bucket| bucket.name.clone());
+    Ok(Sites {
+        own: Some(group.own.address.clone()),
+        others: others.collect(),
+        local_buckets: local.collect(),
+    })
+}

@@ -1,0 +1,223 @@
+//! The work of the core that leads the root group: it stamps the changes of buckets and identities here, and starts the tasks for each site.
+
+use super::buckets::{self, settings};
+use super::follow::{Noticed, follow};
+use super::group::{self, Group, record_change};
+use super::known::{self, BUCKET, Known, Now};
+use super::link::{self, Link};
+use super::state::SiteState;
+use super::{compare, denials, held, identities, survey};
+use buckets_engine::api::{
+    BucketInfo, IdentityRecords, ObjectError, SITE_QUEUE, SettingsChange, SharingChange, heard_record,
+};
+use buckets_engine::core::Next;
+use buckets_s3_core::server::Shared;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often changes are looked for, and whether there are sites.
+const INTERVAL: Duration = Duration::from_millis(200);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Removals are remembered for this many days after all sites were found to know them: a request may be on its way, and clocks differ.
+const MARGIN_DAYS: u64 = 7;
+
+/// What a leader remembers between its steps.
+#[derive(Default)]
+struct Leader {
+    /// The version of the root group, and the identities, whose changes all have stamps.
+    seen: RefCell<Option<(u64, Arc<IdentityRecords>)>>,
+    noticed: Noticed,
+    /// The sites that have their tasks.
+    served: RefCell<BTreeSet<u8>>,
+}
+
+pub(crate) fn work_with_sites(shared: &Rc<Shared>) {
+    let leader = Rc::new(Leader::default());
+    shared.start_worker("sites", Next::After(IDLE_INTERVAL), async move |shared| {
+        if shared.draining.get() {
+            return Next::End;
+        }
+        let stored =
+            shared.store.leads_root().then(|| Group::stored(&shared.access.callers.records())).flatten();
+        let Some(group) = stored.clone().filter(|group| !group.others.is_empty()) else {
+            leader.seen.take();
+            leader.noticed.take();
+            SiteState::of(shared).is_mended.set(false);
+            if stored.is_some() && leader.served.borrow().is_empty() {
+                shared.store.attempted("clean up after leaving the other sites", clean_up(shared).await);
+            }
+            return Next::After(IDLE_INTERVAL);
+        };
+        match step(shared, &group, &leader).await {
+            // A client was faster.
+            Err(ObjectError::OperationAborted) => {}
+            result => drop(shared.store.attempted("find changes for other sites", result)),
+        }
+        for number in group
+            .others
+            .iter()
+            .map(|site| site.number)
+            .filter(|number| leader.served.borrow_mut().insert(*number))
+        {
+            let (shared, leader, id) = (shared.clone(), leader.clone(), group.id.clone());
+            shared.store.clone().spawn_part_of_step(async move {
+                let group = || {
+                    Group::of(&shared)
+                        .filter(|group| group.id == id && shared.store.leads_root() && !shared.draining.get())
+                };
+                let tasks = (
+                    follow(&shared, number, &leader.noticed, group),
+                    compare::compare(&shared, number, group),
+                );
+                // Each can be interrupted at any time, as by a crash.
+                futures::future::select(Box::pin(tasks.0), Box::pin(tasks.1)).await;
+                leader.served.borrow_mut().remove(&number);
+            });
+        }
+        Next::After(INTERVAL)
+    });
+}
+
+async fn step(shared: &Shared, group: &Group, leader: &Leader) -> Result<(), ObjectError> {
+    let version = shared.store.root_version();
+    let seen = leader.seen.borrow().clone();
+    if seen.as_ref().is_some_and(|(seen, _)| *seen == version) {
+        return Ok(());
+    }
+    let _one_at_a_time = SiteState::of(shared).changing.lock().await;
+    let buckets = shared.store.buckets().await?;
+    let fingerprint = survey::fingerprint(shared, &buckets).await;
+    let records = shared.access.callers.records();
+    let now = Now { unix_ms: shared.env.unix_millis(), site: group.own.number };
+    // One that fails must not hold up the others.
+    let mut result = set_sites(shared, &buckets, group).await;
+    let has_new_records = seen.as_ref().is_none_or(|(_, seen)| !Arc::ptr_eq(seen, &records));
+    // Also with the same fingerprint: a client may have undone what was just taken over.
+    if has_new_records || leader.noticed.get() != Some(fingerprint) {
+        result = result
+            .and(notice_identities(shared, &records, seen.as_ref().map(|(_, seen)| &**seen), now).await);
+        result = result.and(notice_buckets(shared, &buckets, now).await);
+    }
+    if has_new_records && !SiteState::of(shared).is_mended.get() {
+        result = result.and(identities::mend(shared).await);
+    }
+    result.and(denials::lift(shared, group).await)?;
+    leader.noticed.set(Some(fingerprint));
+    leader.seen.replace(Some((version, records)));
+    remove_links(shared, group).await?;
+    forget_removals(shared, group).await
+}
+
+/// Tells the partitions which sites have each bucket.
+async fn set_sites(shared: &Shared, buckets: &[Arc<BucketInfo>], group: &Group) -> Result<(), ObjectError> {
+    let (wanted, mut result) = (group.numbers(), Ok(()));
+    for bucket in buckets
+        .iter()
+        .filter(|bucket| bucket.settings.may_have_sites() && bucket.settings.sites() != wanted.as_ref())
+    {
+        let change = SettingsChange::Sharing(SharingChange::Sites(wanted.clone()));
+        result = result.and(shared.store.change_settings(bucket, change).await);
+    }
+    result
+}
+
+async fn notice_identities(
+    shared: &Shared,
+    records: &IdentityRecords,
+    seen: Option<&IdentityRecords>,
+    now: Now,
+) -> Result<(), ObjectError> {
+    let differs = |name: &str| seen.is_some_and(|seen| seen.get(name) != records.get(name));
+    let mut changes = Vec::new();
+    for name in identities::changed(shared, records, seen).await {
+        if differs(&name) && differs(&known::record_name(&name)) {
+            // Another core may have merged what a site has pushed.
+            SiteState::of(shared).is_mended.set(false);
+        }
+        changes.extend(identities::notice(records, &name, now));
+        shared.env.yield_if_needed().await;
+    }
+    identities::commit(shared, changes).await.pop().map_or(Ok(()), |(_, error)| Err(error))
+}
+
+async fn notice_buckets(shared: &Shared, buckets: &[Arc<BucketInfo>], now: Now) -> Result<(), ObjectError> {
+    let records = shared.access.callers.records();
+    let existing = known::all(&records, BUCKET)
+        .filter(|(_, record)| known::head(record).1.is_none())
+        .map(|(name, _)| &name[BUCKET.len()..]);
+    let names: BTreeSet<&str> = existing.chain(buckets.iter().map(|bucket| bucket.name.as_str())).collect();
+    let mut result = Ok(());
+    for name in names {
+        let present = settings::present_of(shared, buckets::shared_bucket(shared, name).as_deref()).await?;
+        if !Known::of(&records, &buckets::item_name(name)).describes(present.as_ref()) {
+            result = result.and(buckets::notice(shared, name, now).await.map(drop));
+        }
+        shared.env.yield_if_needed().await;
+    }
+    result
+}
+
+/// Removes the records of the work with former sites.
+async fn remove_links(shared: &Shared, group: &Group) -> Result<(), ObjectError> {
+    held::remove_former(shared, group).await?;
+    let jobs = shared.store.jobs();
+    let is_former = |id: &String| {
+        id.starts_with(SITE_QUEUE)
+            && group
+                .others
+                .iter()
+                .all(|site| link::id(site.number) != *id && heard_record(site.number) != *id)
+    };
+    for (id, record) in jobs.iter().filter(|(id, _)| is_former(id)) {
+        shared.store.change_job(id, Some(record.clone()), None).await?;
+    }
+    Ok(())
+}
+
+/// Removes what is known of the items that were removed before a time; of all items if that is `None`.
+async fn forget_items(shared: &Shared, before_unix_ms: Option<u64>) -> Result<(), ObjectError> {
+    let records = shared.access.callers.records();
+    let is_old = |record: &[u8]| {
+        before_unix_ms.is_none_or(|before| known::head(record).1.is_some_and(|removed| removed < before))
+    };
+    let old = known::all(&records, "").filter(|(_, record)| is_old(record));
+    let changes = old
+        .map(|(name, _)| (name.to_owned(), vec![record_change(&records, &known::record_name(name), None)]));
+    identities::commit(shared, changes.collect()).await.pop().map_or(Ok(()), |(_, error)| Err(error))
+}
+
+/// Forgets the removals that all sites know of, at most once a day.
+async fn forget_removals(shared: &Shared, group: &Group) -> Result<(), ObjectError> {
+    let day_ms = shared.store.day_ms();
+    let complete = |link: Link| {
+        link.compared_unix_ms
+            .filter(|_| link.differs_since_unix_ms.is_none() && link.away_since_unix_ms.is_none())
+    };
+    let compared = group.others.iter().map(|site| complete(Link::of(shared, site.number)).unwrap_or(0)).min();
+    let before = compared.unwrap_or(0).min(shared.env.unix_millis()).saturating_sub(MARGIN_DAYS * day_ms);
+    if before < group.forgets_before_unix_ms + day_ms {
+        return Ok(());
+    }
+    forget_items(shared, Some(before)).await?;
+    group::update(shared, &[], |stored| {
+        if stored == group {
+            stored.forgets_before_unix_ms = before;
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// After this deployment has left its group. The record of that goes last.
+async fn clean_up(shared: &Shared) -> Result<(), ObjectError> {
+    let records = shared.access.callers.records();
+    let left = Group::default();
+    set_sites(shared, &shared.store.buckets().await?, &left).await?;
+    remove_links(shared, &left).await?;
+    denials::lift(shared, &left).await?;
+    forget_items(shared, None).await?;
+    shared.store.change_identities(vec![record_change(&records, group::RECORD, None)]).await
+}

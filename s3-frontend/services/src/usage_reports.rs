@@ -1,0 +1,216 @@
+//! The usage of buckets and users that administrators and metrics see.
+
+use crate::sharing;
+use buckets_admin_api::{BucketUsage, Compression, ETags, ForkSource, Quota, UserUsage};
+use buckets_engine::api::{
+    AccountId, BucketDocument, BucketInfo, DocumentId, ETagDigest, ObjectError, Usage,
+};
+use buckets_engine::object::store::Store;
+use buckets_env::Env;
+use buckets_identity::{Records, User, UserQuota, list_of_account};
+use buckets_policy::Action;
+use buckets_s3_core::protocol::s3::error::S3Result;
+use buckets_s3_core::server::access::Access;
+use buckets_s3_core::server::access::usage::QuotaHolder;
+use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::telemetry::metrics::metric_header;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The metrics show the largest buckets, and as many users: each one is a time series.
+const BUCKETS_IN_METRICS_MAX: usize = 1000;
+/// Metrics do not wait longer for partitions without a leader.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The buckets on which the caller may do this, with what they hold.
+pub(super) async fn usages(call: &Call<'_>, action: Action) -> S3Result<Vec<BucketUsage>> {
+    let mut usages = Vec::new();
+    for (bucket, usage) in buckets_with_usage(&call.store).await? {
+        if call.is_admin_on(action, &bucket.name).await? {
+            usages.push(bucket_usage(call, &bucket, usage).await?);
+        }
+    }
+    Ok(usages)
+}
+
+/// A bucket with what it holds.
+pub(super) async fn bucket_usage(
+    call: &Call<'_>,
+    bucket: &BucketInfo,
+    usage: Usage,
+) -> S3Result<BucketUsage> {
+    let (mut quota, mut compression) = (Quota::default(), Compression::default());
+    let mut etags = ETags::default();
+    let documents = [BucketDocument::Quota, BucketDocument::Compression, BucketDocument::ETags];
+    if documents.iter().any(|document| bucket.document(*document).is_some()) {
+        let access = call.bucket_access(&bucket.name).await?;
+        quota = access.quota;
+        etags = match access.etags {
+            ETagDigest::Md5 => ETags::Md5,
+            ETagDigest::Crc64Nvme => ETags::Crc64Nvme,
+        };
+        if let Some(rules) = access.compression.as_deref() {
+            compression = Compression {
+                suffixes: rules.suffixes.clone(),
+                types: rules.types.clone(),
+                gzip: access.gzip,
+            };
+        }
+    }
+    let sharing = bucket.settings.sharing.clone().unwrap_or_default();
+    Ok(BucketUsage {
+        name: bucket.name.clone(),
+        account: bucket.owner.as_str().to_owned(),
+        created_unix_ms: bucket.created_unix_ms,
+        objects: usage.objects,
+        noncurrent_versions: usage.noncurrent_versions,
+        bytes: usage.bytes,
+        quota,
+        compression,
+        etags,
+        is_gateway: bucket.settings.gateway().is_some(),
+        deduplication: sharing.deduplication.is_some(),
+        snapshots: sharing.complete_snapshots().count(),
+        snapshot_schedule: sharing::schedule_of(bucket),
+        fork_of: (call.store.source_of(bucket)).map(|(source, snapshot)| ForkSource {
+            bucket: source.name.clone(),
+            snapshot: snapshot.version.to_string(),
+        }),
+    })
+}
+
+pub(super) async fn buckets_with_usage(store: &Store) -> Result<Vec<(Arc<BucketInfo>, Usage)>, ObjectError> {
+    let usages = store.usage_of_all().await?;
+    let buckets = store.buckets().await?.into_iter();
+    Ok(buckets.map(|bucket| (bucket.clone(), usages.get(&bucket.id).copied().unwrap_or_default())).collect())
+}
+
+/// What the users of an account have in the buckets that they have created.
+pub(super) async fn user_usages(
+    store: &Store,
+    records: &Records,
+    account: &str,
+) -> Result<Vec<UserUsage>, ObjectError> {
+    let mut buckets = buckets_with_usage(store).await?;
+    buckets.retain(|(bucket, _)| bucket.owner.as_str() == account);
+    let creators = creators(store.env(), records, &buckets).await;
+    let usages = creators.into_iter().map(|Creator { name, buckets, usage, quota, .. }| UserUsage {
+        name,
+        buckets,
+        objects: usage.objects,
+        noncurrent_versions: usage.noncurrent_versions,
+        bytes: usage.bytes,
+        quota,
+    });
+    Ok(usages.collect())
+}
+
+/// The quota of a user as the API shows it.
+pub(super) fn of_user(records: &Records, account: &str, user: &User) -> Quota {
+    let UserQuota { bytes, objects } = UserQuota::of(records, account, user.id_hash());
+    Quota { bytes, objects }
+}
+
+/// A user, and what the buckets hold that it has created.
+struct Creator {
+    account: AccountId,
+    name: String,
+    buckets: usize,
+    usage: Usage,
+    quota: Quota,
+}
+
+/// The users who have created these buckets, by account and name. Those who were removed since are missing.
+async fn creators(env: &Env, records: &Records, buckets: &[(Arc<BucketInfo>, Usage)]) -> Vec<Creator> {
+    // Every node knows the ids of documents, so no document has to be read.
+    let mut of_accounts: BTreeMap<AccountId, BTreeMap<u64, (usize, Usage)>> = BTreeMap::new();
+    for (bucket, usage) in buckets {
+        if let Some(DocumentId(creator)) = bucket.document(BucketDocument::Creator) {
+            let (count, sum) = of_accounts.entry(bucket.owner).or_default().entry(creator).or_default();
+            *count += 1;
+            *sum += *usage;
+        }
+    }
+    let mut creators = Vec::new();
+    for (account, sums) in of_accounts {
+        for (name, user) in list_of_account::<User>(records, account.as_str()) {
+            if let Some(&(buckets, usage)) = sums.get(&user.id_hash()) {
+                let quota = of_user(records, account.as_str(), &user);
+                creators.push(Creator { account, name: name.to_owned(), buckets, usage, quota });
+            }
+            env.yield_if_needed().await;
+        }
+    }
+    creators
+}
+
+/// What accounts and the largest buckets and users hold, and their quotas, in Prometheus' text format. Every node says the same. Nothing if a
+/// partition does not answer.
+pub(super) async fn metrics(store: &Store, access: &Access) -> String {
+    let mut out = String::new();
+    let asked = Box::pin(buckets_with_usage(store));
+    let Some(Ok(mut buckets)) = store.env().timeout(METRICS_TIMEOUT, asked).await else { return out };
+    if let Some(Ok(info)) =
+        store.env().timeout(METRICS_TIMEOUT, Box::pin(sharing::info(store, &buckets))).await
+    {
+        sharing::write_metrics(&mut out, &info);
+    }
+    let mut accounts: BTreeMap<AccountId, Usage> = BTreeMap::new();
+    buckets.iter().for_each(|(bucket, usage)| *accounts.entry(bucket.owner).or_default() += *usage);
+    let mut users = creators(store.env(), &access.callers.records(), &buckets).await;
+    users.sort_by_key(|user| Reverse(user.usage.bytes));
+    users.truncate(BUCKETS_IN_METRICS_MAX);
+    buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
+    buckets.truncate(BUCKETS_IN_METRICS_MAX);
+    let mut quotas = vec![Quota::default(); buckets.len()];
+    let read_quotas = async {
+        for ((bucket, _), quota) in buckets.iter().zip(&mut quotas) {
+            *quota = access.usages.quota(bucket).await.unwrap_or_default();
+        }
+    };
+    // Those that were read are remembered, so the next request gets further.
+    store.env().timeout(METRICS_TIMEOUT, Box::pin(read_quotas)).await;
+    let buckets: Vec<_> = buckets
+        .iter()
+        .zip(quotas)
+        .map(|((bucket, usage), quota)| (format!("bucket=\"{}\"", bucket.name), *usage, quota))
+        .collect();
+    let accounts: Vec<_> = accounts
+        .into_iter()
+        .map(|(account, usage)| {
+            (format!("account=\"{account}\""), usage, access.callers.quota(QuotaHolder::Account(account)))
+        })
+        .collect();
+    let users: Vec<_> = users
+        .into_iter()
+        .map(|Creator { account, name, usage, quota, .. }| {
+            (format!("account=\"{account}\",user=\"{name}\""), usage, quota)
+        })
+        .collect();
+    for (holder, whose, samples) in [
+        ("bucket", "a bucket", buckets),
+        ("account", "all buckets of an account", accounts),
+        ("user", "the buckets that a user has created", users),
+    ] {
+        let mut write = |name: &str, help: &str, value: fn(&Usage, &Quota) -> Option<u64>| {
+            let name = format!("buckets_{holder}_{name}");
+            metric_header(&mut out, &name, &format!("{help} of {whose}."), "gauge");
+            for (labels, usage, quota) in &samples {
+                if let Some(value) = value(usage, quota) {
+                    let _ = writeln!(out, "{name}{{{labels}}} {value}");
+                }
+            }
+        };
+        write("objects", "Current objects", |usage, _| Some(usage.objects));
+        write("noncurrent_versions", "Noncurrent versions and delete markers", |usage, _| {
+            Some(usage.noncurrent_versions)
+        });
+        write("bytes", "Length of all objects and versions", |usage, _| Some(usage.bytes));
+        write("quota_objects", "Quota for the number of objects and versions", |_, quota| quota.objects);
+        write("quota_bytes", "Quota for the length of all objects and versions", |_, quota| quota.bytes);
+    }
+    out
+}

@@ -1,0 +1,291 @@
+//! `bucketsctl batch`: the same for many objects. The deployment works on it as a job, whether or not this command waits for its end.
+
+use super::job::{no_such_job, not_done, progress_of};
+use super::key_list::{KeyList, KeysFormat};
+use super::listing::{Listing, Page};
+use super::progress::{interruption, show_progress};
+use super::{Consent, CtlError, Output, ServerArgs, read_bytes};
+use buckets_admin_api::{BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ObjectName, Objects};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_tools_node::text::escape::tell;
+use buckets_tools_node::verdict::Exit;
+use sha2::{Digest, Sha256};
+use signal_hook::consts::SIGINT;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the server may be away while this command waits for a job.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum BatchCommand {
+    /// Delete objects
+    Delete(DeleteArgs),
+    /// Copy objects, within a bucket or to another one
+    Copy(CopyArgs),
+    /// Copy objects and delete each one after it was copied, unless it has changed in the meantime
+    Move(CopyArgs),
+    /// Restore objects that were deleted in a versioned bucket
+    Restore(BatchArgs),
+    /// Copy objects that the targets of the bucket's replication rules lack, or of which they only have older copies. Use it for objects
+    /// written before there were rules
+    Replicate(BatchArgs),
+    /// Replace the tags of objects
+    Tag(TagArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DeleteArgs {
+    /// Permanently remove all versions, including old ones
+    #[arg(long)]
+    all_versions: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    batch: BatchArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct CopyArgs {
+    /// The destination: a bucket, and a prefix that replaces PREFIX in the keys
+    #[arg(long, value_name = "BUCKET[/PREFIX]")]
+    to: Place,
+    #[command(flatten)]
+    batch: BatchArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TagArgs {
+    /// A tag; may be repeated. All other tags are removed
+    #[arg(long = "tag", value_name = "NAME=VALUE", required_unless_present = "remove_all")]
+    tags: Vec<String>,
+    /// Remove all tags
+    #[arg(long, conflicts_with = "tags")]
+    remove_all: bool,
+    #[command(flatten)]
+    batch: BatchArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct BatchArgs {
+    /// The objects: all in a bucket, or those whose keys begin with a prefix. Objects that change after the start are skipped
+    #[arg(value_name = "BUCKET[/PREFIX]")]
+    objects: Place,
+    /// Only objects with the keys in this file: one per line, or BUCKET,KEY as in a manifest of AWS; `-` reads standard input. It is stored next to the report
+    #[arg(long, value_name = "FILE", requires = "report")]
+    keys: Option<PathBuf>,
+    /// What the lines of --keys are [default: recognized; a file that can be read in both ways is refused]
+    #[arg(long, value_name = "FORMAT", requires = "keys", conflicts_with = "keys_in")]
+    keys_format: Option<KeysFormat>,
+    /// Only objects with the keys in this object, one per line
+    #[arg(long, value_name = "BUCKET/KEY", conflicts_with = "keys")]
+    keys_in: Option<Place>,
+    /// Write the result for each object to new objects there, one line of JSON each
+    #[arg(long, value_name = "BUCKET[/PREFIX]")]
+    report: Option<Place>,
+    /// Change nothing, only count and report what would be done
+    #[arg(long)]
+    dry_run: bool,
+    /// Objects at the same time
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=100))]
+    parallel: u16,
+    /// Return immediately: `bucketsctl job` shows, pauses and cancels the job. Without this, Ctrl-C cancels it
+    #[arg(long)]
+    detach: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+/// A bucket and the beginning of some keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Place {
+    bucket: String,
+    prefix: String,
+}
+
+impl FromStr for Place {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Place, String> {
+        let text = text.strip_prefix("s3://").unwrap_or(text);
+        let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
+        match bucket {
+            "" => Err("write BUCKET or BUCKET/PREFIX".to_owned()),
+            _ => Ok(Place { bucket: bucket.to_owned(), prefix: prefix.to_owned() }),
+        }
+    }
+}
+
+impl From<Place> for Objects {
+    fn from(Place { bucket, prefix }: Place) -> Objects {
+        Objects { bucket, prefix }
+    }
+}
+
+pub(super) fn run(command: BatchCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let (action, args) = match command {
+        BatchCommand::Delete(DeleteArgs { all_versions, consent, batch }) => {
+            let Place { bucket, prefix } = &batch.objects;
+            let is_everything = prefix.is_empty() && batch.keys.is_none() && batch.keys_in.is_none();
+            if !batch.dry_run && (all_versions || is_everything) {
+                let what = if all_versions { "All versions of the objects" } else { "All objects" };
+                let below = if is_everything { "" } else { " that you have named" };
+                consent.ask(&format!("{what}{below} are deleted from {bucket}."))?;
+            }
+            (BatchAction::Delete { all_versions }, batch)
+        }
+        BatchCommand::Copy(CopyArgs { to, batch }) => (BatchAction::Copy { to: to.into() }, batch),
+        BatchCommand::Move(CopyArgs { to, batch }) => (BatchAction::Move { to: to.into() }, batch),
+        BatchCommand::Restore(batch) => (BatchAction::Restore {}, batch),
+        BatchCommand::Replicate(batch) => (BatchAction::Replicate {}, batch),
+        BatchCommand::Tag(TagArgs { tags, remove_all, batch }) => {
+            let tags = if remove_all { BTreeMap::new() } else { parse_tags(&tags)? };
+            (BatchAction::Tag { tags }, batch)
+        }
+    };
+    let BatchArgs { objects, keys, keys_format, keys_in, report, dry_run, parallel, detach, server } = args;
+    let client = server.connect()?;
+    let keys = match (keys, &report) {
+        (Some(file), Some(report)) => {
+            let keys = read_keys(&client, &file, keys_format, &objects.bucket)?;
+            Some(store_keys(&client, &keys, report)?)
+        }
+        _ => keys_in.map(|Place { bucket, prefix }| ObjectName { bucket, key: prefix }),
+    };
+    let (objects, report) = (objects.into(), report.map(Objects::from));
+    let task = BatchTask { action, objects, keys, report, dry_run, parallel };
+    // Before the job starts: otherwise Ctrl-C could end the command and leave the job running.
+    let is_interrupted = interruption(&[SIGINT])?;
+    let mut job = client.change_batch_job(&BatchRequest::Start(task))?;
+    if detach {
+        return out
+            .show(&job, |out| writeln!(out, "job {} has started: `bucketsctl job show {}`", job.id, job.id));
+    }
+    job = follow(&client, job, &is_interrupted)?;
+    for problem in &job.problems {
+        tell(format_args!("bucketsctl: {}: {}", problem.key, problem.why.as_deref().unwrap_or_default()));
+    }
+    out.show(&job, |out| writeln!(out, "{}", summary(&job)))?;
+    Ok(if job.state == BatchState::Done && job.failed == 0 { Exit::Ok } else { Exit::Error })
+}
+
+fn read_keys(
+    client: &AdminClient,
+    file: &Path,
+    format: Option<KeysFormat>,
+    bucket: &str,
+) -> Result<KeyList, CtlError> {
+    let exists = |key: &str| {
+        let listing = Listing { bucket, prefix: key, ..Listing::default() };
+        match Page::fetch(client, &listing, None) {
+            Ok(page) => Ok(page.versions.iter().any(|found| found.key == key)),
+            // The job could not find it either.
+            Err(AdminClientError::Refused { status: 400..500, .. }) => Ok(false),
+            Err(error) => Err(error.to_string()),
+        }
+    };
+    let list = read_bytes(file).map_err(|error| error.to_string());
+    let list = list.and_then(|bytes| KeyList::parse(&bytes, bucket, format, &exists));
+    let list = list.map_err(|why| CtlError::Other(format!("{}: {why}", file.display())))?;
+    if format.is_none() && list.format == KeysFormat::Manifest {
+        tell(format_args!(
+            "bucketsctl: {} is read as a manifest: BUCKET,KEY with URL-encoded keys",
+            file.display()
+        ));
+    }
+    Ok(list)
+}
+
+/// Stores the keys where the report will be, because the job reads them from an object.
+fn store_keys(client: &AdminClient, keys: &KeyList, report: &Place) -> Result<ObjectName, CtlError> {
+    let keys = keys.to_text();
+    let key = format!("{}keys-{}.txt", report.prefix, hex::encode(&Sha256::digest(&keys)[..8]));
+    client.send("PUT", &escape_path(&format!("/{}/{key}", report.bucket)), &[], keys.as_bytes())?;
+    Ok(ObjectName { bucket: report.bucket.clone(), key })
+}
+
+/// Shows the progress until the job has ended. Ctrl-C cancels the job. If this command is killed, the job continues.
+fn follow(
+    client: &AdminClient,
+    mut job: BatchJob,
+    is_interrupted: &AtomicBool,
+) -> Result<BatchJob, CtlError> {
+    let mut heard = Instant::now();
+    while matches!(job.state, BatchState::Running | BatchState::Paused) {
+        thread::sleep(PROGRESS_INTERVAL);
+        if is_interrupted.load(Ordering::Relaxed) {
+            // If the job has ended or the server is away, the answer below says so.
+            let _ = client.change_batch_job(&BatchRequest::Cancel { job: job.id.clone() });
+        }
+        match client.batch_jobs() {
+            Ok(jobs) => {
+                let known = jobs.into_iter().find(|known| known.id == job.id);
+                job = known.ok_or_else(|| no_such_job(&job.id))?;
+                heard = Instant::now();
+            }
+            Err(error @ AdminClientError::Refused { status: ..500, .. }) => return Err(error.into()),
+            Err(error) if heard.elapsed() > SILENCE_MAX => return Err(error.into()),
+            // The node may be starting again.
+            Err(_) => {}
+        }
+        show_progress(&format!("{}: {}", job.state, progress_of(&job)));
+    }
+    show_progress("");
+    Ok(job)
+}
+
+/// What became of the objects.
+fn summary(job: &BatchJob) -> String {
+    let past = match job.task.action {
+        BatchAction::Delete { .. } => "deleted",
+        BatchAction::Copy { .. } => "copied",
+        BatchAction::Move { .. } => "moved",
+        BatchAction::Restore {} => "restored",
+        BatchAction::Replicate {} => "replicated",
+        BatchAction::Tag { .. } => "tagged",
+        BatchAction::Migrate {} => "migrated",
+    };
+    let mut text = match job.task.dry_run {
+        true => format!("{} would be {past}", job.done),
+        false => format!("{} {past}, {} objects/s", job.done, job.rate()),
+    };
+    text += &not_done(job);
+    match &job.why {
+        Some(why) => format!("{text}; the job has failed: {why}"),
+        None if job.state == BatchState::Cancelled => format!("{text}; the job was cancelled"),
+        None => text,
+    }
+}
+
+fn parse_tags(tags: &[String]) -> Result<BTreeMap<String, String>, CtlError> {
+    let parse = |tag: &String| {
+        let (name, value) = tag
+            .split_once('=')
+            .ok_or_else(|| CtlError::Other(format!("--tag: write NAME=VALUE (found {tag:?})")))?;
+        Ok((name.to_owned(), value.to_owned()))
+    };
+    tags.iter().map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_and_tags_are_parsed() {
+        let place =
+            |bucket: &str, prefix: &str| Place { bucket: bucket.to_owned(), prefix: prefix.to_owned() };
+        assert_eq!("photos".parse(), Ok(place("photos", "")));
+        assert_eq!("s3://photos/2024/a".parse(), Ok(place("photos", "2024/a")));
+        assert!("/x".parse::<Place>().is_err());
+        let tags = parse_tags(&["a=1".to_owned(), "b=c=d".to_owned()]).unwrap();
+        assert_eq!(tags["b"], "c=d");
+        assert!(parse_tags(&["a".to_owned()]).is_err());
+    }
+}

@@ -1,0 +1,955 @@
+//! `bucketsctl apply`
+
+use super::export::{accounts, note, read, read_buckets, with_identities};
+use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
+use crate::ctl::{CtlError, Output, ServerArgs, bucket_name, read_text, write_json};
+use buckets_admin_api::{
+    Compression, CreatedKey, Definition, ETags, IdentityRequest, LimitHolder, PublicAccessBlock, Quota,
+    RateLimits, SnapshotRequest, SnapshotSchedule,
+};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::io::Write;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct ApplyArgs {
+    /// The file, as `bucketsctl export` writes it (- for standard input)
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Only say what would change
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+/// A difference between the file and the server.
+pub(super) struct Change {
+    /// What changes, for people: `bucket photos: lifecycle`.
+    pub(super) what: String,
+    pub(super) action: Action,
+}
+
+pub(super) enum Action {
+    CreateBucket {
+        name: String,
+        location: String,
+        object_lock: bool,
+    },
+    SetBucket {
+        name: String,
+        setting: String,
+        value: Value,
+    },
+    RemoveSetting {
+        name: String,
+        setting: String,
+    },
+    /// Replaces an encryption rule that has a default by one that only blocks something.
+    RemoveDefaultEncryption {
+        name: String,
+        value: Value,
+    },
+    SetQuota {
+        bucket: String,
+        quota: Quota,
+    },
+    SetCompression {
+        bucket: String,
+        compression: Compression,
+    },
+    SetETags {
+        bucket: String,
+        etags: ETags,
+    },
+    SetDeduplication {
+        bucket: String,
+        is_on: bool,
+    },
+    ScheduleSnapshots {
+        bucket: String,
+        schedule: SnapshotSchedule,
+    },
+    /// For the whole deployment.
+    EncryptByDefault(bool),
+    Identity(IdentityRequest),
+    /// Sets the block of public access that an account has while its buckets change.
+    BlockMeanwhile(IdentityRequest),
+    /// The answer contains the secret key of a new user or account.
+    Define(IdentityRequest),
+}
+
+/// The changes of all accounts are made in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Users,
+    /// Their policies name users.
+    Roles,
+    /// Their policies name users and roles.
+    Buckets,
+    /// What needs the other buckets, or forbids to change them.
+    Last,
+}
+
+impl Stage {
+    const ALL: [Stage; 4] = [Stage::Users, Stage::Roles, Stage::Buckets, Stage::Last];
+}
+
+impl Action {
+    fn stage(&self) -> Stage {
+        match self {
+            Action::Define(IdentityRequest::Define { definition: Definition::Role(_), .. }) => Stage::Roles,
+            Action::Identity(IdentityRequest::Limit { of: LimitHolder::Bucket(_), .. }) => Stage::Buckets,
+            // A block refuses public policies.
+            Action::Identity(IdentityRequest::BlockPublicAccess { .. }) => Stage::Last,
+            // The bucket that gets a log has to exist.
+            Action::SetBucket { setting, .. } if setting == "logging" => Stage::Last,
+            Action::Identity(_) | Action::BlockMeanwhile(_) | Action::Define(_) => Stage::Users,
+            _ => Stage::Buckets,
+        }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Applied {
+    changes: Vec<String>,
+    is_dry_run: bool,
+    /// Keys of new users and accounts; shown once.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    keys: Vec<CreatedKey>,
+}
+
+pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let invalid =
+        |error: &dyn Display| CtlError::Other(format!("{} cannot be applied: {error}", args.file.display()));
+    let text = read_text(&args.file).map_err(|error| invalid(&error))?;
+    let wanted: Configuration = serde_json::from_str(&text).map_err(|error| invalid(&error))?;
+    let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));
+    if let Some(error) = error.or_else(|| misplaced_field(&wanted)) {
+        return Err(invalid(&error));
+    }
+    let client = args.server.connect()?;
+    let applied = Applied { changes: Vec::new(), is_dry_run: args.dry_run, keys: Vec::new() };
+    let mut run = Run { out, client: &client, applied };
+    let result = run.apply(&wanted);
+    let Run { out, applied, .. } = run;
+    // Also after an error: keys of new users are not shown again.
+    if out.is_json && (result.is_ok() || !applied.changes.is_empty()) {
+        write_json(out, &applied)?;
+    } else if result.is_ok() && applied.changes.is_empty() {
+        writeln!(out, "nothing to change")?;
+    }
+    result.map(|()| Exit::Ok)
+}
+
+/// Names a bucket whose requests would be about an object.
+fn invalid_bucket_name(wanted: &Configuration) -> Option<String> {
+    let invalid = |name: &String| bucket_name(name).err().map(|why| format!("bucket {name}: {why}"));
+    let own = wanted.buckets.keys().find_map(invalid);
+    own.or_else(|| wanted.accounts.values().find_map(invalid_bucket_name))
+}
+
+/// Names a setting that does not exist. It may be a misspelt one, which the bucket would lose because the file seems to lack it.
+fn unknown_setting(wanted: &Configuration) -> Option<String> {
+    let mut settings = wanted.buckets.iter().flat_map(|(name, bucket)| {
+        bucket.settings.iter().flatten().map(move |(setting, _)| (name, setting.as_str()))
+    });
+    let unknown = settings.find(|(_, setting)| !SETTINGS.contains(setting)).map(|(name, setting)| {
+        format!("bucket {name}: there is no setting `{setting}`, only {}", SETTINGS.join(", "))
+    });
+    unknown.or_else(|| wanted.accounts.values().find_map(unknown_setting))
+}
+
+/// Names a field of an account that only has an effect at the top of the file.
+fn misplaced_field(wanted: &Configuration) -> Option<String> {
+    wanted.accounts.iter().find_map(|(name, account)| {
+        let field = match account.default_encryption {
+            Some(_) => "defaultEncryption",
+            None if !account.accounts.is_empty() => "accounts",
+            None => return None,
+        };
+        Some(format!(
+            "account {name}: `{field}` is for the whole deployment, and belongs at the top of the file"
+        ))
+    })
+}
+
+/// Makes the changes, one after the other.
+struct Run<'a, 'o> {
+    out: &'a mut Output<'o>,
+    client: &'a AdminClient,
+    applied: Applied,
+}
+
+impl Run<'_, '_> {
+    fn apply(&mut self, wanted: &Configuration) -> Result<(), CtlError> {
+        let is_about_accounts = wanted.settings.is_some() || !wanted.accounts.is_empty();
+        let known = if is_about_accounts { accounts(self.client)? } else { BTreeMap::new() };
+        // First of all: policies and access control lists can name any account.
+        let missing = wanted.accounts.iter().filter(|(name, _)| !known.contains_key(*name));
+        self.change(self.client, missing.map(|(name, account)| new_account(name, account)).collect())?;
+
+        let present = read(self.client, needs_administrator(wanted))?;
+        check_existing_buckets(wanted, &present)?;
+        let settings = known.get(DEFAULT_ACCOUNT).cloned();
+        let own = differences(None, wanted, &Configuration { settings, ..present });
+        let mut of_accounts = vec![(self.client.clone(), own)];
+        for (name, wanted) in &wanted.accounts {
+            let settings = known.get(name).cloned();
+            let (mut owner, mut present) = (self.client.clone(), Configuration::default());
+            // A dry run has not created the account.
+            if settings.is_some() || !self.applied.is_dry_run {
+                let mut buckets = BTreeMap::new();
+                if !wanted.buckets.is_empty() {
+                    owner = owner.as_root_of(name)?;
+                    buckets = read_buckets(&owner)?;
+                }
+                present = with_identities(self.client, Some(name), buckets)?;
+            }
+            check_existing_buckets(wanted, &present)?;
+            let changes = differences(Some(name), wanted, &Configuration { settings, ..present });
+            of_accounts.push((owner, changes));
+        }
+        for stage in Stage::ALL {
+            for (owner, changes) in &mut of_accounts {
+                let is_later = |change: &Change| change.action.stage() > stage;
+                let end = changes.iter().position(is_later).unwrap_or(changes.len());
+                self.change(owner, changes.drain(..end).collect())?;
+            }
+        }
+        if let Some(is_on) = wanted.default_encryption
+            && is_on != self.client.encrypts_by_default()?
+        {
+            let (what, action) = ("default encryption".to_owned(), Action::EncryptByDefault(is_on));
+            self.change(self.client, vec![Change { what, action }])?;
+        }
+        Ok(())
+    }
+
+    /// `owner`: the client for the buckets.
+    fn change(&mut self, owner: &AdminClient, changes: Vec<Change>) -> Result<(), CtlError> {
+        let is_dry_run = self.applied.is_dry_run;
+        for Change { what, action } in changes {
+            let key = match is_dry_run {
+                true => None,
+                false => perform(self.client, owner, action).map_err(|error| {
+                    let changed = match self.applied.changes.is_empty() {
+                        true => "nothing was changed",
+                        false => "what is listed above was changed",
+                    };
+                    CtlError::Other(format!(
+                        "{what} cannot be applied, {changed}; correct the file, then repeat the command: {error}"
+                    ))
+                })?,
+            };
+            if !self.out.is_json {
+                writeln!(self.out, "{}{what}", if is_dry_run { "would change " } else { "changed " })?;
+                if let Some(CreatedKey { access_key, secret_key, .. }) = &key {
+                    writeln!(self.out, "access key {access_key}, secret key {secret_key} (not shown again)")?;
+                }
+            }
+            self.applied.changes.push(what);
+            self.applied.keys.extend(key);
+        }
+        Ok(())
+    }
+}
+
+/// `location` and `objectLock` only take effect when a bucket is created. Fails if a bucket would stay without the lock that the file asks for.
+fn check_existing_buckets(wanted: &Configuration, present: &Configuration) -> Result<(), CtlError> {
+    for (name, wanted) in &wanted.buckets {
+        let Some(present) = present.buckets.get(name) else { continue };
+        // S3 reports this region as an empty location.
+        let location = if present.location.is_empty() { "us-east-1" } else { present.location.as_str() };
+        if !wanted.location.is_empty() && wanted.location != location {
+            note(&format!(
+                "bucket {name}: its location is {location}, and cannot be changed to {}",
+                wanted.location
+            ));
+        }
+        let sets_lock = wanted.settings.as_ref().is_some_and(|settings| settings.contains_key("object-lock"));
+        if wanted.object_lock && !present.object_lock && !sets_lock {
+            return Err(CtlError::Other(format!(
+                "bucket {name} exists without object lock, and `objectLock` only applies to new buckets; to enable it permanently, add \
+                 `versioning` and `object-lock` to the bucket's `settings`"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the file has anything but buckets with settings that every S3 server has.
+fn needs_administrator(wanted: &Configuration) -> bool {
+    let has_users = !(wanted.users.is_empty()
+        && wanted.groups.is_empty()
+        && wanted.roles.is_empty()
+        && wanted.policies.is_empty()
+        && wanted.open_id_providers.is_empty());
+    has_users
+        || wanted.buckets.values().any(|bucket| {
+            bucket.quota.is_some()
+                || bucket.compression.is_some()
+                || bucket.etags.is_some()
+                || bucket.deduplication.is_some()
+                || bucket.snapshot_schedule.is_some()
+                || bucket.limits.is_some()
+        })
+}
+
+fn new_account(name: &str, wanted: &Configuration) -> Change {
+    let id = wanted.settings.as_ref().and_then(|settings| settings.id.clone());
+    let action = Action::Define(IdentityRequest::AddAccount { name: name.to_owned(), id });
+    Change { what: format!("account {name}: create"), action }
+}
+
+/// In the order in which they can be made: by stage, policies before those who have them, groups before their users. `account`: if it is not
+/// that of the caller.
+pub(super) fn differences(
+    account: Option<&str>,
+    wanted: &Configuration,
+    present: &Configuration,
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (name, bucket) in &wanted.buckets {
+        bucket_differences(name, bucket, present.buckets.get(name), &mut changes);
+    }
+    changes.extend(definition_differences(
+        "policy",
+        &wanted.policies,
+        &present.policies,
+        account,
+        Definition::Policy,
+    ));
+    changes.extend(definition_differences(
+        "OpenID provider",
+        &wanted.open_id_providers,
+        &present.open_id_providers,
+        account,
+        Definition::OpenIdProvider,
+    ));
+    changes.extend(definition_differences(
+        "group",
+        &wanted.groups,
+        &present.groups,
+        account,
+        Definition::Group,
+    ));
+    changes.extend(definition_differences("role", &wanted.roles, &present.roles, account, Definition::Role));
+    changes.extend(definition_differences("user", &wanted.users, &present.users, account, Definition::User));
+    if let Some(name) = account {
+        changes.iter_mut().for_each(|change| change.what = format!("account {name}: {}", change.what));
+    }
+    if let Some(settings) = &wanted.settings {
+        let name = account.unwrap_or(DEFAULT_ACCOUNT);
+        changes.extend(account_differences(name, settings, &present.settings.clone().unwrap_or_default()));
+    }
+    changes.sort_by_key(|change| change.action.stage());
+    changes
+}
+
+fn account_differences(name: &str, wanted: &AccountSettings, present: &AccountSettings) -> Vec<Change> {
+    if let (Some(wanted), Some(present)) = (&wanted.id, &present.id)
+        && wanted != present
+    {
+        note(&format!("account {name}: its id is {present}, but policies in the file may name it {wanted}"));
+    }
+    let mut changes = Vec::new();
+    let whose = format!("account {name}");
+    if (wanted.quota_bytes, wanted.quota_objects) != (present.quota_bytes, present.quota_objects) {
+        let (account, bytes, objects) = (name.to_owned(), wanted.quota_bytes, wanted.quota_objects);
+        let action = Action::Identity(IdentityRequest::SetAccountQuota { account, bytes, objects });
+        changes.push(Change { what: format!("{whose}: quota"), action });
+    }
+    block_differences(name, wanted.public_access_block, present.public_access_block, &mut changes);
+    let holder = LimitHolder::Account(name.to_owned());
+    limit_difference(&whose, holder, Some(wanted.limits), Some(present.limits), &mut changes);
+    changes
+}
+
+/// What is no longer refused may be needed by the policies of buckets, and what is refused from now on would refuse their present ones. While
+/// buckets change, the account ignores all that it ignores before or afterwards.
+fn block_differences(
+    account: &str,
+    wanted: PublicAccessBlock,
+    present: PublicAccessBlock,
+    changes: &mut Vec<Change>,
+) {
+    let request = |block| IdentityRequest::BlockPublicAccess { account: Some(account.to_owned()), block };
+    let what = || format!("account {account}: public access");
+    let remaining = PublicAccessBlock {
+        ignore_public_acls: present.ignore_public_acls || wanted.ignore_public_acls,
+        restrict_public_buckets: present.restrict_public_buckets || wanted.restrict_public_buckets,
+        ..wanted.and(present)
+    };
+    if remaining != present {
+        changes.push(Change { what: what(), action: Action::BlockMeanwhile(request(remaining)) });
+    }
+    if remaining != wanted {
+        changes.push(Change { what: what(), action: Action::Identity(request(wanted)) });
+    }
+}
+
+/// One change for each policy, provider, user, group or role that is not what the file says.
+fn definition_differences<T: Clone + PartialEq + Serialize>(
+    kind: &str,
+    wanted: &BTreeMap<String, T>,
+    present: &BTreeMap<String, T>,
+    account: Option<&str>,
+    define: fn(T) -> Definition,
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (name, wanted) in wanted {
+        let what = match present.get(name) {
+            Some(present) if present == wanted => continue,
+            Some(present) => changed_fields(wanted, present),
+            None => "create".to_owned(),
+        };
+        let what = format!("{kind} {name}: {what}");
+        let (account, name, definition) = (account.map(str::to_owned), name.clone(), define(wanted.clone()));
+        let action = Action::Define(IdentityRequest::Define { account, name, definition });
+        changes.push(Change { what, action });
+    }
+    changes
+}
+
+/// The names of the fields that differ.
+fn changed_fields<T: Serialize>(wanted: &T, present: &T) -> String {
+    let [wanted, present] = [wanted, present].map(|value| serde_json::to_value(value).unwrap_or_default());
+    let objects = [&wanted, &present].into_iter().filter_map(Value::as_object);
+    let names: BTreeSet<&String> = objects.flat_map(|object| object.keys()).collect();
+    let differs = |name: &&String| wanted.get(name.as_str()) != present.get(name.as_str());
+    names.into_iter().filter(differs).map(String::as_str).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn bucket_differences(
+    name: &str,
+    wanted: &Bucket,
+    present: Option<&Bucket>,
+    changes: &mut Vec<Change>,
+) {
+    if present.is_none() && wanted.gateway {
+        return note(&format!(
+            "bucket {name} is skipped: it is a gateway bucket; create it with `bucketsctl gateway add`, then repeat this command"
+        ));
+    }
+    if present.is_none() {
+        let (name, location) = (name.to_owned(), wanted.location.clone());
+        let what = format!("bucket {name}: create");
+        let action = Action::CreateBucket { name, location, object_lock: wanted.object_lock };
+        changes.push(Change { what, action });
+    }
+    if let Some(settings) = &wanted.settings {
+        // A new bucket has ownership controls that allow no access control lists.
+        let of_new_bucket = [("ownershipControls".to_owned(), Value::Null)].into();
+        let present = present.and_then(|present| present.settings.as_ref()).unwrap_or(&of_new_bucket);
+        setting_differences(name, settings, present, changes);
+    }
+    let (present_quota, limits) = present.map(|present| (present.quota, present.limits)).unwrap_or_default();
+    if let Some(quota) = wanted.quota.filter(|quota| *quota != present_quota.unwrap_or_default()) {
+        let action = Action::SetQuota { bucket: name.to_owned(), quota };
+        changes.push(Change { what: format!("bucket {name}: quota"), action });
+    }
+    let compression = present.and_then(|present| present.compression.clone()).unwrap_or_default();
+    if let Some(compression) = wanted.compression.clone().filter(|wanted| *wanted != compression) {
+        let action = Action::SetCompression { bucket: name.to_owned(), compression };
+        changes.push(Change { what: format!("bucket {name}: compression"), action });
+    }
+    let etags = present.and_then(|present| present.etags).unwrap_or_default();
+    if let Some(etags) = wanted.etags.filter(|wanted| *wanted != etags) {
+        let action = Action::SetETags { bucket: name.to_owned(), etags };
+        changes.push(Change { what: format!("bucket {name}: etags"), action });
+    }
+    let is_deduplicated = present.and_then(|present| present.deduplication).unwrap_or_default();
+    if let Some(is_on) = wanted.deduplication.filter(|wanted| *wanted != is_deduplicated) {
+        let action = Action::SetDeduplication { bucket: name.to_owned(), is_on };
+        changes.push(Change { what: format!("bucket {name}: deduplication"), action });
+    }
+    let schedule = present.and_then(|present| present.snapshot_schedule);
+    if let Some(schedule) = wanted.snapshot_schedule.filter(|wanted| Some(*wanted) != schedule) {
+        let action = Action::ScheduleSnapshots { bucket: name.to_owned(), schedule };
+        changes.push(Change { what: format!("bucket {name}: snapshot schedule"), action });
+    }
+    let holder = LimitHolder::Bucket(name.to_owned());
+    limit_difference(&format!("bucket {name}"), holder, wanted.limits, limits, changes);
+}
+
+/// The block of public access. Its place among the settings is before those that it is about.
+pub(super) const BLOCK: &str = "publicAccessBlock";
+/// Its fields that refuse policies and lists, instead of ignoring what they allow.
+const REFUSING: [&str; 2] = ["BlockPublicAcls", "BlockPublicPolicy"];
+/// The other fields.
+pub(super) const IGNORING: [&str; 2] = ["IgnorePublicAcls", "RestrictPublicBuckets"];
+
+/// The block of a bucket while its policy and its list change; `None` if the wanted one will do. It does not refuse the new ones, and still
+/// ignores what the old ones allow.
+fn block_meanwhile(wanted: Option<&Value>, present: Option<&Value>) -> Option<Value> {
+    let is_set = |block: Option<&Value>, field: &str| block.is_some_and(|block| block[field] == "true");
+    let refuses = REFUSING.into_iter().any(|field| is_set(wanted, field));
+    let ended: Vec<&str> =
+        IGNORING.into_iter().filter(|field| is_set(present, field) && !is_set(wanted, field)).collect();
+    if !refuses && ended.is_empty() {
+        return None;
+    }
+    let mut block = wanted.filter(|block| block.is_object()).cloned().unwrap_or_else(|| json!({}));
+    REFUSING.into_iter().for_each(|field| block[field] = json!("false"));
+    ended.into_iter().for_each(|field| block[field] = json!("true"));
+    Some(block)
+}
+
+/// First what is removed, in the opposite order.
+fn setting_differences(
+    bucket: &str,
+    wanted: &BTreeMap<String, Value>,
+    present: &BTreeMap<String, Value>,
+    changes: &mut Vec<Change>,
+) {
+    let removed = |setting: &str| {
+        let action = removal(bucket, setting, wanted, present).filter(|_| !wanted.contains_key(setting))?;
+        Some(Change { what: format!("bucket {bucket}: remove {setting}"), action })
+    };
+    let changed = |setting: &str, value: Value| {
+        let what = format!("bucket {bucket}: {setting}");
+        Change { what, action: set(bucket, setting, value) }
+    };
+    let first = changes.len();
+    changes.extend(
+        SETTINGS.iter().rev().filter(|setting| **setting != BLOCK).filter_map(|setting| removed(setting)),
+    );
+    let changes_access = ["acl", "policy"]
+        .iter()
+        .any(|setting| wanted.get(*setting).is_some_and(|value| differs(value, present.get(*setting))));
+    let meanwhile = block_meanwhile(wanted.get(BLOCK), present.get(BLOCK)).filter(|_| changes_access);
+    for setting in SETTINGS {
+        match (wanted.get(*setting), &meanwhile) {
+            (_, Some(block)) if *setting == BLOCK => changes.push(changed(setting, block.clone())),
+            // Not before the others are removed: an old public policy may still be there.
+            (None, _) if *setting == BLOCK => changes.extend(removed(setting)),
+            (Some(value), _) => {
+                let present = present.get(*setting);
+                let value = with_blocked_encryption(setting, value, present);
+                if *setting == "encryption" && removes_default_encryption(&value, present) {
+                    let action = Action::RemoveDefaultEncryption { name: bucket.to_owned(), value };
+                    changes.push(Change {
+                        what: format!("bucket {bucket}: encryption, without a default"),
+                        action,
+                    });
+                } else if differs(&value, present) {
+                    changes.push(changed(setting, value));
+                }
+            }
+            (None, _) => {}
+        }
+    }
+    if meanwhile.is_some() {
+        changes
+            .extend(wanted.get(BLOCK).map(|block| changed(BLOCK, block.clone())).or_else(|| removed(BLOCK)));
+    }
+    suspend_after_lifecycle(&mut changes[first..]);
+    if present.contains_key("object-lock") && !wanted.contains_key("object-lock") {
+        note(&format!(
+            "bucket {bucket}: object lock cannot be removed; without it in the file, no new object is locked by default"
+        ));
+    }
+}
+
+/// Moves the suspension of a bucket's versioning behind the change of its lifecycle rules. Otherwise the old rules would permanently delete
+/// objects that they have only given a delete marker so far.
+fn suspend_after_lifecycle(changes: &mut [Change]) {
+    let suspension = changes.iter().position(|change| match &change.action {
+        Action::SetBucket { setting, value, .. } => setting == "versioning" && value["Status"] == "Suspended",
+        _ => false,
+    });
+    let lifecycle = changes.iter().position(|change| match &change.action {
+        Action::SetBucket { setting, .. } => setting == "lifecycle",
+        _ => false,
+    });
+    if let (Some(suspension), Some(lifecycle)) = (suspension, lifecycle) {
+        // It comes first in `SETTINGS`.
+        changes[suspension..=lifecycle].rotate_left(1);
+    }
+}
+
+/// Whether a setting has to be changed. The order of the grants in an access control list has no meaning, and the server chooses its own.
+fn differs(wanted: &Value, present: Option<&Value>) -> bool {
+    let with_sorted_grants = |value: &Value| {
+        let mut value = value.clone();
+        if let Some(Value::Array(grants)) = value.pointer_mut("/AccessControlList/Grant") {
+            grants.sort_by_cached_key(|grant| {
+                let grantee = &grant["Grantee"];
+                [&grantee["ID"], &grantee["URI"], &grant["Permission"]].map(Value::to_string)
+            });
+        }
+        value
+    };
+    present.is_none_or(|present| with_sorted_grants(wanted) != with_sorted_grants(present))
+}
+
+/// The element of an encryption rule that says what it blocks.
+const BLOCKED: &str = "BlockedEncryptionTypes";
+
+/// Whether a bucket has a default encryption, and gets a rule that only blocks something. The server would keep the default.
+fn removes_default_encryption(wanted: &Value, present: Option<&Value>) -> bool {
+    wanted["Rule"].as_object().is_some_and(|rule| rule.len() == 1 && rule.contains_key(BLOCKED))
+        && present.is_some_and(|present| present["Rule"].get("ApplyServerSideEncryptionByDefault").is_some())
+}
+
+/// A default encryption in a file blocks only what it names. The server would keep what the bucket blocks now.
+fn with_blocked_encryption(setting: &str, wanted: &Value, present: Option<&Value>) -> Value {
+    let mut value = wanted.clone();
+    if setting == "encryption"
+        && present.is_some_and(|present| present["Rule"].get(BLOCKED).is_some())
+        && let Some(rule) = value.get_mut("Rule").and_then(Value::as_object_mut)
+    {
+        rule.entry(BLOCKED).or_insert_with(|| json!({ "EncryptionType": "NONE" }));
+    }
+    value
+}
+
+fn set(bucket: &str, setting: &str, value: Value) -> Action {
+    Action::SetBucket { name: bucket.to_owned(), setting: setting.to_owned(), value }
+}
+
+/// Takes away a setting that the file lacks. `None` if it has no effect already.
+fn removal(
+    bucket: &str,
+    setting: &str,
+    wanted: &BTreeMap<String, Value>,
+    present: &BTreeMap<String, Value>,
+) -> Option<Action> {
+    let value = present.get(setting)?;
+    match setting {
+        // Without controls there are access control lists. A file without either is often from a server that has neither.
+        "ownershipControls" if !wanted.contains_key("acl") => None,
+        // Object lock needs versioning. Neither of them can be undone, only ended for new objects.
+        "versioning" if value["Status"] != "Enabled" || present.contains_key("object-lock") => None,
+        "versioning" => Some(set(bucket, setting, json!({ "Status": "Suspended" }))),
+        "abac" => Some(set(bucket, setting, json!({ "Status": "Disabled" }))),
+        "object-lock" if value.get("Rule").is_none() => None,
+        "object-lock" => Some(set(bucket, setting, json!({ "ObjectLockEnabled": "Enabled" }))),
+        "notification" | "logging" => Some(set(bucket, setting, json!(""))),
+        _ => Some(Action::RemoveSetting { name: bucket.to_owned(), setting: setting.to_owned() }),
+    }
+}
+
+fn limit_difference(
+    whose: &str,
+    of: LimitHolder,
+    wanted: Option<RateLimits>,
+    present: Option<RateLimits>,
+    changes: &mut Vec<Change>,
+) {
+    if wanted.is_some_and(|wanted| wanted != present.unwrap_or_default()) {
+        let request = IdentityRequest::Limit { account: None, of, limits: wanted };
+        changes.push(Change { what: format!("{whose}: limits"), action: Action::Identity(request) });
+    }
+}
+
+/// `owner`: the client for the buckets.
+pub(super) fn perform(
+    client: &AdminClient,
+    owner: &AdminClient,
+    action: Action,
+) -> Result<Option<CreatedKey>, AdminClientError> {
+    match action {
+        Action::CreateBucket { name, location, object_lock } => {
+            let body = match location.as_str() {
+                "" => Vec::new(),
+                _ => xml::to_xml("CreateBucketConfiguration", &json!({ "LocationConstraint": location })),
+            };
+            let headers: &[(&str, &str)] =
+                if object_lock { &[("x-amz-bucket-object-lock-enabled", "true")] } else { &[] };
+            owner.send_with("PUT", &format!("/{}", escape_path(&name)), &[], headers, &body)?;
+        }
+        Action::SetBucket { name, setting, value } => {
+            let body = match setting.as_str() {
+                "policy" => value.to_string().into_bytes(),
+                _ => xml::to_xml(root_of(&setting), &value),
+            };
+            owner.send_with(
+                "PUT",
+                &format!("/{}", escape_path(&name)),
+                &[(&setting, "")],
+                super::STORED_FORM,
+                &body,
+            )?;
+        }
+        Action::RemoveDefaultEncryption { name, value } => {
+            let (path, query) = (format!("/{}", escape_path(&name)), [("encryption", "")]);
+            let body = xml::to_xml(root_of("encryption"), &value);
+            // The first request keeps the default, and shows that the rule is valid. The second one also removes what is blocked.
+            owner.send("PUT", &path, &query, &body)?;
+            owner.send("DELETE", &path, &query, b"")?;
+            owner.send("PUT", &path, &query, &body)?;
+        }
+        Action::RemoveSetting { name, setting } => {
+            let (path, query) = (format!("/{}", escape_path(&name)), [(setting.as_str(), "")]);
+            match setting.as_str() {
+                "acl" => owner.send_with("PUT", &path, &query, &[("x-amz-acl", "private")], b"")?,
+                _ => owner.send("DELETE", &path, &query, b"")?,
+            };
+        }
+        Action::SetQuota { bucket, quota } => client.set_quota(&bucket, &quota)?,
+        Action::SetCompression { bucket, compression } => client.set_compression(&bucket, &compression)?,
+        Action::SetETags { bucket, etags } => client.set_etags(&bucket, etags)?,
+        Action::SetDeduplication { bucket, is_on } => client.set_deduplication(&bucket, is_on)?,
+        Action::ScheduleSnapshots { bucket, schedule } => {
+            client.change_snapshots(&bucket, &SnapshotRequest::Schedule(Some(schedule)))?;
+        }
+        Action::EncryptByDefault(is_on) => client.encrypt_by_default(is_on)?,
+        Action::Identity(request) | Action::BlockMeanwhile(request) => client.change_identities(&request)?,
+        Action::Define(request) => return client.identities(&request),
+    }
+    Ok(None)
+}
+
+/// The root element of a setting's document.
+fn root_of(setting: &str) -> &'static str {
+    match setting {
+        "versioning" => "VersioningConfiguration",
+        "object-lock" => "ObjectLockConfiguration",
+        "ownershipControls" => "OwnershipControls",
+        "acl" => "AccessControlPolicy",
+        "encryption" => "ServerSideEncryptionConfiguration",
+        "lifecycle" => "LifecycleConfiguration",
+        "tagging" => "Tagging",
+        "abac" => "AbacStatus",
+        "cors" => "CORSConfiguration",
+        "notification" => "NotificationConfiguration",
+        "replication" => "ReplicationConfiguration",
+        "website" => "WebsiteConfiguration",
+        "logging" => "BucketLoggingStatus",
+        _ => "PublicAccessBlockConfiguration",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn buckets_are_logged_once_all_of_them_exist() {
+        let logging = json!({ "LoggingEnabled": { "TargetBucket": "logs", "TargetPrefix": "" } });
+        let buckets = json!({ "bucket": { "settings": { "logging": logging } }, "logs": {} });
+        let wanted: Configuration = serde_json::from_value(json!({ "buckets": buckets })).unwrap();
+        let changes = differences(None, &wanted, &Configuration::default());
+        let what: Vec<_> = changes.iter().map(|change| change.what.as_str()).collect();
+        assert_eq!(what, ["bucket bucket: create", "bucket logs: create", "bucket bucket: logging"]);
+    }
+
+    #[test]
+    fn the_order_of_grants_is_no_difference() {
+        let owner = json!({ "Grantee": { "ID": "owner" }, "Permission": "FULL_CONTROL" });
+        let everybody = json!({ "Grantee": { "URI": "AllUsers" }, "Permission": "READ" });
+        let acl = |grants: [&Value; 2]| json!({ "AccessControlList": { "Grant": grants } });
+        assert!(!differs(&acl([&owner, &everybody]), Some(&acl([&everybody, &owner]))));
+        assert!(differs(&acl([&owner, &everybody]), Some(&acl([&owner, &owner]))));
+    }
+
+    #[test]
+    fn an_account_is_blocked_after_its_buckets_are_made_and_unblocked_before() {
+        let read = |account: Value| -> Configuration { serde_json::from_value(account).unwrap() };
+        let block = json!({ "blockPublicPolicy": true, "ignorePublicAcls": true });
+        let blocked = json!({ "publicAccessBlock": block, "quotaBytes": 5 });
+        let what = |wanted: &Configuration, present: &Configuration| -> Vec<String> {
+            differences(Some("a"), wanted, present).into_iter().map(|change| change.what).collect()
+        };
+        let wanted = read(json!({ "settings": blocked, "buckets": { "b": {} } }));
+        let changes = [
+            "account a: quota",
+            "account a: public access",
+            "account a: bucket b: create",
+            "account a: public access",
+        ];
+        assert_eq!(what(&wanted, &Configuration::default()), changes);
+        let open = read(json!({ "settings": { "quotaBytes": 5 }, "buckets": { "b": {} } }));
+        let present = read(json!({ "settings": blocked }));
+        // Lists are ignored until the end.
+        let changes = ["account a: public access", "account a: bucket b: create", "account a: public access"];
+        assert_eq!(what(&open, &present), changes);
+        assert!(what(&wanted, &wanted).is_empty());
+        // What both block stays blocked all the time.
+        let other = json!({ "blockPublicAcls": true, "ignorePublicAcls": true });
+        let other = read(json!({ "settings": { "publicAccessBlock": other, "quotaBytes": 5 } }));
+        let blocks = differences(None, &other, &present).into_iter().map(|change| {
+            let stage = change.action.stage();
+            let (Action::BlockMeanwhile(request) | Action::Identity(request)) = change.action else {
+                panic!()
+            };
+            let IdentityRequest::BlockPublicAccess { block, .. } = request else { panic!() };
+            (stage, block)
+        });
+        let ignoring = PublicAccessBlock { ignore_public_acls: true, ..PublicAccessBlock::default() };
+        let both = PublicAccessBlock { block_public_acls: true, ..ignoring };
+        assert!(blocks.eq([(Stage::Users, ignoring), (Stage::Last, both)]));
+    }
+
+    /// The changes for a bucket that has `present`, if the file says `wanted`.
+    fn changes(present: &Value, wanted: Value) -> Vec<String> {
+        let read = |bucket: Value| -> Configuration {
+            serde_json::from_value(json!({ "buckets": { "b": bucket } })).unwrap()
+        };
+        let changes = differences(None, &read(wanted), &read(json!({ "settings": present })));
+        changes.iter().map(|change| change.what.trim_start_matches("bucket b: ").to_owned()).collect()
+    }
+
+    #[test]
+    fn the_encryption_that_a_file_does_not_block_is_allowed() {
+        let default = json!({ "SSEAlgorithm": "AES256" });
+        let wanted = json!({ "Rule": { "ApplyServerSideEncryptionByDefault": default } });
+        let blocking = |what: &str| {
+            let mut value = wanted.clone();
+            value["Rule"]["BlockedEncryptionTypes"] = json!({ "EncryptionType": what });
+            value
+        };
+        let (blocked, allowed) = (blocking("SSE-C"), blocking("NONE"));
+        assert_eq!(with_blocked_encryption("encryption", &wanted, Some(&blocked)), allowed);
+        assert_eq!(with_blocked_encryption("encryption", &wanted, None), wanted);
+        let changes = |present: &Value| {
+            changes(&json!({ "encryption": present }), json!({ "settings": { "encryption": wanted } }))
+        };
+        assert_eq!(changes(&blocked), ["encryption"]);
+        assert!(changes(&allowed).is_empty());
+    }
+
+    /// It takes a request that leaves the bucket without any rule for a moment.
+    #[test]
+    fn a_default_encryption_is_removed_only_for_a_rule_that_only_blocks() {
+        let default = json!({ "ApplyServerSideEncryptionByDefault": { "SSEAlgorithm": "AES256" } });
+        let blocking = |what: &str| json!({ "BlockedEncryptionTypes": { "EncryptionType": what } });
+        for (present, wanted, expected) in [
+            (&default, blocking("SSE-C"), "encryption, without a default"),
+            (&blocking("NONE"), blocking("SSE-C"), "encryption"),
+            (&default, json!({ "BucketKeyEnabled": "true" }), "encryption"),
+            (&default, json!([default]), "encryption"),
+        ] {
+            let wanted = json!({ "settings": { "encryption": { "Rule": wanted } } });
+            assert_eq!(changes(&json!({ "encryption": { "Rule": present } }), wanted), [expected]);
+        }
+    }
+
+    #[test]
+    fn a_bucket_ignores_its_old_policy_until_that_is_replaced() {
+        let present = json!({ "policy": "public", "publicAccessBlock": { "RestrictPublicBuckets": "true" } });
+        assert_eq!(
+            changes(&present, json!({ "settings": { "policy": "private" } })),
+            ["publicAccessBlock", "policy", "remove publicAccessBlock"]
+        );
+        let open = json!({ "RestrictPublicBuckets": "false" });
+        assert_eq!(
+            changes(&present, json!({ "settings": { "policy": "private", "publicAccessBlock": open } })),
+            ["publicAccessBlock", "policy", "publicAccessBlock"]
+        );
+    }
+
+    #[test]
+    fn an_account_ignores_old_policies_until_they_are_removed() {
+        let read = |block: Value, settings: Value| -> Configuration {
+            let buckets = json!({ "b": { "settings": settings } });
+            serde_json::from_value(json!({ "settings": { "publicAccessBlock": block }, "buckets": buckets }))
+                .unwrap()
+        };
+        let present = read(json!({ "restrictPublicBuckets": true }), json!({ "policy": "public" }));
+        let changes = differences(None, &read(json!({}), json!({})), &present);
+        let what: Vec<_> = changes.iter().map(|change| change.what.as_str()).collect();
+        assert_eq!(what, ["bucket b: remove policy", "account default: public access"]);
+    }
+
+    #[test]
+    fn an_account_is_restricted_before_its_buckets_are_opened() {
+        let read = |block: Value, settings: Value| -> Configuration {
+            let buckets = json!({ "b": { "settings": settings } });
+            serde_json::from_value(json!({ "settings": { "publicAccessBlock": block }, "buckets": buckets }))
+                .unwrap()
+        };
+        let restricted =
+            json!({ "policy": "public", "publicAccessBlock": { "RestrictPublicBuckets": "true" } });
+        let wanted = read(json!({ "restrictPublicBuckets": true }), json!({ "policy": "public" }));
+        let changes = differences(None, &wanted, &read(json!({}), restricted));
+        let what: Vec<_> = changes.iter().map(|change| change.what.as_str()).collect();
+        assert_eq!(what, ["account default: public access", "bucket b: remove publicAccessBlock"]);
+    }
+
+    #[test]
+    fn versioning_is_suspended_after_the_lifecycle_rules_change_and_enabled_before() {
+        let settings =
+            |status: &str, rules: &str| json!({ "versioning": { "Status": status }, "lifecycle": rules });
+        let (enabled, suspended) = (settings("Enabled", "expire"), settings("Suspended", "keep"));
+        assert_eq!(changes(&enabled, json!({ "settings": suspended })), ["lifecycle", "versioning"]);
+        assert_eq!(changes(&suspended, json!({ "settings": enabled })), ["versioning", "lifecycle"]);
+        let only_rules = json!({ "settings": { "lifecycle": "keep" } });
+        assert_eq!(changes(&enabled, only_rules), ["lifecycle", "remove versioning"]);
+        assert_eq!(changes(&enabled, json!({ "settings": {} })), ["remove lifecycle", "remove versioning"]);
+    }
+
+    #[test]
+    fn a_slash_in_the_name_of_a_bucket_is_an_error() {
+        let wanted = json!({ "accounts": { "tenant": { "buckets": { "logs": {}, "photos/cat.jpg": {} } } } });
+        let error = invalid_bucket_name(&serde_json::from_value(wanted).unwrap()).unwrap();
+        assert!(error.starts_with("bucket photos/cat.jpg: "), "{error}");
+    }
+
+    #[test]
+    fn a_field_of_the_deployment_in_an_account_is_an_error() {
+        let error = |wanted: Value| misplaced_field(&serde_json::from_value(wanted).unwrap());
+        for fields in [json!({ "defaultEncryption": true }), json!({ "accounts": { "other": {} } })] {
+            assert!(
+                error(json!({ "accounts": { "tenant": fields } })).unwrap().starts_with("account tenant: ")
+            );
+            assert_eq!(error(fields), None);
+        }
+    }
+
+    #[test]
+    fn a_misspelt_setting_is_an_error() {
+        let bucket = json!({ "settings": { "versioning": {}, "lifecycel": {} } });
+        let wanted = json!({ "accounts": { "tenant": { "buckets": { "photos": bucket } } } });
+        let error = unknown_setting(&serde_json::from_value(wanted).unwrap()).unwrap();
+        assert!(
+            error.starts_with("bucket photos: there is no setting `lifecycel`, only versioning, "),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn what_the_file_lacks_is_removed() {
+        let (enabled, locked) = (json!({ "Status": "Enabled" }), json!({ "ObjectLockEnabled": "Enabled" }));
+        let present = json!({
+            "versioning": enabled, "acl": "public", "ownershipControls": "writer", "policy": "public", "cors": "all",
+        });
+        assert_eq!(
+            changes(&present, json!({ "settings": { "publicAccessBlock": "all", "cors": "one" } })),
+            ["remove policy", "remove acl", "remove versioning", "cors", "publicAccessBlock"]
+        );
+        // Whoever writes such a file only wants the quota.
+        assert_eq!(changes(&present, json!({ "quota": { "bytes": 5 } })), ["quota"]);
+        // A list of a bucket without controls.
+        let without_controls = json!({ "settings": { "versioning": enabled, "acl": "public" } });
+        assert_eq!(
+            changes(&present, without_controls.clone()),
+            ["remove policy", "remove cors", "remove ownershipControls"]
+        );
+        let new = differences(
+            None,
+            &serde_json::from_value(json!({ "buckets": { "b": without_controls } })).unwrap(),
+            &Configuration::default(),
+        );
+        assert_eq!(new[1].what, "bucket b: remove ownershipControls");
+        // What cannot be removed is no change each time.
+        let nothing = || json!({ "settings": {} });
+        assert!(changes(&json!({ "versioning": { "Status": "Suspended" } }), nothing()).is_empty());
+        assert!(changes(&json!({ "versioning": enabled, "object-lock": locked }), nothing()).is_empty());
+        let rule = json!({ "ObjectLockEnabled": "Enabled", "Rule": "a year" });
+        assert_eq!(
+            changes(&json!({ "versioning": enabled, "object-lock": rule }), nothing()),
+            ["remove object-lock"]
+        );
+    }
+}

@@ -1,0 +1,408 @@
+//! `bucketsctl export`
+
+use super::minio_policy::translate_bucket_policy;
+use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
+use crate::ctl::{CtlError, Output, ServerArgs, write_json};
+use buckets_admin_api::{AccountInfo, Identities, IdentityRequest, LimitHolder, RemoteKind};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, retry};
+use buckets_tools_node::verdict::Exit;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// S3's codes for a setting that was never set.
+const NOT_SET: u16 = 404;
+/// Codes of status 400 that any request can get.
+const NOT_ABOUT_SETTINGS: [&str; 5] = [
+    "AuthorizationHeaderMalformed",
+    "ExpiredToken",
+    "InvalidToken",
+    "RequestTimeout",
+    "TokenRefreshRequired",
+];
+/// AWS refuses to list very many buckets without pages.
+const LISTED_BUCKETS_MAX: &str = "1000";
+/// Before each repetition of a request that a server is too busy for, or fails at.
+const PAUSES_MS: [u64; 7] = [50, 200, 500, 1000, 2000, 4000, 8000];
+/// The id of every owner at MinIO.
+const MINIO_OWNER: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct ExportArgs {
+    /// Only buckets, for example from another S3 server
+    #[arg(long)]
+    buckets_only: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(in crate::ctl) fn export(args: ExportArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let ca = args.server.access.ca.clone();
+    let client = args.server.connect()?;
+    let client = if args.buckets_only { client.following_redirects(ca.as_deref()) } else { client };
+    let mut configuration = read(&client, !args.buckets_only)?;
+    if !args.buckets_only {
+        note_hidden_fields(&configuration.buckets);
+        match allowed(client.encrypts_by_default())? {
+            Some(is_on) => configuration.default_encryption = is_on.then_some(true),
+            None => note_denied("the default encryption of the deployment"),
+        }
+        // Older servers have no such request.
+        if client
+            .remotes()
+            .is_ok_and(|all| all.remotes.iter().any(|remote| remote.kind != RemoteKind::Migration))
+        {
+            note(
+                "the locations and keys of tiers and gateway buckets are left out; in another deployment, add them before `bucketsctl apply`",
+            );
+        }
+        if client.replication_targets().is_ok_and(|all| all.iter().any(|target| !target.is_configured)) {
+            note(
+                "the targets of replication are left out; in another deployment, add them before `bucketsctl apply`",
+            );
+        }
+        let accounts = accounts(&client)?;
+        if accounts.is_empty() {
+            note_denied("the settings of the account, and all other accounts");
+        }
+        for (name, settings) in accounts {
+            if name == DEFAULT_ACCOUNT {
+                configuration.settings = Some(settings).filter(|settings| *settings != Default::default());
+                continue;
+            }
+            let buckets = match allowed(client.as_root_of(&name))? {
+                Some(root) => read_buckets(&root)?,
+                None => {
+                    note(&format!("account {name}: its buckets are left out, only root sees them"));
+                    BTreeMap::new()
+                }
+            };
+            let account = with_identities(&client, Some(&name), buckets)?;
+            note_hidden_fields(&account.buckets);
+            configuration.accounts.insert(name, Configuration { settings: Some(settings), ..account });
+        }
+    }
+    if is_of_minio(&list_buckets(&client)?) {
+        translate_from_minio(&mut configuration.buckets);
+        note("buckets without CORS rules get one for all websites, which MinIO lets send requests");
+    }
+    write_json(out, &configuration)?;
+    Ok(Exit::Ok)
+}
+
+/// Warns about what [`with_identities`] could not add to these buckets.
+fn note_hidden_fields(buckets: &BTreeMap<String, Bucket>) {
+    for (name, bucket) in buckets {
+        if bucket.quota.is_none() {
+            note_denied(&format!("the quota, compression, ETags and limits of bucket {name}"));
+        } else if bucket.limits.is_none() {
+            note_denied(&format!("the limits of bucket {name}"));
+        }
+    }
+}
+
+fn note_denied(what: &str) {
+    note(&format!("left out for lack of permission: {what}"));
+}
+
+pub(super) fn is_of_minio(buckets: &Value) -> bool {
+    buckets["Owner"]["ID"] == MINIO_OWNER
+}
+
+/// Changes the settings of MinIO's buckets so that they have the same effect here.
+pub(super) fn translate_from_minio(buckets: &mut BTreeMap<String, Bucket>) {
+    allow_all_websites(buckets);
+    for (name, bucket) in buckets {
+        let Some(settings) = &mut bucket.settings else { continue };
+        translate_bucket_policy(name, settings).iter().for_each(|text| note(text));
+        settings.get_mut("lifecycle").into_iter().for_each(add_missing_filters);
+    }
+}
+
+/// At MinIO, a lifecycle rule for all objects needs no filter. S3 requires an empty one.
+fn add_missing_filters(lifecycle: &mut Value) {
+    let rules = match lifecycle.get_mut("Rule") {
+        Some(Value::Array(rules)) => rules.as_mut_slice(),
+        Some(rule) => std::slice::from_mut(rule),
+        None => return,
+    };
+    for rule in rules.iter_mut().filter_map(Value::as_object_mut).filter(|rule| !rule.contains_key("Prefix"))
+    {
+        rule.entry("Filter").or_insert_with(|| json!(""));
+    }
+}
+
+/// MinIO lets every website send requests, and has no rules for that in its buckets. Here a bucket without a rule refuses them.
+fn allow_all_websites(buckets: &mut BTreeMap<String, Bucket>) {
+    let rule = json!({
+        "AllowedOrigin": "*",
+        "AllowedMethod": ["GET", "PUT", "POST", "DELETE", "HEAD"],
+        "AllowedHeader": "*",
+        "ExposeHeader": "*",
+    });
+    for bucket in buckets.values_mut() {
+        let settings = bucket.settings.get_or_insert_default();
+        settings.entry("cors".to_owned()).or_insert_with(|| json!({ "CORSRule": rule }));
+    }
+}
+
+/// What there is now in the caller's account.
+pub(super) fn read(client: &AdminClient, with_users: bool) -> Result<Configuration, CtlError> {
+    let buckets = read_buckets(client)?;
+    match with_users {
+        true => with_identities(client, None, buckets),
+        false => Ok(Configuration { buckets, ..Configuration::default() }),
+    }
+}
+
+/// What is set for each account, by its name. None if the caller may not see them.
+pub(super) fn accounts(client: &AdminClient) -> Result<BTreeMap<String, AccountSettings>, CtlError> {
+    let found: Option<Vec<AccountInfo>> = allowed(client.identities(&IdentityRequest::ListAccounts {}))?;
+    let settings = |account: AccountInfo| {
+        let settings = AccountSettings {
+            id: Some(account.id).filter(|_| account.name != DEFAULT_ACCOUNT),
+            quota_bytes: account.quota_bytes,
+            quota_objects: account.quota_objects,
+            public_access_block: account.public_access_block,
+            limits: account.limits,
+        };
+        (account.name, settings)
+    };
+    Ok(found.unwrap_or_default().into_iter().map(settings).collect())
+}
+
+/// The buckets of the client's account, with the settings that S3 has.
+pub(super) fn read_buckets(client: &AdminClient) -> Result<BTreeMap<String, Bucket>, CtlError> {
+    let names = bucket_names(client)?;
+    names.into_iter().map(|name| Ok((name.clone(), read_bucket(client, &name)?))).collect()
+}
+
+/// Adds what the admin API tells of these buckets and their account. `None`: that of the caller.
+pub(super) fn with_identities(
+    client: &AdminClient,
+    account: Option<&str>,
+    mut buckets: BTreeMap<String, Bucket>,
+) -> Result<Configuration, CtlError> {
+    for usage in allowed(client.buckets())?.unwrap_or_default() {
+        if let Some(bucket) = buckets.get_mut(&usage.name) {
+            bucket.gateway = usage.is_gateway;
+            bucket.quota = Some(usage.quota);
+            bucket.compression = Some(usage.compression);
+            bucket.etags = Some(usage.etags);
+            bucket.deduplication = usage.deduplication.then_some(true);
+            bucket.snapshot_schedule = usage.snapshot_schedule;
+            let of = LimitHolder::Bucket(usage.name);
+            let limits = client.identities(&IdentityRequest::Limit { account: None, of, limits: None });
+            bucket.limits = allowed(limits)?;
+        }
+    }
+    let account = account.map(str::to_owned);
+    let Identities { policies, groups, roles, users, open_id_providers } =
+        client.identities(&IdentityRequest::Export { account })?;
+    Ok(Configuration {
+        buckets,
+        policies,
+        groups,
+        roles,
+        users,
+        open_id_providers,
+        ..Configuration::default()
+    })
+}
+
+/// `None` if the caller may not see it: quotas and limits are for administrators of the deployment.
+fn allowed<T>(answer: Result<T, AdminClientError>) -> Result<Option<T>, CtlError> {
+    match answer {
+        Err(AdminClientError::Refused { status: 403, .. }) => Ok(None),
+        answer => Ok(Some(answer?)),
+    }
+}
+
+/// Reads a document, also from a server that is busy for a moment.
+fn get(client: &AdminClient, path: &str, query: &[(&str, &str)]) -> Result<Vec<u8>, AdminClientError> {
+    let is_busy = |error: &AdminClientError| {
+        matches!(error, AdminClientError::Refused { .. } | AdminClientError::Answer { .. })
+            && error.is_temporary()
+    };
+    retry(PAUSES_MS.map(Duration::from_millis), is_busy, || {
+        client.send_with("GET", path, query, super::STORED_FORM, b"")
+    })
+}
+
+/// The first page of ListBuckets.
+pub(super) fn list_buckets(client: &AdminClient) -> Result<Value, CtlError> {
+    page_of_buckets(client, None)
+}
+
+fn page_of_buckets(client: &AdminClient, token: Option<&str>) -> Result<Value, CtlError> {
+    let mut query = vec![("max-buckets", LISTED_BUCKETS_MAX)];
+    query.extend(token.map(|token| ("continuation-token", token)));
+    let listed =
+        xml::to_json(&get(client, "/", &query)?).filter(|(root, _)| root.contains("ListAllMyBuckets"));
+    listed.map(|(_, document)| document).ok_or_else(|| CtlError::Answer("ListBuckets".to_owned()))
+}
+
+pub(super) fn bucket_names(client: &AdminClient) -> Result<Vec<String>, CtlError> {
+    let (mut names, mut tokens) = (Vec::new(), Vec::<String>::new());
+    loop {
+        let document = page_of_buckets(client, tokens.last().map(String::as_str))?;
+        let buckets = match &document["Buckets"]["Bucket"] {
+            Value::Array(list) => list.as_slice(),
+            single => std::slice::from_ref(single),
+        };
+        names.extend(buckets.iter().filter_map(|bucket| bucket["Name"].as_str()).map(str::to_owned));
+        match document["ContinuationToken"].as_str() {
+            None | Some("") => return Ok(names),
+            Some(token) if tokens.iter().any(|known| known == token) => {
+                return Err(client
+                    .answer("the list of buckets goes on with the same page".to_owned())
+                    .into());
+            }
+            Some(token) => tokens.push(token.to_owned()),
+        }
+    }
+}
+
+pub(super) fn read_bucket(client: &AdminClient, name: &str) -> Result<Bucket, CtlError> {
+    read_bucket_with(client, name, |_, error| Err(error))
+}
+
+/// `denied` gets each setting that the caller may not read. Unless it returns an error, the setting is left out.
+pub(super) fn read_bucket_with(
+    client: &AdminClient,
+    name: &str,
+    mut denied: impl FnMut(&'static str, AdminClientError) -> Result<(), AdminClientError>,
+) -> Result<Bucket, CtlError> {
+    let path = format!("/{}", escape_path(name));
+    let location = match get(client, &path, &[("location", "")]) {
+        Err(AdminClientError::Refused { status: 405 | 501, .. }) => None,
+        Err(error @ AdminClientError::Refused { status: 403, .. }) => {
+            denied("location", error).map(|()| None)?
+        }
+        location => xml::to_json(&location?).map(|(_, location)| location),
+    };
+    let mut settings = BTreeMap::new();
+    for setting in SETTINGS {
+        match read_setting(client, &path, setting) {
+            Err(CtlError::Client(error @ AdminClientError::Refused { status: 403, .. })) => {
+                denied(setting, error)?
+            }
+            value => settings.extend(value?.map(|value| ((*setting).to_owned(), value))),
+        }
+    }
+    Ok(Bucket {
+        location: location.as_ref().and_then(Value::as_str).unwrap_or_default().to_owned(),
+        object_lock: settings.contains_key("object-lock"),
+        settings: Some(settings),
+        ..Bucket::default()
+    })
+}
+
+/// The document of a setting; `None` if it was never set, or if the server does not have it.
+fn read_setting(client: &AdminClient, path: &str, setting: &str) -> Result<Option<Value>, CtlError> {
+    let document = match get(client, path, &[(setting, "")]) {
+        Ok(document) => document,
+        Err(AdminClientError::Refused { status: NOT_SET | 405 | 501, .. }) => return Ok(None),
+        // Other servers may answer like this for a setting that they do not know.
+        Err(AdminClientError::Refused { status: 400, code, .. })
+            if !NOT_ABOUT_SETTINGS.contains(&code.as_str()) =>
+        {
+            note(&format!("{path}?{setting}: taken for not set, because the server answers 400 {code}"));
+            return Ok(None);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let invalid = || CtlError::Answer(format!("{path}?{setting}"));
+    let mut value = match xml::to_json(&document) {
+        // A server that does not know the parameter lists the objects.
+        Some((root, _)) if root == "ListBucketResult" => return Ok(None),
+        Some((root, _)) if root == "Error" => return Err(client.refusal(200, &document).into()),
+        _ if document.trim_ascii().is_empty() => return Ok(None),
+        _ if setting == "policy" => {
+            return serde_json::from_slice(&document).map(Some).map_err(|_| invalid());
+        }
+        found => found.ok_or_else(invalid)?.1,
+    };
+    if setting == "acl" {
+        // The owner is whoever applies the file.
+        let owner = value.as_object_mut().and_then(|fields| fields.remove("Owner")).unwrap_or_default();
+        let grant = &value["AccessControlList"]["Grant"];
+        let grantee = &grant["Grantee"];
+        // MinIO names nobody.
+        let is_owner = grantee["URI"].is_null() && (grantee["ID"].is_null() || grantee["ID"] == owner["ID"]);
+        if grant.is_null() || (is_owner && grant["Permission"] == "FULL_CONTROL") {
+            return Ok(None);
+        }
+    }
+    // SeaweedFS answers with an empty rule.
+    let has_no_ownership = setting == "ownershipControls" && value["Rule"]["ObjectOwnership"] == "";
+    if has_no_ownership || setting == "abac" && value["Status"] != "Enabled" {
+        return Ok(None);
+    }
+    // An empty document says that nothing is set.
+    Ok(Some(value).filter(|value| value.as_str() != Some("")))
+}
+
+/// Warns about what the file does not contain.
+pub(super) fn note(text: &str) {
+    buckets_tools_node::text::escape::tell(format_args!("bucketsctl: {text}"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_tools_node::fixture::{ok, serve};
+    use buckets_tools_node::keys::credentials::Credentials;
+
+    #[test]
+    fn a_request_that_fails_does_not_mean_that_nothing_is_set() {
+        for (code, expected) in
+            [("InvalidRequest", Some(None)), ("RequestTimeout", None), ("ExpiredToken", None)]
+        {
+            let body = format!("<Error><Code>{code}</Code><Message>No</Message></Error>");
+            let answer = format!("HTTP/1.1 400 No\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            let (endpoint, _requests) = serve(vec![answer]);
+            let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
+            let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();
+            assert_eq!(read_setting(&client, "/b", "policy").ok(), expected, "{code}");
+        }
+    }
+
+    #[test]
+    fn all_pages_of_buckets_are_read() {
+        let page = |name: &str, next: &str| {
+            let buckets = format!("<Buckets><Bucket><Name>{name}</Name></Bucket></Buckets>");
+            ok(&format!(
+                "<ListAllMyBucketsResult>{buckets}<ContinuationToken>{next}</ContinuationToken></ListAllMyBucketsResult>"
+            ))
+        };
+        let busy = "HTTP/1.1 503 Slow Down\r\ncontent-length: 0\r\n\r\n".to_owned();
+        let (endpoint, requests) = serve(vec![page("a", "t+1"), busy, page("b", "")]);
+        let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
+        let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();
+        assert_eq!(bucket_names(&client).unwrap(), ["a", "b"]);
+        assert!(requests.iter().last().unwrap().starts_with("GET /?continuation-token=t%2B1&"));
+    }
+
+    #[test]
+    fn buckets_of_minio_get_a_rule_for_all_websites() {
+        let listed = |owner: &str| {
+            let text = format!(
+                "<ListAllMyBucketsResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Owner><ID>{owner}</ID>\
+                 <DisplayName>minio</DisplayName></Owner><Buckets/></ListAllMyBucketsResult>"
+            );
+            xml::to_json(text.as_bytes()).unwrap().1
+        };
+        assert!(is_of_minio(&listed(MINIO_OWNER)) && !is_of_minio(&listed("another")));
+        let own = Some([("cors".to_owned(), json!("own"))].into());
+        let own = Bucket { settings: own, ..Bucket::default() };
+        let mut buckets = BTreeMap::from([("a".to_owned(), Bucket::default()), ("b".to_owned(), own)]);
+        allow_all_websites(&mut buckets);
+        let cors = |bucket: &str| &buckets[bucket].settings.as_ref().unwrap()["cors"];
+        assert_eq!(cors("b"), "own");
+        let document = xml::to_xml("CORSConfiguration", cors("a"));
+        let text = String::from_utf8(document).unwrap();
+        assert!(text.contains("<CORSRule>") && text.contains("<AllowedOrigin>*</AllowedOrigin>"), "{text}");
+    }
+}

@@ -1,0 +1,448 @@
+//! What `bucketsctl migrate` takes over beside objects: the settings of buckets, and the users of MinIO.
+//!
+//! What must hold: while objects are copied, no setting removes or locks the copies, or sends notifications about them.
+
+use super::apply::{Action, BLOCK, Change, IGNORING, bucket_differences, differences, perform};
+use super::export::{
+    bucket_names, is_of_minio, list_buckets, note, read_bucket, read_bucket_with, translate_from_minio,
+    with_identities,
+};
+use super::minio_users::{Export, file_name};
+use super::notification_targets::{SourceTargets, arns};
+use super::{Bucket, xml};
+use crate::ctl::CtlError;
+use buckets_admin_api::{IdentityRequest, KeyInfo};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_minio_drives::Drives;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::Arc;
+
+/// Settings that act on objects, or tell others about them.
+const HELD_BACK: [&str; 4] = ["lifecycle", "logging", "notification", "replication"];
+
+/// Settings without which objects would lose their versions or their locks.
+const NEEDED: [&str; 2] = ["versioning", "object-lock"];
+
+/// A change, and why it was refused if it was.
+pub(in crate::ctl) type Outcome = (String, Result<(), AdminClientError>);
+
+/// A bucket of the other server.
+pub(in crate::ctl) struct SourceBucket {
+    pub(in crate::ctl) name: String,
+    bucket: Bucket,
+    /// Settings that the source does not show to the caller. They stay as they are at the destination.
+    unread: Vec<&'static str>,
+    targets: Arc<SourceTargets>,
+}
+
+/// The buckets with these names, or all. `report` gets the name of each one that the source refuses to show, or to show completely.
+pub(in crate::ctl) fn source_buckets(
+    client: &AdminClient,
+    named: Vec<String>,
+    report: &dyn Fn(&str, &dyn Display),
+) -> Result<Vec<SourceBucket>, CtlError> {
+    let names = if named.is_empty() { bucket_names(client)? } else { named };
+    let (mut buckets, mut unread) = (BTreeMap::new(), BTreeMap::new());
+    for name in names {
+        let mut denied = Vec::new();
+        let read = read_bucket_with(client, &name, |setting, error| {
+            denied.push(setting);
+            if NEEDED.contains(&setting) { Err(error) } else { Ok(()) }
+        });
+        match read {
+            Ok(bucket) => {
+                if !denied.is_empty() {
+                    report(
+                        &name,
+                        &format!("the source denies access to these settings: {}", denied.join(", ")),
+                    );
+                }
+                unread.insert(name.clone(), denied);
+                buckets.insert(name, bucket);
+            }
+            Err(CtlError::Client(error @ AdminClientError::Refused { .. })) => {
+                let setting = denied.pop().filter(|setting| NEEDED.contains(setting));
+                report(&name, &setting.map_or(error.to_string(), |setting| format!("{setting}: {error}")));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let is_minio = match list_buckets(client) {
+        Ok(listed) => is_of_minio(&listed),
+        Err(CtlError::Client(error)) if error.is_temporary() => return Err(error.into()),
+        // Whoever may not list the buckets has named one.
+        Err(_) => false,
+    };
+    Ok(translated(buckets, unread, is_minio))
+}
+
+/// The same for the drives of MinIO.
+pub(in crate::ctl) fn stored_buckets(
+    drives: &Drives,
+    named: Vec<String>,
+    report: &dyn Fn(&str, &dyn Display),
+) -> Result<Vec<SourceBucket>, CtlError> {
+    let (all, others) = drives.buckets().map_err(|error| CtlError::Other(error.to_string()))?;
+    if named.is_empty() {
+        others.iter().for_each(|name| {
+            note(&format!("{name}: left out, because too few drives have this folder for a bucket"))
+        });
+    }
+    let mut buckets = BTreeMap::new();
+    for name in if named.is_empty() { all.clone() } else { named } {
+        match all.contains(&name).then(|| stored_bucket(drives, &name)) {
+            Some(Ok(bucket)) => drop(buckets.insert(name, bucket)),
+            Some(Err(why)) => report(&name, &why),
+            None => report(&name, &"the drives have no such bucket"),
+        }
+    }
+    Ok(translated(buckets, BTreeMap::new(), true))
+}
+
+fn stored_bucket(drives: &Drives, name: &str) -> Result<Bucket, String> {
+    let mut settings = BTreeMap::new();
+    for (setting, document) in drives.settings(name).map_err(|error| error.to_string())? {
+        let value = match setting {
+            "policy" => serde_json::from_slice(&document).ok(),
+            _ => xml::to_json(&document).map(|(_, value)| value),
+        };
+        // An empty document says that nothing is set.
+        if let Value::Object(mut fields) =
+            value.ok_or_else(|| format!("its setting {setting} cannot be read"))?
+        {
+            // MinIO keeps this in lifecycle rules, and does not show it.
+            fields.remove("ExpiryUpdatedAt");
+            settings.extend((!fields.is_empty()).then(|| (setting.to_owned(), Value::Object(fields))));
+        }
+    }
+    Ok(Bucket {
+        object_lock: settings.contains_key("object-lock"),
+        settings: Some(settings),
+        ..Bucket::default()
+    })
+}
+
+/// The buckets with settings that have the same effect here. `unread`: by the name of the bucket.
+fn translated(
+    mut buckets: BTreeMap<String, Bucket>,
+    mut unread: BTreeMap<String, Vec<&'static str>>,
+    is_minio: bool,
+) -> Vec<SourceBucket> {
+    let mut targets = SourceTargets { is_minio, ..SourceTargets::default() };
+    if is_minio {
+        translate_from_minio(&mut buckets);
+    }
+    for rules in buckets.values_mut().filter_map(|bucket| bucket.settings.as_mut()?.get_mut("notification")) {
+        targets.arns.extend(arns(rules).into_iter().map(|arn| arn.clone()));
+    }
+    let targets = Arc::new(targets);
+    let of = |(name, bucket)| SourceBucket {
+        unread: unread.remove(&name).unwrap_or_default(),
+        name,
+        bucket,
+        targets: targets.clone(),
+    };
+    buckets.into_iter().map(of).collect()
+}
+
+impl SourceBucket {
+    /// `Enabled` or `Suspended`; `None` if its objects never had several versions.
+    fn versioning(&self) -> Option<&str> {
+        self.bucket.settings.as_ref()?.get("versioning")?["Status"].as_str()
+    }
+
+    /// Whether the source has denied access to some of its settings.
+    pub(in crate::ctl) fn has_unread_settings(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Its region; empty if the source names none.
+    pub(in crate::ctl) fn location(&self) -> &str {
+        &self.bucket.location
+    }
+
+    /// Whether its objects can have several versions.
+    pub(in crate::ctl) fn has_versions(&self) -> bool {
+        self.versioning().is_some()
+    }
+
+    /// Whether its listing of versions may lack keys, as that of SeaweedFS does. MinIO's is known to have all that it lists otherwise.
+    pub(in crate::ctl) fn may_omit_versions(&self) -> bool {
+        self.has_versions() && !self.targets.is_minio
+    }
+
+    /// Creates the bucket at the destination, or changes what differs there. Some settings have to wait until all objects are copied. Fails if
+    /// the bucket cannot take the objects.
+    pub(in crate::ctl) fn apply(
+        &self,
+        client: &AdminClient,
+        is_copied: bool,
+        is_dry_run: bool,
+    ) -> Result<Vec<Outcome>, CtlError> {
+        let present = match read_bucket(client, &self.name) {
+            Ok(bucket) => Some(bucket),
+            Err(CtlError::Client(AdminClientError::Refused { status: 404, .. })) => None,
+            Err(error) => return Err(error),
+        };
+        let (mut wanted, mut changes, mut outcomes) =
+            (self.wanted(present.as_ref(), is_copied), Vec::new(), Vec::new());
+        let what = format!("bucket {}: notification", self.name);
+        match self.notification(client) {
+            Ok(Some((rules, _))) if is_copied => {
+                drop(wanted.settings.get_or_insert_default().insert("notification".to_owned(), rules))
+            }
+            // There is still time to change the configuration.
+            Ok(Some((_, checks))) => checks.iter().for_each(|check| note(&format!("{what}: {check}"))),
+            Err(error) if !is_copied => note(&format!("{what}: {error}")),
+            Err(error) => {
+                leave(&mut wanted, present.as_ref(), "notification");
+                outcomes.push((what, Err(error)));
+            }
+            Ok(None) => {}
+        }
+        bucket_differences(&self.name, &wanted, present.as_ref(), &mut changes);
+        outcomes.extend(make(client, changes, is_dry_run)?);
+        Ok(outcomes)
+    }
+
+    /// The notification rules with the targets of the destination, and what the operator has to check. `None` if no rule has a target.
+    fn notification(
+        &self,
+        client: &AdminClient,
+    ) -> Result<Option<(Value, BTreeSet<String>)>, AdminClientError> {
+        let rules = self.bucket.settings.as_ref().and_then(|settings| settings.get("notification"));
+        let mut rules = rules.cloned().unwrap_or_default();
+        if arns(&mut rules).is_empty() {
+            return Ok(None);
+        }
+        let checks = self.targets.route(&mut rules, &client.event_targets()?);
+        Ok(Some((rules, checks.map_err(AdminClientError::Unsuitable)?)))
+    }
+
+    /// The bucket as it should be now.
+    fn wanted(&self, present: Option<&Bucket>, is_copied: bool) -> Bucket {
+        let mut wanted = self.bucket.clone();
+        let held_back = if is_copied { &[][..] } else { &HELD_BACK };
+        // Without the block, the others could make the bucket public.
+        let grants = if self.unread.contains(&BLOCK) { &["acl", "policy"][..] } else { &[] };
+        // Old versions at the destination do no harm.
+        let versioning = if self.has_versions() { &[][..] } else { &["versioning"] };
+        for setting in [held_back, grants, versioning, &self.unread].concat() {
+            leave(&mut wanted, present, setting);
+        }
+        let settings = wanted.settings.get_or_insert_default();
+        if let Some(status) = self.versioning() {
+            // Old versions can only be copied while each write adds one.
+            let status = if is_copied { status } else { "Enabled" };
+            settings.insert("versioning".to_owned(), json!({ "Status": status }));
+        }
+        // Locks come with the objects. The default one would also lock those without.
+        if !is_copied && let Some(lock) = settings.get_mut("object-lock").and_then(Value::as_object_mut) {
+            lock.remove("Rule");
+        }
+        wanted
+    }
+}
+
+/// Lets a setting stay as it is at the destination.
+fn leave(wanted: &mut Bucket, present: Option<&Bucket>, setting: &str) {
+    let settings = wanted.settings.get_or_insert_default();
+    match present.and_then(|present| present.settings.as_ref()?.get(setting)) {
+        Some(value) => settings.insert(setting.to_owned(), value.clone()),
+        None => settings.remove(setting),
+    };
+}
+
+/// Creates the users, groups, policies and access keys of MinIO, or changes what differs. Access keys that have not changed otherwise keep their secrets.
+pub(in crate::ctl) fn copy_users(
+    source: &AdminClient,
+    client: &AdminClient,
+    is_dry_run: bool,
+) -> Result<Vec<Outcome>, CtlError> {
+    copy_export(&Export::fetch(source)?, &source.credentials().access_key, client, is_dry_run)
+}
+
+/// The same from the drives of MinIO, which do not have the name of its `root` user.
+pub(in crate::ctl) fn copy_stored_users(
+    drives: &Drives,
+    root: &str,
+    client: &AdminClient,
+    is_dry_run: bool,
+) -> Result<Vec<Outcome>, CtlError> {
+    let export = drives.identities().map_err(|error| error.to_string()).and_then(|files| {
+        Export::of(
+            &files
+                .iter()
+                .map(|(name, entries)| (file_name(name), entries.to_string().into_bytes()))
+                .collect(),
+        )
+    });
+    let export = export.map_err(|why| CtlError::Other(format!("the users cannot be read: {why}")))?;
+    copy_export(&export, root, client, is_dry_run)
+}
+
+/// `caller`: as for [`Export::new_keys`].
+fn copy_export(
+    export: &Export,
+    caller: &str,
+    client: &AdminClient,
+    is_dry_run: bool,
+) -> Result<Vec<Outcome>, CtlError> {
+    let keys: Vec<KeyInfo> = client.identities(&IdentityRequest::ListKeys { account: None, user: None })?;
+    // An outdated key is removed, and then counts as a new one.
+    let (outdated, keys): (Vec<_>, Vec<_>) =
+        keys.into_iter().partition(|key| export.is_outdated(caller, key));
+    let remove = |KeyInfo { access_key, .. }: KeyInfo| {
+        let what = format!("access key {access_key}: remove the outdated copy");
+        Change { what, action: Action::Identity(IdentityRequest::RemoveKey { access_key }) }
+    };
+    let mut outcomes = make(client, outdated.into_iter().map(remove).collect(), is_dry_run)?;
+    for KeyInfo { access_key, .. } in keys.iter().filter(|key| key.is_enabled) {
+        // It may also have been created here.
+        if access_key != caller && !export.has_key(access_key) {
+            note(&format!(
+                "access key {access_key}: MinIO does not have it; if it was removed there, remove it here, too"
+            ));
+        }
+    }
+    let is_new = |access_key: &str| keys.iter().all(|key| key.access_key != access_key);
+
+    // New users first get their keys, and then what they may do.
+    outcomes.extend(make(client, export.new_users(is_new), is_dry_run)?);
+    let wanted = export.configuration();
+    let present = with_identities(client, None, BTreeMap::new())?;
+    outcomes.extend(make(client, differences(None, &wanted, &present), is_dry_run)?);
+    outcomes.extend(make(client, export.new_keys(caller, is_new), is_dry_run)?);
+    Ok(outcomes)
+}
+
+/// Makes changes, as far as they are not refused. After a refusal, leaves out those that could make a bucket public. Fails if a bucket cannot take
+/// objects afterwards.
+fn make(
+    client: &AdminClient,
+    changes: Vec<Change>,
+    is_dry_run: bool,
+) -> Result<Vec<Outcome>, AdminClientError> {
+    let mut outcomes = Vec::new();
+    let (mut lacks_block, mut has_old_grants) = (false, false);
+    for Change { what, action } in changes {
+        let (setting, value) = match &action {
+            Action::SetBucket { setting, value, .. } => (setting.as_str(), Some(value)),
+            Action::RemoveSetting { setting, .. } => (setting.as_str(), None),
+            _ => ("", None),
+        };
+        let (is_block, is_grant) = (setting == BLOCK, matches!(setting, "acl" | "policy"));
+        let is_set = value.is_some();
+        let ignores_all = value.is_some_and(|block| IGNORING.into_iter().all(|field| block[field] == "true"));
+        if is_grant && is_set && lacks_block || is_block && !ignores_all && has_old_grants {
+            note(&format!(
+                "{what}: left out, because after a refused change it could make the bucket public"
+            ));
+            lacks_block |= is_block && is_set;
+            has_old_grants = true;
+            continue;
+        }
+        let is_needed = match &action {
+            Action::CreateBucket { .. } => true,
+            Action::SetBucket { setting, .. } => NEEDED.contains(&setting.as_str()),
+            _ => false,
+        };
+        let done = if is_dry_run { Ok(None) } else { perform(client, client, action) };
+        lacks_block |= is_block && is_set && done.is_err();
+        has_old_grants |= is_grant && done.is_err();
+        match done {
+            Err(error) if is_needed => return Err(error),
+            done => outcomes.push((what, done.map(drop))),
+        }
+    }
+    Ok(outcomes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::configuration::SETTINGS;
+    use buckets_tools_node::fixture::{ok, serve};
+    use buckets_tools_node::keys::credentials::Credentials;
+
+    /// The settings of MinIO would be copied as they are, and mean something else here.
+    #[test]
+    fn no_settings_are_copied_while_the_kind_of_the_source_is_unknown() {
+        let refusal = |status: u16| format!("HTTP/1.1 {status} No\r\ncontent-length: 0\r\n\r\n");
+        for (status, is_copied) in [(403, true), (503, false)] {
+            let mut answers = vec![ok("<LocationConstraint/>")];
+            answers.extend(std::iter::repeat_n(refusal(404), SETTINGS.len()));
+            answers.push(refusal(status));
+            let (endpoint, _requests) = serve(answers);
+            let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
+            let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();
+            assert_eq!(source_buckets(&client, vec!["b".to_owned()], &|_, _| {}).is_ok(), is_copied);
+        }
+    }
+
+    #[test]
+    fn a_refused_change_makes_no_bucket_public() {
+        // The changes that are tried, if the one with this number is refused.
+        let tried = |wanted: Value, present: Value, refused: usize| -> Vec<String> {
+            let [wanted, present] = [wanted, present].map(|settings| Bucket {
+                settings: serde_json::from_value(settings).ok(),
+                ..Bucket::default()
+            });
+            let mut changes = Vec::new();
+            bucket_differences("b", &wanted, Some(&present), &mut changes);
+            let mut answers = vec![ok(""); changes.len()];
+            answers[refused] = "HTTP/1.1 400 No\r\ncontent-length: 0\r\n\r\n".to_owned();
+            let (endpoint, _requests) = serve(answers);
+            let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
+            let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();
+            let outcomes = make(&client, changes, false).unwrap();
+            outcomes.into_iter().map(|(what, _)| what.replace("bucket b: ", "")).collect()
+        };
+        let restricted =
+            || json!({ "policy": "public", "publicAccessBlock": { "RestrictPublicBuckets": "true" } });
+        assert_eq!(tried(json!({ "policy": "private" }), restricted(), 1), [BLOCK, "policy"]);
+        assert_eq!(tried(json!({}), restricted(), 0), ["remove policy"]);
+        assert_eq!(tried(restricted(), json!({}), 0), [BLOCK]);
+        assert_eq!(tried(restricted(), json!({ "acl": "public" }), 0), ["remove acl"]);
+        let block = json!({ "BlockPublicPolicy": "true", "IgnorePublicAcls": "true", "RestrictPublicBuckets": "true" });
+        let closed = json!({ "policy": "private", "publicAccessBlock": block });
+        assert_eq!(tried(closed, restricted(), 1), [BLOCK, "policy", BLOCK]);
+    }
+
+    #[test]
+    fn what_would_disturb_the_copying_waits() {
+        let bucket =
+            |settings: Value| Bucket { settings: serde_json::from_value(settings).ok(), ..Bucket::default() };
+        let source = |settings| SourceBucket {
+            name: "b".to_owned(),
+            bucket: bucket(settings),
+            unread: Vec::new(),
+            targets: Arc::default(),
+        };
+        let present = bucket(json!({ "notification": "own", "versioning": { "Status": "Enabled" } }));
+        let wanted =
+            |source: &SourceBucket, is_copied| json!(source.wanted(Some(&present), is_copied).settings);
+
+        let suspended = source(json!({
+            "versioning": { "Status": "Suspended", "ExcludeFolders": "true" }, "lifecycle": "old", "cors": "all",
+            "object-lock": { "ObjectLockEnabled": "Enabled", "Rule": "a year" },
+        }));
+        assert_eq!(
+            wanted(&suspended, false),
+            json!({
+                "versioning": { "Status": "Enabled" }, "notification": "own", "cors": "all",
+                "object-lock": { "ObjectLockEnabled": "Enabled" },
+            })
+        );
+        assert_eq!(
+            wanted(&suspended, true),
+            json!({
+                "versioning": { "Status": "Suspended" }, "lifecycle": "old", "cors": "all",
+                "object-lock": { "ObjectLockEnabled": "Enabled", "Rule": "a year" },
+            })
+        );
+        assert_eq!(wanted(&source(json!({})), true), json!({ "versioning": { "Status": "Enabled" } }));
+    }
+}

@@ -1,0 +1,306 @@
+//! `bucketsctl diag`: what somebody needs to understand a problem, as one file and without secrets.
+//!
+//! Invariants: settings are copied with their names, but text only where its name is known to be harmless. In everything else, each secret that
+//! this machine knows is replaced. What cannot be had is missing with its reason, and the rest is there.
+
+use super::{CtlError, Output, ServerArgs, endpoint_of, installed_config};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_tools_node::config::ConfigFile;
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use time::OffsetDateTime;
+
+const REMOVED: &str = "(removed)";
+/// Shorter text is no secret, and occurs everywhere.
+const SECRET_BYTES_MIN: usize = 6;
+/// Settings whose text is copied.
+const HARMLESS: [&str; 22] = [
+    "listen",
+    "https_listen",
+    "metrics_listen",
+    "console_listen",
+    "disks",
+    "cluster",
+    "node",
+    "region",
+    "domains",
+    "cache_bytes",
+    "format",
+    "level",
+    "log",
+    "inline_bytes_max",
+    "upload_age_max",
+    "heal_after",
+    "pack_after",
+    "deployment",
+    "ec",
+    "checksum",
+    "endpoints",
+    "id",
+];
+/// Settings with such names, whose text is also removed from everything else.
+const SECRET: [&str; 8] = ["secret", "key", "password", "token", "webhook", "targets", "command", "url"];
+/// Files that say what machine this is.
+const MACHINE_FILES: [(&str, &str); 8] = [
+    ("kernel", "/proc/version"),
+    ("kernel-release", "/proc/sys/kernel/osrelease"),
+    ("cpu", "/proc/cpuinfo"),
+    ("memory", "/proc/meminfo"),
+    ("load", "/proc/loadavg"),
+    ("cpu-pressure", "/proc/pressure/cpu"),
+    ("io-pressure", "/proc/pressure/io"),
+    ("disk-statistics", "/proc/diskstats"),
+];
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DiagArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+    /// The file to write [default: buckets-diag-TIME.tar]
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+/// What the archive contains.
+#[derive(Debug, Serialize)]
+struct Contents {
+    file: PathBuf,
+    entries: Vec<Entry>,
+}
+
+#[derive(Debug, Serialize)]
+struct Entry {
+    name: &'static str,
+    about: &'static str,
+    bytes: u64,
+    /// Why it is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<String>,
+}
+
+pub(super) fn run(DiagArgs { server, out: path }: DiagArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let config = server.config.clone().or_else(installed_config);
+    let client = server.connect()?;
+    let settings = config.as_deref().map(Settings::read);
+    let mut secrets: Vec<String> = settings.iter().flat_map(|settings| settings.secrets.clone()).collect();
+    let credentials = client.credentials();
+    secrets.extend([credentials.secret_key.clone(), credentials.access_key.clone()]);
+    let now = OffsetDateTime::now_utc();
+    let (hour, minute, second) = now.to_hms();
+    let name = format!("buckets-diag-{}-{hour:02}{minute:02}{second:02}.tar", now.date());
+    let path = path.unwrap_or_else(|| name.into());
+    let written = |error| CtlError::NotWritten { path: path.clone(), error };
+    // Others must not read the names of objects.
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).map_err(written)?;
+    let mut archive = Archive { tar: tar::Builder::new(file), secrets, now, entries: Vec::new() };
+    archive.collect(&client, settings.as_ref()).map_err(written)?;
+    let entries = archive.end().map_err(written)?;
+    let contents = Contents { file: path, entries };
+    out.show(&contents, |out| write_text(out, &contents))
+}
+
+fn write_text(out: &mut dyn Write, Contents { file, entries }: &Contents) -> io::Result<()> {
+    writeln!(out, "{} contains:", file.display())?;
+    for Entry { name, about, bytes, missing } in entries {
+        let size = if missing.is_some() { "-".to_owned() } else { ByteSize(*bytes).to_string() };
+        let missing = missing.as_ref().map(|why| format!(" (missing: {why})")).unwrap_or_default();
+        writeln!(out, "  {name:<20} {size:>10}  {about}{missing}")?;
+    }
+    writeln!(
+        out,
+        "Secrets are removed, but the names of buckets, objects and hosts are not. Check the file before you publish it."
+    )
+}
+
+struct Archive<W: Write> {
+    tar: tar::Builder<W>,
+    secrets: Vec<String>,
+    now: OffsetDateTime,
+    entries: Vec<Entry>,
+}
+
+impl<W: Write> Archive<W> {
+    fn collect(&mut self, client: &AdminClient, settings: Option<&Settings>) -> io::Result<()> {
+        let version = format!("bucketsctl {}\n", env!("CARGO_PKG_VERSION"));
+        self.add("version.txt", "the version of bucketsctl; info.json has that of the node", Ok(version))?;
+        self.add("info.json", "state of nodes, sets, disks and repairs", json(client.info()))?;
+        self.add("activity.json", "requests and their durations, by node", json(client.activity()))?;
+        self.add("moves.json", "what still has to move between disks", json(client.moves()))?;
+        self.add(
+            "slow-requests.json",
+            "slow requests, and what they waited for",
+            json(client.slow_requests(None)),
+        )?;
+        self.add("warnings.json", "the newest warnings in the logs of all nodes", json(client.warnings()))?;
+        let metrics = match settings.and_then(|settings| settings.metrics_listen.as_deref()) {
+            Some(listen) => AdminClient::new(&endpoint_of(listen), client.credentials().clone(), "")
+                .and_then(|client| client.metrics()),
+            None => client.metrics(),
+        };
+        self.add("metrics.txt", "all metrics of one node", metrics.map_err(|error| error.to_string()))?;
+        let without = || Err("name the configuration file with --config".to_owned());
+        let text = |file: fn(&Settings) -> &Result<String, String>| {
+            settings.map_or_else(without, |all| file(all).clone())
+        };
+        self.add("node.toml", "settings of this node, without secrets", text(|all| &all.node))?;
+        self.add("cluster.toml", "the cluster file, without secrets", text(|all| &all.cluster))?;
+        self.add("machine.txt", "kernel, CPU, memory and load of this machine", Ok(machine()))
+    }
+
+    fn add(
+        &mut self,
+        name: &'static str,
+        about: &'static str,
+        content: Result<String, String>,
+    ) -> io::Result<()> {
+        let (content, missing) = match content {
+            Ok(content) => (self.without_secrets(content), None),
+            Err(why) => (String::new(), Some(self.without_secrets(why))),
+        };
+        if missing.is_none() {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(content.len() as u64);
+            header.set_mode(0o600);
+            header.set_mtime(u64::try_from(self.now.unix_timestamp()).unwrap_or(0));
+            self.tar.append_data(&mut header, format!("buckets-diag/{name}"), content.as_bytes())?;
+        }
+        self.entries.push(Entry { name, about, bytes: content.len() as u64, missing });
+        Ok(())
+    }
+
+    fn without_secrets(&self, text: String) -> String {
+        let secrets = self.secrets.iter().filter(|secret| secret.len() >= SECRET_BYTES_MIN);
+        let mut secrets: Vec<&String> = secrets.collect();
+        // Of a secret that begins with another one, the rest would stay.
+        secrets.sort_by_key(|secret| Reverse(secret.len()));
+        secrets.into_iter().fold(text, |text, secret| text.replace(secret.as_str(), REMOVED))
+    }
+
+    fn end(self) -> io::Result<Vec<Entry>> {
+        self.tar.into_inner()?.flush()?;
+        Ok(self.entries)
+    }
+}
+
+fn json<T: Serialize>(answer: Result<T, AdminClientError>) -> Result<String, String> {
+    let answer = answer.map_err(|error| error.to_string())?;
+    serde_json::to_string_pretty(&answer).map_err(|error| error.to_string())
+}
+
+fn machine() -> String {
+    let mut text = String::new();
+    for (name, path) in MACHINE_FILES {
+        let content = std::fs::read_to_string(path).unwrap_or_else(|error| format!("{error}\n"));
+        // One CPU is enough; the others are the same.
+        let content = if name == "cpu" { first_paragraph(&content) } else { &content };
+        text.push_str(&format!("--- {name} ({path})\n{content}\n"));
+    }
+    let cpus = std::thread::available_parallelism().map_or(0, usize::from);
+    text + &format!("--- CPUs that this process may use\n{cpus}\n")
+}
+
+fn first_paragraph(text: &str) -> &str {
+    text.split("\n\n").next().unwrap_or_default()
+}
+
+/// The settings of this node and of the cluster, without secrets.
+struct Settings {
+    node: Result<String, String>,
+    cluster: Result<String, String>,
+    /// Where this node serves its metrics, if that is an address of their own.
+    metrics_listen: Option<String>,
+    /// All text that was left out.
+    secrets: Vec<String>,
+}
+
+impl Settings {
+    fn read(path: &Path) -> Settings {
+        let mut secrets = Vec::new();
+        let node = harmless(path, &mut secrets);
+        let file = ConfigFile::load(path).unwrap_or_default();
+        let cluster = match file.cluster {
+            Some(path) => harmless(&path, &mut secrets),
+            None => Err("the configuration names none".to_owned()),
+        };
+        Settings { node, cluster, metrics_listen: file.metrics_listen, secrets }
+    }
+}
+
+/// A file without the text of settings that are not known to be harmless. What may be secret is added to `secrets`.
+fn harmless(path: &Path, secrets: &mut Vec<String>) -> Result<String, String> {
+    let text = buckets_s3::text_file::read(path).map_err(|error| error.to_string())?;
+    // The error would quote the line.
+    let mut settings: BTreeMap<String, toml::Value> =
+        toml::from_str(&text).map_err(|_| "the file is not valid".to_owned())?;
+    settings.iter_mut().for_each(|(name, value)| clean(name, value, secrets));
+    toml::to_string(&settings).map_err(|error| error.to_string())
+}
+
+fn clean(name: &str, value: &mut toml::Value, secrets: &mut Vec<String>) {
+    match value {
+        // URLs may contain a password.
+        toml::Value::String(text) if !HARMLESS.contains(&name) || text.contains('@') => {
+            let text = std::mem::replace(text, REMOVED.to_owned());
+            if SECRET.iter().any(|word| name.contains(word)) || text.contains('@') {
+                secrets.push(text);
+            }
+        }
+        toml::Value::Array(values) => values.iter_mut().for_each(|value| clean(name, value, secrets)),
+        toml::Value::Table(table) => table.iter_mut().for_each(|(inner, value)| {
+            // The names in it are chosen by the operator.
+            clean(if name == "targets" { name } else { inner }, value, secrets);
+        }),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_tools_node::fixture::written;
+
+    #[test]
+    fn settings_lose_all_text_that_may_be_secret() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("node.toml");
+        let text = "listen = \":9000\"\ncores = 4\nmaster_keys_command = \"vault read x\"\n\
+                    [credentials]\naccess_key = \"root1234\"\nsecret_key = \"hidden-1\"\n\
+                    [audit]\nwebhook = \"https://user:hidden-2@log\"\n\
+                    [events.targets]\nlisten = \"https://hidden-3/\"\n";
+        std::fs::write(&file, text).unwrap();
+        let mut secrets = Vec::new();
+        let cleaned = harmless(&file, &mut secrets).unwrap();
+        assert!(cleaned.contains("listen = \":9000\"") && cleaned.contains("cores = 4"), "{cleaned}");
+        assert!(!cleaned.contains("hidden") && !cleaned.contains("vault") && !cleaned.contains("root1234"));
+        assert_eq!(secrets.len(), 5);
+    }
+
+    #[test]
+    fn what_is_missing_has_a_reason_and_no_size() {
+        let entry = |bytes, missing| Entry { name: "a.txt", about: "a", bytes, missing };
+        let entries = vec![entry(17, None), entry(0, Some("gone".to_owned()))];
+        let out = written(|out| write_text(out, &Contents { file: "diag.tar".into(), entries }));
+        let lines: Vec<&str> = out.lines().map(|line| line.trim_start_matches("  a.txt").trim()).collect();
+        assert_eq!(lines[..3], ["diag.tar contains:", "17 B  a", "-  a (missing: gone)"]);
+    }
+
+    #[test]
+    fn known_secrets_are_replaced_everywhere() {
+        let now = OffsetDateTime::UNIX_EPOCH;
+        let secrets = ["hidden", "hidden-1", "abc"].map(str::to_owned).to_vec();
+        let mut archive = Archive { tar: tar::Builder::new(Vec::new()), secrets, now, entries: Vec::new() };
+        archive.add("a.txt", "a", Ok("abc: hidden-1 failed".to_owned())).unwrap();
+        archive.add("b.txt", "b", Err("no hidden-1".to_owned())).unwrap();
+        assert_eq!(archive.entries[1].missing.as_deref(), Some("no (removed)"));
+        let bytes = archive.tar.into_inner().unwrap();
+        let text = String::from_utf8_lossy(&bytes);
+        assert!(text.contains("abc: (removed) failed") && !text.contains("hidden"));
+    }
+}

@@ -1,0 +1,134 @@
+//! The commands about accounts, users, groups, policies and access keys.
+
+pub(super) mod account;
+pub(super) mod bucket;
+pub(super) mod group;
+pub(super) mod key;
+mod limit;
+pub(super) mod policy;
+mod quota;
+pub(super) mod user;
+
+use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown, read_text};
+use buckets_admin_api::{CreatedKey, IdentityRequest};
+use buckets_client::AdminClient;
+use buckets_s3::text_file;
+use buckets_tools_node::verdict::Exit;
+use std::io::{self, BufRead};
+use std::path::Path;
+use time::OffsetDateTime;
+use time::macros::format_description;
+
+/// What all these commands take.
+#[derive(Debug, clap::Args)]
+pub(super) struct IdentityArgs {
+    /// Name or id of the account [default: that of the credentials]
+    #[arg(long, value_name = "ACCOUNT")]
+    account: Option<String>,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+impl IdentityArgs {
+    /// The account, and a client for the server.
+    fn connect(self) -> Result<(Option<String>, AdminClient), CtlError> {
+        Ok((self.account, self.server.connect()?))
+    }
+}
+
+/// Makes a change and confirms it: `done` is what was done, for people.
+fn change(
+    out: &mut Output<'_>,
+    client: &AdminClient,
+    request: &IdentityRequest,
+    name: &str,
+    done: &str,
+) -> Result<Exit, CtlError> {
+    client.change_identities(request)?;
+    out.show(&Confirmation::Changed(name), |out| writeln!(out, "{done}"))
+}
+
+/// Removes what has this name, and confirms it.
+fn remove(
+    out: &mut Output<'_>,
+    client: &AdminClient,
+    request: &IdentityRequest,
+    name: &str,
+) -> Result<Exit, CtlError> {
+    client.change_identities(request)?;
+    out.show(&Confirmation::Removed(name), |out| writeln!(out, "removed {name}"))
+}
+
+/// Creates an access key and shows it.
+fn create_key(
+    out: &mut Output<'_>,
+    client: &AdminClient,
+    request: &IdentityRequest,
+) -> Result<CreatedKey, CtlError> {
+    let key: CreatedKey = client.identities(request)?;
+    out.show(&key, |out| {
+        writeln!(out, "access key: {}", key.access_key)?;
+        writeln!(out, "secret key: {}", key.secret_key)?;
+        writeln!(out, "the secret key is not shown again")
+    })?;
+    Ok(key)
+}
+
+/// Reads one line. An argument would show the secret key in the process list and in the shell's history.
+fn read_secret() -> Result<String, CtlError> {
+    first_line(&mut io::stdin().lock()).map_err(|error| {
+        CtlError::Other(format!("the secret key cannot be read from standard input: {error}"))
+    })
+}
+
+/// Does not wait for the end of the input, which a terminal does not have.
+fn first_line(input: &mut dyn BufRead) -> io::Result<String> {
+    let mut line = Vec::new();
+    input.read_until(b'\n', &mut line)?;
+    // In little-endian UTF-16, a zero byte follows that of the line feed.
+    if matches!(line[..], [0xff, 0xfe, ..] | [_, 0, ..]) && line.len() % 2 == 1 {
+        line.push(0);
+    }
+    // A secret key has no spaces, and `echo` of Windows adds one.
+    Ok(text_file::decode(&line)?.lines().next().unwrap_or_default().trim().to_owned())
+}
+
+/// Reads a policy from a file, or from standard input for `-`.
+fn read_policy(path: &Path) -> Result<String, CtlError> {
+    read_text(path).map_err(|error| {
+        CtlError::Other(format!("the policy cannot be read from {}: {error}", path.display()))
+    })
+}
+
+/// `-` for an empty list.
+fn joined(names: &[String]) -> String {
+    if names.is_empty() { "-".to_owned() } else { names.join(", ") }
+}
+
+pub(super) fn date(unix_ms: u64) -> String {
+    let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
+    let date = OffsetDateTime::from_unix_timestamp((unix_ms / 1000) as i64).ok();
+    or_unknown(date.and_then(|date| date.format(format).ok()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_are_utc_and_impossible_ones_are_unknown() {
+        assert_eq!(date(1_700_000_000_000), "2023-11-14 22:13:20 UTC");
+        assert_eq!(date(u64::MAX), "?");
+    }
+
+    #[test]
+    fn a_secret_is_the_same_from_every_shell() {
+        for text in ["secret", "secret \n", "\u{feff}secret\r\n\r\n", "secret\rmore\r"] {
+            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for mut input in [text.as_bytes(), &little, &big] {
+                assert_eq!(first_line(&mut input).unwrap(), "secret", "{text:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! `bucketsctl policy`
+
+use super::{IdentityArgs, change, read_policy, remove};
+use crate::ctl::table::Table;
+use crate::ctl::{CtlError, Output};
+use buckets_admin_api::{IdentityRequest, PolicyHolder, PolicyInfo, Simulation};
+use buckets_tools_node::verdict::Exit;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Subcommand)]
+pub(in crate::ctl) enum PolicyCommand {
+    /// List the policies, built-in ones included
+    List(IdentityArgs),
+    /// Print the document of a policy
+    Show(NamedArgs),
+    /// Add or replace a policy, with a document in the format of AWS IAM
+    Put(PutArgs),
+    /// Remove a policy that is not attached to anybody
+    Remove(NamedArgs),
+    /// Attach a policy to a user or a group
+    Attach(AttachArgs),
+    /// Detach a policy from a user or a group
+    Detach(AttachArgs),
+    /// Show whether a request would be allowed, and which statement decides
+    Simulate(SimulateArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct NamedArgs {
+    /// The policy
+    #[arg(value_name = "POLICY")]
+    name: String,
+    #[command(flatten)]
+    common: IdentityArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct PutArgs {
+    /// The policy
+    #[arg(value_name = "POLICY")]
+    name: String,
+    /// The file with its document (- for standard input)
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    common: IdentityArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("holder").required(true).args(["user", "group"]))]
+pub(in crate::ctl) struct AttachArgs {
+    /// The policy
+    #[arg(value_name = "POLICY")]
+    name: String,
+    /// The user
+    #[arg(long, value_name = "USER")]
+    user: Option<String>,
+    /// The group
+    #[arg(long, value_name = "GROUP")]
+    group: Option<String>,
+    #[command(flatten)]
+    common: IdentityArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct SimulateArgs {
+    /// The user (- for unsigned requests)
+    #[arg(value_name = "USER")]
+    user: String,
+    /// The action, such as s3:GetObject
+    #[arg(value_name = "ACTION")]
+    action: String,
+    /// The bucket, or BUCKET/KEY
+    #[arg(value_name = "RESOURCE", default_value = "", hide_default_value = true)]
+    resource: String,
+    /// A condition key with its value, such as aws:SourceIp=10.1.2.3 or s3:prefix=a/; may be repeated [default: as in this request]
+    #[arg(long = "condition", value_name = "KEY=VALUE", value_parser = condition)]
+    conditions: Vec<(String, String)>,
+    #[command(flatten)]
+    common: IdentityArgs,
+}
+
+pub(in crate::ctl) fn run(command: PolicyCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match command {
+        PolicyCommand::List(common) => {
+            let (account, client) = common.connect()?;
+            let policies: Vec<PolicyInfo> = client.identities(&IdentityRequest::ListPolicies { account })?;
+            let mut table = Table::new(&["POLICY", "BUILT IN", "ATTACHED"]);
+            for policy in &policies {
+                // Nobody counts who has a built-in one.
+                let (is_builtin, attached) = match policy.is_builtin {
+                    true => ("yes", String::new()),
+                    false => ("no", policy.attachments.to_string()),
+                };
+                table.row(vec![policy.name.clone(), is_builtin.to_owned(), attached]);
+            }
+            out.show(&policies, |out| table.write(out))
+        }
+        PolicyCommand::Show(NamedArgs { name, common }) => {
+            let (account, client) = common.connect()?;
+            let policies: Vec<PolicyInfo> = client.identities(&IdentityRequest::ListPolicies { account })?;
+            let found = policies.into_iter().find(|policy| policy.name == name);
+            let policy = found.ok_or_else(|| CtlError::NoSuchIdentity(format!("policy {name}")))?;
+            // It is JSON, so a carriage return can only be white space.
+            out.show(&policy, |out| out.write_all(format!("{}\n", policy.text.replace('\r', "")).as_bytes()))
+        }
+        PolicyCommand::Put(PutArgs { name, file, common }) => {
+            let text = read_policy(&file)?;
+            let (account, client) = common.connect()?;
+            let request = IdentityRequest::PutPolicy { account, name: name.clone(), text };
+            change(out, &client, &request, &name, &format!("stored {name}"))
+        }
+        PolicyCommand::Remove(NamedArgs { name, common }) => {
+            let (account, client) = common.connect()?;
+            let request = IdentityRequest::RemovePolicy { account, name: name.clone() };
+            remove(out, &client, &request, &name)
+        }
+        PolicyCommand::Attach(args) => attach(args, true, out),
+        PolicyCommand::Detach(args) => attach(args, false, out),
+        PolicyCommand::Simulate(SimulateArgs { user, action, resource, conditions: given, common }) => {
+            let (account, client) = common.connect()?;
+            let user = if user == "-" { String::new() } else { user };
+            let mut conditions = BTreeMap::<String, Vec<String>>::new();
+            for (key, value) in given {
+                conditions.entry(key).or_default().push(value);
+            }
+            let request =
+                IdentityRequest::Simulate { account, user, action, resource, draft: None, conditions };
+            let simulation: Simulation = client.identities(&request)?;
+            let verdict = if simulation.is_allowed { "allowed" } else { "denied" };
+            out.show(&simulation, |out| writeln!(out, "{verdict}: {}", simulation.reason))
+        }
+    }
+}
+
+fn condition(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE, such as aws:SourceIp=10.1.2.3")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+fn attach(
+    AttachArgs { name, user, group, common }: AttachArgs,
+    is_attached: bool,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let (holder, to) = match (user, group) {
+        (Some(user), _) => (format!("user {user}"), PolicyHolder::User(user)),
+        (None, group) => {
+            let group = group.unwrap_or_default();
+            (format!("group {group}"), PolicyHolder::Group(group))
+        }
+    };
+    let (account, client) = common.connect()?;
+    let done = match is_attached {
+        true => format!("{holder} has {name} now"),
+        false => format!("{holder} no longer has {name}"),
+    };
+    let request = IdentityRequest::AttachPolicy { account, name: name.clone(), to, is_attached };
+    change(out, &client, &request, &name, &done)
+}

@@ -1,0 +1,43 @@
+//! What `bucketsctl bucket quota`, `user quota` and `account quota` have in common.
+
+use buckets_admin_api::Quota;
+use buckets_tools_node::text::size::ByteSize;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct NewQuota {
+    /// Total length of all objects and versions, for example 10TiB; more is refused
+    #[arg(long, value_name = "SIZE")]
+    size: Option<ByteSize>,
+    /// Number of objects, with their old versions and delete markers; more are refused
+    #[arg(long, value_name = "N")]
+    objects: Option<u64>,
+    /// Remove the quota
+    #[arg(long, conflicts_with_all = ["size", "objects"])]
+    unlimited: bool,
+}
+
+impl NewQuota {
+    /// What replaces the present quota. `None` without options: then that one is shown.
+    pub(super) fn given(self) -> Option<Quota> {
+        let quota = Quota { bytes: self.size.map(|ByteSize(bytes)| bytes), objects: self.objects };
+        (self.unlimited || quota != Quota::default()).then_some(quota)
+    }
+}
+
+pub(super) fn describe(Quota { bytes, objects }: &Quota) -> String {
+    let parts =
+        [bytes.map(|bytes| ByteSize(bytes).to_string()), objects.map(|objects| format!("{objects} objects"))];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    if parts.is_empty() { "unlimited".to_owned() } else { parts.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotas_are_described_in_words() {
+        assert_eq!(describe(&Quota::default()), "unlimited");
+        assert_eq!(describe(&Quota { bytes: Some(10 << 40), objects: Some(5) }), "10 TiB, 5 objects");
+    }
+}

@@ -1,0 +1,156 @@
+//! `bucketsctl user`
+
+use super::limit::{self, LimitArgs};
+use super::quota::{NewQuota, describe};
+use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove};
+use crate::ctl::table::Table;
+use crate::ctl::{CtlError, Output};
+use buckets_admin_api::{IdentityRequest, LimitHolder, UserInfo, UserUsage};
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use std::io::Write;
+
+#[derive(Debug, clap::Subcommand)]
+pub(in crate::ctl) enum UserCommand {
+    /// Create a user and print its keys; the secret key is not shown again
+    Add(AddArgs),
+    /// List the users with their policies, groups and access keys
+    List(IdentityArgs),
+    /// Show what the buckets hold that each user has created
+    Usage(IdentityArgs),
+    /// Remove a user and its access keys; its requests are then refused
+    Remove(NamedArgs),
+    /// Refuse all requests of a user until it is enabled again
+    Disable(NamedArgs),
+    /// Accept the requests of a disabled user again
+    Enable(NamedArgs),
+    /// Show or set how many requests a user may send to each node
+    ///
+    /// Setting one limit removes those that you leave out.
+    Limit(LimitArgs),
+    /// Show or set how much the buckets that a user has created may hold in total
+    ///
+    /// Setting one limit removes those that you leave out.
+    Quota(QuotaArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct QuotaArgs {
+    /// The user
+    #[arg(value_name = "USER")]
+    name: String,
+    #[command(flatten)]
+    new: NewQuota,
+    #[command(flatten)]
+    common: IdentityArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct AddArgs {
+    /// The name, which is also the access key [default: generated]
+    #[arg(value_name = "USER")]
+    name: Option<String>,
+    /// A policy that the user gets, such as readwrite or readonly; may be repeated. Without one, the user has no permissions
+    #[arg(long, value_name = "POLICY", value_delimiter = ',')]
+    policy: Vec<String>,
+    /// A group that the user joins; may be repeated
+    #[arg(long, value_name = "GROUP", value_delimiter = ',')]
+    group: Vec<String>,
+    /// Read the secret key from standard input, one line [default: generated]
+    #[arg(long)]
+    secret_stdin: bool,
+    #[command(flatten)]
+    common: IdentityArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct NamedArgs {
+    /// The user
+    #[arg(value_name = "USER")]
+    name: String,
+    #[command(flatten)]
+    common: IdentityArgs,
+}
+
+pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match command {
+        UserCommand::Add(AddArgs { name, policy, group, secret_stdin, common }) => {
+            let secret_key = if secret_stdin { Some(read_secret()?) } else { None };
+            let may_nothing = policy.is_empty() && group.is_empty();
+            let (account, client) = common.connect()?;
+            let request =
+                IdentityRequest::AddUser { account, name, secret_key, policies: policy, groups: group };
+            let created = create_key(out, &client, &request)?;
+            if may_nothing && !out.is_json {
+                let user = created.user.unwrap_or_default();
+                writeln!(
+                    out,
+                    "the user has no permissions yet: bucketsctl policy attach readwrite --user {user}"
+                )?;
+            }
+            Ok(Exit::Ok)
+        }
+        UserCommand::List(common) => {
+            let (account, client) = common.connect()?;
+            let users: Vec<UserInfo> = client.identities(&IdentityRequest::ListUsers { account })?;
+            let mut table = Table::new(&["USER", "STATE", "POLICIES", "GROUPS", "ACCESS KEYS", "CREATED"]);
+            for user in &users {
+                table.row(vec![
+                    user.name.clone(),
+                    if user.is_enabled { "enabled" } else { "disabled" }.to_owned(),
+                    joined(&user.policies),
+                    joined(&user.groups),
+                    joined(&user.access_keys),
+                    date(user.created_unix_ms),
+                ]);
+            }
+            out.show(&users, |out| table.write(out))
+        }
+        UserCommand::Usage(common) => {
+            let (account, client) = common.connect()?;
+            let users: Vec<UserUsage> = client.identities(&IdentityRequest::ListUserUsages { account })?;
+            let mut table = Table::new(&["USER", ">BUCKETS", ">OBJECTS", ">OLD VERSIONS", ">SIZE", "QUOTA"]);
+            for user in &users {
+                table.row(vec![
+                    user.name.clone(),
+                    user.buckets.to_string(),
+                    user.objects.to_string(),
+                    user.noncurrent_versions.to_string(),
+                    ByteSize(user.bytes).to_string(),
+                    describe(&user.quota),
+                ]);
+            }
+            out.show(&users, |out| table.write(out))
+        }
+        UserCommand::Remove(NamedArgs { name, common }) => {
+            let (account, client) = common.connect()?;
+            let request = IdentityRequest::RemoveUser { account, name: name.clone() };
+            remove(out, &client, &request, &name)
+        }
+        UserCommand::Disable(args) => enable(args, false, out),
+        UserCommand::Enable(args) => enable(args, true, out),
+        UserCommand::Limit(args) => limit::run(args, LimitHolder::User, out),
+        UserCommand::Quota(QuotaArgs { name, new, common }) => {
+            let (account, client) = common.connect()?;
+            let Some(quota) = new.given() else {
+                let users: Vec<UserInfo> = client.identities(&IdentityRequest::ListUsers { account })?;
+                let user = users.into_iter().find(|user| user.name == name);
+                let quota = user.ok_or_else(|| CtlError::NoSuchIdentity(format!("user {name}")))?.quota;
+                return out.show(&quota, |out| writeln!(out, "{name}: {}", describe(&quota)));
+            };
+            let request = IdentityRequest::SetUserQuota { account, name: name.clone(), quota };
+            change(out, &client, &request, &name, &format!("{name}: {}", describe(&quota)))
+        }
+    }
+}
+
+fn enable(
+    NamedArgs { name, common }: NamedArgs,
+    is_enabled: bool,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let (account, client) = common.connect()?;
+    let request = IdentityRequest::EnableUser { account, name: name.clone(), is_enabled };
+    let done = format!("{} {name}", if is_enabled { "enabled" } else { "disabled" });
+    change(out, &client, &request, &name, &done)
+}

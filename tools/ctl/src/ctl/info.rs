@@ -1,0 +1,355 @@
+//! `bucketsctl info`: how safe the data is, as seen by a running server.
+
+use super::terminal::{self, Look};
+use super::watch::{RepairRate, View};
+use super::{CtlError, Output, ServerArgs, describe};
+use buckets_admin_api::{
+    AfterLoss, Concern, MachineInfo, ServerInfo, SetInfo, Severity, SharingInfo, Verdict,
+};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_ring::MemberState;
+use buckets_tools_node::text::age::duration;
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+/// How often --wait looks at the state.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const SNAPSHOTS_SHOWN_MAX: usize = 20;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct InfoArgs {
+    /// Before showing the state, wait until the data is safe: all disks are ok, and nothing has to be repaired. Waits for at most this
+    /// many seconds [default: 1800]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "1800", conflicts_with = "watch")]
+    wait: Option<u64>,
+    #[command(flatten)]
+    server: ServerArgs,
+    #[command(flatten)]
+    view: View,
+}
+
+pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let client = args.server.connect()?;
+    if let Some(seconds) = args.wait {
+        wait_until_safe(&client, Duration::from_secs(seconds));
+    }
+    let with_sharing = |server: &ServerInfo| {
+        let sharing = (server.verdict != Verdict::AtRisk).then(|| client.sharing().ok()).flatten();
+        Ok(Info { server: server.clone(), sharing })
+    };
+    args.view.show(out, &client, with_sharing, |out, Info { server, sharing }, rate| {
+        write_text(out, server, rate)?;
+        if !server.remotes.is_empty() {
+            writeln!(out)?;
+            super::remote::overview(&server.remotes).write(out)?;
+        }
+        sharing.iter().try_for_each(|sharing| write_sharing(out, sharing))
+    })
+}
+
+#[derive(Serialize)]
+struct Info {
+    #[serde(flatten)]
+    server: ServerInfo,
+    /// Missing if a partition does not answer, the caller may not see it, or the server is too old.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sharing: Option<SharingInfo>,
+}
+
+fn write_sharing(out: &mut dyn Write, sharing: &SharingInfo) -> io::Result<()> {
+    let (used, stored) =
+        (ByteSize(sharing.used_bytes).to_string(), ByteSize(sharing.stored_bytes).to_string());
+    if used != stored {
+        writeln!(out)?;
+        writeln!(
+            out,
+            "clients see {used}; counting copies and duplicates once, and with snapshots, {stored} are stored"
+        )?;
+    }
+    let (older, newest) =
+        sharing.snapshots.split_at(sharing.snapshots.len().saturating_sub(SNAPSHOTS_SHOWN_MAX));
+    if !newest.is_empty() {
+        writeln!(out)?;
+        super::snapshot::table(newest).write(out)?;
+    }
+    match older.len() {
+        0 => Ok(()),
+        more => writeln!(out, "and {more} more; `bucketsctl snapshot list BUCKET` shows all"),
+    }
+}
+
+/// Returns early if waiting does not help, which then is the error of the command.
+fn wait_until_safe(client: &AdminClient, limit: Duration) {
+    let start = Instant::now();
+    while start.elapsed() < limit {
+        match client.info() {
+            Ok(info)
+                if info.verdict == Verdict::Safe
+                    && info.repairs.is_some_and(|repairs| repairs.is_complete()) =>
+            {
+                return;
+            }
+            Err(AdminClientError::Refused { status: 400..500, .. } | AdminClientError::Tls { .. }) => return,
+            // A node that was just started does not answer yet.
+            Ok(_) | Err(_) => std::thread::sleep(POLL_INTERVAL),
+        }
+    }
+}
+
+fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>) -> io::Result<()> {
+    writeln!(out, "{}: {}", verdict(info.verdict, info.no_redundancy()), info.summary)?;
+    for concern in &info.attention {
+        let mark = match concern.severity {
+            Severity::Critical => Look::Bad.paint("!"),
+            Severity::Warning => terminal::alert(),
+            Severity::Note => "-".to_owned(),
+        };
+        writeln!(out, "{mark} {}: {}", concern.title, concern.detail)?;
+        if let Some(command) = &concern.command {
+            let place = place_of(info, concern).map_or(String::new(), |node| format!("    # on {node}"));
+            writeln!(out, "      {command}{place}")?;
+        }
+    }
+    writeln!(out, "{}", stored_line(info))?;
+    writeln!(
+        out,
+        "deployment {}, generation {}, version {}, up {}",
+        info.deployment_id,
+        info.generation,
+        info.version,
+        duration(info.uptime_seconds)
+    )?;
+    write_machines(out, &info.machines)?;
+    if let Some(key) = &info.deployment_key {
+        writeln!(
+            out,
+            "encryption: {}",
+            super::master_key::describe(key, buckets_tools_node::text::age::unix_ms())
+        )?;
+    }
+    if let Some(repairs) = &info.repairs {
+        writeln!(out, "repairs: {}", describe::repairs(repairs, describe::is_rebuilding(info), rate))?;
+    }
+    describe::write_unreadable(out, &info.unreadable)?;
+    if let Some(splits) = describe::splits(info) {
+        writeln!(out, "{splits}")?;
+    }
+    if info.moves > 0 {
+        writeln!(out, "{} left to move between disks", describe::pieces(info.moves))?;
+    }
+    if info.waiting_disks > 0 {
+        writeln!(
+            out,
+            "new disks that wait for their share: {}; `bucketsctl job list` says why",
+            info.waiting_disks
+        )?;
+    }
+    for line in describe::recoded(&info.recoded, info.repairs.as_ref(), rate) {
+        writeln!(out, "{line}")?;
+    }
+    for site in &info.sites {
+        writeln!(out, "{}", super::site::summary(site))?;
+    }
+    if !info.nodes.is_empty() {
+        writeln!(out)?;
+        describe::node_table(&info.nodes).write(out)?;
+    }
+    writeln!(out)?;
+    for set in &info.sets {
+        let state = match set.state {
+            MemberState::Active => String::new(),
+            state => format!(", {state}"),
+        };
+        let disks = if set.disks.len() == 1 { "1 disk" } else { &format!("{} disks", set.disks.len()) };
+        let class = set.class.as_ref().map_or(String::new(), |class| format!("class {class}, "));
+        writeln!(out, "set {} ({class}{}, {disks}{state}): {}", set.set, set.erasure, set_line(set))?;
+        if set.class.is_some() {
+            let (stored, free) = (ByteSize(set.space.stored_bytes), ByteSize(set.space.free_bytes));
+            writeln!(
+                out,
+                "  objects of its class take {stored} with their parity, and {free} more of them fit"
+            )?;
+        }
+        if let Some(tolerated) = set.tolerates {
+            writeln!(out, "  with all disks in service, {}", describe::domain_tolerance(tolerated))?;
+        }
+        if let Some(line) = loss_line(info, set) {
+            writeln!(out, "  {line}")?;
+        }
+    }
+    match info.disks().filter_map(|disk| disk.damage_found).sum::<u64>() {
+        0 => Ok(()),
+        times => writeln!(
+            out,
+            "damage found since the nodes started: {times} (`bucketsctl disk list` says on which disks)"
+        ),
+    }
+}
+
+/// Data without redundancy is not called safe.
+fn verdict(verdict: Verdict, no_redundancy: bool) -> String {
+    match verdict {
+        Verdict::Safe if no_redundancy => Look::Warning.paint("no redundancy"),
+        verdict => terminal::verdict(verdict),
+    }
+}
+
+/// The I/O back ends, and what nodes give up. Each line is written once, with the names of its nodes unless all report it.
+fn write_machines(out: &mut dyn Write, machines: &[MachineInfo]) -> io::Result<()> {
+    let mut lines: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
+    for machine in machines {
+        let limited = machine.concessions.iter().map(|concession| ("limited", concession.clone()));
+        for line in limited.chain([("I/O", format!("{} ({})", machine.io, machine.io_reason))]) {
+            lines.entry(line).or_default().push(machine.node.as_deref().unwrap_or_default());
+        }
+    }
+    lines.into_iter().try_for_each(|((label, text), nodes)| match nodes.len() == machines.len() {
+        true => writeln!(out, "{label}: {text}"),
+        false => writeln!(out, "{label} on {}: {text}", nodes.join(", ")),
+    })
+}
+
+/// The node on which the command of a concern has to run; `None` if any will do.
+fn place_of<'a>(info: &'a ServerInfo, concern: &'a Concern) -> Option<&'a str> {
+    let disk = info.disks().find(|disk| concern.disk == Some(disk.number));
+    concern.node.as_deref().or_else(|| disk?.node.as_deref())
+}
+
+/// What is stored, and what still fits. Sets with a storage class have lines of their own.
+fn stored_line(info: &ServerInfo) -> String {
+    let spaces = || info.sets.iter().filter(|set| set.class.is_none()).map(|set| set.space);
+    let stored = ByteSize(spaces().map(|space| space.stored_bytes).sum());
+    let free = ByteSize(spaces().map(|space| space.free_bytes).sum());
+    let without = match spaces().map(|space| space.unknown_disks).sum::<u32>() {
+        0 => String::new(),
+        1 => " (1 disk did not report)".to_owned(),
+        disks => format!(" ({disks} disks did not report)"),
+    };
+    format!("space: objects take {stored} with their parity, and {free} more of them fit{without}")
+}
+
+fn set_line(set: &SetInfo) -> String {
+    let mut parts = vec![verdict(set.verdict, set.no_redundancy)];
+    parts.push(describe::further_failures(set.failures_tolerated));
+    match set.device_failures_tolerated.filter(|devices| Some(*devices) < set.failures_tolerated) {
+        Some(0) => parts.push("but not a device that they share".to_owned()),
+        Some(devices) => parts.push(format!("but only {devices} of their devices")),
+        None => {}
+    }
+    if !set.writable {
+        parts.push("no writes".to_owned());
+    }
+    if set.degraded_objects != Some(0) {
+        parts.push("some objects may lack chunks".to_owned());
+    }
+    parts.join(", ")
+}
+
+/// Whether a set can be rebuilt without new disks after a loss. `None` while disks are out of service, because these come first.
+fn loss_line(info: &ServerInfo, set: &SetInfo) -> Option<String> {
+    if set.disks.iter().any(|disk| !disk.condition.is_in_service()) {
+        return None;
+    }
+    if set.erasure.m() == 0 {
+        return Some(
+            "for redundancy, add disks (bucketsctl disk add), then change the code (bucketsctl set recode)"
+                .to_owned(),
+        );
+    }
+    let lost = if set.disks.iter().any(|disk| disk.node.is_some()) { "a node" } else { "a disk" };
+    Some(match set.after_loss {
+        AfterLoss::Possible { free_bytes } => {
+            let then = match (set.keeps_reserve, info.keeps_reserve) {
+                (true, _) => "; then uploads are refused",
+                (false, true) => {
+                    "; this space is not kept free, because it is at least half of the set, or disks share a file system"
+                }
+                (false, false) => "; `bucketsctl set reserve on` keeps this space free",
+            };
+            format!(
+                "if {lost} is lost, its chunks are rebuilt on the others, which have space for them until another {} of objects is stored{then}",
+                ByteSize(free_bytes)
+            )
+        }
+        AfterLoss::TooFewDisks { disks_to_add } => {
+            let disks = if disks_to_add == 1 { "1 more disk" } else { &format!("{disks_to_add} more disks") };
+            format!(
+                "if {lost} is lost, it has to be replaced; with {disks} its chunks could be rebuilt on the others"
+            )
+        }
+        // The first of these needs attention, so it is said above.
+        AfterLoss::TooLittleSpace { .. } | AfterLoss::Unknown => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::{DiskCondition, FullnessInfo};
+    use buckets_tools_node::fixture::{info, written};
+    use buckets_tools_node::status::attention;
+
+    fn text(info: ServerInfo) -> String {
+        written(|out| write_text(out, &attention::explained(info), None))
+    }
+
+    #[test]
+    fn the_verdict_comes_first_and_then_what_needs_attention() {
+        let mut info =
+            info([DiskCondition::Ok, DiskCondition::Ok, DiskCondition::Missing, DiskCondition::Ok]);
+        info.sets[0].disks[1].fullness = FullnessInfo::Full;
+        info.not_ready = Some("it is drained".to_owned());
+        let text = text(info);
+        let expected = "\
+degraded: 1 of 4 disks not ok, 1 more disk of a set may fail without loss
+! disk n2:9100/mnt/disk1 is full: uploads are refused if too few other disks have space; delete objects or add disks
+! disk n1:9100/mnt/disk2 is missing: /mnt/disk2 failed
+      sudo bucketsctl disk replace /mnt/disk2    # on n1:9100
+! disk n2:9100/mnt/disk1 is slow: reads and writes avoid disks that are much slower than the others; replace it if it stays slow
+- load balancers should not use this node: it is drained
+space: objects take 768 MiB with their parity, and 1 GiB more of them fit (1 disk did not report)
+";
+        assert!(text.starts_with(expected), "{text}");
+        let tolerated = "\n  with all disks in service, any node may fail: everything can be read, but some writes are refused\n";
+        assert!(text.contains(tolerated), "{text}");
+    }
+
+    #[test]
+    fn each_set_has_one_line_and_what_a_loss_would_cause() {
+        let healthy = text(info([DiskCondition::Ok; 4]));
+        let set = "\nset 0 (2+2, 4 disks): safe, 2 more disks may fail, some objects may lack chunks\n  with all disks in service, ";
+        assert!(healthy.contains(set), "{healthy}");
+        assert!(
+            healthy.contains("\n  if a node is lost, it has to be replaced; with 1 more disk "),
+            "{healthy}"
+        );
+        assert!(healthy.contains("\ndamage found since the nodes started: 12 ("), "{healthy}");
+        let missing = [DiskCondition::Ok, DiskCondition::Ok, DiskCondition::Missing, DiskCondition::Ok];
+        assert!(!text(info(missing)).contains("if a node is lost"));
+    }
+
+    #[test]
+    fn a_set_says_whether_it_keeps_space_for_a_lost_node() {
+        let line = |is_on: bool, is_kept: bool| {
+            let mut info = info([DiskCondition::Ok; 4]);
+            (info.keeps_reserve, info.sets[0].keeps_reserve) = (is_on, is_kept);
+            info.sets[0].after_loss = AfterLoss::Possible { free_bytes: 1 << 30 };
+            loss_line(&info, &info.sets[0]).unwrap()
+        };
+        assert!(line(true, true).ends_with("1 GiB of objects is stored; then uploads are refused"));
+        assert!(line(true, false).contains("this space is not kept free, because"));
+        assert!(line(false, false).contains("bucketsctl set reserve on"));
+    }
+
+    #[test]
+    fn server_info_survives_json() {
+        let info = info([DiskCondition::Ok; 4]);
+        let text = serde_json::to_string(&info).unwrap();
+        assert_eq!(serde_json::from_str::<ServerInfo>(&text).unwrap(), info);
+        assert!(text.contains("\"failuresTolerated\":2"), "{text}");
+    }
+}

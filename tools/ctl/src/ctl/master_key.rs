@@ -1,0 +1,119 @@
+//! `bucketsctl master-key`
+
+use super::{Confirmation, Consent, CtlError, Output, ServerArgs};
+use buckets_admin_api::{DeploymentKeyInfo, ReplacedDeploymentKey};
+use buckets_tools_node::text::age::duration;
+use buckets_tools_node::verdict::Exit;
+use std::io::{self, Write};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum MasterKeyCommand {
+    /// Remove the old master keys; afterwards, only the current keys of the nodes can decrypt objects
+    ///
+    /// This is the last step of replacing a master key. Restart every node and gateway with the new key first. The command refuses if a
+    /// node has a different key or does not respond.
+    DropFormer(ChangeArgs),
+    /// Replace the deployment's key, which the master keys protect; new objects are encrypted with the new one
+    ///
+    /// Run it if somebody may have had a master key together with a disk, or the memory of a node. Change the master key first: whoever has
+    /// it can also decrypt the new key. Existing objects stay readable, and keep the former key until they are copied. The command refuses if
+    /// a node has different master keys or does not respond. See "Replace the deployment key" in docs/encryption.md.
+    ReplaceDeploymentKey(ChangeArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ChangeArgs {
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(super) fn run(command: MasterKeyCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match command {
+        MasterKeyCommand::DropFormer(args) => drop_former(args, out),
+        MasterKeyCommand::ReplaceDeploymentKey(args) => replace_deployment_key(args, out),
+    }
+}
+
+fn drop_former(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    args.consent.ask("Only the current master keys of the nodes will be able to decrypt objects.")?;
+    args.server.connect()?.drop_former_master_keys()?;
+    out.show(&Confirmation::Dropped(true), |out| {
+        writeln!(out, "only the current master keys can decrypt objects now; keep copies of them")
+    })
+}
+
+fn replace_deployment_key(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    args.consent.ask(
+        "New objects will be encrypted with a new key, and only the current master keys of the nodes will be able to decrypt objects.",
+    )?;
+    let replaced = args.server.connect()?.replace_deployment_key()?;
+    out.show(&replaced, |out| write_replaced(out, &replaced))?;
+    Ok(if replaced.late_nodes.is_empty() { Exit::Ok } else { Exit::Degraded })
+}
+
+fn write_replaced(out: &mut dyn Write, replaced: &ReplacedDeploymentKey) -> io::Result<()> {
+    let DeploymentKeyInfo { number, master_keys, .. } = replaced.key;
+    writeln!(
+        out,
+        "new objects are now encrypted with deployment key {number}; gateways follow within seconds"
+    )?;
+    for node in &replaced.late_nodes {
+        writeln!(
+            out,
+            "node {node} has not confirmed that: it may use the former key until it reaches the other nodes again"
+        )?;
+    }
+    if master_keys > 1 {
+        writeln!(
+            out,
+            "{master_keys} master keys can decrypt the new key: if one of them has leaked, remove it from all nodes and run this command again"
+        )?;
+    }
+    writeln!(
+        out,
+        "former keys still protect all existing versions, also if they are renamed or appended to, and the uploads that have begun"
+    )?;
+    writeln!(out, "to give objects the new key, copy them and delete their former versions:")?;
+    writeln!(out, "      aws s3 cp s3://BUCKET/ s3://BUCKET/ --recursive --sse AES256")?;
+    writeln!(out, "      bucketsctl batch move BUCKET/ --to OTHER-BUCKET/")?;
+    writeln!(
+        out,
+        "this key does not protect SSE-C, keys in a key service ([kms]), secret keys of users or sessions: they are unchanged"
+    )
+}
+
+/// The deployment's key in a line of `info`.
+pub(super) fn describe(key: &DeploymentKeyInfo, now_unix_ms: u64) -> String {
+    let masters = match key.master_keys {
+        1 => "1 master key".to_owned(),
+        keys => format!("{keys} master keys"),
+    };
+    let history = key.replaced_unix_ms.map_or(String::new(), |unix_ms| {
+        let age = duration(now_unix_ms.saturating_sub(unix_ms) / 1000);
+        format!("; what was written until {age} ago has former keys")
+    });
+    format!("deployment key {}, under {masters}{history}", key.number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_limits_a_replacement_is_said() {
+        let text = |master_keys, late_nodes: &[&str]| {
+            let key = DeploymentKeyInfo { number: 2, replaced_unix_ms: Some(1), master_keys };
+            let late_nodes = late_nodes.iter().map(|node| (*node).to_owned()).collect();
+            let mut text = Vec::new();
+            write_replaced(&mut text, &ReplacedDeploymentKey { key, late_nodes }).unwrap();
+            String::from_utf8(text).unwrap()
+        };
+        let (plain, limited) = (text(1, &[]), text(2, &["n3:9100"]));
+        for warning in ["node n3:9100 has not confirmed", "2 master keys can decrypt"] {
+            assert!(limited.contains(warning), "{limited}");
+        }
+        assert!(!plain.contains("confirmed") && !plain.contains("leaked"), "{plain}");
+    }
+}

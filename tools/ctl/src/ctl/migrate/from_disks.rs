@@ -1,0 +1,87 @@
+//! `bucketsctl migrate --from-disks`: finds the drives of MinIO, and refuses them if reading or freeing them is not safe.
+
+use super::running_minio::{self, DriveUse};
+use crate::ctl::CtlError;
+use crate::ctl::target::variable;
+use buckets_minio_drives::{Drives, StaticKey};
+use buckets_ring::endpoint::expand_pattern;
+use buckets_tools_node::text::escape::tell;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const KEY_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
+
+/// The drives that these patterns name. `key_file` has MinIO's static key.
+pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drives, CtlError> {
+    let mut paths = Vec::new();
+    for pattern in patterns {
+        if pattern.contains("://") {
+            return Err(CtlError::Other(format!(
+                "{pattern} is no folder; mount the drives of all nodes on this machine, and name their folders"
+            )));
+        }
+        let expanded = expand_pattern(pattern).map_err(|error| CtlError::Other(error.to_string()))?;
+        paths.extend(expanded.into_iter().map(PathBuf::from));
+    }
+    let drives =
+        Drives::open(&paths, static_key(key_file)?).map_err(|error| CtlError::Other(error.to_string()))?;
+    drives
+        .skipped()
+        .iter()
+        .for_each(|why| tell(format_args!("bucketsctl: {why}; it is taken for a missing drive")));
+    let (found, expected) = (drives.roots().count(), drives.expected());
+    if found < expected {
+        tell(format_args!("bucketsctl: {found} of MinIO's {expected} drives were found"));
+    }
+    Ok(drives)
+}
+
+/// Fails if a MinIO uses the drives. If they are to be freed, it also fails if one may use them.
+pub(super) fn check_stopped(drives: &Drives, is_freed: bool) -> Result<(), CtlError> {
+    match running_minio::find(Path::new("/proc"), drives.roots()) {
+        DriveUse::Unused => Ok(()),
+        DriveUse::Used { process } => Err(CtlError::Other(format!(
+            "MinIO is running on these drives, as process {process}; stop it, or migrate from its URL"
+        ))),
+        DriveUse::Unknown { why } if is_freed => Err(CtlError::Other(format!(
+            "MinIO may be running on these drives: {why}; stop it, or leave out --free-source"
+        ))),
+        DriveUse::Unknown { why } => {
+            tell(format_args!("bucketsctl: MinIO may be running on these drives: {why}"));
+            Ok(())
+        }
+    }
+}
+
+/// Fails if the drives do not show all keys, or not all of their versions.
+pub(super) fn check_complete(drives: &Drives, is_freed: bool) -> Result<(), CtlError> {
+    let gaps = drives.gaps().join(", and ");
+    let why = match (gaps.is_empty(), is_freed) {
+        (false, false) => format!(
+            "{gaps}, so objects would be left out unnoticed; name all drives, or add --ignore-problems"
+        ),
+        (false, true) => format!("{gaps}; name all drives, or leave out --free-source"),
+        (true, true) if !drives.has_majorities() => {
+            "--free-source needs more than half of the drives of each set".to_owned()
+        }
+        (true, _) => return Ok(()),
+    };
+    Err(CtlError::Other(why))
+}
+
+fn static_key(file: Option<&Path>) -> Result<Option<StaticKey>, CtlError> {
+    let (origin, text) = match (file, variable(KEY_VARIABLE).filter(|text| !text.is_empty())) {
+        (Some(file), _) => {
+            let name = file.display().to_string();
+            let text =
+                fs::read_to_string(file).map_err(|error| CtlError::Other(format!("{name}: {error}")))?;
+            (name, text)
+        }
+        (None, Some(text)) => (KEY_VARIABLE.to_owned(), text),
+        (None, None) => return Ok(None),
+    };
+    let invalid = || {
+        CtlError::Other(format!("{origin} does not have the form NAME:KEY, with a key of 32 bytes in Base64"))
+    };
+    StaticKey::parse(&text).map(Some).ok_or_else(invalid)
+}

@@ -1,0 +1,230 @@
+//! `bucketsctl migrate --live`: prepares the buckets, and lets the deployment take over their objects.
+//!
+//! What must hold:
+//! - A bucket has all its settings before it shows an object, and no setting of a bucket with other objects is changed.
+//! - This command copies no object to a bucket that is or was migrated live: that would bring back what applications have deleted.
+
+use super::{Migration, Summary, TaskArgs};
+use crate::ctl::configuration::SourceBucket;
+use crate::ctl::listing::{Listing, Page};
+use crate::ctl::{CtlError, Output};
+use buckets_admin_api::{FormerServer, LiveMigration, MigrationRequest, RemoteKeys, RemoteLocation};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_tools_node::text::escape::tell;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LiveSummary {
+    /// Those whose migration has begun, or with `--finish` has ended.
+    buckets: Vec<String>,
+    /// Standard error names them.
+    problems: u64,
+    is_interrupted: bool,
+    is_dry_run: bool,
+}
+
+impl Migration<'_> {
+    /// Begins or finishes live migrations.
+    pub(super) fn run_live(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+        let buckets = if args.finish { self.finish_all(args, true)? } else { self.begin_all(args, out)? };
+        let Summary { problems, is_interrupted, is_dry_run, .. } = self.summary();
+        let next: &[&str] = match problems {
+            _ if is_interrupted => &["interrupted; the jobs go on; run the same command again"],
+            _ if is_dry_run => &["nothing was changed"],
+            1.. if args.ignore_problems && !args.finish => &[
+                "there were problems, see the messages; applications may use the buckets that are named above",
+                "nothing else may write to these at the source when their jobs run; next: --finish",
+            ],
+            1.. if args.ignore_problems => {
+                &["there were problems, see the messages; keep the source if you need what they name"]
+            }
+            1.. => &["there were problems, see the messages; solve them, then run the same command again"],
+            0 if buckets.is_empty() => &["nothing is left to do"],
+            0 if args.finish => &["done; these buckets do not use the source any more"],
+            0 if args.paused => &[
+                "now point the applications to this deployment",
+                "next: when none of them writes to the source any more, run the same command without --paused",
+            ],
+            0 => &[
+                "now point the applications to this deployment; nothing else may write to the source any more, or that may be lost",
+                "`bucketsctl job list` shows the progress; keep the source running",
+                "next: run the same command with --finish, which waits until everything is here",
+            ],
+        };
+        let summary = LiveSummary { buckets, problems, is_interrupted, is_dry_run };
+        out.show(&summary, |out| {
+            let what = match (args.finish, is_dry_run) {
+                (true, true) => "would finish",
+                (true, false) => "finished",
+                (false, true) => "would begin",
+                (false, false) => "began",
+            };
+            for bucket in &summary.buckets {
+                writeln!(out, "{what} the live migration of {bucket}")?;
+            }
+            next.iter().try_for_each(|line| writeln!(out, "{line}"))
+        })?;
+        Ok(if is_interrupted || problems > 0 { Exit::Error } else { Exit::Ok })
+    }
+
+    /// The live migrations that the command may concern, also those that were finished.
+    pub(super) fn live_buckets(&self, args: &TaskArgs) -> Result<Vec<LiveMigration>, CtlError> {
+        let mut all = match self.destination.migrations() {
+            // Copying needs no administrator.
+            Err(AdminClientError::Refused { status: 403, code, .. })
+                if !args.live && code == "AccessDenied" =>
+            {
+                tell(format_args!(
+                    "bucketsctl: without admin:ListTier, buckets of a live migration are not recognized; copying to one brings back deleted objects"
+                ));
+                Vec::new()
+            }
+            // An older version has none.
+            Err(AdminClientError::Refused { status: 400..500, .. }) if !args.live => Vec::new(),
+            Err(AdminClientError::Refused { status: 500.., .. }) => {
+                self.retry(|| self.destination.migrations())?
+            }
+            all => all?,
+        };
+        all.retain(|live| args.bucket.is_empty() || args.bucket.contains(&live.bucket));
+        Ok(all)
+    }
+
+    /// The buckets of the source that the command concerns, without these.
+    pub(super) fn other_buckets(
+        &self,
+        args: &TaskArgs,
+        live: &[LiveMigration],
+    ) -> Result<Vec<SourceBucket>, CtlError> {
+        let is_other = |name: &String| live.iter().all(|live| live.bucket != *name);
+        let named: Vec<String> = args.bucket.iter().filter(|name| is_other(name)).cloned().collect();
+        if named.is_empty() && !args.bucket.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut buckets = self.source.buckets(named, &|name, why| self.report(name, why))?;
+        buckets.retain(|bucket| is_other(&bucket.name));
+        Ok(buckets)
+    }
+
+    /// Returns the buckets that show the objects of the source now.
+    fn begin_all(&self, args: &TaskArgs, out: &mut Output<'_>) -> Result<Vec<String>, CtlError> {
+        let (running, finished): (Vec<_>, Vec<_>) =
+            self.live_buckets(args)?.into_iter().partition(|live| live.from.is_some());
+        if args.users {
+            self.show(self.source.copy_users(self.destination, self.is_dry_run)?, out)?;
+        }
+        finished.iter().for_each(leave_out);
+        let mut begun = Vec::new();
+        for bucket in self.other_buckets(args, &finished)?.iter().take_while(|_| !self.is_stopped()) {
+            let from =
+                running.iter().find(|live| live.bucket == bucket.name).and_then(|live| live.from.as_ref());
+            if let Err(why) = self.check_destination(args, &bucket.name, from) {
+                self.report(&bucket.name, why);
+                continue;
+            }
+            let problems = self.summary().problems;
+            if !self.apply_settings(bucket, true, out)? {
+                continue;
+            }
+            // Without its policy or its encryption, it could show or store objects as it must not.
+            if from.is_none()
+                && !args.ignore_problems
+                && (self.summary().problems > problems || bucket.has_unread_settings())
+            {
+                self.report(&bucket.name, "its migration has not begun, because it lacks settings; solve that, or add --ignore-problems");
+                continue;
+            }
+            match self.begin(args, bucket) {
+                Ok(()) => begun.push(bucket.name.clone()),
+                Err(error) => self.report(&bucket.name, error),
+            }
+        }
+        Ok(begun)
+    }
+
+    /// Fails unless the bucket is new, empty, or being migrated from this source.
+    fn check_destination(
+        &self,
+        args: &TaskArgs,
+        bucket: &str,
+        from: Option<&FormerServer>,
+    ) -> Result<(), String> {
+        if let Some(from) = from {
+            return if is_source(args, from) {
+                Ok(())
+            } else {
+                Err(format!("it is being migrated from {}", from.location))
+            };
+        }
+        let listing = Listing { bucket, has_versions: true, ..Listing::default() };
+        match self.retry(|| Page::fetch(self.destination, &listing, None)) {
+            Ok(page) if page.versions.is_empty() => match [self.source.server().and_then(AdminClient::info), self.destination.info()] {
+                [Ok(there), Ok(here)] if there.deployment_id == here.deployment_id => Err("the source is this deployment itself".to_owned()),
+                _ => Ok(()),
+            },
+            Ok(_) => Err("it has objects here already; a live migration needs an empty bucket, so go on without --live".to_owned()),
+            Err(AdminClientError::Refused { status: 404, .. }) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    fn begin(&self, args: &TaskArgs, bucket: &SourceBucket) -> Result<(), AdminClientError> {
+        if self.is_dry_run {
+            return Ok(());
+        }
+        let region =
+            Some(bucket.location()).filter(|location| !location.is_empty()).unwrap_or(&args.source_region);
+        let location = RemoteLocation {
+            endpoint: Some(endpoint(args)),
+            region: Some(region.to_owned()),
+            bucket: bucket.name.clone(),
+            ..RemoteLocation::default()
+        };
+        let keys = self.source.server()?.credentials();
+        let keys = RemoteKeys::AccessKey {
+            access_key: keys.access_key.clone(),
+            secret_key: keys.secret_key.clone(),
+        };
+        let (bucket, location) = (bucket.name.clone(), Box::new(location));
+        self.change(&MigrationRequest::Begin {
+            bucket,
+            location,
+            keys,
+            mirror: args.mirror,
+            paused: args.paused,
+        })
+    }
+
+    /// Status 409 is final here, so only other failures are tried again.
+    pub(super) fn change(&self, request: &MigrationRequest) -> Result<(), AdminClientError> {
+        let is_final = |error: &AdminClientError| matches!(error, AdminClientError::Refused { status: 409, code, .. } if code != "OperationAborted");
+        self.retry(|| match self.destination.change_migration(request) {
+            Err(error) if is_final(&error) => Ok(Err(error)),
+            changed => changed.map(Ok),
+        })?
+    }
+}
+
+/// Says why nothing is copied to a bucket.
+pub(super) fn leave_out(live: &LiveMigration) {
+    let why = match live.from {
+        Some(_) => "it is in a live migration, which --finish ends",
+        None => "its live migration was finished",
+    };
+    tell(format_args!("bucketsctl: {}: left out, because {why}", live.bucket));
+}
+
+/// The URL of the source, as the deployment stores it.
+fn endpoint(args: &TaskArgs) -> String {
+    args.source.as_deref().unwrap_or_default().trim_end_matches('/').to_owned()
+}
+
+/// Whether the command names this server.
+pub(super) fn is_source(args: &TaskArgs, from: &FormerServer) -> bool {
+    from.location
+        .endpoint
+        .as_ref()
+        .is_some_and(|known| known.trim_end_matches('/').eq_ignore_ascii_case(&endpoint(args)))
+}

@@ -1,0 +1,505 @@
+//! `bucketsctl migrate`: copies buckets with all their objects from another S3 server or from the drives of MinIO, and the users of
+//! MinIO. With `--live`, the deployment does the copying: see [`live`].
+//!
+//! What must hold:
+//! - There is no state but the objects on both sides. So a run can be interrupted at any time, and the next one copies what is left.
+//! - What others have written to the destination stays.
+//! - What cannot be copied is reported at once, and does not hold up other objects.
+//! - Memory does not grow with the number of objects.
+
+mod compare;
+mod copy;
+mod drive_reader;
+mod finish;
+mod free;
+mod from_disks;
+mod keys;
+mod live;
+mod running_minio;
+mod source;
+mod survey;
+
+use super::configuration::{Outcome, SourceBucket};
+use super::output::Consent;
+use super::progress::{interruption, pace, show_progress};
+use super::{CtlError, Output, ServerArgs, bucket_name};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, retry};
+use buckets_tools_node::keys::credentials::{self, CredentialsError};
+use buckets_tools_node::text::age::duration;
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use compare::Key;
+use copy::{Links, Original};
+use serde::Serialize;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use source::{Reader, Source};
+use std::collections::HashSet;
+use std::fmt::Display;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+use survey::Pass;
+
+/// Completing an upload can take long: the server sends something every ten seconds, the first time after twenty.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Requests that fail are sent again at once, because a server may have closed the connection, and then after these pauses, each twice as long as
+/// the one before.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(32);
+/// Keys that wait until a thread has time for them.
+const JOBS_AHEAD: usize = 1000;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct MigrateArgs {
+    #[command(flatten)]
+    task: TaskArgs,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("decisive").args(["finish", "live", "from_disks"]).multiple(true)))]
+struct TaskArgs {
+    /// URL of the server that has the objects, such as http://minio:9000
+    #[arg(value_name = "SOURCE", required_unless_present = "from_disks", requires = "source_credentials")]
+    source: Option<String>,
+    /// File with the keys for the source, in two lines: `access_key = "..."` and `secret_key = "..."`. Temporary keys have a third one, `session_token = "..."`
+    #[arg(long, value_name = "FILE")]
+    source_credentials: Option<PathBuf>,
+    /// Instead of a server, read the drives of a MinIO that is stopped, such as '/mnt/disk{1...16}'. Name those of all its pools
+    #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials", "live", "mirror", "paused", "delete"])]
+    from_disks: Vec<String>,
+    /// File with MinIO's static key for what is encrypted on its drives, as NAME:KEY [default: MINIO_KMS_SECRET_KEY]
+    #[arg(long, value_name = "FILE", conflicts_with = "source")]
+    source_kms_key: Option<PathBuf>,
+    /// Remove each key from MinIO's drives when all its versions are copied and were read back, so that the same disks can take the copies
+    #[arg(long, conflicts_with_all = ["source", "dry_run"])]
+    free_source: bool,
+    #[command(flatten)]
+    consent: Consent,
+    /// Region in the first signatures for the source, which may name another one for each bucket
+    #[arg(long, value_name = "NAME", default_value = "us-east-1")]
+    source_region: String,
+    /// A bucket to copy; may be repeated [default: all]
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = bucket_name)]
+    bucket: Vec<String>,
+    /// Also copy the users, groups, policies and access keys of MinIO. The keys keep their secrets
+    #[arg(long)]
+    users: bool,
+    /// Delete copies of objects that the source does not have any more
+    #[arg(long)]
+    delete: bool,
+    /// Let applications use this deployment at once: it reads what it lacks from the source, and a job copies everything in the background.
+    /// Nothing else may write to the source from then on
+    #[arg(long, conflicts_with = "delete")]
+    live: bool,
+    /// Also write the changes of applications to the source until --finish, so that they can go back to it
+    #[arg(long, requires = "live")]
+    mirror: bool,
+    /// Let the job wait, so that applications may write to the source until they are switched. Then run the command again without this
+    #[arg(long, requires = "live", conflicts_with = "finish")]
+    paused: bool,
+    /// For the last run, when no application writes to the source any more: afterwards, buckets also get their lifecycle rules, default retention,
+    /// notifications, replication rules and access logs, unless problems were reported. A live migration is waited for, and then ended
+    #[arg(long)]
+    finish: bool,
+    /// Finish, or begin with --live, even if problems were reported, for example with objects that you do not need. With --from-disks, also go on
+    /// without a whole set or pool
+    #[arg(long, requires = "decisive")]
+    ignore_problems: bool,
+    /// Change nothing, only say what would be done
+    #[arg(long)]
+    dry_run: bool,
+    /// Objects that are copied at the same time
+    #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    parallel: u16,
+}
+
+/// What a run shares among its threads.
+struct Migration<'a> {
+    source: &'a Source,
+    destination: &'a AdminClient,
+    is_dry_run: bool,
+    may_delete: bool,
+    frees_source: bool,
+    /// Somebody has interrupted the command.
+    is_stopped: Arc<AtomicBool>,
+    tally: Tally,
+    /// `BUCKET/KEY` of the problems in buckets that are compared twice.
+    reported: Mutex<HashSet<String>>,
+}
+
+/// What was done so far.
+#[derive(Default)]
+struct Tally {
+    /// Compared.
+    keys: AtomicU64,
+    /// Copied, like the bytes.
+    versions: AtomicU64,
+    bytes: AtomicU64,
+    deleted: AtomicU64,
+    /// Removed from the drives of MinIO, and the bytes of their files.
+    freed_keys: AtomicU64,
+    freed_bytes: AtomicU64,
+    problems: AtomicU64,
+}
+
+/// A key that may need something to be done.
+struct Job<'b> {
+    bucket: &'b SourceBucket,
+    pass: Pass,
+    key: String,
+    /// What the source has listed.
+    there: Key,
+    /// Whether `there` has all versions, if it has any.
+    is_whole: bool,
+    /// `None` if it is not known yet.
+    here: Option<Key>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Summary {
+    keys: u64,
+    versions: u64,
+    bytes: u64,
+    deleted: u64,
+    /// Only with `--free-source`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    freed: Option<Freed>,
+    /// Standard error names them.
+    problems: u64,
+    is_interrupted: bool,
+    is_dry_run: bool,
+}
+
+/// What was removed from the drives of MinIO.
+#[derive(Clone, Copy, Serialize)]
+struct Freed {
+    keys: u64,
+    bytes: u64,
+}
+
+impl TaskArgs {
+    fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
+        let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
+            let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
+            from_disks::check_stopped(&drives, self.free_source)?;
+            if self.free_source || !self.ignore_problems {
+                from_disks::check_complete(&drives, self.free_source)?;
+            }
+            return Ok(Source::Drives(drives));
+        };
+        let (keys, token) = credentials::load_foreign(file).map_err(|error| match error {
+            CredentialsError::NotFound { path } => {
+                CtlError::Other(format!("{} does not exist", path.display()))
+            }
+            error => error.into(),
+        })?;
+        let source = AdminClient::with_ca(url, keys, &self.source_region, ca)?;
+        if self.live && token.is_some() {
+            return Err(CtlError::Other(
+                "a live migration needs keys that do not expire, without a session_token".to_owned(),
+            ));
+        }
+        let source =
+            source.with_session_token(token).following_redirects(ca).with_answer_timeout(ANSWER_TIMEOUT);
+        Ok(Source::Server(Box::new(source)))
+    }
+}
+
+pub(super) fn run(
+    MigrateArgs { task: args, server }: MigrateArgs,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let source = args.open_source(server.access.ca.as_deref())?;
+    let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
+    if args.free_source {
+        args.consent.ask(&format!(
+            "Each object that is copied is removed from {}, so MinIO will not have it any more.",
+            args.from_disks.join(" ")
+        ))?;
+    }
+    let migration = Migration {
+        source: &source,
+        destination: &destination,
+        is_dry_run: args.dry_run,
+        may_delete: args.delete,
+        frees_source: args.free_source,
+        is_stopped: interruption(&[SIGINT, SIGTERM])?,
+        tally: Tally::default(),
+        reported: Mutex::default(),
+    };
+
+    if args.live {
+        return migration.run_live(&args, out);
+    }
+    // Copying would bring back what applications have deleted in these buckets.
+    let live = migration.live_buckets(&args)?;
+    let others = match live.is_empty() {
+        true => None,
+        false => Some(migration.other_buckets(&args, &live)?),
+    };
+    match (others.as_ref().is_some_and(Vec::is_empty), args.finish && args.source.is_some()) {
+        (true, true) => return migration.run_live(&args, out),
+        (true, false) => {
+            live.iter().for_each(live::leave_out);
+            return Err(CtlError::Other("no other bucket is to be copied".to_owned()));
+        }
+        (false, true) if !live.is_empty() => drop(migration.finish_all(&args, false)?),
+        (false, _) => live.iter().for_each(live::leave_out),
+    }
+
+    let began = Instant::now();
+    if args.users {
+        migration.show(source.copy_users(&destination, args.dry_run)?, out)?;
+    }
+    let found = match others {
+        Some(others) => others,
+        None => source.buckets(args.bucket, &|name, why| migration.report(name, why))?,
+    };
+    let mut buckets = Vec::new();
+    for bucket in found {
+        if migration.apply_settings(&bucket, false, out)? {
+            buckets.push(bucket);
+        }
+    }
+    migration.copy_objects(&buckets, Pass::Everything, args.parallel, began);
+    if !args.dry_run && buckets.iter().any(SourceBucket::may_omit_versions) {
+        migration.copy_objects(&buckets, Pass::LeftOut, args.parallel, began);
+    }
+    if args.finish && !migration.is_stopped() {
+        // Problems call for another run, and these settings would act on its copies.
+        if migration.summary().problems == 0 || args.ignore_problems {
+            for bucket in &buckets {
+                migration.apply_settings(bucket, true, out)?;
+            }
+        } else {
+            let why = "buckets did not get their lifecycle rules, default retention, notifications, replication rules and access logs; \
+                       solve the other problems, or add --ignore-problems";
+            migration.report("--finish", why);
+        }
+    }
+    migration.summarize(args.finish, args.finish && args.ignore_problems, began.elapsed(), out)
+}
+
+impl<'a> Migration<'a> {
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Names something that could not be done.
+    fn report(&self, name: &str, why: impl Display) {
+        self.tally.problems.fetch_add(1, Ordering::Relaxed);
+        show_progress("");
+        buckets_tools_node::text::escape::tell(format_args!("bucketsctl: {name}: {why}"));
+    }
+
+    fn show(&self, outcomes: Vec<Outcome>, out: &mut Output<'_>) -> Result<(), CtlError> {
+        let changed = if self.is_dry_run { "would change" } else { "changed" };
+        for (what, done) in outcomes {
+            match done {
+                Err(error) => self.report(&what, error),
+                Ok(()) if out.is_json => {}
+                Ok(()) => writeln!(out, "{changed} {what}")?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a bucket its settings. False if it cannot take objects.
+    fn apply_settings(
+        &self,
+        bucket: &SourceBucket,
+        is_copied: bool,
+        out: &mut Output<'_>,
+    ) -> Result<bool, CtlError> {
+        match bucket.apply(self.destination, is_copied, self.is_dry_run) {
+            Ok(outcomes) => self.show(outcomes, out).map(|()| true),
+            Err(error) => {
+                self.report(&bucket.name, error);
+                Ok(false)
+            }
+        }
+    }
+
+    /// Copies what is missing in these buckets, several objects at the same time.
+    fn copy_objects(&self, buckets: &[SourceBucket], pass: Pass, parallel: u16, began: Instant) {
+        let (jobs, queue) = sync_channel::<Job<'_>>(JOBS_AHEAD);
+        let queue = Mutex::new(queue);
+        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
+        let work = &|| {
+            let mut links = self.links();
+            while let Some(job) = next() {
+                self.work(&mut links, job);
+            }
+        };
+        thread::scope(|scope| {
+            let workers: Vec<_> = (0..parallel).map(|_| scope.spawn(work)).collect();
+            scope.spawn(move || {
+                for bucket in
+                    buckets.iter().filter(|bucket| pass == Pass::Everything || bucket.may_omit_versions())
+                {
+                    if let Err(why) = self.compare(bucket, pass, &jobs) {
+                        self.report(&bucket.name, why);
+                    }
+                }
+            });
+            while !workers.iter().all(thread::ScopedJoinHandle::is_finished) {
+                thread::sleep(PROGRESS_INTERVAL);
+                let Summary { keys, versions, bytes, .. } = self.summary();
+                let per_second = ByteSize((bytes as f64 / began.elapsed().as_secs_f64()) as u64);
+                let copied = match self.is_dry_run {
+                    true => "to copy".to_owned(),
+                    false => format!("copied, {}", pace(per_second, None)),
+                };
+                let bytes = ByteSize(bytes);
+                show_progress(&format!("{keys} keys compared, {versions} versions ({bytes}) {copied}"));
+            }
+            show_progress("");
+        });
+    }
+
+    /// Does what has to be done with a key, or reports why not.
+    fn work(&self, links: &mut Links<'a>, job: Job<'_>) {
+        let (bucket, name) = (job.bucket, format!("{}/{}", job.bucket.name, job.key));
+        let (key, path) = (job.key.clone(), escape_path(&format!("/{name}")));
+        let mut done = self.bring_up_to_date(links, job, &path);
+        if done.is_ok() && self.frees_source && !self.is_stopped() {
+            done = self
+                .free(links, bucket, &key, &path)
+                .map_err(|why| (String::new(), format!("not freed: {why}")));
+        }
+        let Err((version, why)) = done else { return };
+        if self.is_stopped() {
+            return;
+        }
+        self.report(
+            &if version.is_empty() { name.clone() } else { format!("{name}, version {version}") },
+            why,
+        );
+        if bucket.may_omit_versions() {
+            self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(name);
+        }
+    }
+
+    /// An error is the id of the version that has failed, if any, and the reason.
+    fn bring_up_to_date(
+        &self,
+        links: &mut Links<'a>,
+        job: Job<'_>,
+        path: &str,
+    ) -> Result<(), (String, String)> {
+        if self.is_stopped() {
+            return Ok(());
+        }
+        let examined = self.examine(links, job, path).map_err(|why| (String::new(), why))?;
+        let Some((step, mut current)) = examined else { return Ok(()) };
+        if self.is_dry_run {
+            if let Reader::Drives(reader) = &links.source {
+                for version in &step.missing {
+                    reader
+                        .object(version)
+                        .map_err(|error| (version.version_id.clone(), error.to_string()))?;
+                }
+            }
+            let bytes: u64 = step.missing.iter().filter_map(|version| version.size).sum();
+            self.tally.bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.tally.versions.fetch_add(step.missing.len() as u64, Ordering::Relaxed);
+            self.tally.deleted.fetch_add(u64::from(step.deletes), Ordering::Relaxed);
+            return Ok(());
+        }
+        let reason = |error| match error {
+            AdminClientError::Refused { status: 412, .. } => {
+                "it was changed while it was copied; the next run compares it again".to_owned()
+            }
+            error => error.to_string(),
+        };
+        for version in &step.missing {
+            if self.is_stopped() {
+                return Ok(());
+            }
+            // After a failure, newer versions have to wait, so that none is missing between others.
+            let copied = self.copy(links, &Original { path, version, current: current.as_deref() });
+            current = Some(copied.map_err(|error| (version.version_id.clone(), reason(error)))?);
+            self.tally.versions.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(etag) = current.filter(|_| step.deletes && !self.is_stopped()) {
+            self.delete(links, path, &etag).map_err(|error| (String::new(), reason(error)))?;
+            self.tally.deleted.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Sends a request until it succeeds, or fails for good.
+    fn retry<T>(&self, request: impl FnMut() -> Result<T, AdminClientError>) -> Result<T, AdminClientError> {
+        let longer = |pause: &Duration| Some((2 * *pause).max(PAUSE_MIN)).filter(|pause| *pause <= PAUSE_MAX);
+        let pauses = std::iter::successors(Some(Duration::ZERO), longer);
+        let may_pass = |error: &AdminClientError| {
+            error.is_temporary() && !matches!(error, AdminClientError::Unsuitable(_))
+        };
+        retry(pauses, |error| may_pass(error) && !self.is_stopped(), request)
+    }
+
+    /// Counts bytes that are copied. Fails if the command was interrupted.
+    fn pass(&self, bytes: usize) -> io::Result<()> {
+        self.tally.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        if self.is_stopped() { Err(io::Error::other("interrupted")) } else { Ok(()) }
+    }
+
+    fn summary(&self) -> Summary {
+        let Tally { keys, versions, bytes, deleted, freed_keys, freed_bytes, problems } = &self.tally;
+        let [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems] =
+            [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems]
+                .map(|count| count.load(Ordering::Relaxed));
+        let freed = self.frees_source.then_some(Freed { keys: freed_keys, bytes: freed_bytes });
+        let (is_interrupted, is_dry_run) = (self.is_stopped(), self.is_dry_run);
+        Summary { keys, versions, bytes, deleted, freed, problems, is_interrupted, is_dry_run }
+    }
+
+    /// Says what was done, and what comes next.
+    fn summarize(
+        &self,
+        is_finish: bool,
+        ignores_problems: bool,
+        elapsed: Duration,
+        out: &mut Output<'_>,
+    ) -> Result<Exit, CtlError> {
+        let summary = self.summary();
+        let Summary { keys, versions, deleted, problems, is_interrupted, is_dry_run, .. } = summary;
+        let (bytes, time) = (ByteSize(summary.bytes), duration(elapsed.as_secs()));
+        let next = match problems {
+            _ if is_interrupted => "interrupted; run the same command again to copy the rest".to_owned(),
+            // The settings that were held back would act on the copies of another run.
+            1.. if ignores_problems && !is_dry_run => format!(
+                "finished despite {problems} problems, see the messages; if you do not need what they name, let the applications use this deployment"
+            ),
+            1.. => format!(
+                "{problems} problems, see the messages; solve them, then run the same command again"
+            ),
+            0 if is_dry_run => "nothing was changed".to_owned(),
+            0 if is_finish => "done; now let the applications use this deployment".to_owned(),
+            0 if matches!(self.source, Source::Drives(_)) => "next: run the same command with --finish".to_owned(),
+            0 => "next: run the same command again, until it has little left to copy; then stop the applications that write, and add --finish"
+                .to_owned(),
+        };
+        out.show(&summary, |out| {
+            let would = if is_dry_run { "would have " } else { "" };
+            writeln!(
+                out,
+                "{would}copied {versions} versions ({bytes}) and deleted {deleted} objects, of {keys} keys, in {time}"
+            )?;
+            if let Some(Freed { keys, bytes }) = summary.freed {
+                writeln!(out, "removed {keys} keys ({}) from MinIO's drives", ByteSize(bytes))?;
+            }
+            writeln!(out, "{next}")
+        })?;
+        Ok(if is_interrupted || problems > 0 { Exit::Error } else { Exit::Ok })
+    }
+}

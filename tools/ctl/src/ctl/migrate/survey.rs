@@ -1,0 +1,171 @@
+//! Finds out what has to be done with each key of a bucket.
+//!
+//! What must hold: what the listings leave open is asked of the servers key by key, before anything is copied, deleted or reported.
+
+use super::compare::{Key, Step, plan};
+use super::copy::Links;
+use super::keys::{Keys, Pair, Pairs};
+use super::source::{Reader, Source};
+use super::{Job, Migration};
+use crate::ctl::configuration::SourceBucket;
+use crate::ctl::listing::{Listing, Page};
+use crate::ctl::progress::show_progress;
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_minio_drives::Drives;
+use buckets_tools_node::text::escape::tell;
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::SyncSender;
+
+const LEFTOVERS: &str = "some drives have a version that was deleted or never completed; it is not copied, and the files of this key stay";
+const NEWER_HERE: &str = "the object here is a copy of a newer one than these drives have; to replace it, delete that version here, then run the command again";
+
+/// Which listings are compared.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Pass {
+    /// Of all versions, if the bucket has some.
+    Everything,
+    /// Of the current objects, to find those that the listing of versions has left out.
+    LeftOut,
+}
+
+impl<'a> Migration<'a> {
+    /// Makes a job of each key that may need one.
+    pub(super) fn compare<'b>(
+        &self,
+        bucket: &'b SourceBucket,
+        pass: Pass,
+        jobs: &SyncSender<Job<'b>>,
+    ) -> Result<(), String> {
+        let has_versions = bucket.has_versions() && pass == Pass::Everything;
+        let listing = Listing { bucket: &bucket.name, has_versions, ..Listing::default() };
+        let here = Listing { has_metadata: true, ..listing };
+        let here = self.keys(self.destination, here);
+        let mut pairs = match self.source {
+            Source::Server(client) => Pairs::new(self.keys(client, listing), here),
+            Source::Drives(drives) => return self.walk(drives, bucket, here, jobs),
+        };
+        while !self.is_stopped() {
+            let Some(Pair { key, there, here }) = pairs.next()? else { break };
+            // The newest version may be listed elsewhere.
+            let is_whole =
+                has_versions && there.iter().any(|version| version.is_latest) || !bucket.has_versions();
+            let (is_listed, there) = (!there.is_empty(), Key::of(there));
+            let job = match (pass, here) {
+                (Pass::LeftOut, here) => {
+                    if here.is_some_and(|here| here.has_current_of(&there)) || !is_listed {
+                        continue;
+                    }
+                    let reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+                    if reported.contains(&format!("{}/{key}", bucket.name)) {
+                        continue;
+                    }
+                    Job { bucket, pass, key, there, is_whole, here: None }
+                }
+                (Pass::Everything, Some(here))
+                    if (is_whole || !is_listed) && plan(&there, &here, self.may_delete) == Ok(None) =>
+                {
+                    self.tally.keys.fetch_add(1, Ordering::Relaxed);
+                    continue;
+                }
+                (Pass::Everything, here) => Job {
+                    bucket,
+                    pass,
+                    key,
+                    there,
+                    is_whole: is_whole || !is_listed && !bucket.may_omit_versions(),
+                    here,
+                },
+            };
+            send(jobs, job)?;
+        }
+        Ok(())
+    }
+
+    /// Makes a job of each key on the drives; the threads read what it has. Keys that are only here stay, because they may have been freed there.
+    fn walk<'b>(
+        &self,
+        drives: &Drives,
+        bucket: &'b SourceBucket,
+        mut here: Keys<'_>,
+        jobs: &SyncSender<Job<'b>>,
+    ) -> Result<(), String> {
+        for key in drives.keys(&bucket.name, "").take_while(|_| !self.is_stopped()) {
+            match key {
+                Ok(key) => {
+                    let (there, here) = (Key::default(), Some(here.skip_to(&key)?));
+                    send(jobs, Job { bucket, pass: Pass::Everything, key, there, is_whole: false, here })?;
+                }
+                Err((prefix, why)) => self.report(&format!("{}/{prefix}", bucket.name), why),
+            }
+        }
+        Ok(())
+    }
+
+    /// What has to be done with the key of a job, and the ETag of the object that the destination has; `None`: nothing.
+    pub(super) fn examine(
+        &self,
+        links: &mut Links<'a>,
+        Job { bucket, pass, key, mut there, is_whole, here }: Job<'_>,
+        path: &str,
+    ) -> Result<Option<(Step, Option<String>)>, String> {
+        match &mut links.source {
+            Reader::Drives(reader) => {
+                reader.load(bucket, &key)?;
+                if reader.key.leftovers > 0 {
+                    show_progress("");
+                    tell(format_args!("bucketsctl: {}/{key}: {LEFTOVERS}", bucket.name));
+                }
+                there = reader.listed();
+                if there.is_empty() {
+                    return Ok(None);
+                }
+            }
+            &mut Reader::Server(client, _) => {
+                // If the source has it, it lists it later, and the key gets another job.
+                if there.is_empty() && self.is_at_source(links, path).map_err(|error| error.to_string())? {
+                    return Ok(None);
+                }
+                if !is_whole {
+                    // SeaweedFS lists no versions of an object that stands for a folder.
+                    there = Some(self.keys(client, listing_of(bucket, &key)).find(&key, false)?)
+                        .filter(|found| !found.is_empty())
+                        .unwrap_or(there);
+                }
+            }
+        }
+        let here = here.map_or_else(|| self.find_here(bucket, &key), Ok)?;
+        let step = plan(&there, &here, self.may_delete);
+        self.tally.keys.fetch_add(u64::from(pass == Pass::Everything || step != Ok(None)), Ordering::Relaxed);
+        // The drives are outdated, or those of another MinIO. The original of the copy may have been freed.
+        if matches!(self.source, Source::Drives(_)) && step != Ok(None) && here.has_newer_than(&there) {
+            return Err(NEWER_HERE.to_owned());
+        }
+        Ok(step?.map(|step| (step, here.current().map(|current| current.etag.clone()))))
+    }
+
+    /// What the destination has of a key now.
+    pub(super) fn find_here(&self, bucket: &SourceBucket, key: &str) -> Result<Key, String> {
+        self.keys(self.destination, Listing { has_metadata: true, ..listing_of(bucket, key) }).find(key, true)
+    }
+
+    fn keys<'k>(&'k self, client: &'k AdminClient, listing: Listing<'k>) -> Keys<'k> {
+        Keys::new(move |after| match self.retry(|| Page::fetch(client, &listing, after)) {
+            // A dry run has not created the bucket at the destination.
+            Err(AdminClientError::Refused { status: 404, .. }) if self.is_dry_run && listing.has_metadata => {
+                Ok(Page { versions: Vec::new(), next: None })
+            }
+            fetched => fetched.map_err(|error| error.to_string()),
+        })
+    }
+}
+
+/// The shortest listing that has this key.
+fn listing_of<'l>(bucket: &'l SourceBucket, key: &'l str) -> Listing<'l> {
+    let has_versions = bucket.has_versions();
+    Listing { bucket: &bucket.name, prefix: key, has_versions, is_shallow: true, has_metadata: false }
+}
+
+fn send<'b>(jobs: &SyncSender<Job<'b>>, job: Job<'b>) -> Result<(), String> {
+    jobs.send(job).map_err(|_| "no thread copies objects any more".to_owned())
+}

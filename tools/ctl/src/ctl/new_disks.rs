@@ -1,0 +1,252 @@
+//! Disks to be added: directories of this machine, or disks that `bucketsctl disk prepare` has formatted on other machines.
+
+use super::change::ChangeArgs;
+use super::{AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, own_disks, start_command};
+use buckets_admin_api::{AddedDisk, NodeCondition, NodeInfo, TopologyChange};
+use buckets_client::AdminClient;
+use buckets_ring::Endpoint;
+use buckets_ring::id::DiskUuid;
+use buckets_tools_node::cluster::ClusterFile;
+use buckets_tools_node::format::{self, FormatPlan};
+use buckets_tools_node::text::escape::tell;
+use buckets_tools_node::verdict::Exit;
+use buckets_tools_node::{config, local_disks};
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+/// How long new nodes may take to answer that waited for their disks: they restart themselves first.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct PrepareArgs {
+    /// Empty directories of this machine, as patterns such as '/mnt/disk{1...4}'
+    #[arg(value_name = "DIRECTORY", required = true)]
+    directories: Vec<String>,
+    #[command(flatten)]
+    own: OwnDisksArgs,
+    #[command(flatten)]
+    fast: FastDeviceArgs,
+    /// Destroy the data of another deployment there; disks of this deployment and other files are never destroyed
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct AddArgs {
+    /// Empty directories of this machine, as patterns such as '/mnt/disk{5...8}'; or the output of `bucketsctl disk prepare`
+    #[arg(value_name = "DISK", required = true)]
+    pub(super) new: Vec<String>,
+    #[command(flatten)]
+    pub(super) deployment: DeploymentArgs,
+}
+
+/// The deployment that gets new disks, and how.
+#[derive(Debug, clap::Args)]
+pub(super) struct DeploymentArgs {
+    #[command(flatten)]
+    pub(super) own: OwnDisksArgs,
+    #[command(flatten)]
+    fast: FastDeviceArgs,
+    /// Destroy the data of another deployment there; disks of this deployment and other files are never destroyed
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    access: AccessArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// Directories that were formatted to be added, or can be.
+struct Directories {
+    plan: FormatPlan,
+    cluster: Option<ClusterFile>,
+}
+
+impl Directories {
+    fn inspect(
+        patterns: &[String],
+        own: OwnDisksArgs,
+        fast: FastDeviceArgs,
+        force: bool,
+    ) -> Result<Directories, CtlError> {
+        let fast_device = fast.resolve(&own)?;
+        let directories = config::directories(patterns)?;
+        let mut settings = own.settings()?;
+        if settings.cluster.is_some() {
+            // A node that is not in the cluster file is only accepted with disks.
+            (settings.disks, settings.named_in) = (patterns.to_vec(), None);
+        }
+        let (plan, cluster) = match own_disks(settings)? {
+            (known, None) => (format::add::plan_local(&known, directories, force)?, None),
+            (_, Some((file, node))) => {
+                let disks = directories.iter().map(|directory| config::at_node(&node, directory));
+                let disks = disks.collect::<Result<Vec<_>, _>>().map_err(config::ConfigError::from)?;
+                (format::add::plan_in_cluster(&file, disks, force)?, Some(file))
+            }
+        };
+        let plan = plan.with_fast_device(fast_device.as_deref(), force)?;
+        plan.fast_device_warnings().into_iter().for_each(tell);
+        Ok(Directories { plan, cluster })
+    }
+
+    fn disks(&self) -> Vec<AddedDisk> {
+        let added = |(endpoint, uuid): (&Endpoint, DiskUuid)| AddedDisk {
+            uuid,
+            endpoint: endpoint.to_string(),
+            capacity_bytes: local_disks::capacity_bytes(endpoint).unwrap_or(0),
+        };
+        let kept = self.plan.kept.iter().map(|disk| (&disk.endpoint, disk.disk));
+        let formatted = self.plan.disks.iter().map(|disk| (&disk.endpoint, disk.format.disk));
+        kept.chain(formatted).map(added).collect()
+    }
+}
+
+/// A disk as a token without spaces, for the output of `disk prepare`.
+fn to_token(disk: &AddedDisk) -> String {
+    format!("{},{}@{}", disk.uuid, disk.capacity_bytes, disk.endpoint)
+}
+
+/// The disk that a token describes; `None` for anything else, such as a directory.
+fn from_token(token: &str) -> Option<AddedDisk> {
+    let (disk, endpoint) = token.split_once('@')?;
+    let (uuid, capacity_bytes) = disk.split_once(',')?;
+    let uuid = DiskUuid(uuid::Uuid::parse_str(uuid).ok()?);
+    Some(AddedDisk { uuid, endpoint: endpoint.to_owned(), capacity_bytes: capacity_bytes.parse().ok()? })
+}
+
+/// `bucketsctl disk prepare`
+pub(super) fn prepare(args: PrepareArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let directories = Directories::inspect(&args.directories, args.own, args.fast, args.force)?;
+    // A cluster file only has the level at which the deployment was founded.
+    if directories.cluster.is_none() {
+        directories.plan.check_level(directories.plan.topology.level)?;
+    }
+    let disks = directories.disks();
+    format::execute(directories.plan)?;
+    out.show(&disks, |out| {
+        for disk in &disks {
+            writeln!(out, "{}", to_token(disk))?;
+        }
+        // Not to standard output, which is the input of the next command.
+        tell(
+            "next: start bucketsd on this machine if it is not running (with --disks if the cluster file does not have this node), then pass \
+             these lines to `bucketsctl set add` or `bucketsctl disk add`, together with those of other machines"
+        );
+        Ok(())
+    })
+}
+
+/// `bucketsctl set add` and `disk add`. Directories are only formatted after a dry run of the change succeeded.
+pub(super) fn add(
+    args: AddArgs,
+    out: &mut Output<'_>,
+    change_of: impl FnOnce(&AdminClient, Vec<AddedDisk>) -> Result<TopologyChange, CtlError>,
+) -> Result<Exit, CtlError> {
+    let AddArgs { new, deployment: DeploymentArgs { own, fast, force, access, change } } = args;
+    let config = own.config_path();
+    let mut disks: Vec<AddedDisk> = new.iter().filter_map(|token| from_token(token)).collect();
+    let patterns: Vec<String> = new.into_iter().filter(|token| from_token(token).is_none()).collect();
+    let (directories, answer_max) = match patterns.is_empty() {
+        true => (None, ANSWER_MAX),
+        // A new node does not run yet: its disks are only formatted now.
+        false => (Some(Directories::inspect(&patterns, own, fast, force)?), Duration::ZERO),
+    };
+    disks.extend(directories.iter().flat_map(Directories::disks));
+    let cluster = directories.as_ref().and_then(|directories| directories.cluster.as_ref());
+    let client = access.connect(config.as_deref(), cluster)?;
+    let nodes: BTreeSet<String> = disks.iter().filter_map(|disk| node_of(&disk.endpoint)).collect();
+    let is_local = disks.iter().any(|disk| node_of(&disk.endpoint).is_none());
+    let info = client.info()?;
+    // The server would move data to the disks, and refuse them at its next start.
+    if let Some(expected) = directories.as_ref().map(|directories| directories.plan.topology.deployment)
+        && info.deployment_id != expected
+    {
+        return Err(CtlError::OtherServer { found: info.deployment_id, expected });
+    }
+    if let Some(directories) = &directories {
+        directories.plan.check_level(info.level.unwrap_or(0))?;
+    }
+    let known: BTreeSet<String> = info.nodes.into_iter().map(|node| node.name).collect();
+    let request = change_of(&client, disks)?;
+    client.change_topology(&request, true)?;
+    if let Some(directories) = directories.filter(|_| !change.dry_run) {
+        format::execute(directories.plan)?;
+    }
+    let next = if is_local { "add the new disks to `disks` (--disks) before the next start" } else { "" };
+    let exit = change.make(out, &client, &request, next)?;
+    if out.is_json || change.dry_run {
+        return Ok(exit);
+    }
+    out.flush()?;
+    let new = nodes.difference(&known).map(String::as_str).collect();
+    let silent = wait_for_answers(&client, new, answer_max);
+    if !silent.is_empty() {
+        let start = start_command("bucketsd --cluster FILE --node HOST:PORT --disks PATTERN".to_owned());
+        let silent = silent.join(", ");
+        writeln!(
+            out,
+            "next: bucketsd has to run on {silent}, which does not answer; to start it there: {start}"
+        )?;
+    }
+    Ok(exit)
+}
+
+/// Waits until these new nodes answer the server, and returns those that do not.
+fn wait_for_answers<'a>(client: &AdminClient, mut nodes: Vec<&'a str>, answer_max: Duration) -> Vec<&'a str> {
+    let deadline = Instant::now() + answer_max;
+    while !nodes.is_empty() {
+        if let Ok(info) = client.info() {
+            nodes.retain(|node| !answers(&info.nodes, node));
+        }
+        if nodes.is_empty() || Instant::now() >= deadline {
+            break;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    nodes
+}
+
+fn answers(nodes: &[NodeInfo], name: &str) -> bool {
+    let is_running = |node: &NodeInfo| matches!(node.condition, NodeCondition::Up | NodeCondition::Draining);
+    nodes.iter().any(|node| node.name == name && is_running(node))
+}
+
+fn node_of(endpoint: &str) -> Option<String> {
+    let endpoint: Endpoint = endpoint.parse().ok()?;
+    Some(endpoint.node()?.to_string().replacen("http://", "", 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::DiskCondition;
+    use buckets_tools_node::fixture::info;
+
+    #[test]
+    fn a_node_answers_if_the_server_says_so() {
+        let mut nodes = info([DiskCondition::Ok; 4]).nodes;
+        assert!(answers(&nodes, "n2:9100"));
+        assert!(!answers(&nodes, "n3:9100"));
+        nodes[1].condition = NodeCondition::Awaited;
+        assert!(!answers(&nodes, "n2:9100"));
+    }
+
+    #[test]
+    fn add_accepts_the_output_of_prepare() {
+        let disk = AddedDisk {
+            uuid: DiskUuid::from_bytes([7; 16]),
+            endpoint: "http://node4:9100/mnt/disk1".to_owned(),
+            capacity_bytes: 4 << 40,
+        };
+        let token = to_token(&disk);
+        assert_eq!(token, "07070707-0707-0707-0707-070707070707,4398046511104@http://node4:9100/mnt/disk1");
+        assert_eq!(from_token(&token), Some(disk));
+        for directory in ["/mnt/disk{1...4}", "/mnt/a@b", "/mnt/a,b@c"] {
+            assert_eq!(from_token(directory), None);
+        }
+        assert_eq!(node_of("http://node4:9100/mnt/disk1").as_deref(), Some("node4:9100"));
+        assert_eq!(node_of("/mnt/disk1"), None);
+    }
+}

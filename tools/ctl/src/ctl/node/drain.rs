@@ -1,0 +1,174 @@
+//! `bucketsctl node drain` and `undrain`: a drained node leads no partition, so that clients do not notice when it is stopped.
+//!
+//! Invariants: without --force a node is only drained if the server says that reads and writes continue without it. The exit code is 0 only if the
+//! server says that the node may be stopped.
+
+use super::super::progress::show_progress;
+use super::super::{CtlError, Output, ServerArgs, describe, write_json};
+use super::find;
+use buckets_admin_api::{DrainState, NodeCondition, StopCheck};
+use buckets_client::AdminClient;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+/// How often the node is asked what it still leads.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct DrainArgs {
+    /// The node, as shown by `bucketsctl node list`; the port is optional
+    #[arg(value_name = "HOST[:PORT]")]
+    name: String,
+    /// Drain the node even if reads or writes would be refused without it; the exit code is then 4: do not stop it
+    #[arg(long)]
+    force: bool,
+    /// How long to wait until other nodes have taken over and repairs are finished; draining continues afterwards. Exit code 3: do not stop
+    /// the node yet, because of repairs
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    timeout: u64,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct UndrainArgs {
+    /// The node, as shown by `bucketsctl node list`; the port is optional
+    #[arg(value_name = "HOST[:PORT]")]
+    name: String,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+/// A node, and whether it is being drained.
+#[derive(Serialize)]
+struct NodeDrain<'a> {
+    node: &'a str,
+    draining: bool,
+}
+
+/// The state of the deployment while the node is stopped.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Drained<'a> {
+    #[serde(flatten)]
+    node: NodeDrain<'a>,
+    /// Partitions that it leads: none, or the command would have failed.
+    leads: u64,
+    /// How many more disks of a set may fail; `null` if some writes or reads are refused already.
+    writes_tolerate: Option<u8>,
+    reads_tolerate: Option<u8>,
+    /// Parts that lack chunks; `null` if not known.
+    parts_to_repair: Option<u64>,
+}
+
+pub(super) fn drain(args: DrainArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let client = args.server.connect()?;
+    let node = find(&client.info()?, &args.name)?.name.clone();
+    let refuse_if_needed = |check: &StopCheck| {
+        if args.force || !check.is_needed {
+            return Ok(());
+        }
+        // Other disks may have failed since it was drained.
+        if check.drain != DrainState::NotDrained {
+            client.undrain(&node)?;
+        }
+        Err(CtlError::Other(format!(
+            "node {node} was not drained: {}; --force drains it anyway",
+            check.effect
+        )))
+    };
+    refuse_if_needed(&client.stop_check(&node)?)?;
+    client.drain(&node)?;
+    let check = wait(&client, &node, Duration::from_secs(args.timeout), refuse_if_needed);
+    show_progress("");
+    let check = check?;
+    let StopCheck { drain, is_needed, effect, writes_tolerate, reads_tolerate } = check;
+    let parts_to_repair = if let DrainState::Repairing { parts } = drain { parts } else { Some(0) };
+    let exit = match parts_to_repair {
+        _ if is_needed => Exit::AtRisk,
+        Some(0) => Exit::Ok,
+        _ => Exit::Degraded,
+    };
+    if out.is_json {
+        let node = NodeDrain { node: &node, draining: true };
+        write_json(out, &Drained { node, leads: 0, writes_tolerate, reads_tolerate, parts_to_repair })?;
+        return Ok(exit);
+    }
+    writeln!(out, "{node} is drained: it leads no partitions, and its /ready returns 503")?;
+    match parts_to_repair {
+        _ if is_needed => writeln!(out, "DO NOT STOP IT: {effect}")?,
+        Some(0) => writeln!(out, "it may be stopped: {effect}")?,
+        parts => writeln!(
+            out,
+            "DO NOT STOP IT YET: {} lack chunks and are still being repaired; to wait for them, repeat the command",
+            describe::parts(parts)
+        )?,
+    }
+    writeln!(out, "its next start ends the drain; so does: bucketsctl node undrain {node}")?;
+    Ok(exit)
+}
+
+/// Waits until the node may be stopped. Only repairs may be left after `limit`.
+fn wait(
+    client: &AdminClient,
+    node: &str,
+    limit: Duration,
+    refuse_if_needed: impl Fn(&StopCheck) -> Result<(), CtlError>,
+) -> Result<StopCheck, CtlError> {
+    let start = Instant::now();
+    loop {
+        let answer = client.stop_check(node);
+        let is_late = start.elapsed() >= limit;
+        let drain = answer.as_ref().ok().map(|check| check.drain);
+        // Another node may have been drained at the same time, and would wait for this one.
+        if let Ok(check) = &answer
+            && check.drain != DrainState::NotDrained
+        {
+            refuse_if_needed(check)?;
+        }
+        let state = match drain {
+            Some(DrainState::Drained) => return Ok(answer?),
+            Some(DrainState::Repairing { .. }) if is_late => return Ok(answer?),
+            Some(DrainState::Repairing { parts }) => {
+                format!("is drained, but {} lack chunks", describe::parts(parts))
+            }
+            Some(DrainState::CatchingUp) => "waits for disks of other nodes to catch up".to_owned(),
+            Some(DrainState::Leading { leads: Some(leads) }) => format!("leads {leads} partitions"),
+            Some(DrainState::Leading { leads: None }) | None => "does not report what it leads".to_owned(),
+            Some(DrainState::NotDrained) => {
+                return Err(CtlError::Other(format!(
+                    "node {node} is no longer draining: it was restarted or undrained; drain it again"
+                )));
+            }
+        };
+        if is_late {
+            let error = answer.err().map_or(String::new(), |error| format!(" ({error})"));
+            return Err(CtlError::Other(format!(
+                "after {} s node {node} still {state}{error}: clients would notice a short interruption if you stopped it now; draining \
+                 continues: repeat the command to wait, or revert it with `bucketsctl node undrain {node}`",
+                limit.as_secs()
+            )));
+        }
+        show_progress(&format!("{node} {state}"));
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+pub(super) fn undrain(args: UndrainArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let client = args.server.connect()?;
+    let info = client.info()?;
+    let found = find(&info, &args.name)?;
+    let node = &found.name;
+    client.undrain(node)?;
+    out.show(&NodeDrain { node, draining: false }, |out| match found.condition {
+        NodeCondition::Unreachable | NodeCondition::Awaited => {
+            writeln!(
+                out,
+                "{node} does not respond: its data is rebuilt on other disks as after any other failure"
+            )
+        }
+        _ => writeln!(out, "{node} is ready again, and leads partitions within seconds"),
+    })
+}

@@ -1,0 +1,335 @@
+//! `bucketsctl recover`: declares disks lost for good, and gives up the partitions that are lost with them.
+//!
+//! Invariants: the report is flushed before a partition is given up, because that removes the replicas which know its keys. The command can be
+//! repeated after an interruption at any step.
+
+use super::change::{self, ChangeArgs};
+use super::disk::named;
+use super::progress::show_progress;
+use super::{CtlError, Output, ServerArgs};
+use buckets_admin_api::{LostObjects, ServerInfo, TopologyChange, TopologyMoves};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_ring::id::GroupId;
+use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS};
+use buckets_ring::{MemberState, TopologyJson};
+use buckets_tools_node::text::age::unix_ms;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// The server waits for lost partitions before it believes that they do not answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// Partitions that were given up usually accept requests after a few seconds.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const NEXT: &str =
+    "replace them (bucketsctl disk replace, on their nodes), or remove them (bucketsctl disk remove)";
+const ROOT_IS_LOST: &str = "the buckets, users and keys are restored from a copy, which may lack the last changes before the loss: \
+                            check that revoked keys and permissions are still revoked";
+
+#[derive(Debug, clap::Args)]
+pub(super) struct RecoverArgs {
+    /// Their numbers, UUIDs or endpoints, as `bucketsctl disk list --json` shows them
+    #[arg(value_name = "DISK", required = true)]
+    disks: Vec<String>,
+    /// Continue even if objects are lost with these disks, and give up those objects for good
+    #[arg(long)]
+    accept_loss: bool,
+    /// The file to which the buckets and keys of lost objects are appended, as lines of JSON [default: lost-objects-TIME.jsonl]
+    #[arg(long, value_name = "FILE", requires = "accept_loss")]
+    report: Option<PathBuf>,
+    #[command(flatten)]
+    server: ServerArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// What was given up.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct GivenUp {
+    partitions: usize,
+    /// Those of which no replica is left, so that their keys are not known.
+    unknown_partitions: usize,
+    /// Lines that were added to the report.
+    objects: u64,
+    /// Those among them that are in other partitions, and have lost only their bodies. `None` if these are not all known.
+    lost_bodies: Option<u64>,
+    report: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Recovered<'a> {
+    #[serde(flatten)]
+    moves: &'a TopologyMoves,
+    given_up: &'a GivenUp,
+    /// Whether buckets and users were restored from a copy.
+    is_root_restored: bool,
+}
+
+pub(super) fn run(args: RecoverArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let RecoverArgs { disks, accept_loss, report, server, change } = args;
+    let client = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
+    let info = client.info()?;
+    let may_give_up = accept_loss && info.level >= Some(LEVEL_OF_SPLITS);
+    let disks = numbers(&client, &info, &disks, may_give_up)?;
+    if disks.is_empty() {
+        wait_until_open(&client, info.generation)?;
+        let moves = TopologyMoves { generation: info.generation, ..TopologyMoves::default() };
+        return out.show(&moves, |out| writeln!(out, "nothing to do: these disks have left the deployment"));
+    }
+    if let Some(consequence) = consequence(&info).filter(|_| accept_loss && !out.is_json) {
+        writeln!(out, "{consequence}")?;
+        out.flush()?;
+    }
+    let has_copies = info.level >= Some(LEVEL_OF_ROOT_COPIES);
+    let is_root_lost =
+        accept_loss && has_copies && info.partitions.as_ref().is_some_and(|all| all.is_root_unavailable);
+    if is_root_lost && !out.is_json {
+        writeln!(out, "{ROOT_IS_LOST}")?;
+        out.flush()?;
+    }
+    let root_era = || client.topology().ok().map(|topology| topology.groups.refounded.era);
+    let (request, era_before) = (TopologyChange::LoseDisks { disks, accept_loss }, root_era());
+    let moves = client.change_topology(&request, change.dry_run)?;
+    // After an interrupted attempt, `info` shows the voters of the new group.
+    let is_root_restored = is_root_lost || era_before.is_some() && root_era() > era_before;
+    if is_root_restored && !is_root_lost && !out.is_json {
+        writeln!(out, "{ROOT_IS_LOST}")?;
+    }
+    let lost = if may_give_up && !change.dry_run { client.lost_partitions()? } else { Vec::new() };
+    if lost.is_empty() {
+        return change.follow(out, &client, &request, &moves, NEXT);
+    }
+    let path = report.unwrap_or_else(|| format!("lost-objects-{}.jsonl", unix_ms() / 1000).into());
+    let mut given_up = write_report(&path, &lost, |group, after| client.lost_objects(group, after))?;
+    if !out.is_json {
+        write_findings(out, &given_up)?;
+        out.flush()?;
+    }
+    let generation = client.give_up_partitions(lost)?.generation;
+    wait_until_open(&client, generation)?;
+    let named = if has_copies {
+        report_lost_bodies(&client, &path)
+    } else {
+        Err("it needs format level 5".to_owned())
+    };
+    given_up.lost_bodies = named.as_ref().ok().copied();
+    given_up.objects += given_up.lost_bodies.unwrap_or(0);
+    if change.wait {
+        change::wait(&client, generation, false)?;
+    }
+    let moves = TopologyMoves { generation, ..client.moves().unwrap_or(moves) };
+    out.show(&Recovered { moves: &moves, given_up: &given_up, is_root_restored }, |out| {
+        writeln!(out, "done: {} partitions were given up; all keys can be written and listed again", given_up.partitions)?;
+        match &named {
+            Ok(0) => {}
+            Ok(objects) => writeln!(out, "next: delete or restore the last {objects} objects in the report: they are still listed, but their data was on these disks")?,
+            Err(why) => writeln!(out, "next: run `bucketsctl verify`, which names objects of other partitions that had their data on these disks; the search for them failed: {why}")?,
+        }
+        for bucket in client.buckets().unwrap_or_default() {
+            if bucket.fork_of.is_some() {
+                writeln!(out, "next: check the fork {}: it lacks what its source has lost, and shows the source's objects where it has lost its own", bucket.name)?;
+            }
+            if bucket.snapshots > 0 {
+                writeln!(out, "next: the snapshots of {} lack the lost objects, so restore them only with --keep-added", bucket.name)?;
+            }
+        }
+        writeln!(out, "next: if `bucketsctl disk list` still shows the disks, {NEXT}")
+    })
+}
+
+/// Appends the objects of other partitions whose bodies were given up. Returns their number. It reads all records, so it comes last.
+fn report_lost_bodies(client: &AdminClient, path: &Path) -> Result<u64, String> {
+    let topology = client.topology().map_err(|error| error.to_string())?;
+    let groups: Vec<GroupId> =
+        (0..topology.partitions.len() as u16).map(|number| topology.group_of(number)).collect();
+    let page = |group, after: Option<&str>| client.objects_with_lost_bodies(group, after).map(Some);
+    let not_written = |error: io::Error| CtlError::Other(format!("{}: {error}", path.display()));
+    append_keys(path, &groups, page, not_written)
+        .map(|named| named.objects)
+        .map_err(|error| error.to_string())
+}
+
+/// The numbers of these disks. With `skips_removed`, without those that have left the deployment: an earlier attempt may have removed their set.
+fn numbers(
+    client: &AdminClient,
+    info: &ServerInfo,
+    names: &[String],
+    skips_removed: bool,
+) -> Result<Vec<u16>, CtlError> {
+    let mut numbers = Vec::new();
+    for name in names {
+        match named(info, name) {
+            Ok(number) => numbers.push(number),
+            Err(_)
+                if skips_removed && client.topology().is_ok_and(|topology| is_removed(&topology, name)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(numbers)
+}
+
+fn is_removed(topology: &TopologyJson, name: &str) -> bool {
+    let disks = topology.sets.iter().flat_map(|set| &set.disks);
+    disks.filter(|disk| disk.state == MemberState::Removed).any(|disk| {
+        let endpoint = disk.endpoint.to_string();
+        let without_scheme = endpoint.split_once("://").map_or(endpoint.as_str(), |(_, rest)| rest);
+        [disk.number.to_string().as_str(), disk.uuid.to_string().as_str(), endpoint.as_str(), without_scheme]
+            .contains(&name)
+    })
+}
+
+/// What --accept-loss means for the partitions that are unavailable now, if there are any.
+fn consequence(info: &ServerInfo) -> Option<String> {
+    let affected =
+        info.partitions.as_ref().filter(|partitions| partitions.unavailable > 0)?.unavailable_text();
+    Some(match info.level >= Some(LEVEL_OF_SPLITS) {
+        true => format!(
+            "{affected}, are unavailable: their objects are given up for good, even if the disks come back"
+        ),
+        false => format!(
+            "{affected}, stay unavailable: to give up their objects, run `bucketsctl upgrade finish`, and repeat this command"
+        ),
+    })
+}
+
+/// Appends the keys of lost partitions to a file, and flushes it. `page` returns those of a partition after a position.
+fn write_report(
+    path: &Path,
+    lost: &[GroupId],
+    page: impl Fn(GroupId, Option<&str>) -> Result<Option<LostObjects>, AdminClientError>,
+) -> Result<GivenUp, CtlError> {
+    let not_written = |error: io::Error| {
+        let path = path.display();
+        CtlError::Other(format!(
+            "{path}: {error}; no object was given up: repeat the command with another --report FILE"
+        ))
+    };
+    append_keys(path, lost, page, not_written)
+}
+
+/// Appends all pages of these partitions to a file, and flushes it.
+fn append_keys(
+    path: &Path,
+    lost: &[GroupId],
+    page: impl Fn(GroupId, Option<&str>) -> Result<Option<LostObjects>, AdminClientError>,
+    not_written: impl Fn(io::Error) -> CtlError + Copy,
+) -> Result<GivenUp, CtlError> {
+    let mut file =
+        OpenOptions::new().append(true).create(true).mode(0o600).open(path).map_err(not_written)?;
+    let mut given_up =
+        GivenUp { partitions: lost.len(), report: path.display().to_string(), ..GivenUp::default() };
+    for (done, group) in lost.iter().enumerate() {
+        let mut after: Option<String> = None;
+        loop {
+            show_progress(&format!(
+                "{} lost objects in {done} of {} partitions",
+                given_up.objects,
+                lost.len()
+            ));
+            let Some(LostObjects { objects, next }) = page(*group, after.as_deref())? else {
+                given_up.unknown_partitions += 1;
+                break;
+            };
+            let lines: String =
+                objects.iter().map(|object| format!("{}\n", serde_json::json!(object))).collect();
+            file.write_all(lines.as_bytes()).map_err(not_written)?;
+            given_up.objects += objects.len() as u64;
+            after = next;
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    show_progress("");
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    file.sync_all().and_then(|()| File::open(directory)?.sync_all()).map_err(not_written)?;
+    Ok(given_up)
+}
+
+fn write_findings(out: &mut dyn Write, given_up: &GivenUp) -> io::Result<()> {
+    let GivenUp { partitions, unknown_partitions, objects, report, .. } = given_up;
+    writeln!(out, "{report} names {objects} lost objects; the newest ones may be missing in it")?;
+    if *unknown_partitions > 0 {
+        writeln!(
+            out,
+            "nothing is known of the objects in {unknown_partitions} of the {partitions} lost partitions: no replica is left"
+        )?;
+    }
+    Ok(())
+}
+
+/// Waits until the partitions that were given up in `generation` accept requests.
+fn wait_until_open(client: &AdminClient, generation: u64) -> Result<(), CtlError> {
+    let began = Instant::now();
+    let is_open = |info: ServerInfo| {
+        info.generation >= generation && info.partitions.is_some_and(|partitions| partitions.opening == 0)
+    };
+    while !client.info().is_ok_and(is_open) {
+        if began.elapsed() > OPENING_TIMEOUT {
+            return Err(CtlError::Other(
+                "the lost partitions were given up, but accept no requests yet; the nodes keep trying, and `bucketsctl info` shows what is missing".to_owned(),
+            ));
+        }
+        show_progress("waiting until the partitions accept requests");
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    show_progress("");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::{DiskCondition, LostObject, PartitionsInfo};
+    use buckets_tools_node::fixture::{info, written};
+
+    /// The first partition has two pages, and no replica is left of the others.
+    fn report(path: &Path) -> Result<GivenUp, CtlError> {
+        write_report(path, &[0, 1].map(GroupId::partition), |group, after| {
+            let (key, next) = if after.is_none() { ("a\n", Some("more".to_owned())) } else { ("b", None) };
+            let objects = vec![LostObject { bucket: "photos".to_owned(), key: key.to_owned() }];
+            Ok((group == GroupId::partition(0)).then_some(LostObjects { objects, next }))
+        })
+    }
+
+    #[test]
+    fn the_report_has_all_pages_and_keeps_what_an_earlier_attempt_wrote() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("lost.jsonl");
+        let given_up = report(&path).unwrap();
+        assert_eq!((given_up.partitions, given_up.unknown_partitions, given_up.objects), (2, 1, 2));
+        assert!(written(|out| write_findings(out, &given_up)).contains(" in 1 of the 2 lost partitions"));
+        report(&path).unwrap();
+        let lines = "{\"bucket\":\"photos\",\"key\":\"a\\n\"}\n{\"bucket\":\"photos\",\"key\":\"b\"}\n";
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), lines.repeat(2));
+        let error = report(&directory.path().join("missing/lost.jsonl")).unwrap_err().to_string();
+        assert!(error.contains("no object was given up"), "{error}");
+    }
+
+    #[test]
+    fn the_consequence_depends_on_the_format_level() {
+        let mut info = info([DiskCondition::Ok; 4]);
+        assert_eq!(consequence(&info), None);
+        info.partitions = Some(PartitionsInfo {
+            count: 8,
+            unavailable: 2,
+            unavailable_share: 0.25,
+            ..PartitionsInfo::default()
+        });
+        assert!(consequence(&info).unwrap().contains("bucketsctl upgrade finish"));
+        info.level = Some(LEVEL_OF_SPLITS);
+        let text = consequence(&info).unwrap();
+        assert!(
+            text.starts_with("2 of 8 partitions, with 25 % of all keys, ") && text.contains("for good"),
+            "{text}"
+        );
+    }
+}

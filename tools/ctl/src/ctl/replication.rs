@@ -1,0 +1,111 @@
+//! `bucketsctl replication`
+
+use super::remote::read_secret;
+use super::table::Table;
+use super::{Confirmation, CtlError, Output, ServerArgs};
+use buckets_admin_api::{RemoteKeys, RemoteLocation, ReplicationTargetChange, ReplicationTargetInfo};
+use buckets_tools_node::verdict::Exit;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum ReplicationCommand {
+    /// Manage the buckets of other servers that replication rules can name
+    #[command(subcommand)]
+    Target(TargetCommand),
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum TargetCommand {
+    /// Add a target, or replace the keys of one
+    ///
+    /// The server first checks that the keys work and that the bucket has versioning. All nodes use the target at once.
+    Add {
+        /// The URL of the other server
+        #[arg(long, value_name = "URL")]
+        remote_endpoint: String,
+        /// Its region [default: us-east-1]
+        #[arg(long, value_name = "NAME")]
+        remote_region: Option<String>,
+        /// The bucket there
+        #[arg(long = "bucket", value_name = "NAME")]
+        remote_bucket: String,
+        /// The access key there
+        #[arg(long, value_name = "ID")]
+        remote_access_key: String,
+        /// File with the secret key (- for standard input)
+        #[arg(long, value_name = "FILE")]
+        remote_secret_file: PathBuf,
+        #[command(flatten)]
+        target: TargetArgs,
+    },
+    /// List the targets, and whether they answer
+    List(ServerArgs),
+    /// Remove a target that no rule names
+    Remove(TargetArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TargetArgs {
+    /// The name of the target; rules write it as arn:aws:s3:::NAME
+    name: String,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(super) fn run(command: ReplicationCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let ReplicationCommand::Target(command) = command;
+    match command {
+        TargetCommand::Add {
+            remote_endpoint,
+            remote_region,
+            remote_bucket,
+            remote_access_key,
+            remote_secret_file,
+            target: TargetArgs { name, server },
+        } => {
+            let secret_key = read_secret(&remote_secret_file)?;
+            let keys = RemoteKeys::AccessKey { access_key: remote_access_key, secret_key };
+            let location = RemoteLocation {
+                endpoint: Some(remote_endpoint),
+                region: remote_region,
+                bucket: remote_bucket,
+                ..RemoteLocation::default()
+            };
+            let location = location.checked_with(&keys).map_err(CtlError::Other)?;
+            let shown = location.to_string();
+            let change = ReplicationTargetChange::Add { name: name.clone(), location, keys };
+            server.connect()?.change_replication_target(&change)?;
+            out.show(&Confirmation::Created(&name), |out| {
+                writeln!(
+                    out,
+                    "target {name} works: {shown}; replication rules can name it as arn:aws:s3:::{name}"
+                )
+            })
+        }
+        TargetCommand::List(server) => {
+            let targets = server.connect()?.replication_targets()?;
+            out.show(&targets, |out| match targets.is_empty() {
+                true => writeln!(out, "there are no targets; `bucketsctl replication target add` adds one"),
+                false => table(&targets).write(out),
+            })
+        }
+        TargetCommand::Remove(TargetArgs { name, server }) => {
+            let change = ReplicationTargetChange::Remove { name: name.clone() };
+            server.connect()?.change_replication_target(&change)?;
+            out.show(&Confirmation::Removed(&name), |out| writeln!(out, "target {name} removed"))
+        }
+    }
+}
+
+fn table(targets: &[ReplicationTargetInfo]) -> Table {
+    let mut table = Table::new(&["TARGET", "LOCATION", "STORED IN", "STATE"]);
+    for target in targets {
+        table.row(vec![
+            target.name.clone(),
+            target.location.to_string(),
+            if target.is_configured { "configuration" } else { "deployment" }.to_owned(),
+            target.failure.as_ref().map_or_else(|| "ok".to_owned(), |cause| format!("failing: {cause}")),
+        ]);
+    }
+    table
+}

@@ -1,0 +1,167 @@
+//! `bucketsctl scrub`: how much of the stored data has been verified, and what was found.
+
+use super::describe::disk_rows;
+use super::progress::end;
+use super::table::Table;
+use super::watch::ViewArgs;
+use super::{CtlError, Output, ServerArgs, or_unknown};
+use buckets_admin_api::{ScrubChange, ScrubInfo, ScrubState, ServerInfo};
+use buckets_tools_node::text::age::{duration, unix_ms};
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::io::{self, Write};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum ScrubCommand {
+    /// Show how much of each disk has been verified, and what damage was found
+    Status(ViewArgs),
+    /// Verify all data now, as fast as scrub_rate_max and `job throttle` allow; then the schedule applies again
+    Start(ServerArgs),
+    /// Stop verifying data until `start` or `resume`
+    Pause(ServerArgs),
+    /// Resume paused scrubs
+    Resume(ServerArgs),
+}
+
+#[derive(Serialize)]
+struct Scrubs {
+    disks: Vec<ScrubRow>,
+}
+
+#[derive(Serialize)]
+struct ScrubRow {
+    node: Option<String>,
+    path: String,
+    /// Its number in the deployment.
+    number: u16,
+    /// `null` if not known.
+    scrub: Option<ScrubInfo>,
+}
+
+/// The scrubs of all disks together.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct ScrubSummary {
+    /// What most concerns an operator: running, then scheduled, paused, off.
+    pub(super) state: ScrubState,
+    /// The average of the disks that reported: 0 to 1.
+    pub(super) verified: f64,
+    /// See [`seconds_left`]; that of the last disk.
+    pub(super) seconds_left: Option<u64>,
+}
+
+pub(super) fn run(command: ScrubCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let (server, change, done) = match command {
+        ScrubCommand::Status(ViewArgs { server, view }) => {
+            return view.show(
+                out,
+                &server.connect()?,
+                |info| Ok(scrubs(info)),
+                |out, scrubs, _| write_text(out, scrubs, unix_ms()),
+            );
+        }
+        ScrubCommand::Start(server) => {
+            let done = "all data is being verified; `bucketsctl scrub status --watch` shows how far it is";
+            (server, ScrubChange::Start, done)
+        }
+        ScrubCommand::Pause(server) => {
+            (server, ScrubChange::Pause, "no data is verified until `bucketsctl scrub start` or `resume`")
+        }
+        ScrubCommand::Resume(server) => (server, ScrubChange::Resume, "resumed"),
+    };
+    let changed = server.connect()?.change_scrubs(change)?;
+    out.show(&changed, |out| writeln!(out, "{done}"))?;
+    match changed.unreached.is_empty() {
+        true => Ok(Exit::Ok),
+        false => Err(CtlError::Other(format!(
+            "these disks are not in service or did not respond, so nothing changed for them: {}",
+            changed.unreached.join(", ")
+        ))),
+    }
+}
+
+fn scrubs(info: &ServerInfo) -> Scrubs {
+    let row = |disk: super::describe::DiskRow| ScrubRow {
+        node: disk.disk.node,
+        path: disk.disk.path,
+        number: disk.disk.number,
+        scrub: disk.disk.scrub,
+    };
+    Scrubs { disks: disk_rows(info).into_iter().map(row).collect() }
+}
+
+/// `None` if no disk reported.
+pub(super) fn summary(info: &ServerInfo, now_unix_ms: u64) -> Option<ScrubSummary> {
+    let scrubs = || info.disks().filter_map(|disk| disk.scrub);
+    let states = [ScrubState::Running, ScrubState::Scheduled, ScrubState::Paused, ScrubState::Off];
+    let state = states.into_iter().find(|state| scrubs().any(|scrub| scrub.state == *state))?;
+    let verified = scrubs().map(|scrub| scrub.verified).sum::<f64>() / scrubs().count() as f64;
+    let seconds_left = scrubs().filter_map(|scrub| seconds_left(&scrub, now_unix_ms)).max();
+    Some(ScrubSummary { state, verified, seconds_left })
+}
+
+/// When a scrub will be done that an operator has started. The others take the time that they are given.
+fn seconds_left(scrub: &ScrubInfo, now_unix_ms: u64) -> Option<u64> {
+    let elapsed = now_unix_ms.saturating_sub(scrub.began_unix_ms) as f64 / 1000.0;
+    let is_known = scrub.state == ScrubState::Running && scrub.verified > 0.0;
+    is_known.then(|| (elapsed / scrub.verified - elapsed) as u64)
+}
+
+/// Rounded down, so that 100 means everything.
+pub(super) fn percent(part: f64) -> u64 {
+    (part * 100.0) as u64
+}
+
+fn write_text(out: &mut dyn Write, scrubs: &Scrubs, now_unix_ms: u64) -> io::Result<()> {
+    let mut table = Table::new(&["NODE", "PATH", "STATE", "VERIFIED", "LAST FULL PASS", "DAMAGED CHUNKS"]);
+    for ScrubRow { node, path, scrub, .. } in &scrubs.disks {
+        let last = |scrub: ScrubInfo| match scrub.completed_unix_ms {
+            Some(ended) => format!("{} ago", duration(now_unix_ms.saturating_sub(ended) / 1000)),
+            None => "none".to_owned(),
+        };
+        let verified = |scrub: ScrubInfo| {
+            format!("{} %{}", percent(scrub.verified), end(seconds_left(&scrub, now_unix_ms)))
+        };
+        let damage = |scrub: ScrubInfo| match (scrub.damaged_chunks, scrub.repaired_chunks) {
+            (0, 0) => "none".to_owned(),
+            (0, repaired) => format!("{repaired} repaired"),
+            (left, repaired) => format!("{repaired} repaired, {left} NOT REPAIRED YET"),
+        };
+        table.row(vec![
+            node.clone().unwrap_or_else(|| "-".to_owned()),
+            path.clone(),
+            or_unknown(scrub.map(|scrub| scrub.state)),
+            or_unknown(scrub.map(verified)),
+            or_unknown(scrub.map(last)),
+            or_unknown(scrub.map(damage)),
+        ]);
+    }
+    table.write(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::DiskCondition::{Missing, Ok};
+    use buckets_tools_node::fixture::{info, written};
+
+    #[test]
+    fn each_disk_shows_its_progress_and_damage() {
+        let mut info = info([Ok, Ok, Missing, Ok]);
+        let disks = &mut info.sets[0].disks;
+        let scrub = disks[1].scrub.as_mut().unwrap();
+        (scrub.completed_unix_ms, scrub.repaired_chunks) = (Some(1_000), 3);
+        let scrub = disks[3].scrub.as_mut().unwrap();
+        (scrub.state, scrub.damaged_chunks) = (ScrubState::Running, 1);
+        let expected = "\
+NODE     PATH        STATE      VERIFIED                        LAST FULL PASS  DAMAGED CHUNKS
+n1:9100  /mnt/disk0  scheduled  0 %                             none            none
+n1:9100  /mnt/disk2  ?          ?                               ?               ?
+n2:9100  /mnt/disk1  scheduled  25 %                            1 d 1 h ago     3 repaired
+n2:9100  /mnt/disk3  running    75 %, done in about 8 h 20 min  none            0 repaired, 1 NOT REPAIRED YET
+";
+        assert_eq!(written(|out| write_text(out, &scrubs(&info), 90_001_000)), expected);
+        let summary = summary(&info, 90_001_000).unwrap();
+        assert_eq!((summary.state, percent(summary.verified)), (ScrubState::Running, 33));
+        assert_eq!(summary.seconds_left, Some(30_000));
+    }
+}

@@ -1,0 +1,317 @@
+//! `bucketsctl snapshot`
+
+use super::identity::date;
+use super::progress::show_progress;
+use super::table::Table;
+use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
+use buckets_admin_api::{
+    ChangedKey, KeyChange, SnapshotChanges, SnapshotInfo, SnapshotKind, SnapshotRange, SnapshotRequest,
+    SnapshotSchedule,
+};
+use buckets_client::AdminClient;
+use buckets_tools_node::text::age::duration;
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::io::Write;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum SnapshotCommand {
+    /// Take a snapshot of the current objects of a bucket; nothing is copied
+    ///
+    /// Any S3 client can then list and read it as the bucket BUCKET--snapshot-NAME.
+    #[command(visible_alias = "take")]
+    Create {
+        #[command(flatten)]
+        bucket: BucketArgs,
+        /// A name for it; without one, it is known by its version
+        name: Option<String>,
+    },
+    /// List the snapshots of a bucket, and what each one holds
+    List(BucketArgs),
+    /// Remove a snapshot; what only it has held is freed
+    Remove(SnapshotArgs),
+    /// Show or set when snapshots are taken, and how many of these are kept
+    Schedule(ScheduleArgs),
+    /// List the objects that were added (+), changed (~) or deleted (-) since a snapshot
+    Diff(RangeArgs),
+    /// Make a bucket, or a prefix of it, what it was in a snapshot
+    ///
+    /// Objects that were added since are deleted. To be able to undo it, take another snapshot first.
+    Restore {
+        #[command(flatten)]
+        range: RangeArgs,
+        /// Delete nothing: only bring back what was changed or deleted
+        #[arg(long)]
+        keep_added: bool,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct BucketArgs {
+    /// The bucket
+    #[arg(value_parser = bucket_name)]
+    bucket: String,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SnapshotArgs {
+    #[command(flatten)]
+    bucket: BucketArgs,
+    /// The name or the version of the snapshot
+    snapshot: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct RangeArgs {
+    #[command(flatten)]
+    snapshot: SnapshotArgs,
+    /// Only keys that begin with this
+    #[arg(long, default_value = "", hide_default_value = true)]
+    prefix: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ScheduleArgs {
+    #[command(flatten)]
+    bucket: BucketArgs,
+    /// The time between two snapshots, such as 15m, 1h or 1d
+    #[arg(long, value_name = "TIME", value_parser = seconds, requires = "keep")]
+    every: Option<u64>,
+    /// How many scheduled snapshots are kept
+    #[arg(long, value_name = "NUMBER", requires = "every")]
+    keep: Option<u16>,
+    /// End the schedule; its snapshots stay
+    #[arg(long, conflicts_with_all = ["every", "keep"])]
+    off: bool,
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    let units = [("m", 60), ("min", 60), ("h", 3600), ("d", 86_400)];
+    let parse = |(unit, seconds): (&str, u64)| {
+        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(seconds)
+    };
+    units
+        .into_iter()
+        .find_map(parse)
+        .ok_or_else(|| "write a whole number with m, h or d, such as 15m, 1h or 1d".to_owned())
+}
+
+pub(super) fn run(command: SnapshotCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match command {
+        SnapshotCommand::Create { bucket: BucketArgs { bucket, server }, name } => {
+            let take = SnapshotRequest::Take { name: name.unwrap_or_default() };
+            let client = server.connect()?;
+            let taken: SnapshotInfo = client.ask_snapshots(&bucket, &take)?;
+            let has_name = |other: &&SnapshotInfo| other.name == taken.name;
+            let is_unique =
+                client.snapshots(&bucket).is_ok_and(|all| all.snapshots.iter().filter(has_name).count() == 1);
+            out.show(&taken, |out| {
+                writeln!(
+                    out,
+                    "{bucket}: snapshot taken; read it as the bucket {}",
+                    s3_name(&taken, is_unique)
+                )
+            })
+        }
+        SnapshotCommand::List(BucketArgs { bucket, server }) => {
+            let snapshots = server.connect()?.snapshots(&bucket)?.snapshots;
+            out.show(&snapshots, |out| match snapshots.is_empty() {
+                true => writeln!(
+                    out,
+                    "{bucket} has no snapshots; to take one: bucketsctl snapshot create {bucket}"
+                ),
+                false => table(&snapshots).write(out),
+            })
+        }
+        SnapshotCommand::Remove(SnapshotArgs { bucket: BucketArgs { bucket, server }, snapshot }) => {
+            server
+                .connect()?
+                .change_snapshots(&bucket, &SnapshotRequest::Remove { snapshot: snapshot.clone() })?;
+            out.show(&Confirmation::Removed(&snapshot), |out| {
+                writeln!(out, "{bucket}: snapshot {snapshot} removed")
+            })
+        }
+        SnapshotCommand::Schedule(ScheduleArgs {
+            bucket: BucketArgs { bucket, server },
+            every,
+            keep,
+            off,
+        }) => {
+            let client = server.connect()?;
+            let mut schedule =
+                every.zip(keep).map(|(every_seconds, keep)| SnapshotSchedule { every_seconds, keep });
+            match schedule.is_some() || off {
+                true => client.change_snapshots(&bucket, &SnapshotRequest::Schedule(schedule))?,
+                false => schedule = client.snapshots(&bucket)?.schedule,
+            }
+            out.show(&schedule, |out| match schedule {
+                Some(SnapshotSchedule { every_seconds, keep }) => {
+                    writeln!(
+                        out,
+                        "{bucket}: a snapshot every {}, of which {keep} are kept",
+                        duration(every_seconds)
+                    )
+                }
+                None => writeln!(out, "{bucket}: no snapshots are scheduled"),
+            })
+        }
+        SnapshotCommand::Diff(range) => diff(range, out),
+        SnapshotCommand::Restore { range, keep_added, consent } => restore(range, keep_added, &consent, out),
+    }
+}
+
+/// The name under which S3 clients read it: they refuse most characters in the name of a bucket.
+fn s3_name(snapshot: &SnapshotInfo, is_unique: bool) -> String {
+    let named = format!("{}--snapshot-{}", snapshot.bucket, snapshot.name);
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_split_right = named.rfind("--snapshot-") == Some(snapshot.bucket.len());
+    match is_unique && is_split_right && snapshot.name.bytes().all(is_plain) && !named.ends_with('-') {
+        true => named,
+        false => format!("{}--snapshot-{}", snapshot.bucket, snapshot.version),
+    }
+}
+
+/// Also for `bucketsctl info`.
+pub(super) fn table(snapshots: &[SnapshotInfo]) -> Table {
+    let mut table =
+        Table::new(&["BUCKET", "SNAPSHOT", "NAME", "TAKEN", "BY", ">HOLDS OBJECTS", ">SIZE", "FORKS"]);
+    for snapshot in snapshots {
+        let by = match snapshot.kind {
+            SnapshotKind::Manual => "command",
+            SnapshotKind::Scheduled => "schedule",
+            SnapshotKind::OfFork => "fork",
+            SnapshotKind::Unknown => "unknown",
+        };
+        table.row(vec![
+            snapshot.bucket.clone(),
+            snapshot.version.clone(),
+            snapshot.name.clone(),
+            date(snapshot.created_unix_ms),
+            by.to_owned(),
+            snapshot.held_objects.to_string(),
+            ByteSize(snapshot.held_bytes).to_string(),
+            snapshot.forks.join(", "),
+        ]);
+    }
+    table
+}
+
+/// Sends the request for one range of keys after the other, and passes on each answer.
+fn for_each_page(
+    client: &AdminClient,
+    (bucket, mut range): (&str, SnapshotRange),
+    request: fn(SnapshotRange) -> SnapshotRequest,
+    mut take: impl FnMut(SnapshotChanges) -> Result<(), CtlError>,
+) -> Result<(), CtlError> {
+    loop {
+        let page: SnapshotChanges = client.ask_snapshots(bucket, &request(range.clone()))?;
+        range.after.clone_from(&page.next);
+        take(page)?;
+        if range.after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn diff(RangeArgs { snapshot, prefix }: RangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let SnapshotArgs { bucket: BucketArgs { bucket, server }, snapshot } = snapshot;
+    let range = SnapshotRange { snapshot, prefix, ..SnapshotRange::default() };
+    for_each_page(&server.connect()?, (&bucket, range), SnapshotRequest::Compare, |page| {
+        for changed in page.changes {
+            let sign = match changed.change {
+                KeyChange::Added => '+',
+                KeyChange::Changed => '~',
+                KeyChange::Deleted => '-',
+            };
+            match out.is_json {
+                true => super::watch::line(out, &changed)?,
+                false => writeln!(out, "{sign} {}", changed.key)?,
+            }
+        }
+        Ok(())
+    })?;
+    Ok(Exit::Ok)
+}
+
+#[derive(Default, Serialize)]
+struct Restored {
+    restored: u64,
+    deleted: u64,
+    /// The first of them.
+    failures: Vec<ChangedKey>,
+    failed: u64,
+}
+
+const FAILURES_SHOWN_MAX: usize = 100;
+
+fn restore(
+    range: RangeArgs,
+    keep_added: bool,
+    consent: &Consent,
+    out: &mut Output<'_>,
+) -> Result<Exit, CtlError> {
+    let RangeArgs { snapshot: SnapshotArgs { bucket: BucketArgs { bucket, server }, snapshot }, prefix } =
+        range;
+    let client = server.connect()?;
+    let deleted = if keep_added { "" } else { ", and those that were added are deleted" };
+    consent.ask(&format!(
+        "Objects in {bucket}/{prefix} that have changed since snapshot {snapshot} are replaced{deleted}."
+    ))?;
+    let mut sum = Restored::default();
+    let range = SnapshotRange { snapshot, prefix, after: None, keep_added };
+    let ended = for_each_page(&client, (&bucket, range), SnapshotRequest::Restore, |page| {
+        for changed in page.changes {
+            match (&changed.error, changed.change) {
+                (Some(_), _) => {
+                    sum.failed += 1;
+                    sum.failures.extend((sum.failures.len() < FAILURES_SHOWN_MAX).then_some(changed));
+                }
+                (None, KeyChange::Added) => sum.deleted += 1,
+                (None, _) => sum.restored += 1,
+            }
+        }
+        let at = page.next.unwrap_or_default();
+        show_progress(&format!(
+            "{} restored, {} deleted; at {}",
+            sum.restored,
+            sum.deleted,
+            at.escape_debug()
+        ));
+        Ok(())
+    });
+    show_progress("");
+    ended.map_err(|error| match sum.restored + sum.deleted {
+        0 => error,
+        done => CtlError::Other(format!(
+            "{error}; {done} keys were restored before, and the same command does the rest"
+        )),
+    })?;
+    out.show(&sum, |out| {
+        for ChangedKey { key, error, .. } in &sum.failures {
+            writeln!(out, "{}: {}", key.escape_debug(), error.as_deref().unwrap_or_default())?;
+        }
+        writeln!(out, "{bucket}: {} objects restored, {} deleted", sum.restored, sum.deleted)
+    })?;
+    match sum.failed {
+        0 => Ok(Exit::Ok),
+        failed => Err(CtlError::Other(format!(
+            "{failed} keys could not be restored; the same command tries them again"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_need_a_unit() {
+        let parsed = ["15m", "15min", "1h", "2 d", "60", "1.5h", "h"].map(|text| seconds(text).ok());
+        assert_eq!(parsed, [Some(900), Some(900), Some(3600), Some(172_800), None, None, None]);
+    }
+}

@@ -1,0 +1,291 @@
+//! What a command is for: a running server, or the disks of this machine.
+
+use super::CtlError;
+use buckets_client::AdminClient;
+use buckets_ring::Endpoint;
+use buckets_ring::endpoint::NodeAddress;
+use buckets_tools_node::cluster::ClusterFile;
+use buckets_tools_node::config::{ConfigFile, DiskSettings, NodeCluster};
+use buckets_tools_node::keys::credentials::{
+    self, ACCESS_KEY_VARIABLE, CredentialsError, CredentialsSection, Origin,
+};
+use buckets_tools_node::server::{self, Environment};
+use std::path::{Path, PathBuf};
+
+/// The configuration of this machine's node, which commands use if nothing else says which server or disks they are for.
+pub(super) const INSTALLED_CONFIG: &str = "/etc/buckets/node.toml";
+
+/// How `bucketsd` is started here: by its service if the package is installed, because root would leave files on the disks that the service cannot
+/// open.
+pub(super) fn start_command(otherwise: String) -> String {
+    match Path::new(INSTALLED_CONFIG).exists() {
+        true => "systemctl enable --now bucketsd".to_owned(),
+        false => otherwise,
+    }
+}
+
+/// The heading of options that most commands have, so that `--help` shows those of the command first.
+const SERVER: &str = "Server options";
+
+/// The disks of this node.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct OwnDisksArgs {
+    /// Directories of this node's disks, as patterns such as '/mnt/disk{1...4}'; may be repeated. With --cluster: only for a node that is
+    /// not in the file
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
+    pub(super) disks: Vec<String>,
+    /// Configuration file that names the disks or the cluster file [default: /etc/buckets/node.toml]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["disks", "cluster", "node"])]
+    pub(super) config: Option<PathBuf>,
+    /// Cluster file of a deployment of several nodes; the command applies to this node's disks
+    #[arg(long, value_name = "FILE")]
+    pub(super) cluster: Option<PathBuf>,
+    /// This node's name in the cluster file [default: the node whose host is an address of this machine]
+    #[arg(long, value_name = "HOST:PORT", requires = "cluster")]
+    pub(super) node: Option<String>,
+}
+
+impl OwnDisksArgs {
+    /// The configuration, if it decides: the given one, or the installed one if no disks are named either.
+    pub(super) fn config_path(&self) -> Option<PathBuf> {
+        let is_unnamed = self.cluster.is_none() && self.disks.is_empty();
+        self.config.clone().or_else(|| if is_unnamed { installed_config() } else { None })
+    }
+
+    pub(super) fn resolve(self) -> Result<OwnDisks, CtlError> {
+        own_disks(self.settings()?)
+    }
+
+    /// The settings as written.
+    pub(super) fn settings(self) -> Result<DiskSettings, CtlError> {
+        Ok(match self.config_path() {
+            Some(path) => ConfigFile::load(&path)?.disk_settings(),
+            None if self.cluster.is_none() && self.disks.is_empty() => return Err(CtlError::WhichDisks),
+            None => DiskSettings {
+                disks: self.disks,
+                cluster: self.cluster,
+                node: self.node,
+                ..DiskSettings::default()
+            },
+        })
+    }
+}
+
+/// Where new disks keep their logs and indexes.
+#[derive(Debug, clap::Args)]
+pub(super) struct FastDeviceArgs {
+    /// Directory on an SSD for the logs and indexes of the new disks; if it is lost, they are lost, too [default: `fast_device` of --config]
+    #[arg(long, value_name = "DIR")]
+    fast_device: Option<PathBuf>,
+}
+
+impl FastDeviceArgs {
+    /// The folder that the flag or the configuration names.
+    pub(super) fn resolve(self, own: &OwnDisksArgs) -> Result<Option<PathBuf>, CtlError> {
+        match (self.fast_device, own.config_path()) {
+            (None, Some(config)) => Ok(ConfigFile::load(&config)?.fast_device),
+            (folder, _) => Ok(folder),
+        }
+    }
+}
+
+/// The disks of this node. If it has a cluster file: also this file, and the node's address in it.
+pub(super) type OwnDisks = (Vec<Endpoint>, Option<(ClusterFile, NodeAddress)>);
+
+pub(super) fn own_disks(settings: DiskSettings) -> Result<OwnDisks, CtlError> {
+    match settings.resolve()? {
+        (disks, None) => Ok((disks, None)),
+        (disks, Some(NodeCluster { file, node: Some(node) })) => Ok((disks, Some((file, node)))),
+        (_, Some(NodeCluster { node: None, .. })) => Err(CtlError::Other(
+            "gateway: a gateway has no disks; run this command on a node of the cluster file".to_owned(),
+        )),
+    }
+}
+
+/// `INSTALLED_CONFIG`, if this user can read it.
+pub(super) fn installed_config() -> Option<PathBuf> {
+    std::fs::File::open(INSTALLED_CONFIG).is_ok().then(|| INSTALLED_CONFIG.into())
+}
+
+/// A variable of this process's environment.
+pub(super) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok()
+}
+
+/// The address of a running server and the credentials for it.
+#[derive(Debug, clap::Args)]
+pub(super) struct ServerArgs {
+    #[command(flatten)]
+    pub(super) access: AccessArgs,
+    /// Configuration file of the server, for its address and credentials [default: /etc/buckets/node.toml]
+    #[arg(long, value_name = "FILE", help_heading = SERVER)]
+    pub(super) config: Option<PathBuf>,
+}
+
+impl ServerArgs {
+    pub(super) fn connect(self) -> Result<AdminClient, CtlError> {
+        self.access.connect(self.config.as_deref(), None)
+    }
+}
+
+/// Like [`ServerArgs`], without the configuration file.
+#[derive(Debug, clap::Args)]
+pub(super) struct AccessArgs {
+    /// URL of the server, with http or https; any node will do [default: http://127.0.0.1:9000, or `listen` of --config]
+    #[arg(long, value_name = "URL", env = "BUCKETS_ENDPOINT", help_heading = SERVER)]
+    endpoint: Option<String>,
+    /// PEM file with the CA of an https server [default: the CAs that this machine trusts, or those in the file that SSL_CERT_FILE names]
+    #[arg(long, value_name = "FILE", help_heading = SERVER)]
+    pub(super) ca: Option<PathBuf>,
+    /// File with the root credentials, if they are neither in the environment nor in --config
+    #[arg(long, value_name = "FILE", help_heading = SERVER)]
+    credentials: Option<std::path::PathBuf>,
+    /// Region in the signatures of requests [default: us-east-1, or `region` of --config]
+    #[arg(long, value_name = "NAME", help_heading = SERVER)]
+    region: Option<String>,
+}
+
+impl AccessArgs {
+    /// Whether --endpoint names a server, other than the one that the environment names for all commands.
+    pub(super) fn names_endpoint(&self) -> bool {
+        self.endpoint.is_some() && self.endpoint != variable("BUCKETS_ENDPOINT")
+    }
+
+    /// The client, with what this process's environment says.
+    pub(super) fn connect(
+        self,
+        config: Option<&Path>,
+        cluster: Option<&ClusterFile>,
+    ) -> Result<AdminClient, CtlError> {
+        self.client(config, cluster, variable)
+    }
+
+    /// If neither the environment nor the configuration has credentials, they are taken from the cluster file: the given one or that of the
+    /// configuration.
+    pub(super) fn client(
+        self,
+        config: Option<&Path>,
+        cluster: Option<&ClusterFile>,
+        env: impl Fn(&str) -> Option<String>,
+    ) -> Result<AdminClient, CtlError> {
+        let is_without_keys =
+            self.credentials.is_none() && env(ACCESS_KEY_VARIABLE).is_none_or(|key| key.is_empty());
+        let is_unnamed = config.is_none() && cluster.is_none() && is_without_keys;
+        let installed = if is_unnamed { installed_config() } else { None };
+        let config = config.or(installed.as_deref());
+        let mut file = config.map(ConfigFile::load).transpose()?.unwrap_or_default();
+        if is_without_keys && !file.credentials.has_keys() {
+            let named = file.cluster.as_ref().filter(|_| cluster.is_none());
+            let named = named.map(|path| ClusterFile::load(path)).transpose()?;
+            if let Some(cluster) = cluster.or(named.as_ref()) {
+                let CredentialsSection { access_key, secret_key, .. } = cluster.credentials.clone();
+                file.credentials = CredentialsSection { access_key, secret_key, ..file.credentials };
+            }
+        }
+        // A node whose configuration names no file keeps them in the default one.
+        let has_default = config.is_some() || cluster.is_some();
+        let names_file = self.credentials.is_some();
+        let kept = self.credentials.or_else(|| file.credentials.file.clone());
+        let kept = kept.or_else(|| has_default.then(|| credentials::default_file(&env)));
+        let (credentials, origin) =
+            match credentials::find_for_client(&env, &file.credentials, kept.as_deref()) {
+                // MinIO's variables count last: during a migration, they are those of the other server.
+                Err(error @ (CredentialsError::NotFound { .. } | CredentialsError::Io { .. }))
+                    if !names_file =>
+                {
+                    let access = Environment::load(&env).and_then(|minio| server::local_access(&minio));
+                    let access = access.map_err(|error| CtlError::Other(error.to_string()))?.ok_or(error)?;
+                    (file.listen, file.region) =
+                        (access.listen.or(file.listen), access.region.or(file.region));
+                    (access.root, Origin::MinioEnvironment)
+                }
+                found => found?,
+            };
+        let of_clients = credentials::client_endpoint(&env, &origin);
+        let endpoint = match (self.endpoint.or(of_clients), &file.listen) {
+            (Some(endpoint), _) => endpoint,
+            (None, Some(listen)) => endpoint_of(listen),
+            (None, None) => "http://127.0.0.1:9000".to_owned(),
+        };
+        let region = self
+            .region
+            .or(file.region)
+            .unwrap_or_else(|| buckets_tools_node::config::REGION_DEFAULT.to_owned());
+        let client = AdminClient::with_ca(&endpoint, credentials, &region, self.ca.as_deref())?;
+        Ok(client.with_origin(&origin))
+    }
+}
+
+/// The URL of a server of this machine. One that listens on all addresses is reached through the loopback address.
+pub(super) fn endpoint_of(listen: &str) -> String {
+    match ["0.0.0.0:", "[::]:", ":"].into_iter().find_map(|every| listen.strip_prefix(every)) {
+        Some(port) => format!("http://127.0.0.1:{port}"),
+        None => format!("http://{listen}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_on_every_address_is_reached_on_a_machine_without_ipv6_addresses() {
+        for listen in [":9123", "0.0.0.0:9123", "[::]:9123"] {
+            assert_eq!(endpoint_of(listen), "http://127.0.0.1:9123");
+        }
+        assert_eq!(endpoint_of("[fd00::1]:9123"), "http://[fd00::1]:9123");
+    }
+
+    #[test]
+    fn roots_credentials_are_found_in_the_cluster_file_that_the_configuration_names() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("node.toml");
+        std::fs::write(&config, "cluster = \"cluster.toml\"\nlisten = \":9123\"\n").unwrap();
+        let cluster = format!(
+            "deployment = \"3f0c8a52-7d1e-4c6b-9a55-0f6f3f2f8f11\"\nsecret = \"{}\"\nec = \"1+1\"\npartitions = 4\n\
+             [credentials]\naccess_key = \"of-cluster\"\nsecret_key = \"secret-of-cluster\"\n\
+             [[pools]]\nendpoints = [\"http://node{{1...2}}:9100/mnt/disk1\"]\n",
+            "A".repeat(43) + "="
+        );
+        std::fs::write(directory.path().join("cluster.toml"), cluster).unwrap();
+        let access = AccessArgs { endpoint: None, ca: None, credentials: None, region: None };
+        // Variables of containers may be set, but empty.
+        let client = access.client(Some(&config), None, |_| Some(String::new())).unwrap();
+        assert_eq!(client.credentials().access_key, "of-cluster");
+    }
+
+    #[test]
+    fn the_environment_of_s3_clients_is_enough() {
+        let directory = tempfile::tempdir().unwrap();
+        let access = || AccessArgs {
+            endpoint: None,
+            ca: None,
+            credentials: Some(directory.path().join("none.toml")),
+            region: None,
+        };
+        let env = |name: &str| {
+            let value = match name {
+                "AWS_ACCESS_KEY_ID" => "of-client",
+                "AWS_SECRET_ACCESS_KEY" => "secret-of-client",
+                "AWS_ENDPOINT_URL" => "http://127.0.0.1:9123",
+                _ => return None,
+            };
+            Some(value.to_owned())
+        };
+        let client = access().client(None, None, env).unwrap();
+        assert_eq!(client.credentials().access_key, "of-client");
+        assert!(access().client(None, None, |_| None).is_err());
+
+        // Credentials that an earlier server has left in the home directory belong to that server.
+        let home = directory.path().to_str().unwrap();
+        let file = directory.path().join(".config/buckets/credentials.toml");
+        credentials::write_secret(&file, "access_key = \"earlier\"\nsecret_key = \"earlier-secret\"\n")
+            .unwrap();
+        let unnamed = || AccessArgs { credentials: None, ..access() };
+        let with_home = |name: &str| if name == "HOME" { Some(home.to_owned()) } else { env(name) };
+        let only_home = |name: &str| with_home(name).filter(|_| name == "HOME");
+        let key = |client: AdminClient| client.credentials().access_key.clone();
+        assert_eq!(key(unnamed().client(None, None, with_home).unwrap()), "of-client");
+        assert_eq!(key(unnamed().client(None, None, only_home).unwrap()), "earlier");
+    }
+}

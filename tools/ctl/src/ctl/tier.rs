@@ -1,0 +1,179 @@
+//! `bucketsctl tier`
+
+use super::progress::{end, seconds_left, show_progress};
+use super::remote::{self, KeyArgs, RemoteArgs};
+use super::table::Table;
+use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown};
+use buckets_admin_api::{IntelligentTiering, RemoteChange, RemoteInfo, RemoteKind};
+use buckets_client::AdminClient;
+use buckets_tools_node::text::escape::tell;
+use buckets_tools_node::text::size::ByteSize;
+use buckets_tools_node::verdict::Exit;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// For so long, the node that answers may not know yet that the tier is being emptied.
+const NEWS_DELAY_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum TierCommand {
+    /// Add a bucket of S3, Azure or Google as a storage class
+    ///
+    /// The server first writes, reads and deletes an object there. Lifecycle rules and x-amz-storage-class can then name the tier.
+    Add {
+        #[command(flatten)]
+        remote: Box<RemoteArgs>,
+        #[command(flatten)]
+        tier: TierArgs,
+    },
+    /// List the tiers, what they hold, and whether they answer
+    List(ServerArgs),
+    /// Replace the keys of a tier
+    Keys {
+        #[command(flatten)]
+        keys: KeyArgs,
+        #[command(flatten)]
+        tier: TierArgs,
+    },
+    /// Bring all data of a tier back to the disks, and wait for that
+    ///
+    /// The tier takes no more objects. The work goes on if this command is interrupted.
+    Empty {
+        #[command(flatten)]
+        tier: TierArgs,
+        /// Let the tier take objects again
+        #[arg(long)]
+        stop: bool,
+    },
+    /// Remove a tier that holds no data
+    Remove(TierArgs),
+    /// Show or set where objects of the class INTELLIGENT_TIERING move when nobody reads them
+    Intelligent {
+        /// A tier, or the class of a set
+        #[arg(requires = "days")]
+        class: Option<String>,
+        /// They move after so many days without a read
+        #[arg(long, value_name = "NUMBER", requires = "class")]
+        days: Option<u32>,
+        /// Move no more objects
+        #[arg(long, conflicts_with_all = ["class", "days"])]
+        off: bool,
+        #[command(flatten)]
+        server: ServerArgs,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TierArgs {
+    /// The name of the tier, which is its storage class, such as COLD
+    name: String,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(super) fn run(command: TierCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match command {
+        TierCommand::Add { tier: TierArgs { name, server }, remote } => {
+            let (location, keys) = remote.read()?;
+            let shown = location.to_string();
+            server.connect()?.change_remote(&RemoteChange::AddTier { name: name.clone(), location, keys })?;
+            out.show(&Confirmation::Created(&name), |out| {
+                writeln!(out, "tier {name} added: {shown}; lifecycle rules can now move objects to the storage class {name}")
+            })
+        }
+        TierCommand::List(server) => {
+            let tiers = remote::list(&server.connect()?, RemoteKind::Tier)?;
+            out.show(&tiers, |out| match tiers.is_empty() {
+                true => writeln!(out, "there are no tiers; `bucketsctl tier add` adds one"),
+                false => table(&tiers).write(out),
+            })
+        }
+        TierCommand::Keys { tier: TierArgs { name, server }, keys } => {
+            server
+                .connect()?
+                .change_remote(&RemoteChange::SetTierKeys { name: name.clone(), keys: keys.read()? })?;
+            out.show(&Confirmation::Changed(&name), |out| {
+                writeln!(out, "tier {name}: the new keys work, and are used from now on")
+            })
+        }
+        TierCommand::Empty { tier: TierArgs { name, server }, stop: true } => {
+            server.connect()?.change_remote(&RemoteChange::StopEmptyingTier { name: name.clone() })?;
+            out.show(&Confirmation::Changed(&name), |out| writeln!(out, "tier {name} takes objects again"))
+        }
+        TierCommand::Empty { tier: TierArgs { name, server }, stop: false } => {
+            let client = server.connect()?;
+            client.change_remote(&RemoteChange::EmptyTier { name: name.clone() })?;
+            wait_until_empty(&client, &name)?;
+            out.show(&Confirmation::Changed(&name), |out| {
+                writeln!(
+                    out,
+                    "tier {name} is empty, and takes no objects; to remove it: bucketsctl tier remove {name}"
+                )
+            })
+        }
+        TierCommand::Remove(TierArgs { name, server }) => {
+            server.connect()?.change_remote(&RemoteChange::RemoveTier { name: name.clone() })?;
+            out.show(&Confirmation::Removed(&name), |out| writeln!(out, "tier {name} removed"))
+        }
+        TierCommand::Intelligent { class, days, off, server } => {
+            let client = server.connect()?;
+            let mut setting = class.zip(days).map(|(class, days)| IntelligentTiering { class, days });
+            match setting.is_some() || off {
+                true => client.change_remote(&RemoteChange::SetIntelligentTiering(setting.clone()))?,
+                false => setting = client.remotes()?.intelligent_tiering,
+            }
+            out.show(&setting, |out| match &setting {
+                Some(IntelligentTiering { class, days }) => {
+                    let unit = if *days == 1 { "day" } else { "days" };
+                    writeln!(out, "objects of INTELLIGENT_TIERING move to {class} after {days} {unit} without a read, and back when they are read")
+                }
+                None => writeln!(out, "objects of INTELLIGENT_TIERING are not moved"),
+            })
+        }
+    }
+}
+
+fn table(tiers: &[RemoteInfo]) -> Table {
+    let mut table = Table::new(&["TIER", "LOCATION", ">BODIES", ">SIZE", "STATE"]);
+    for tier in tiers {
+        let bodies = or_unknown(tier.usage.map(|usage| usage.bodies));
+        table.row(vec![
+            tier.name.clone(),
+            remote::location(tier),
+            bodies,
+            remote::size(tier),
+            remote::state(tier),
+        ]);
+    }
+    table
+}
+
+fn wait_until_empty(client: &AdminClient, name: &str) -> Result<(), CtlError> {
+    let (start, mut bytes_at_start, mut told) = (Instant::now(), None, None);
+    loop {
+        let tier = remote::list(client, RemoteKind::Tier)?.into_iter().find(|tier| tier.name == name);
+        let Some(tier) = tier.filter(|tier| tier.is_being_emptied || start.elapsed() < NEWS_DELAY_MAX) else {
+            return Err(CtlError::Other(format!(
+                "the tier {name} is no longer being emptied; see `bucketsctl tier list`"
+            )));
+        };
+        if let Some(cause) = tier.failure.as_ref().filter(|_| tier.failure != told) {
+            show_progress("");
+            tell(format_args!("bucketsctl: waiting for the tier {name}, which cannot be used: {cause}"));
+        }
+        told = tier.failure;
+        match tier.usage {
+            Some(usage) if usage.bodies == 0 => {
+                show_progress("");
+                return Ok(());
+            }
+            Some(usage) => {
+                let moved = bytes_at_start.get_or_insert(usage.bytes).saturating_sub(usage.bytes);
+                let seconds = seconds_left(usage.bytes, moved / start.elapsed().as_secs().max(1));
+                show_progress(&format!("{} left in {name}{}", ByteSize(usage.bytes), end(seconds)));
+            }
+            None => show_progress("waiting for partitions that do not answer"),
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}

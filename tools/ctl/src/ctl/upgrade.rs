@@ -1,0 +1,157 @@
+//! `bucketsctl upgrade`: shows the format level and finishes upgrades.
+
+use super::table::Table;
+use super::{Consent, CtlError, Output, ServerArgs, or_unknown};
+use buckets_admin_api::{NodeCondition, ServerInfo, TopologyChange};
+use buckets_tools_node::verdict::Exit;
+use serde::Serialize;
+use std::io::{self, Write};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct UpgradeArgs {
+    /// Finish an upgrade [default: only show the levels]
+    #[arg(value_enum)]
+    action: Option<Action>,
+    /// Change nothing, only show what finishing the upgrade would change, or why it is not possible
+    #[arg(long, requires = "action")]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Action {
+    /// Raise the format level to the newest one that all nodes support; older versions cannot be used afterwards
+    Finish,
+}
+
+#[derive(Serialize)]
+struct Levels {
+    level: Option<u16>,
+    nodes: Vec<NodeLevel>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct NodeLevel {
+    name: String,
+    condition: NodeCondition,
+    newest_level: Option<u16>,
+}
+
+#[derive(Serialize)]
+struct Finished {
+    level: Option<u16>,
+    raised: bool,
+}
+
+pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let client = args.server.connect()?;
+    let Some(Action::Finish) = args.action else {
+        let levels = levels(&client.info()?);
+        return out.show(&levels, |out| write_text(out, &levels));
+    };
+    // Refused if a node does not answer, or runs an older version. No node knows the versions of gateways.
+    client.change_topology(&TopologyChange::FinishUpgrade {}, true)?;
+    // Not earlier: a node that has just started was waited for.
+    let before = client.info()?;
+    let Some(consequence) = consequence(&before) else {
+        return out.show(&Finished { level: before.level, raised: false }, |out| {
+            writeln!(
+                out,
+                "nothing to finish: no node supports a later format level than {}",
+                or_unknown(before.level)
+            )
+        });
+    };
+    if args.dry_run {
+        let finished = Finished { level: newest_level(&before), raised: true };
+        return out.show(&finished, |out| writeln!(out, "{consequence}"));
+    }
+    args.consent.ask(&consequence)?;
+    client.change_topology(&TopologyChange::FinishUpgrade {}, false)?;
+    let level = client.info()?.level;
+    out.show(&Finished { level, raised: true }, |out| {
+        writeln!(
+            out,
+            "the format level is now {}; nodes and gateways of older versions are refused",
+            or_unknown(level)
+        )
+    })
+}
+
+/// The newest format level that all nodes understand. `None` if there is only this machine.
+fn newest_level(info: &ServerInfo) -> Option<u16> {
+    info.nodes.iter().map(|node| node.newest_level).min().flatten()
+}
+
+/// What finishing the upgrade changes; `None`: nothing.
+fn consequence(before: &ServerInfo) -> Option<String> {
+    let newest = newest_level(before);
+    (before.can_finish_upgrade || newest > before.level).then(|| {
+        format!(
+            "The format level changes from {} to {}: nodes and gateways of older versions will be refused. No node knows the versions of \
+             gateways, so make sure that they run the new one.",
+            or_unknown(before.level),
+            newest.map_or_else(|| "that of this version".to_owned(), |level| level.to_string())
+        )
+    })
+}
+
+fn levels(info: &ServerInfo) -> Levels {
+    let nodes = info.nodes.iter().map(|node| NodeLevel {
+        name: node.name.clone(),
+        condition: node.condition,
+        newest_level: node.newest_level,
+    });
+    Levels { level: info.level, nodes: nodes.collect() }
+}
+
+fn write_text(out: &mut dyn Write, levels: &Levels) -> io::Result<()> {
+    writeln!(out, "format level {}", or_unknown(levels.level))?;
+    if !levels.nodes.is_empty() {
+        let mut table = Table::new(&["NODE", "STATE", "UNDERSTANDS UP TO"]);
+        for node in &levels.nodes {
+            table.row(vec![node.name.clone(), node.condition.to_string(), or_unknown(node.newest_level)]);
+        }
+        table.write(out)?;
+    }
+    if levels.nodes.iter().any(|node| node.newest_level > levels.level) {
+        writeln!(out, "when all nodes run the new version: bucketsctl upgrade finish")?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::DiskCondition;
+    use buckets_tools_node::fixture::{info, written};
+
+    #[test]
+    fn an_unfinished_upgrade_shows_the_next_step() {
+        let mut info = info([DiskCondition::Ok; 4]);
+        (info.nodes[1].condition, info.nodes[1].newest_level) = (NodeCondition::Unreachable, None);
+        let text = |info: &ServerInfo| written(|out| write_text(out, &levels(info)));
+        let expected = "\
+format level 1
+NODE     STATE        UNDERSTANDS UP TO
+n1:9100  up           2
+n2:9100  unreachable  ?
+when all nodes run the new version: bucketsctl upgrade finish
+";
+        assert_eq!(text(&info), expected);
+        info.nodes[1].newest_level = Some(2);
+        assert!(consequence(&info).unwrap().starts_with("The format level changes from 1 to 2: "));
+        info.nodes[1].newest_level = None;
+        info.level = Some(2);
+        assert!(text(&info).ends_with("?\n"), "{}", text(&info));
+        // A single node without a name is not listed.
+        info.nodes.clear();
+        assert_eq!(consequence(&info), None);
+        info.can_finish_upgrade = true;
+        assert!(consequence(&info).unwrap().contains(" from 2 to that of this version: "));
+    }
+}

@@ -1,0 +1,200 @@
+//! Makes an old version of an object the current one, by copying it on the server.
+
+use crate::ctl::copy_headers::{Headers, RETENTION, borrowed, is_metadata, retained_until, tagging};
+use buckets_client::sigv4::escape_path;
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element};
+use time::{Duration, OffsetDateTime};
+
+/// More is not copied by one request, as in AWS.
+const COPY_BYTES_MAX: u64 = 5 << 30;
+const PART_BYTES: u64 = 1 << 30;
+const PART_BYTES_MIN: u64 = 5 << 20;
+const PARTS_MAX: u64 = 10_000;
+
+/// What a copy has only if the request for it says so.
+const KEPT_HEADERS: [&str; 8] = [
+    "x-amz-object-lock-legal-hold",
+    RETENTION[0],
+    RETENTION[1],
+    "x-amz-server-side-encryption",
+    "x-amz-server-side-encryption-aws-kms-key-id",
+    "x-amz-server-side-encryption-bucket-key-enabled",
+    "x-amz-storage-class",
+    "x-amz-website-redirect-location",
+];
+
+/// A version to copy.
+struct Original<'a> {
+    /// `/BUCKET/KEY`, escaped.
+    path: &'a str,
+    version: &'a str,
+    /// Its name as the source of a copy.
+    source: &'a str,
+}
+
+pub(super) fn restore(
+    client: &AdminClient,
+    bucket: &str,
+    key: &str,
+    version: &str,
+) -> Result<(), AdminClientError> {
+    let path = escape_path(&format!("/{bucket}/{key}"));
+    let source = format!("{path}?versionId={}", escape_path(version));
+    let query = [("versionId", version)];
+    let head = S3Request { method: "HEAD", path: &path, query: &query, ..S3Request::default() };
+    let mut headers = match S3Connection::new(client).exchange(&head) {
+        // The copy is refused, too, and that answer says why.
+        Err(AdminClientError::Refused { status: 400..=404, .. }) => Headers::new(),
+        found => {
+            let (found, original) = (found?, Original { path: &path, version, source: &source });
+            let headers = kept_headers(client, bucket, &found)?;
+            if found.length > COPY_BYTES_MAX {
+                return copy_in_parts(client, &original, &found, headers);
+            }
+            headers
+        }
+    };
+    headers.push(("x-amz-copy-source".to_owned(), source));
+    client.send_long("PUT", &path, &[], &borrowed(&headers), b"").map(drop)
+}
+
+/// The headers with which the copy of a version is encrypted and protected like that version.
+fn kept_headers(client: &AdminClient, bucket: &str, found: &Response) -> Result<Headers, AdminClientError> {
+    let keeps_retention = match retained_until(found) {
+        Some(until) => until > protected_by_default(client, bucket)?,
+        None => false,
+    };
+    let is_kept =
+        |name: &str| KEPT_HEADERS.contains(&name) && (keeps_retention || !RETENTION.contains(&name));
+    Ok(found.headers.iter().filter(|(name, _)| is_kept(name)).cloned().collect())
+}
+
+/// Until when the bucket protects a new version whose request names no retention; now if it does not.
+fn protected_by_default(client: &AdminClient, bucket: &str) -> Result<OffsetDateTime, AdminClientError> {
+    let path = escape_path(&format!("/{bucket}"));
+    let lock = match client.send("GET", &path, &[("object-lock", "")], b"") {
+        Err(AdminClientError::Refused { status: 403 | 404, .. }) => Vec::new(),
+        lock => lock?,
+    };
+    let count = |unit: &str| element(&lock, unit).and_then(|count| count.parse::<i64>().ok());
+    let days = count("Days").or_else(|| count("Years").map(|years| 365 * years));
+    Ok(OffsetDateTime::now_utc() + Duration::days(days.unwrap_or(0)))
+}
+
+/// `headers`: what the copy has besides the body, the metadata and the tags.
+fn copy_in_parts(
+    client: &AdminClient,
+    original: &Original<'_>,
+    found: &Response,
+    mut headers: Headers,
+) -> Result<(), AdminClientError> {
+    let Original { path, version, .. } = *original;
+    // Unlike a copy by one request, it has only what this request says.
+    headers.extend(found.headers.iter().filter(|(name, _)| is_metadata(name)).cloned());
+    headers.extend(tagging(client, path, &[("versionId", version)], found)?);
+    let (query, headers) = ([("uploads", "")], borrowed(&headers));
+    let create = S3Request { method: "POST", path, query: &query, headers: &headers, ..S3Request::default() };
+    let created = S3Connection::new(client).exchange(&create)?;
+    let id = element(&created.body, "UploadId");
+    let id = id.ok_or_else(|| client.answer("it does not name the new upload".to_owned()))?;
+    let query = [("uploadId", id.as_str())];
+    let copied = copy_parts(client, original, found, &id).and_then(|parts| {
+        let document = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+        client.send_long("POST", path, &query, &[], document.as_bytes())
+    });
+    if copied.is_err() {
+        // If that fails, the server removes the parts later.
+        drop(client.send("DELETE", path, &query, b""));
+    }
+    copied.map(drop)
+}
+
+/// Where the parts of the copy end: where those of the original do, because then the server copies no bytes.
+fn ends_of_parts(
+    client: &AdminClient,
+    original: &Original<'_>,
+    found: &Response,
+) -> Result<Vec<u64>, AdminClientError> {
+    let count =
+        found.header("etag").and_then(|etag| etag.trim_matches('"').rsplit_once('-')?.1.parse::<u64>().ok());
+    let (mut connection, mut ends, mut end) = (S3Connection::new(client), Vec::new(), 0);
+    for number in 1..=count.unwrap_or(0) {
+        let query = [("partNumber", &*number.to_string()), ("versionId", original.version)];
+        let head = S3Request { method: "HEAD", path: original.path, query: &query, ..S3Request::default() };
+        let length = connection.exchange(&head)?.length;
+        end += length;
+        ends.push(end);
+        if end == found.length {
+            return Ok(ends);
+        }
+        // Appends make such parts.
+        if length < PART_BYTES_MIN {
+            break;
+        }
+    }
+    let part_bytes = PART_BYTES.max(found.length.div_ceil(PARTS_MAX));
+    Ok((1..=found.length.div_ceil(part_bytes)).map(|number| found.length.min(number * part_bytes)).collect())
+}
+
+/// Returns the parts as the request to complete the upload names them.
+fn copy_parts(
+    client: &AdminClient,
+    original: &Original<'_>,
+    found: &Response,
+    id: &str,
+) -> Result<String, AdminClientError> {
+    let (mut parts, mut start) = (String::new(), 0);
+    for (end, number) in ends_of_parts(client, original, found)?.into_iter().zip(1u32..) {
+        let (range, number) = (format!("bytes={start}-{}", end - 1), number.to_string());
+        start = end;
+        let headers = [
+            ("x-amz-copy-source", original.source),
+            ("x-amz-copy-source-if-match", found.header("etag").unwrap_or_default()),
+            ("x-amz-copy-source-range", range.as_str()),
+        ];
+        let query = [("partNumber", number.as_str()), ("uploadId", id)];
+        let copied = client.send_long("PUT", original.path, &query, &headers, b"")?;
+        let etag = element(&copied, "ETag");
+        let etag = etag.ok_or_else(|| client.answer("it does not name the ETag of a part".to_owned()))?;
+        parts += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+    }
+    Ok(parts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_tools_node::fixture::{ok, serve};
+    use buckets_tools_node::keys::credentials::Credentials;
+
+    #[test]
+    fn a_version_too_large_for_one_request_is_copied_in_parts() {
+        let head = "HTTP/1.1 200 OK\r\ncontent-length: 5368709121\r\netag: \"e\"\r\ncontent-type: text/plain\r\n\
+                    x-amz-meta-a: 1\r\nx-amz-storage-class: STANDARD_IA\r\nx-amz-tagging-count: 1\r\nx-other: 1\r\n\r\n";
+        let mut answers = vec![
+            head.to_owned(),
+            ok("<Tagging><TagSet><Tag><Key>t</Key><Value>2</Value></Tag></TagSet></Tagging>"),
+            ok("<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>"),
+        ];
+        let part = ok("<CopyPartResult><ETag>&quot;p&quot;</ETag></CopyPartResult>");
+        answers.extend(std::iter::repeat_n(part, 6));
+        answers.push(ok("<CompleteMultipartUploadResult/>"));
+        let (endpoint, requests) = serve(answers);
+        let credentials = Credentials { access_key: "root".to_owned(), secret_key: "secret".to_owned() };
+        let client = AdminClient::new(&endpoint, credentials, "us-east-1").unwrap();
+        restore(&client, "b", "k", "v").unwrap();
+        let requests: Vec<String> = requests.try_iter().collect();
+        let has = |request: usize, line: &str| assert!(requests[request].contains(line), "{requests:#?}");
+        has(2, "POST /b/k?uploads= ");
+        for kept in ["content-type: text/plain", "x-amz-meta-a: 1", "x-amz-storage-class: STANDARD_IA"] {
+            has(2, &format!("\r\n{kept}\r\n"));
+        }
+        has(2, "\r\nx-amz-tagging: t=2\r\n");
+        assert!(!requests[2].contains("x-other"));
+        has(3, "PUT /b/k?partNumber=1&uploadId=u ");
+        has(3, "\r\nx-amz-copy-source: /b/k?versionId=v\r\n");
+        has(3, "\r\nx-amz-copy-source-range: bytes=0-1073741823\r\n");
+        has(8, "\r\nx-amz-copy-source-range: bytes=5368709120-5368709120\r\n");
+        has(9, "<Part><PartNumber>6</PartNumber><ETag>&quot;p&quot;</ETag></Part></CompleteMultipartUpload>");
+    }
+}

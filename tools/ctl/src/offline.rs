@@ -1,0 +1,148 @@
+//! Runs the engine in this process, to verify the disks of a deployment whose nodes are stopped.
+//!
+//! Invariants:
+//! - All disks belong to one node here, whichever nodes they have otherwise. It listens nowhere, and does nothing by itself.
+//! - It starts as a node does after a crash, and so writes to the disks: it replays their logs and elects leaders. Chunks that are missing are
+//!   queued for repair.
+
+use crate::verification::Verifier;
+use buckets_admin_api::VerifyRequest;
+use buckets_engine::format::DiskSizes;
+use buckets_engine::map::{INLINE_BYTES_DEFAULT, NodeMap};
+use buckets_engine::node::{self, CoreSetup, NodeOptions, ScrubOptions};
+use buckets_env::real::{self, StartError};
+use buckets_env::{CoreReceiver, Env};
+use buckets_ring::Endpoint;
+use buckets_ring::assembly::{AssemblyError, assemble};
+use buckets_s3::server::answer_verification;
+use buckets_tools_node::cores::Cores;
+use buckets_tools_node::local_disks::{self, DiskLock, LockError};
+use serde::de::DeserializeOwned;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+/// Time limit until the root group is known. Without enough disks it never is, and the verification says so.
+const READY_MAX: Duration = Duration::from_secs(5);
+const READY_RETRY: Duration = Duration::from_millis(10);
+
+/// Why the disks cannot be verified.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OfflineError {
+    #[error(transparent)]
+    Assembly(#[from] AssemblyError),
+    #[error("the disks have no active erasure set")]
+    NoSets,
+    #[error(
+        "{} belongs to user {owner}, and root would leave files there that bucketsd cannot open: repeat this as that user (sudo -u)",
+        disk.display()
+    )]
+    ForeignDisk { disk: PathBuf, owner: u32 },
+    #[error(transparent)]
+    Machine(#[from] StartError),
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    #[error("a core cannot start: {0}")]
+    Core(io::Error),
+    #[error("{0}")]
+    Answer(String),
+}
+
+/// The options of an engine that does nothing by itself.
+pub fn idle_node() -> NodeOptions {
+    NodeOptions {
+        cache_bytes: None,
+        // A log that is still short is not extended: the disk may be full.
+        disk_sizes: DiskSizes::OnDemand,
+        hard_disks: false,
+        sizing: Default::default(),
+        upload_age_max: None,
+        heal_after: None,
+        pack_after: None,
+        unpacked_bytes_max: node::UNPACKED_BYTES_MAX,
+        rebalance_every: None,
+        scrub: ScrubOptions { every: None, bytes_per_second_max: 1 },
+        lifecycle_day: node::DAY,
+        versions: node::VERSIONS,
+        limits: buckets_engine::limits::Limits::USUAL,
+        master_keys: None,
+        key_service: None,
+        remotes: None,
+        events_waiting_max: node::EVENTS_WAITING_MAX,
+        drops_events: false,
+        maintains: false,
+    }
+}
+
+/// A running engine.
+pub(crate) struct OfflineEngine {
+    core: Cores<Option<Question>>,
+    /// Disks that are not used, and why.
+    pub(crate) refused: Vec<String>,
+    _locks: Vec<DiskLock>,
+}
+
+struct Question {
+    request: VerifyRequest,
+    answer: mpsc::SyncSender<Result<Vec<u8>, String>>,
+}
+
+impl OfflineEngine {
+    /// Starts the engine on one core.
+    pub(crate) fn start(disks: &[Endpoint]) -> Result<OfflineEngine, OfflineError> {
+        let assembly = assemble(&disks.iter().map(local_disks::identify).collect::<Vec<_>>())?;
+        let paths: Vec<&Path> =
+            assembly.members.iter().map(|member| Path::new(member.endpoint.path())).collect();
+        for disk in &paths {
+            if let Some(owner) = local_disks::foreign_owner(disk) {
+                return Err(OfflineError::ForeignDisk { disk: disk.to_path_buf(), owner });
+            }
+        }
+        let locks = assembly.members.iter().map(|member| DiskLock::acquire(&member.endpoint));
+        let locks = locks.collect::<Result<Vec<_>, _>>()?;
+        real::preflight(&paths)?;
+        let map = NodeMap::new(&assembly, None, 1, INLINE_BYTES_DEFAULT).ok_or(OfflineError::NoSets)?;
+        let core = Cores::start(Arc::new(map), &idle_node(), None, 1, serve).map_err(OfflineError::Core)?;
+        let refused = assembly.refused.iter().map(ToString::to_string).collect();
+        Ok(OfflineEngine { core, refused, _locks: locks })
+    }
+
+    fn send(&self, question: Option<Question>) {
+        let Ok(()) = self.core.queues[0].send(question) else { unreachable!("every question was answered") };
+    }
+
+    /// Flushes and closes the disks.
+    pub(crate) fn end(self) {
+        self.send(None);
+        self.core.join();
+    }
+}
+
+impl Verifier for OfflineEngine {
+    type Error = OfflineError;
+
+    fn ask<T: DeserializeOwned>(&self, request: &VerifyRequest) -> Result<T, OfflineError> {
+        let (answer, answered) = mpsc::sync_channel(1);
+        self.send(Some(Question { request: request.clone(), answer }));
+        let Ok(answer) = answered.recv() else { unreachable!("a panic on a core ends the process") };
+        let json = answer.map_err(OfflineError::Answer)?;
+        serde_json::from_slice(&json).map_err(|error| OfflineError::Answer(error.to_string()))
+    }
+}
+
+/// Answers questions until `None` arrives.
+async fn serve(_index: usize, env: Env, setup: CoreSetup, questions: CoreReceiver<Option<Question>>) {
+    let Ok(store) = node::start(env.clone(), setup).await else {
+        unreachable!("only a node that listens can fail to start")
+    };
+    let began = env.now();
+    while store.ready().is_err() && env.now().since(began) < READY_MAX {
+        env.sleep(READY_RETRY).await;
+    }
+    while let Some(Question { request, answer }) = questions.recv().await {
+        // The sender of the question waits for this.
+        let _ = answer.send(answer_verification(&store, request).await);
+    }
+    store.close().await;
+}

@@ -1,0 +1,549 @@
+//! Clients that write, read and list through all nodes, and check every answer.
+//!
+//! Invariants: each client writes only keys of its own, and reads those of all. A client that got an error avoids that node for a moment, as one
+//! behind a load balancer would.
+
+use super::history::{History, Page, Seen, Value, check_page};
+use super::meter::{Action, Meter};
+use buckets_client::{AdminClient, AdminClientError, Response, S3Connection, S3Request, element, retry};
+use buckets_tools_node::content::{Body, Content, Random, SizeRange};
+use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The bucket of all objects.
+const BUCKET: &str = "torture";
+/// How many keys a client writes in turn.
+const KEYS_PER_CLIENT: usize = 32;
+/// One of so many writes goes to a new key instead. The former one is only read from then on, so that old data meets many faults.
+const KEPT_ONE_IN: u64 = 30;
+/// Longest pause between two requests of a client, so that a trial does not wear out disks.
+const PAUSE_MAX_MS: u64 = 20;
+/// For how long a client avoids a node after an error.
+const AVOIDED: Duration = Duration::from_secs(1);
+/// Pause after an error.
+const ERROR_PAUSE: Duration = Duration::from_millis(50);
+/// An object is tried for at least this long before it counts as lost.
+const ATTEMPTS_MIN: Duration = Duration::from_secs(2);
+/// S3's smallest size of a part that is not the last.
+const PART_BYTES: u64 = 5 << 20;
+/// Size of the objects that are written through each node to see whether that is possible: too large to be stored beside the metadata.
+const PROBE_BYTES: usize = 100 << 10;
+/// Sizes of pages: a listing ends among the keys, or after them.
+const PAGE_KEYS: [&str; 3] = ["3", "20", "1000"];
+
+/// An answer that contradicts the ones before it.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Loss {
+    pub object: String,
+    pub what: String,
+    pub node: String,
+    /// Milliseconds since the clients started.
+    pub after_ms: u64,
+}
+
+/// What all clients share.
+pub(super) struct Workload {
+    nodes: Vec<AdminClient>,
+    content: Content,
+    seed: u64,
+    started: Instant,
+    /// The keys of each client.
+    histories: Vec<Mutex<Vec<History>>>,
+    losses: Mutex<Vec<Loss>>,
+    pub(super) meter: Meter,
+    is_over: AtomicBool,
+}
+
+/// The outcome of reading all objects back.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ReadBack {
+    pub(super) keys: u64,
+    /// Whether all of them were read, from every node.
+    pub(super) is_complete: bool,
+}
+
+impl Workload {
+    pub(super) fn new(nodes: Vec<AdminClient>, clients: usize, seed: u64) -> Workload {
+        Workload {
+            nodes,
+            // The sizes are chosen for each write.
+            content: Content::new(BUCKET, seed, SizeRange { least: 0, most: 0 }),
+            seed,
+            started: Instant::now(),
+            histories: (0..clients).map(|_| Mutex::default()).collect(),
+            losses: Mutex::default(),
+            meter: Meter::new(clients),
+            is_over: AtomicBool::new(false),
+        }
+    }
+
+    /// Creates the bucket, and waits until each node takes writes.
+    pub(super) fn prepare(&self, until: Instant) -> Result<(), AdminClientError> {
+        // Leaders may not be elected yet.
+        retry_until(until, || self.nodes[0].send("PUT", &format!("/{BUCKET}"), &[], b""))?;
+        retry_until(until, || self.write_through_all())
+    }
+
+    /// Writes an object through each node.
+    pub(super) fn write_through_all(&self) -> Result<(), AdminClientError> {
+        let body = vec![7; PROBE_BYTES];
+        let mut nodes = self.nodes.iter().enumerate();
+        nodes.try_for_each(|(node, client)| client.send("PUT", &probe(node), &[], &body).map(drop))
+    }
+
+    /// Reads and deletes the objects of [`Workload::write_through_all`], each through its node. Errors: what fails also at `until`.
+    pub(super) fn read_and_delete_through_all(&self, until: Instant) -> Result<(), AdminClientError> {
+        for (node, client) in self.nodes.iter().enumerate() {
+            for method in ["GET", "DELETE"] {
+                retry_until(until, || client.send(method, &probe(node), &[], b""))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs one client until [`Workload::end`].
+    pub(super) fn run(&self, client: usize) {
+        let mut client = Client::new(self, client);
+        while !self.is_over.load(Ordering::Relaxed) {
+            client.one();
+            let pause = client.random.below(PAUSE_MAX_MS);
+            thread::sleep(Duration::from_millis(pause));
+        }
+    }
+
+    pub(super) fn end(&self) {
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+
+    /// Reads and lists all keys of a client, from every node, unless `is_aborted`. What cannot be read is lost: until `until` that may have other
+    /// reasons.
+    pub(super) fn read_back(&self, client: usize, until: Instant, is_aborted: impl Fn() -> bool) -> ReadBack {
+        let mut client = Client::new(self, client);
+        let (own, mut read) = (client.number, ReadBack::default());
+        for node in 0..self.nodes.len() {
+            client.only = Some(node);
+            let keys = self.histories(own).len();
+            for number in 0..=keys {
+                let until = until.max(Instant::now() + ATTEMPTS_MIN);
+                let is_listing = number == keys;
+                while !(if is_listing {
+                    client.list(own, 0, "1000")
+                } else {
+                    client.read(own, number, Part::All)
+                }) {
+                    if is_aborted() {
+                        return read;
+                    }
+                    if Instant::now() >= until {
+                        let object =
+                            if is_listing { format!("{BUCKET}/{own:02}/") } else { client.key(own, number) };
+                        client.report(&object, &format!("cannot be read: {}", client.last_error));
+                        break;
+                    }
+                }
+            }
+            read.keys = keys as u64;
+        }
+        read.is_complete = true;
+        read
+    }
+
+    pub(super) fn losses(&self) -> Vec<Loss> {
+        self.losses.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn has_losses(&self) -> bool {
+        !self.losses.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    fn histories(&self, client: usize) -> MutexGuard<'_, Vec<History>> {
+        self.histories[client].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn retry_until<T>(
+    until: Instant,
+    request: impl FnMut() -> Result<T, AdminClientError>,
+) -> Result<T, AdminClientError> {
+    retry(std::iter::repeat(ERROR_PAUSE), |_| Instant::now() < until, request)
+}
+
+fn probe(node: usize) -> String {
+    format!("/{BUCKET}/probe/{node}")
+}
+
+/// Which part of an object is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    All,
+    /// From this position, at most so many bytes.
+    Range(u64, u64),
+    Head,
+}
+
+struct Client<'a> {
+    workload: &'a Workload,
+    number: usize,
+    random: Random,
+    /// One to each node.
+    connections: Vec<S3Connection<'a>>,
+    avoided_until: Vec<Instant>,
+    /// The only node to use.
+    only: Option<usize>,
+    /// The node of the last request.
+    asked: usize,
+    last_error: String,
+    /// The numbers of the keys that are written.
+    written: Vec<usize>,
+}
+
+impl<'a> Client<'a> {
+    fn new(workload: &'a Workload, number: usize) -> Client<'a> {
+        Client {
+            workload,
+            number,
+            random: Random::new(workload.seed ^ ((number as u64 + 1) << 40)),
+            connections: workload.nodes.iter().map(S3Connection::new).collect(),
+            avoided_until: vec![Instant::now(); workload.nodes.len()],
+            only: None,
+            asked: 0,
+            last_error: String::new(),
+            written: Vec::new(),
+        }
+    }
+
+    /// One random operation.
+    fn one(&mut self) {
+        let owner = match self.random.below(3) {
+            0 => self.random.below(self.workload.histories.len() as u64) as usize,
+            _ => self.number,
+        };
+        let keys = self.workload.histories(owner).len() as u64;
+        let action = self.random.below(100);
+        if keys == 0 || action < 40 {
+            if let Some(number) = self.key_to_write() {
+                if action < 8 { self.delete(number) } else { self.put(number) }
+            }
+        } else if action < 95 {
+            let number = self.random.below(keys) as usize;
+            let part = match self.random.below(5) {
+                0 => Part::Head,
+                1 => {
+                    let size = self.workload.histories(owner)[number].size();
+                    Part::Range(self.random.below(size + 1), 1 + self.random.below(size + 1))
+                }
+                _ => Part::All,
+            };
+            self.read(owner, number, part);
+        } else {
+            let first = self.random.below(keys) as usize;
+            let most = PAGE_KEYS[self.random.below(PAGE_KEYS.len() as u64) as usize];
+            self.list(owner, first, most);
+        }
+    }
+
+    /// One of the keys that are written, or a new one in its place: now and then, and if an earlier write may still take effect. `None` if that cannot
+    /// be found out now.
+    fn key_to_write(&mut self) -> Option<usize> {
+        let turn = self.random.below(KEYS_PER_CLIENT as u64) as usize;
+        let is_kept = self.random.below(KEPT_ONE_IN) == 0;
+        if let Some(number) = self.written.get(turn).copied().filter(|_| !is_kept) {
+            let is_settled = |workload: &Workload| workload.histories(self.number)[number].is_settled();
+            if is_settled(self.workload) {
+                return Some(number);
+            }
+            if !self.read(self.number, number, Part::All) {
+                return None;
+            }
+            if self.workload.histories(self.number)[number].is_settled() {
+                return Some(number);
+            }
+        }
+        let mut histories = self.workload.histories(self.number);
+        histories.push(History::new());
+        let number = histories.len() - 1;
+        match self.written.get_mut(turn) {
+            Some(written) => *written = number,
+            None => self.written.push(number),
+        }
+        Some(number)
+    }
+
+    fn put(&mut self, number: usize) {
+        let size = match self.random.below(1000) {
+            0..5 => PART_BYTES + 1 + self.random.below(1 << 20),
+            5..50 => self.random.below(2 << 20),
+            50..400 => self.random.below(300 << 10),
+            // Stored beside the metadata.
+            400..950 => self.random.below(16 << 10),
+            _ => self.random.below(10),
+        };
+        let version = self.workload.histories(self.number)[number].next();
+        let id = (self.number as u64) << 32 | number as u64;
+        let body = self.workload.content.body_of(id, version as u32, size);
+        let path = format!("/{}", self.key(self.number, number));
+        if size > PART_BYTES {
+            self.put_in_parts(number, &path, body);
+            return;
+        }
+        let data = bytes(&self.workload.content, body, 0, size);
+        self.write(number, Value::Object(body), |client| {
+            client.send(
+                Action::Write,
+                size,
+                &S3Request { method: "PUT", path: &path, body: &data, ..S3Request::default() },
+            )
+        });
+    }
+
+    fn delete(&mut self, number: usize) {
+        let path = format!("/{}", self.key(self.number, number));
+        self.write(number, Value::Absent, |client| {
+            client.send(
+                Action::Write,
+                0,
+                &S3Request { method: "DELETE", path: &path, ..S3Request::default() },
+            )
+        });
+    }
+
+    /// An upload in two parts. Only its last request changes the object.
+    fn put_in_parts(&mut self, number: usize, path: &str, body: Body) {
+        let node = self.choose_node();
+        let client = &self.workload.nodes[node];
+        let began = Instant::now();
+        let upload = match client.send("POST", path, &[("uploads", "")], b"") {
+            Ok(answer) => element(&answer, "UploadId").unwrap_or_default(),
+            Err(error) => return self.note_error(node, &error),
+        };
+        self.workload.meter.succeeded(self.number, Action::Prepare, 0, began);
+        let mut document = "<CompleteMultipartUpload>".to_owned();
+        for (part, (from, to)) in [("1", (0, PART_BYTES)), ("2", (PART_BYTES, body.size))] {
+            let data = bytes(&self.workload.content, body, from, to);
+            let query = [("partNumber", part), ("uploadId", &upload)];
+            let request = S3Request { method: "PUT", path, query: &query, body: &data, headers: &[] };
+            let Ok(answer) = self.send(Action::Prepare, 0, &request) else {
+                // Otherwise its parts would stay. It does not matter if that fails.
+                let _ = client.send("DELETE", path, &[("uploadId", &upload)], b"");
+                return;
+            };
+            let etag = answer.header("etag").unwrap_or_default();
+            document.push_str(&format!("<Part><PartNumber>{part}</PartNumber><ETag>{etag}</ETag></Part>"));
+        }
+        document.push_str("</CompleteMultipartUpload>");
+        self.write(number, Value::Object(body), |own| {
+            let began = Instant::now();
+            own.asked = node;
+            match client.send("POST", path, &[("uploadId", &upload)], document.as_bytes()) {
+                // An error may follow after status 200.
+                Ok(answer) if element(&answer, "ETag").is_some() => {
+                    own.workload.meter.succeeded(own.number, Action::Write, body.size, began);
+                    Ok(())
+                }
+                Ok(answer) => Err(client.refusal(500, &answer)),
+                Err(error) => Err(error),
+            }
+            .inspect_err(|error| own.note_error(node, error))
+        });
+    }
+
+    /// Sends a write and records its outcome.
+    fn write<T>(
+        &mut self,
+        number: usize,
+        value: Value,
+        send: impl FnOnce(&mut Client<'a>) -> Result<T, AdminClientError>,
+    ) {
+        self.workload.histories(self.number)[number].begin(value);
+        match send(self) {
+            Ok(_) => self.workload.histories(self.number)[number].acknowledge(),
+            // The server has never received it.
+            Err(AdminClientError::Connect { .. }) => {
+                self.workload.histories(self.number)[number].withdraw();
+            }
+            // Otherwise it may have taken effect, or still do so.
+            Err(error) if error.is_temporary() => {}
+            Err(error) => {
+                self.report(&self.key(self.number, number), &format!("cannot be written: {error}"));
+            }
+        }
+    }
+
+    /// Reads an object, which may be another client's, and checks it. False if there was no answer.
+    fn read(&mut self, owner: usize, number: usize, part: Part) -> bool {
+        let since = self.workload.histories(owner)[number].certain();
+        let key = self.key(owner, number);
+        let path = format!("/{key}");
+        let range = match part {
+            Part::Range(from, count) => format!("bytes={from}-{}", from + count - 1),
+            Part::All | Part::Head => String::new(),
+        };
+        let headers = [("range", range.as_str())];
+        let request = S3Request {
+            method: if part == Part::Head { "HEAD" } else { "GET" },
+            path: &path,
+            headers: if range.is_empty() { &[] } else { &headers },
+            ..S3Request::default()
+        };
+        let answer = self.send(Action::Read, 0, &request);
+        let seen = match (&answer, part) {
+            (Ok(answer), Part::Head) => Seen::Size(answer.length),
+            (Ok(answer), Part::All) => Seen::Bytes { from: 0, data: &answer.body, size: answer.length },
+            (Ok(answer), Part::Range(from, count)) => {
+                let size =
+                    answer.header("content-range").and_then(|range| range.rsplit_once('/')?.1.parse().ok());
+                let size = size.unwrap_or(answer.length);
+                if answer.length != count.min(size.saturating_sub(from)) {
+                    self.report(&key, &format!("has {} bytes in the range {range} of {size}", answer.length));
+                    return true;
+                }
+                Seen::Bytes { from, data: &answer.body, size }
+            }
+            (Err(AdminClientError::Refused { status: 404, code, .. }), _) if code != "NoSuchBucket" => {
+                Seen::Nothing
+            }
+            (Err(AdminClientError::Refused { status: 416, .. }), Part::Range(from, _)) => {
+                Seen::EndsBefore(from)
+            }
+            (Err(error), _) if error.is_temporary() => return false,
+            (Err(error), _) => {
+                self.report(&key, &format!("cannot be read: {error}"));
+                return true;
+            }
+        };
+        let checked = self.workload.histories(owner)[number].check(since, seen, &self.workload.content);
+        if let Err(wrong) = checked {
+            self.report(&key, &wrong.to_string());
+        }
+        true
+    }
+
+    /// Lists keys of a client from the one with the number `first`, and checks the page. False if there was no answer.
+    fn list(&mut self, owner: usize, first: usize, keys_max: &str) -> bool {
+        let since: Vec<usize> = self.workload.histories(owner).iter().map(History::certain).collect();
+        let prefix = format!("{owner:02}/");
+        // Sorts directly before the first key.
+        let after = match first.checked_sub(1) {
+            Some(before) => format!("{prefix}{before:08}"),
+            None => prefix.clone(),
+        };
+        let query =
+            [("list-type", "2"), ("prefix", &prefix), ("start-after", &after), ("max-keys", keys_max)];
+        let path = format!("/{BUCKET}");
+        let request = S3Request { method: "GET", path: &path, query: &query, ..S3Request::default() };
+        let listed = match self.send(Action::List, 0, &request) {
+            Ok(answer) => parse_page(&answer.body, &prefix),
+            Err(error) if error.is_temporary() => return false,
+            Err(error) => Err(error.to_string()),
+        };
+        match listed {
+            Ok(page) => {
+                let wrong = {
+                    let mut histories = self.workload.histories(owner);
+                    check_page(&mut histories, &since, first, &page, &self.workload.content)
+                };
+                for (number, how) in wrong {
+                    self.report(&self.key(owner, number), &format!("{how} (in a listing)"));
+                }
+            }
+            Err(what) => self.report(&format!("{BUCKET}/{prefix}"), &format!("cannot be listed: {what}")),
+        }
+        true
+    }
+
+    /// Sends a request to any node. `bytes` are written by it.
+    fn send(
+        &mut self,
+        action: Action,
+        bytes: u64,
+        request: &S3Request<'_>,
+    ) -> Result<Response, AdminClientError> {
+        let node = self.choose_node();
+        let began = Instant::now();
+        let result = self.connections[node].exchange(request);
+        if !matches!(result, Ok(_) | Err(AdminClientError::Refused { status: 404 | 416, .. })) {
+            self.connections[node].close();
+        }
+        match &result {
+            Err(error) if error.is_temporary() => self.note_error(node, error),
+            result => {
+                let read = result.as_ref().map_or(0, |answer| answer.body.len() as u64);
+                let bytes = if action == Action::Read { read } else { bytes };
+                self.workload.meter.succeeded(self.number, action, bytes, began);
+            }
+        }
+        result
+    }
+
+    fn choose_node(&mut self) -> usize {
+        let nodes = self.workload.nodes.len();
+        let (first, now) = (self.random.below(nodes as u64) as usize, Instant::now());
+        let mut others = (first..first + nodes).map(|node| node % nodes);
+        let well = others.find(|node| self.avoided_until[*node] <= now);
+        self.asked = self.only.or(well).unwrap_or(first);
+        self.asked
+    }
+
+    fn note_error(&mut self, node: usize, error: &AdminClientError) {
+        self.workload.meter.failed(error);
+        self.last_error = error.to_string();
+        self.avoided_until[node] = Instant::now() + AVOIDED;
+        thread::sleep(ERROR_PAUSE);
+    }
+
+    fn report(&self, object: &str, what: &str) {
+        let after_ms = super::meter::millis(self.workload.started.elapsed());
+        let node = format!("node {}", self.asked + 1);
+        let loss = Loss { object: object.to_owned(), what: what.to_owned(), node, after_ms };
+        self.workload.losses.lock().unwrap_or_else(PoisonError::into_inner).push(loss);
+    }
+
+    /// Bucket and key. Keys sort by their number.
+    fn key(&self, owner: usize, number: usize) -> String {
+        format!("{BUCKET}/{owner:02}/{number:08}")
+    }
+}
+
+fn bytes(content: &Content, body: Body, from: u64, to: u64) -> Vec<u8> {
+    let mut data = vec![0; (to - from) as usize];
+    let mut at = 0;
+    while at < data.len() {
+        at += content.copy(body, from + at as u64, &mut data[at..]);
+    }
+    data
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Listing {
+    is_truncated: bool,
+    #[serde(default)]
+    contents: Vec<Listed>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Listed {
+    key: String,
+    size: u64,
+}
+
+fn parse_page(document: &[u8], prefix: &str) -> Result<Page, String> {
+    let listing: Listing = quick_xml::de::from_reader(document).map_err(|error| error.to_string())?;
+    let key = |listed: &Listed| {
+        let number = listed.key.strip_prefix(prefix).and_then(|number| number.parse().ok());
+        number.map(|number| (number, listed.size)).ok_or_else(|| format!("nobody has written {}", listed.key))
+    };
+    let keys: Vec<(usize, u64)> = listing.contents.iter().map(key).collect::<Result<_, _>>()?;
+    if !keys.is_sorted_by(|(a, _), (b, _)| a < b) || (keys.is_empty() && listing.is_truncated) {
+        return Err("its keys are not in order, or an empty page says that more follow".to_owned());
+    }
+    Ok(Page { keys, is_truncated: listing.is_truncated })
+}
+
+#[cfg(test)]
+mod tests;

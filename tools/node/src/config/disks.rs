@@ -1,0 +1,124 @@
+//! Where a node's disks are: local directories, or the disks of its node in a cluster file.
+
+use super::error::ConfigError;
+use crate::cluster::ClusterFile;
+use crate::local_disks;
+use buckets_ring::Endpoint;
+use buckets_ring::endpoint::{self, EndpointError, NodeAddress};
+use std::path::{Path, PathBuf};
+
+/// The cluster file of a process, and which of its nodes the process is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeCluster {
+    pub file: ClusterFile,
+    /// This node; `None` for a gateway.
+    pub node: Option<NodeAddress>,
+}
+
+/// The settings that say where the node's disks are, as written.
+#[derive(Clone, Debug, Default)]
+pub struct DiskSettings {
+    /// Directories, as patterns.
+    pub disks: Vec<String>,
+    /// The configuration file to whose directory they are relative; `None`: to the working directory.
+    pub named_in: Option<PathBuf>,
+    pub cluster: Option<PathBuf>,
+    /// Which of its nodes this is.
+    pub node: Option<String>,
+    /// A gateway has no disks and is not one of the nodes.
+    pub gateway: bool,
+}
+
+impl DiskSettings {
+    /// The node's disks, and its cluster file if there is one. Reads the cluster file. Resolves the host names in it unless the
+    /// node is named.
+    pub fn resolve(self) -> Result<(Vec<Endpoint>, Option<NodeCluster>), ConfigError> {
+        let Some(path) = self.cluster else {
+            if self.gateway || self.node.is_some() {
+                return Err(ConfigError::WithoutCluster(if self.gateway { "gateway" } else { "node" }));
+            }
+            return Ok((directories_of(&self.disks, self.named_in.as_deref())?, None));
+        };
+        if self.gateway && self.node.is_some() {
+            return Err(ConfigError::GatewayNode);
+        }
+        let file = ClusterFile::load(&path)?;
+        if self.gateway {
+            return Ok((Vec::new(), Some(NodeCluster { file, node: None })));
+        }
+        // A node that was added after the file was written is not in it, and has to name its disks.
+        let added =
+            self.node.as_deref().filter(|_| !self.disks.is_empty()).and_then(|name| file.node_named(name));
+        let node = match added {
+            Some(node) => node,
+            None => file.own_node(self.node.as_deref())?,
+        };
+        let mut disks = file.disks_of(&node);
+        if !self.disks.is_empty() {
+            for directory in directories_of(&self.disks, self.named_in.as_deref())? {
+                let disk = at_node(&node, &directory)?;
+                if !disks.contains(&disk) {
+                    disks.push(disk);
+                }
+            }
+        }
+        Ok((file.present_disks(&node, disks), Some(NodeCluster { file, node: Some(node) })))
+    }
+}
+
+/// The endpoint of a node's directory, as other nodes name it.
+pub fn at_node(node: &NodeAddress, directory: &Endpoint) -> Result<Endpoint, EndpointError> {
+    format!("{node}{}", directory.path()).parse()
+}
+
+/// Expands patterns to local directories with absolute paths, without duplicates.
+pub fn directories(patterns: &[String]) -> Result<Vec<Endpoint>, ConfigError> {
+    directories_of(patterns, None)
+}
+
+/// The same for patterns that may be those of a configuration file.
+fn directories_of(patterns: &[String], file: Option<&Path>) -> Result<Vec<Endpoint>, ConfigError> {
+    if patterns.is_empty() {
+        return Err(ConfigError::NoDisks);
+    }
+    let mut disks: Vec<Endpoint> = Vec::new();
+    for endpoint in endpoint::expand(patterns)? {
+        if endpoint.node().is_some() {
+            return Err(ConfigError::RemoteDisk(endpoint.to_string()));
+        }
+        let path = match file {
+            Some(file) if Path::new(endpoint.path()).is_relative() => beside(file, &endpoint)?,
+            _ => absolute(Path::new(endpoint.path()))?,
+        };
+        let path = path.display().to_string();
+        let disk: Endpoint = path.parse()?;
+        // Different relative paths may have the same absolute path.
+        if disks.contains(&disk) {
+            return Err(EndpointError::Duplicate(path).into());
+        }
+        disks.push(disk);
+    }
+    Ok(disks)
+}
+
+/// The directory that a configuration file names with a relative path.
+///
+/// Errors: the working directory has another disk at this path. Former versions used that one, so the node's data may be on it.
+fn beside(file: &Path, disk: &Endpoint) -> Result<PathBuf, ConfigError> {
+    // Without `..`, which the path of a disk must not have.
+    let directory = file.with_file_name(".");
+    let directory =
+        directory.canonicalize().map_err(|error| ConfigError::Directory { path: directory, error })?;
+    let path = directory.join(disk.path());
+    if local_disks::system_dir(disk).exists()
+        && path.canonicalize().ok() != Path::new(disk.path()).canonicalize().ok()
+    {
+        let former = absolute(Path::new(disk.path()))?;
+        return Err(ConfigError::DiskInWorkingDirectory { file: file.to_owned(), path, former });
+    }
+    Ok(path)
+}
+
+pub(super) fn absolute(path: &Path) -> Result<PathBuf, ConfigError> {
+    std::path::absolute(path).map_err(|error| ConfigError::Directory { path: path.to_owned(), error })
+}

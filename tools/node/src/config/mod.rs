@@ -1,0 +1,403 @@
+//! The configuration of a node: `node.toml`, overridden by flags.
+//!
+//! Invariants: unknown names and impossible values are errors that name the file and the setting. A [`NodeConfig`] is complete and
+//! checked.
+
+mod args;
+mod disks;
+mod error;
+mod file;
+mod redirects;
+#[cfg(test)]
+mod tests;
+
+pub use args::NodeArgs;
+pub use disks::at_node;
+pub use disks::{DiskSettings, NodeCluster, directories};
+pub use error::ConfigError;
+pub use file::{ConfigFile, LimitsSection, LogFormat, LogSection, WebsitesSection};
+pub use redirects::RedirectsSection;
+
+use crate::audit::AuditSection;
+use crate::keys::credentials::{self, CREDENTIALS_FILE, CredentialsSection};
+use crate::keys::https::CertificateFiles;
+use crate::keys::master_keys::{KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
+use crate::keys::tls::{TlsFiles, TlsSection};
+use crate::telemetry::TelemetrySection;
+use crate::text::age::AgeLimit;
+use crate::text::size::ByteSize;
+use buckets_engine::map::{INLINE_BYTES_DEFAULT, INLINE_BYTES_MAX};
+use buckets_engine::node::{DAY, ScrubOptions};
+use buckets_env::real::IoSetting;
+use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
+use buckets_ring::Endpoint;
+use buckets_s3::Network;
+use buckets_s3::server::{Compatibility, Redirects};
+use disks::absolute;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::path::PathBuf;
+use std::time::Duration;
+use tracing::level_filters::LevelFilter;
+
+const LISTEN_DEFAULT: &str = ":9000";
+const LISTEN_DEV_DEFAULT: &str = "127.0.0.1:9000";
+pub const REGION_DEFAULT: &str = "us-east-1";
+/// Age at which incomplete multipart uploads are removed.
+const UPLOAD_AGE_DEFAULT: AgeLimit = AgeLimit(Some(Duration::from_secs(7 * 86_400)));
+/// How long a disk may be missing before its data is rebuilt on other disks.
+const HEAL_AFTER_DEFAULT: AgeLimit = AgeLimit(Some(Duration::from_secs(600)));
+/// Age at which small bodies move to packs: most that are deleted or replaced soon are gone by then.
+const PACK_AFTER_DEFAULT: AgeLimit = AgeLimit(Some(Duration::from_secs(180)));
+/// Time for requests in progress to finish after SIGTERM. Large uploads take minutes. `TimeoutStopSec` of the unit is longer.
+pub const SHUTDOWN_DEFAULT: Duration = Duration::from_secs(300);
+/// In which time all data of a disk is verified.
+const SCRUB_EVERY_DEFAULT: AgeLimit = AgeLimit(Some(Duration::from_secs(14 * 86_400)));
+/// How many bytes of a disk are verified per second at most.
+const SCRUB_RATE_DEFAULT: ByteSize = ByteSize(100 << 20);
+/// Most cores of one node.
+const CORES_MAX: usize = 1024;
+/// The disks of `--dev`.
+const DEV_DISKS: &str = "disk{1...4}";
+
+/// A complete, checked configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeConfig {
+    /// The configuration file, if there is one.
+    pub path: Option<PathBuf>,
+    /// Where S3 clients connect.
+    pub listen: SocketAddr,
+    /// Whether `listen` serves HTTP. If not, it is the address of `https`.
+    pub serves_http: bool,
+    /// HTTPS for S3 clients.
+    pub https: Option<HttpsConfig>,
+    /// Address that serves only `/metrics`; `None`: served at `listen`.
+    pub metrics_listen: Option<SocketAddr>,
+    /// Buckets as websites.
+    pub websites: Option<WebsitesConfig>,
+    /// Number of cores; `None`: all that this process may use.
+    pub cores: Option<usize>,
+    /// The I/O back end; `None`: as `BUCKETS_IO` says.
+    pub io: Option<IoSetting>,
+    /// This node's disks: absolute paths, or with a cluster file URLs whose paths are the directories.
+    pub disks: Vec<Endpoint>,
+    /// The folder for the logs and indexes of disks that this process formats.
+    pub fast_device: Option<PathBuf>,
+    /// Whether the disks rotate; `None`: if there is a fast device.
+    pub hard_disks: Option<bool>,
+    /// The cluster file; `None` if the deployment has local disks only.
+    pub cluster: Option<NodeCluster>,
+    /// TLS between nodes; set exactly if the cluster file says https.
+    pub tls: Option<TlsFiles>,
+    /// Memory for the caches of all cores together; `None`: follows the available memory.
+    pub cache_bytes: Option<u64>,
+    /// Region of buckets that were created without one.
+    pub region: String,
+    /// Whether signatures may name any region, because none is configured.
+    pub accepts_any_region: bool,
+    /// Domains whose subdomains are buckets.
+    pub domains: Vec<String>,
+    pub console: bool,
+    /// Address of the web console; `None`: served wherever S3 is.
+    pub console_listen: Option<SocketAddr>,
+    /// Whether requests may have the older signature version 2 in a header.
+    pub signature_v2: bool,
+    /// Whether requests may have bearer tokens or simple HMACs.
+    pub simple_signatures: bool,
+    /// Whether new buckets have access control lists if the client does not choose.
+    pub access_control_lists: bool,
+    /// Proxies whose headers name the client.
+    pub trusted_proxies: Vec<Network>,
+    /// Which downloads are redirected to the node that has their data; `None`: none.
+    pub redirects: Option<Redirects>,
+    /// Source of the master keys for server-side encryption; `None`: see [`crate::keys::master_keys::load_own`].
+    pub master_keys: Option<KeySource>,
+    /// Whether clients may send encryption keys over plain HTTP.
+    pub sse_c_over_http: bool,
+    /// Whose behaviour the node has where AWS and MinIO differ.
+    pub compatibility: Compatibility,
+    pub log_format: LogFormat,
+    /// Log level or filter.
+    pub log_level: String,
+    pub audit: AuditSection,
+    pub telemetry: Option<TelemetrySection>,
+    pub events: EventsSection,
+    pub replication: ReplicationSection,
+    /// `[openid]`, or several times `[[openid]]`
+    pub openid: Vec<OpenIdSection>,
+    pub kms: Option<KmsSection>,
+    pub ldap: Option<LdapSection>,
+    /// `[credentials]`, for [`credentials::find_or_generate`].
+    pub credentials: CredentialsSection,
+    /// File with the root credentials, used if neither the environment nor the section has them.
+    pub credentials_file: PathBuf,
+    /// Longest body that is stored beside its manifest instead of in chunks.
+    pub inline_bytes_max: usize,
+    /// Age at which incomplete multipart uploads are removed; `None`: never.
+    pub upload_age_max: Option<Duration>,
+    /// How long a disk may be missing before its data is rebuilt on other disks; `None`: only when an operator asks for it.
+    pub heal_after: Option<Duration>,
+    /// Age at which small bodies move to packs; `None`: never.
+    pub pack_after: Option<Duration>,
+    /// How often and how fast all data is verified.
+    pub scrub: ScrubOptions,
+    /// Length of a day for lifecycle rules.
+    pub lifecycle_day: Duration,
+    /// Further limits; `None` is the default of each.
+    pub limits: LimitsSection,
+    /// File with injected disk faults.
+    pub disk_faults: Option<PathBuf>,
+    /// Create and format the disks if they do not exist.
+    pub dev: bool,
+    /// Whether the node was started with `bucketsd server`, or has disks that this has formatted.
+    pub is_server: bool,
+}
+
+/// HTTPS for S3 clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpsConfig {
+    /// Address for HTTPS connections.
+    pub listen: SocketAddr,
+    /// At least one certificate with its key.
+    pub files: Vec<CertificateFiles>,
+}
+
+/// Buckets as websites.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebsitesConfig {
+    /// Address for browsers.
+    pub listen: SocketAddr,
+    /// Domains whose subdomains are the websites of buckets.
+    pub domains: Vec<String>,
+}
+
+impl NodeArgs {
+    /// Combines the flags with the configuration file, if one is named, and checks the result. `env` returns environment variables.
+    pub fn resolve(self, env: impl Fn(&str) -> Option<String>) -> Result<NodeConfig, ConfigError> {
+        let file = match &self.config {
+            Some(path) => ConfigFile::load(path)?,
+            None => ConfigFile::default(),
+        };
+        let dev = self.dev.as_deref().map(absolute).transpose()?;
+        let file = self.clone().merge(file)?;
+        let settings = match &dev {
+            Some(directory) => DiskSettings {
+                disks: vec![format!("{}/{DEV_DISKS}", directory.display())],
+                ..DiskSettings::default()
+            },
+            None => file.disk_settings(),
+        };
+        self.complete(file, settings.resolve()?, env)
+    }
+
+    /// Checks the settings, into which the flags were merged, and adds the defaults.
+    pub(crate) fn complete(
+        &self,
+        file: ConfigFile,
+        (disks, cluster): (Vec<Endpoint>, Option<NodeCluster>),
+        env: impl Fn(&str) -> Option<String>,
+    ) -> Result<NodeConfig, ConfigError> {
+        let dev = self.dev.as_deref().map(absolute).transpose()?;
+        let tls = tls_files(file.tls, cluster.as_ref())?;
+        let listen_default = if dev.is_some() { LISTEN_DEV_DEFAULT } else { LISTEN_DEFAULT };
+        if let Some(cores) = file.cores.filter(|cores| !(1..=CORES_MAX).contains(cores)) {
+            return Err(ConfigError::Cores(cores));
+        }
+        let accepts_any_region = file.region.is_none();
+        let region = file.region.unwrap_or_else(|| REGION_DEFAULT.to_owned());
+        if region.is_empty() || !region.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
+            return Err(ConfigError::Region(region));
+        }
+        let website_domains = file.websites.iter().flat_map(|websites| &websites.domains);
+        if let Some(invalid) = file.domains.iter().chain(website_domains).find(|domain| !is_domain(domain)) {
+            return Err(ConfigError::Domain(invalid.clone()));
+        }
+        let scrub_rate_max = file.limits.scrub_rate_max.unwrap_or(SCRUB_RATE_DEFAULT);
+        if scrub_rate_max.0 == 0 {
+            return Err(ConfigError::ScrubRate);
+        }
+        if let Some(percent @ (0 | 101..)) = file.limits.busy_caller_percent_min {
+            return Err(ConfigError::BusyCallerPercent(percent));
+        }
+        for (setting, count) in [
+            ("limits.connections_per_core_max", file.limits.connections_per_core_max),
+            ("limits.requests_per_core_max", file.limits.requests_per_core_max),
+            ("telemetry.one_in", file.telemetry.as_ref().and_then(|telemetry| telemetry.one_in)),
+        ] {
+            if count == Some(0) {
+                return Err(ConfigError::Zero(setting));
+            }
+        }
+        if file.limits.access_log_every == Some(AgeLimit(None)) {
+            return Err(ConfigError::AccessLogNever);
+        }
+        let inline = file.limits.inline_bytes_max.unwrap_or(ByteSize(INLINE_BYTES_DEFAULT as u64));
+        let inline_bytes_max = usize::try_from(inline.0).unwrap_or(usize::MAX);
+        if inline_bytes_max > INLINE_BYTES_MAX {
+            return Err(ConfigError::Inline(inline));
+        }
+        let credentials_file = match (&file.credentials.file, &dev) {
+            (Some(path), _) => path.clone(),
+            (None, Some(directory)) => directory.join(CREDENTIALS_FILE),
+            (None, None) => credentials::default_file(&env),
+        };
+        let listen = listen_address("listen", file.listen.as_deref().unwrap_or(listen_default))?;
+        let metrics_listen =
+            file.metrics_listen.map(|text| listen_address("metrics_listen", &text)).transpose()?;
+        let console = file.console.unwrap_or(true);
+        let console_listen = file.console_listen.filter(|_| console);
+        let console_listen =
+            console_listen.map(|text| listen_address("console_listen", &text)).transpose()?;
+        let websites = match file.websites {
+            Some(WebsitesSection { listen, domains }) => {
+                Some(WebsitesConfig { listen: listen_address("websites.listen", &listen)?, domains })
+            }
+            None => None,
+        };
+        let node = cluster.as_ref().and_then(|cluster| cluster.node.as_ref());
+        if node.is_some_and(|node| node.port == listen.port()) {
+            return Err(ConfigError::NodePort(listen.port()));
+        }
+        let https = match (file.https_listen, file.https) {
+            (None, files) if files.is_empty() => None,
+            (Some(text), files) if !files.is_empty() => {
+                Some(HttpsConfig { listen: listen_address("https_listen", &text)?, files })
+            }
+            _ => return Err(ConfigError::HttpsIncomplete),
+        };
+        let mut used = vec![Some(listen.port()), node.map(|node| node.port)];
+        let others = [
+            ("https_listen", https.as_ref().map(|https| https.listen)),
+            ("metrics_listen", metrics_listen),
+            ("console_listen", console_listen),
+            ("websites.listen", websites.as_ref().map(|websites| websites.listen)),
+        ];
+        for (setting, port) in
+            others.map(|(setting, address)| (setting, address.map(|address| address.port())))
+        {
+            match port {
+                Some(port) if port != 0 && used.contains(&Some(port)) => {
+                    return Err(ConfigError::UsedPort(setting, port));
+                }
+                port => used.push(port),
+            }
+        }
+        Ok(NodeConfig {
+            path: self.config.clone(),
+            listen,
+            serves_http: true,
+            https,
+            metrics_listen,
+            websites,
+            cores: file.cores,
+            io: file.io,
+            disks,
+            fast_device: file.fast_device,
+            hard_disks: file.hard_disks,
+            cluster,
+            tls,
+            cache_bytes: file.cache_bytes.map(|size| size.0),
+            region,
+            accepts_any_region,
+            domains: file.domains,
+            console,
+            console_listen,
+            signature_v2: file.signature_v2.unwrap_or(true),
+            simple_signatures: file.simple_signatures,
+            access_control_lists: file.access_control_lists,
+            trusted_proxies: file.trusted_proxies.into_iter().map(network).collect::<Result<_, _>>()?,
+            redirects: file.redirects.map(RedirectsSection::complete).transpose()?,
+            master_keys: match (file.master_keys, file.master_keys_command) {
+                (Some(_), Some(_)) => return Err(ConfigError::TwoKeySources),
+                (Some(path), None) => Some(KeySource::File(path)),
+                (None, Some(command)) => Some(KeySource::Command(command)),
+                (None, None) if env(MASTER_KEYS_VARIABLE).is_some() => Some(KeySource::Environment),
+                // Created at the first start.
+                (None, None) => {
+                    dev.as_ref().map(|directory| KeySource::File(directory.join(MASTER_KEYS_FILE)))
+                }
+            },
+            sse_c_over_http: file.sse_c_over_http,
+            compatibility: file.compatibility.unwrap_or_default(),
+            log_format: file.log.format.unwrap_or_default(),
+            log_level: log_filter(file.log.level)?,
+            audit: file.audit,
+            telemetry: file.telemetry,
+            events: file.events,
+            replication: file.replication,
+            openid: file.openid,
+            kms: file.kms,
+            ldap: file.ldap,
+            credentials: file.credentials,
+            credentials_file,
+            inline_bytes_max,
+            upload_age_max: file.limits.upload_age_max.unwrap_or(UPLOAD_AGE_DEFAULT).0,
+            heal_after: file.limits.heal_after.unwrap_or(HEAL_AFTER_DEFAULT).0,
+            pack_after: file.limits.pack_after.unwrap_or(PACK_AFTER_DEFAULT).0,
+            scrub: ScrubOptions {
+                every: file.limits.scrub_every.unwrap_or(SCRUB_EVERY_DEFAULT).0,
+                bytes_per_second_max: scrub_rate_max.0,
+            },
+            lifecycle_day: self.lifecycle_day.and_then(|day| day.0).unwrap_or(DAY),
+            limits: file.limits,
+            disk_faults: self.disk_faults.clone(),
+            dev: dev.is_some(),
+            is_server: false,
+        })
+    }
+}
+
+/// The three TLS files if the cluster file says https, otherwise none.
+pub(crate) fn tls_files(
+    section: TlsSection,
+    cluster: Option<&NodeCluster>,
+) -> Result<Option<TlsFiles>, ConfigError> {
+    let files = section.complete().map_err(ConfigError::TlsIncomplete)?;
+    match (files, cluster.map(|cluster| &cluster.file)) {
+        (Some(_), None) => Err(ConfigError::WithoutCluster("tls")),
+        (Some(_), Some(file)) if !file.tls => Err(ConfigError::TlsUnused(file.path.clone())),
+        (None, Some(file)) if file.tls => Err(ConfigError::TlsMissing(file.path.clone())),
+        (files, _) => Ok(files),
+    }
+}
+
+/// Whether a name is a host name. A name whose last label is a number is an IP address.
+fn is_domain(name: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+    };
+    let last = name.rsplit('.').next().unwrap_or_default();
+    name.len() <= 253 && name.split('.').all(is_label) && !last.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Errors: a part that is neither a level nor `MODULE=LEVEL`. It would be taken for the name of a module, and nothing else would be logged.
+fn log_filter(text: Option<String>) -> Result<String, ConfigError> {
+    let text = text.unwrap_or_else(|| "info".to_owned());
+    let is_known = |part: &str| part.contains('=') || part.parse::<LevelFilter>().is_ok();
+    match text.split(',').all(is_known) {
+        true => Ok(text),
+        false => Err(ConfigError::LogLevel(text)),
+    }
+}
+
+fn network(text: String) -> Result<Network, ConfigError> {
+    Network::parse(&text).ok_or(ConfigError::TrustedProxy(text))
+}
+
+fn listen_address(setting: &'static str, text: &str) -> Result<SocketAddr, ConfigError> {
+    let invalid = |what: String| ConfigError::Listen { setting, text: text.to_owned(), what };
+    if let Some(port) = text.strip_prefix(':') {
+        return port.parse::<u16>().map(every_address).map_err(|error| invalid(error.to_string()));
+    }
+    let mut addresses = text.to_socket_addrs().map_err(|error| invalid(error.to_string()))?;
+    addresses.next().ok_or_else(|| invalid("it has no address".to_owned()))
+}
+
+/// Stands for every address of this machine. A listener on that of IPv6 accepts IPv4, too, but a kernel may have no IPv6.
+pub(crate) fn every_address(port: u16) -> SocketAddr {
+    let has_v6 = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
+    let all = if has_v6 { IpAddr::V6(Ipv6Addr::UNSPECIFIED) } else { IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
+    SocketAddr::new(all, port)
+}

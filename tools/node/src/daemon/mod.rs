@@ -1,0 +1,541 @@
+//! `bucketsd`: starts a node and stops it on a signal.
+//!
+//! Invariants:
+//! - If the node cannot start, it ends with one sentence that says what is wrong and what to do, before any disk is changed.
+//! - A disk that another process uses prevents the start. Later, each core locks its disks as long as it has them open.
+//! - The port for clients is opened only when a core can answer on it.
+//! - After a signal, requests in progress are finished and disks are flushed; the exit code is 0. Only a second Ctrl-C ends the process at once.
+
+mod addresses;
+mod console;
+mod disk_faults;
+mod disks;
+mod greeting;
+mod joining;
+mod log_filter;
+mod log_writer;
+mod recent_warnings;
+mod renewal;
+mod restart;
+mod servers;
+mod sizing;
+mod systemd;
+
+use crate::audit::{AuditError, AuditWriter};
+use crate::cluster::ClusterError;
+use crate::config::{
+    ConfigError, LogFormat, NodeArgs, NodeCluster, NodeConfig, SHUTDOWN_DEFAULT, WebsitesConfig,
+};
+use crate::format::FormatDisksError;
+use crate::keys::credentials::{CredentialsError, Origin};
+use crate::keys::https::HttpsFilesError;
+use crate::keys::master_keys::{self, MASTER_KEYS_VARIABLE, MasterKeysError};
+use crate::keys::tls::TlsFilesError;
+use crate::local_disks::LockError;
+use crate::server::{self, Environment, Server, ServerError};
+use crate::status::last_answer::LastAnswer;
+use crate::status::node_admin::StoreAdminOptions;
+use crate::{random, resolve};
+use addresses::{Setting, free_address};
+use arc_swap::ArcSwap;
+use buckets_engine::format::DiskSizes;
+use buckets_engine::map::NodeMap;
+use buckets_engine::node::{self, NodeOptions};
+use buckets_engine::peers::Network;
+use buckets_engine::sizing::Sizing;
+use buckets_env::real::StartError;
+use buckets_identity::IdentityProviders;
+use buckets_integrations::{Integrations, IntegrationsError, RemoteClients, Vault, WhenFull};
+use buckets_peer::{PeerOptions, Tls};
+use buckets_ring::assembly::AssemblyError;
+use buckets_ring::endpoint::{NodeAddress, Scheme};
+use buckets_s3::server::{ConsoleFiles, Limits, Options, RootKey, Serves, Trace};
+use buckets_tls::ServedCertificates;
+use console::Files;
+use disk_faults::DiskFaultsError;
+use greeting::print_greeting;
+use joining::Joining;
+use log_writer::{LogStyle, LogWriter};
+use recent_warnings::RecentWarnings;
+use renewal::{
+    load_https, may_create_master_keys, renew, renew_https, renew_root_key, renew_secrets, root_credentials,
+    root_key, tls,
+};
+use restart::{Program, Signalled};
+use rustix::process::{Resource, getrlimit};
+use servers::{Service, Shared};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+use std::ffi::OsString;
+use std::io::IsTerminal;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+/// Limit of connections to the address of `/metrics`. Over the limit the one with the longest idle time is closed.
+const METRICS_CONNECTIONS_MAX: usize = 64;
+/// How often it is checked whether all disks are evenly full.
+const REBALANCE_EVERY: Duration = Duration::from_secs(600);
+
+#[derive(Debug, thiserror::Error)]
+pub enum DaemonError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Tls(#[from] TlsFilesError),
+    #[error(transparent)]
+    Https(#[from] HttpsFilesError),
+    #[error(transparent)]
+    Audit(#[from] AuditError),
+    /// `[events]`, `[kms]`, `[ldap]`, `[openid]`, `[replication]` or `[telemetry]`.
+    #[error(transparent)]
+    Integrations(#[from] IntegrationsError),
+    #[error(transparent)]
+    DiskFaults(#[from] DiskFaultsError),
+    #[error(transparent)]
+    MasterKeys(#[from] MasterKeysError),
+    #[error(transparent)]
+    Credentials(#[from] CredentialsError),
+    #[error(transparent)]
+    Machine(#[from] StartError),
+    #[error(transparent)]
+    Format(#[from] FormatDisksError),
+    #[error(transparent)]
+    Assembly(#[from] AssemblyError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error(transparent)]
+    Server(#[from] ServerError),
+    /// A directory cannot be written at the first start.
+    #[error("{0}")]
+    Setup(String),
+    /// Not returned: such a file system only gets a warning.
+    #[error("{} is on a file system without direct I/O (O_DIRECT): use ext4 or xfs on a disk", .0.display())]
+    NoDirectIo(std::path::PathBuf),
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    #[error(
+        "the disks of this machine belong to a deployment of {0} nodes: start with --cluster FILE, and without --disks"
+    )]
+    HasNodes(usize),
+    #[error(
+        "the cluster file names a node, but the topology on the disks of this machine has none: start with --disks instead of --cluster, \
+         and run `bucketsctl node name` (again)"
+    )]
+    NoNodeYet,
+    #[error("the deployment has no active erasure set: format disks with `bucketsctl format`")]
+    NoSets,
+    #[error("cannot listen on {address}: {error}; {advice}")]
+    Listen { address: SocketAddr, error: std::io::Error, advice: String },
+    /// Root would leave files on the disk that the service cannot open.
+    #[error(
+        "bucketsd runs as root, but {} belongs to user {owner}: run `systemctl start bucketsd`, or start it as that user",
+        disk.display()
+    )]
+    ForeignDisk { disk: PathBuf, owner: u32 },
+    #[error("a core cannot start: {0}")]
+    Core(std::io::Error),
+    #[error("bucketsd cannot restart itself: {0}; start it again")]
+    Restart(std::io::Error),
+    #[error("log level: {0}")]
+    Log(String),
+}
+
+/// Runs a node until a signal ends it.
+pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
+    run_node(args.resolve(|name| std::env::var(name).ok())?, None)
+}
+
+/// The same for `bucketsd server`, with the result of [`server::server_arguments`]. `--help` and invalid flags end the process.
+pub fn run_server(arguments: Vec<OsString>) -> Result<(), DaemonError> {
+    let names: Vec<String> = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect();
+    match Server::configure(arguments, &Environment::load(&|name| std::env::var(name).ok())?, &names) {
+        Ok((server, config)) => run_node(config, Some(&server)),
+        Err(ServerError::Usage(error)) => error.exit(),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), DaemonError> {
+    let program = Program::running();
+    let trace = Arc::<Trace>::default();
+    start_log(&config, trace.clone())?;
+    let io = buckets_env::real::choose_io(config.io)?;
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        "starting with {}, because {}",
+        io.backend,
+        io.reason
+    );
+    if !std::io::stderr().is_terminal() {
+        // A reload during the start would kill the process. It reads the newest files anyway.
+        signal_hook::flag::register(SIGHUP, Arc::default()).map_err(DaemonError::Core)?;
+    }
+    let is_starting = Arc::new(AtomicBool::new(true));
+    if let Some(server) = server {
+        // The first start may wait for long, and the first process of a container ignores signals that it does not handle.
+        for signal in [SIGTERM, SIGINT] {
+            signal_hook::flag::register_conditional_shutdown(signal, 0, is_starting.clone())
+                .map_err(DaemonError::Core)?;
+        }
+        server.prepare(&mut config)?;
+    }
+    let tls = tls(&config)?;
+    let joining = Joining::of(&config);
+    if let (Some(_), Some(cluster)) = (&joining, &mut config.cluster) {
+        tracing::warn!(
+            "this node runs as a gateway until other nodes know its disks: new ones have to be added (`bucketsctl set add` or `disk add`)"
+        );
+        cluster.node = None;
+    }
+    let certificates = config.https.as_ref().map(|https| load_https(&https.files)).transpose()?;
+    if let Some(path) = &config.disk_faults {
+        disk_faults::watch(path.clone())?;
+    }
+    let (assembly, locks) = disks::open(&config)?;
+    addresses::choose(&mut config)?;
+    if let Some(server) = server {
+        server.adopt(&mut config, &assembly)?;
+    }
+    disks::adopt_master_key(&mut config, &assembly);
+    disks::adopt_fast_device(&mut config, &assembly);
+    let (root, origin) = match server.and_then(|server| server.root.clone()) {
+        Some(root) => (root, Origin::MinioEnvironment),
+        None => root_credentials(&config, config.cluster.as_ref().map(|cluster| &cluster.file.credentials))?,
+    };
+    let root_key = Arc::new(ArcSwap::from_pointee(root_key(&root)));
+
+    let (cores, sizing) = sizing::choose(&config);
+    // Without a cluster file this is the only node. It may have a name already.
+    let own = match &config.cluster {
+        Some(cluster) => Some(cluster.node.clone().unwrap_or_else(gateway_address)),
+        None => assembly.topology.only_node().cloned(),
+    };
+    let map = NodeMap::new(&assembly, own.as_ref(), cores, config.inline_bytes_max);
+    let map = Arc::new(map.ok_or(DaemonError::NoSets)?);
+    let network = match &config.cluster {
+        Some(cluster) => Some(network(cluster, &map, tls.clone())?),
+        None => None,
+    };
+    for name in config.redirects.iter().flat_map(|redirects| redirects.urls.keys()) {
+        if !map.nodes().any(|(_, node)| node.name == *name) {
+            tracing::warn!(node = %name, "redirects.urls names a node that the deployment does not have");
+        }
+    }
+    let options = node_options(&config, &origin, sizing)?;
+    let event_targets = config.events.start()?;
+    let replication = config.replication.start()?;
+    let audit = config.audit.start(&map.own_node().name)?;
+    let spans =
+        config.telemetry.as_ref().map(|telemetry| telemetry.start(&map.own_node().name)).transpose()?;
+    let identity_providers: Arc<dyn IdentityProviders> =
+        Arc::new(Integrations::start(&config.openid, config.ldap.as_ref())?);
+    // From here on, signals no longer kill the process.
+    let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(DaemonError::Core)?;
+    is_starting.store(false, Ordering::SeqCst);
+    // SIGHUP reloads certificates, root's keys and the deployment's secret, and opens the audit log again. Without these, a process on a
+    // terminal ends with the terminal.
+    let has_files = network.is_some() || certificates.is_some() || audit.is_some();
+    if has_files || !std::io::stderr().is_terminal() {
+        signals.add_signal(SIGHUP).map_err(DaemonError::Core)?;
+    }
+    let s3_options = Options {
+        audit: audit.as_ref().map(|writer| writer.log.clone()),
+        identity_providers: Some(identity_providers),
+        process: Some(Arc::new(Signalled(signals.handle()))),
+        event_targets,
+        replication,
+        trace,
+        spans,
+        ..server_options(&config, &root_key, cores, &options.sizing)
+    };
+    let shared = Shared {
+        services: services(&config, certificates.as_ref(), s3_options),
+        shutdown: config
+            .limits
+            .shutdown_seconds_max
+            .map_or(SHUTDOWN_DEFAULT, |seconds| Duration::from_secs(seconds.into())),
+        node_admin: StoreAdminOptions {
+            last_status: LastAnswer::default(),
+            tls: tls.clone(),
+            https: certificates.clone(),
+            is_joining: joining.is_some(),
+        },
+    };
+    let running = servers::start(map.clone(), &options, network.as_ref(), shared)?;
+    // The cores share these locks now. They release that of a disk that has failed, so that it can be unmounted.
+    drop(locks);
+    if config.is_server {
+        server::copy_to_new_disks(map.clone()).map_err(DaemonError::Core)?;
+    }
+    if let Some(joining) = &joining {
+        joining.watch(map.clone(), signals.handle()).map_err(DaemonError::Core)?;
+    }
+    tracing::info!(
+        deployment = %assembly.deployment,
+        disks = assembly.members.len(),
+        absent = map.disks_of(map.own).filter(|(_, disk)| !disk.is_member).count(),
+        nodes = map.node_count(),
+        cores,
+        node_tls = config.tls.is_some(),
+        address = %config.listen,
+        https = config.https.as_ref().map(|https| tracing::field::display(https.listen)),
+        websites = config.websites.as_ref().map(|websites| tracing::field::display(websites.listen)),
+        "serving S3"
+    );
+    if server.is_none_or(|server| !server.is_quiet) || matches!(origin, Origin::Generated(_)) {
+        print_greeting(&config, &root, &origin);
+    }
+    systemd::notify_started();
+    // Ends with a signal, or without one if the node is to restart.
+    let signal = loop {
+        match signals.forever().next() {
+            Some(SIGHUP) => reload(
+                &config,
+                tls.as_ref(),
+                certificates.as_ref(),
+                (origin != Origin::MinioEnvironment).then_some(&root_key),
+                network.as_ref(),
+                audit.as_ref(),
+            ),
+            other => break other,
+        }
+    };
+    tracing::info!("stopping: finishing requests in progress and flushing disks");
+    // A second Ctrl-C does not wait for the requests. What was acknowledged is flushed.
+    let impatient = Arc::new(AtomicBool::new(true));
+    if let Err(error) = signal_hook::flag::register_conditional_shutdown(SIGINT, 1, impatient) {
+        tracing::debug!(%error, "a second Ctrl-C will not end the process");
+    }
+    running.stop();
+    if let Some(writer) = audit {
+        writer.end();
+    }
+    if signal.is_some() || signals.pending().any(|signal| signal != SIGHUP) {
+        return Ok(());
+    }
+    if let Some(joining) = joining {
+        joining.save(&map.topology()).map_err(DaemonError::Restart)?;
+    }
+    tracing::info!("restarting");
+    Err(DaemonError::Restart(program.execute()))
+}
+
+fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<NodeOptions, DaemonError> {
+    Ok(NodeOptions {
+        cache_bytes: config
+            .cache_bytes
+            .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
+            .or(sizing.cache_bytes()),
+        // They should fit into a memtable.
+        unpacked_bytes_max: sizing.of_core(node::UNPACKED_BYTES_MAX, 1),
+        sizing,
+        disk_sizes: match &config.cluster {
+            Some(cluster) => cluster.file.disk_sizes,
+            None if config.dev => DiskSizes::Dev,
+            None if config.is_server => DiskSizes::OnDemand,
+            None => DiskSizes::Full,
+        },
+        hard_disks: config.hard_disks == Some(true),
+        upload_age_max: config.upload_age_max,
+        heal_after: config.heal_after,
+        pack_after: config.pack_after,
+        rebalance_every: Some(REBALANCE_EVERY),
+        scrub: config.scrub,
+        lifecycle_day: config.lifecycle_day,
+        versions: node::VERSIONS,
+        limits: buckets_engine::limits::Limits::USUAL,
+        master_keys: match &config.master_keys {
+            Some(source) => Some(master_keys::load(source, config.dev)?),
+            None => {
+                let creates = may_create_master_keys(config, origin);
+                let own = master_keys::load_own(&config.credentials_file, creates)?;
+                if own.is_none() && config.cluster.is_none() {
+                    tracing::info!(
+                        "without a master key, requests for encrypted objects are refused: set {MASTER_KEYS_VARIABLE} or master_keys"
+                    );
+                }
+                own
+            }
+        },
+        key_service: match &config.kms {
+            Some(kms) => Some(Arc::new(Vault::start(kms)?)),
+            None => None,
+        },
+        remotes: Some(Arc::new(RemoteClients::start()?)),
+        events_waiting_max: node::EVENTS_WAITING_MAX,
+        drops_events: config.events.when_full == WhenFull::Drop,
+        maintains: true,
+    })
+}
+
+/// After SIGHUP: reads keys and certificates again, and opens the audit log again. `root_key`: `None` if only a restart changes it.
+fn reload(
+    config: &NodeConfig,
+    tls: Option<&Tls>,
+    certificates: Option<&ServedCertificates>,
+    root_key: Option<&ArcSwap<RootKey>>,
+    network: Option<&Network>,
+    audit: Option<&AuditWriter>,
+) {
+    if let Some(tls) = tls {
+        renew(config, tls);
+    }
+    if let (Some(https), Some(certificates)) = (&config.https, certificates) {
+        renew_https(&https.files, certificates);
+    }
+    if let Some(root_key) = root_key {
+        renew_root_key(config, root_key);
+    }
+    if let (Some(cluster), Some(network)) = (&config.cluster, network) {
+        renew_secrets(cluster, &network.secrets);
+    }
+    if let Some(writer) = audit {
+        writer.log.reopen();
+    }
+}
+
+/// A gateway has no address in the cluster file, and a new name after each start.
+fn gateway_address() -> NodeAddress {
+    let host = format!("gateway-{}", hex::encode(random::bytes::<8>()));
+    NodeAddress { scheme: Scheme::Http, host, port: 0 }
+}
+
+/// The connections to other nodes.
+fn network(cluster: &NodeCluster, map: &Arc<NodeMap>, tls: Option<Tls>) -> Result<Network, DaemonError> {
+    let listen = match &cluster.node {
+        Some(node) => {
+            let address = resolve::own_address(&map.own_node().name, node.port);
+            let address = free_address(address, Setting::OfClusterFile)?;
+            tracing::info!(%address, "listening for other nodes");
+            Some(address)
+        }
+        None => None,
+    };
+    resolve::start(map.clone()).map_err(DaemonError::Core)?;
+    Ok(Network {
+        listen,
+        secrets: cluster.file.secrets.clone().into(),
+        options: PeerOptions { tls, ..PeerOptions::default() },
+    })
+}
+
+fn start_log(config: &NodeConfig, trace: Arc<Trace>) -> Result<(), DaemonError> {
+    let filter = tracing_subscriber::EnvFilter::try_new(log_filter::directives(&config.log_level))
+        .map_err(|error| DaemonError::Log(error.to_string()))?;
+    let style = match config.log_format {
+        LogFormat::Json => LogStyle::Json,
+        LogFormat::Human if std::io::stderr().is_terminal() => LogStyle::Coloured,
+        LogFormat::Human => LogStyle::Plain,
+    };
+    let writer = Mutex::new(LogWriter::new(std::io::stderr(), style));
+    // The writer could not tell the colours of the subscriber from those in a client's text.
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(writer);
+    // This fails only in tests, where the log is initialized already.
+    let _ = match config.log_format {
+        LogFormat::Json => log.json().finish().with(RecentWarnings(trace)).try_init(),
+        LogFormat::Human => log.finish().with(RecentWarnings(trace)).try_init(),
+    };
+    Ok(())
+}
+
+/// How many connections each of so many servers may have. Clients get at most half of the files that this process may open: its disks and the
+/// connections to other nodes need the others.
+fn connections_max(wanted: usize, open_files: Option<u64>, servers: usize) -> usize {
+    let possible = open_files.map_or(usize::MAX, |files| usize::try_from(files / 2).unwrap_or(usize::MAX));
+    wanted.min((possible / servers).max(1))
+}
+
+fn server_options(
+    config: &NodeConfig,
+    root_key: &Arc<ArcSwap<RootKey>>,
+    cores: usize,
+    sizing: &Sizing,
+) -> Options {
+    let serves = if config.metrics_listen.is_some() { Serves::AllButMetrics } else { Serves::Everything };
+    let domains = config.domains.clone();
+    let mut options = Options {
+        root_key: root_key.clone(),
+        region: config.region.clone(),
+        accepts_any_region: config.accepts_any_region,
+        domains,
+        accepts_signature_v2: config.signature_v2,
+        accepts_simple_signatures: config.simple_signatures,
+        trusted_proxies: config.trusted_proxies.clone(),
+        redirects: config.redirects.clone(),
+        accepts_sse_c_over_http: config.sse_c_over_http,
+        new_buckets_have_acls: config.access_control_lists,
+        compatibility: config.compatibility,
+        serves,
+        limits: sizing::limits(sizing, cores),
+        console: config.console.then(|| Arc::new(Files) as Arc<dyn ConsoleFiles>),
+        ..Options::default()
+    };
+    if let Some(connections) = config.limits.connections_per_core_max {
+        options.limits.connections_max = connections as usize;
+    }
+    let open_files = getrlimit(Resource::Nofile).current;
+    // Those of websites and of the console have addresses of their own.
+    let per_core = 1 + usize::from(config.websites.is_some()) + usize::from(config.console_listen.is_some());
+    options.limits.connections_max =
+        connections_max(options.limits.connections_max, open_files, cores * per_core);
+    if let Some(requests) = config.limits.requests_per_core_max {
+        options.limits.in_flight_max = requests as usize;
+    }
+    if let Some(percent) = config.limits.busy_caller_percent_min {
+        options.limits.busy_caller_percent_min = percent;
+    }
+    if let Some(every) = config.limits.access_log_every.and_then(|every| every.0) {
+        options.limits.access_log_every = every;
+    }
+    options
+}
+
+/// The servers of each core: those with an address of their own, and at the end that for S3, with `options`.
+fn services(
+    config: &NodeConfig,
+    certificates: Option<&ServedCertificates>,
+    mut options: Options,
+) -> Vec<Service> {
+    let mut services = Vec::new();
+    if let Some(address) = config.metrics_listen {
+        let limits = Limits { connections_max: METRICS_CONNECTIONS_MAX, ..Limits::default() };
+        // It serves the metrics of the log, too.
+        let audit = options.audit.clone();
+        let options = Options { serves: Serves::Metrics, limits, audit, ..Options::default() };
+        services.push(Service { options, addresses: vec![(address, None)] });
+    }
+    if let Some(WebsitesConfig { listen, domains }) = config.websites.clone() {
+        // Their pages may do everything: no console has their address.
+        let options =
+            Options { serves: Serves::Websites, domains, console: None, redirects: None, ..options.clone() };
+        services.push(Service { options, addresses: vec![(listen, None)] });
+    }
+    if let Some(address) = config.console_listen {
+        // Its pages call S3 where they come from. If there are certificates, passwords are not sent without them.
+        let addresses = vec![(address, certificates.cloned())];
+        services.push(Service { options: Options { redirects: None, ..options.clone() }, addresses });
+        options.console = None;
+    }
+    let mut addresses = Vec::from_iter(config.serves_http.then_some((config.listen, None)));
+    addresses.extend(config.https.as_ref().map(|https| (https.listen, certificates.cloned())));
+    services.push(Service { options, addresses });
+    services
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_leave_half_of_the_open_files_to_disks_and_nodes() {
+        assert_eq!(connections_max(8192, Some(1 << 20), 16), 8192);
+        assert_eq!(connections_max(8192, Some(4096), 4), 512);
+        assert_eq!(connections_max(8192, None, 4), 8192);
+        assert_eq!(connections_max(8192, Some(64), 64), 1);
+    }
+}

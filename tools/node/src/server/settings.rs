@@ -1,0 +1,179 @@
+//! Combines the flags, MinIO's variables and the configuration file, in this order of precedence. Writes nothing.
+
+use super::args::ServerArgs;
+use super::environment::Environment;
+use super::error::ServerError;
+use super::layout::Layout;
+use super::{certificates, unused_variables};
+use crate::config::{ConfigFile, HttpsConfig, LogFormat, NodeConfig};
+use crate::keys::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARIABLE};
+use crate::keys::https::CertificateFiles;
+use crate::keys::tls::TlsSection;
+use buckets_s3::server::Compatibility;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+/// The settings of `bucketsd server` that its [`NodeConfig`] does not have yet.
+#[derive(Debug)]
+pub struct Server {
+    /// Root's keys, if they come from MinIO's variables.
+    pub(crate) root: Option<Credentials>,
+    pub(crate) is_quiet: bool,
+    pub(super) layout: Layout,
+    /// A cluster file to use instead of the one in the folders.
+    pub(super) cluster: Option<PathBuf>,
+    pub(super) node: Option<String>,
+    pub(super) tls: TlsSection,
+    /// For the log, which does not exist yet.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Server {
+    /// The configuration has no disks before [`Server::prepare`]. `names`: all variables of the process.
+    pub(crate) fn configure(
+        arguments: Vec<OsString>,
+        environment: &Environment<'_>,
+        names: &[String],
+    ) -> Result<(Server, NodeConfig), ServerError> {
+        let args = ServerArgs::of(environment.words("MINIO_OPTS")?, arguments)?;
+        let mut warnings = unused_variables::warnings(environment, names);
+        if args.anonymous {
+            warnings.push(
+                "--anonymous is ignored: logs never contain secret keys, but may name buckets and hosts"
+                    .to_owned(),
+            );
+        }
+        let mut file = args.node.clone().merge(settings_of(&args, environment)?)?;
+        let patterns = patterns(&args, &file, environment, &mut warnings)?;
+        let (cluster, node, tls) = (file.cluster.take(), file.node.take(), std::mem::take(&mut file.tls));
+        let mut config = args.node.complete(file, (Vec::new(), None), |name| environment.of_process(name))?;
+        config.is_server = true;
+        let layout = Layout::parse(&patterns, config.listen.port(), args.node_port_offset, environment)?;
+        let has_own_keys = [ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE]
+            .iter()
+            .any(|name| environment.of_process(name).is_some_and(|key| !key.is_empty()));
+        let root = environment.root()?;
+        if has_own_keys && root.is_some() {
+            warnings.push(format!(
+                "MinIO's variables for root's keys are ignored, because {ACCESS_KEY_VARIABLE} is set"
+            ));
+        }
+        let root = root.filter(|_| !has_own_keys);
+        let mut server = Server { root, is_quiet: args.quiet, layout, cluster, node, tls, warnings };
+        server.use_certificates(&args, environment, &mut config)?;
+        Ok((server, config))
+    }
+
+    fn use_certificates(
+        &mut self,
+        args: &ServerArgs,
+        environment: &Environment<'_>,
+        config: &mut NodeConfig,
+    ) -> Result<(), ServerError> {
+        match (certificates_of(args, environment)?, &args.certs_dir) {
+            (Some((folder, _)), _) if config.https.is_some() => {
+                let what = format!(
+                    "with the certificates in {}, --address serves HTTPS; remove one of them",
+                    folder.display()
+                );
+                return Err(ServerError::setting("https_listen", what));
+            }
+            (Some((folder, files)), _) => {
+                if self.layout.is_https {
+                    self.tls = self.tls.clone().or(certificates::between_nodes(&folder, &files[0]));
+                }
+                config.https = Some(HttpsConfig { listen: config.listen, files });
+                config.serves_http = false;
+            }
+            (None, _) if self.layout.is_https && self.tls == TlsSection::default() => {
+                let what = "URLs with https need a folder with public.crt and private.key";
+                return Err(ServerError::setting("--certs-dir", what));
+            }
+            // MinIO's Helm chart names the folder even without TLS.
+            (None, Some(folder)) => self.warnings.push(format!(
+                "--certs-dir: {} has no public.crt, so clients use plain HTTP",
+                folder.display()
+            )),
+            (None, None) => {}
+        }
+        Ok(())
+    }
+}
+
+/// The configuration file, with what MinIO's flags and variables say.
+fn settings_of(args: &ServerArgs, environment: &Environment<'_>) -> Result<ConfigFile, ServerError> {
+    let mut file = args.node.config.as_deref().map(ConfigFile::load).transpose()?.unwrap_or_default();
+    if file.gateway {
+        return Err(ServerError::setting("gateway", "it cannot be used with `server`; remove one of them"));
+    }
+    file.listen = args.address.clone().or(environment.get("MINIO_ADDRESS")).or(file.listen);
+    file.console_listen =
+        args.console_address.clone().or(environment.get("MINIO_CONSOLE_ADDRESS")).or(file.console_listen);
+    file.console = environment.switch("MINIO_BROWSER")?.or(file.console);
+    file.region = environment.region().or(file.region);
+    if let Some(domains) = environment.get("MINIO_DOMAIN") {
+        file.domains = domains.split(',').map(|domain| domain.trim().to_owned()).collect();
+    }
+    file.compatibility.get_or_insert(Compatibility::Minio);
+    if args.json {
+        file.log.format = Some(LogFormat::Json);
+    }
+    if args.quiet {
+        file.log.level = Some("warn".to_owned());
+    }
+    Ok(file)
+}
+
+/// The folders. As at MinIO, the variable wins: the default command of an image names a folder, too.
+fn patterns(
+    args: &ServerArgs,
+    file: &ConfigFile,
+    environment: &Environment<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<String>, ServerError> {
+    let base = file.disks_named_in.as_deref().and_then(Path::parent).unwrap_or(Path::new(""));
+    let configured = |disk: &String| match disk.contains("://") {
+        true => disk.clone(),
+        false => base.join(disk).display().to_string(),
+    };
+    let given = match args.folders.is_empty() {
+        true => file.disks.iter().map(configured).collect(),
+        false => args.folders.clone(),
+    };
+    let volumes = environment.words("MINIO_VOLUMES")?;
+    if volumes.is_empty() {
+        return Ok(given);
+    }
+    if !given.is_empty() && given != volumes {
+        warnings.push(format!("{} is not used, because MINIO_VOLUMES is set", given.join(" ")));
+    }
+    Ok(volumes)
+}
+
+/// The folder of certificates and what it has. `None` if it has none.
+fn certificates_of(
+    args: &ServerArgs,
+    environment: &Environment<'_>,
+) -> Result<Option<(PathBuf, Vec<CertificateFiles>)>, ServerError> {
+    let named = args.certs_dir.clone().or_else(|| Some(args.config_dir.as_ref()?.join("certs")));
+    let default =
+        || Some(Path::new(&environment.get("HOME")?).join(".minio/certs")).filter(|folder| folder.is_dir());
+    let Some(folder) = named.or_else(default) else { return Ok(None) };
+    let files = certificates::find(&folder)?;
+    Ok((!files.is_empty()).then_some((folder, files)))
+}
+
+/// How a command reaches a node that was started with the same variables.
+pub struct LocalAccess {
+    pub root: Credentials,
+    pub listen: Option<String>,
+    pub region: Option<String>,
+}
+
+/// `None` without MinIO's variables for root's keys.
+pub fn local_access(environment: &Environment<'_>) -> Result<Option<LocalAccess>, ServerError> {
+    let Some(root) = environment.root()? else { return Ok(None) };
+    let args = ServerArgs::of(environment.words("MINIO_OPTS")?, Vec::new())?;
+    let listen = args.address.or(args.node.listen).or(environment.get("MINIO_ADDRESS"));
+    Ok(Some(LocalAccess { root, listen, region: args.node.region.or(environment.region()) }))
+}

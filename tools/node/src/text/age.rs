@@ -1,0 +1,102 @@
+//! Ages in configuration files and flags: `7d`, `36h`, `never`. Durations in texts: `1 h 30 min`. The present time.
+
+use serde::{Deserialize, Deserializer, de};
+use std::fmt;
+use std::str::FromStr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The age at which something is done; `None`: never.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AgeLimit(pub Option<Duration>);
+
+/// The text is not an age.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{0}` is not an age; write a number above 0 with d, h, min or s, for example 7d, or never")]
+pub struct AgeLimitError(String);
+
+const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)];
+
+/// Ages are multiplied, added to times and counted in milliseconds. None of that overflows up to here.
+const SECONDS_MAX: u64 = 1_000 * 365 * 86_400;
+
+impl FromStr for AgeLimit {
+    type Err = AgeLimitError;
+
+    fn from_str(text: &str) -> Result<AgeLimit, AgeLimitError> {
+        let trimmed = text.trim();
+        if trimmed == "never" {
+            return Ok(AgeLimit(None));
+        }
+        let parse = || {
+            let split = trimmed.find(|c: char| !c.is_ascii_digit())?;
+            let (number, unit) = trimmed.split_at(split);
+            let (_, seconds) = UNITS.into_iter().find(|(name, _)| *name == unit.trim_start())?;
+            // Zero could mean "at once" or "never".
+            number.parse::<u64>().ok()?.checked_mul(seconds).filter(|age| (1..=SECONDS_MAX).contains(age))
+        };
+        let seconds = parse().ok_or_else(|| AgeLimitError(text.to_owned()))?;
+        Ok(AgeLimit(Some(Duration::from_secs(seconds))))
+    }
+}
+
+impl<'de> Deserialize<'de> for AgeLimit {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<AgeLimit, D::Error> {
+        struct Visitor;
+        impl de::Visitor<'_> for Visitor {
+            type Value = AgeLimit;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("an age such as \"7d\", or \"never\"")
+            }
+            fn visit_i64<E: de::Error>(self, number: i64) -> Result<AgeLimit, E> {
+                number.to_string().parse().map_err(E::custom)
+            }
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<AgeLimit, E> {
+                text.parse().map_err(E::custom)
+            }
+        }
+        deserializer.deserialize_any(Visitor)
+    }
+}
+
+/// The time now.
+pub fn unix_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// A duration as people say it.
+pub fn duration(seconds: u64) -> String {
+    let (days, hours, minutes) = (seconds / 86400, seconds / 3600 % 24, seconds / 60 % 60);
+    match (days, hours, minutes) {
+        (0, 0, 0) => format!("{seconds} s"),
+        (0, 0, _) => format!("{minutes} min {} s", seconds % 60),
+        (0, _, _) => format!("{hours} h {minutes} min"),
+        _ => format!("{days} d {hours} h"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_short() {
+        let table = [(59, "59 s"), (61, "1 min 1 s"), (3700, "1 h 1 min"), (90_000, "1 d 1 h")];
+        for (seconds, text) in table {
+            assert_eq!(duration(seconds), text);
+        }
+    }
+
+    #[test]
+    fn ages_are_parsed() {
+        for (text, seconds) in [("7d", 604_800), ("36h", 129_600), ("5 min", 300), ("90s", 90)] {
+            assert_eq!(text.parse(), Ok(AgeLimit(Some(Duration::from_secs(seconds)))), "{text}");
+        }
+        assert_eq!("never".parse(), Ok(AgeLimit(None)));
+        for zero in ["0", "0s", "0d"] {
+            assert!(zero.parse::<AgeLimit>().is_err(), "{zero}");
+        }
+        for text in ["", "7", "d", "-1d", "1.5d", "7m", "7 days", "99999999999999d", "999999999999999999d"] {
+            assert!(text.parse::<AgeLimit>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Keeps what users and other servers have written from acting on the terminal of an operator.
+//!
+//! What must hold:
+//! - Everything that the programs print passes [`Escaped`], or [`line`] or [`document`].
+//! - One `writeln!` is one line. A line feed within it is shown as `\n`, so that no name can add a line that looks like one of ours.
+//! - JSON keeps its value.
+
+use crate::random;
+use std::fmt::{self, Display};
+use std::io::{self, Write};
+use std::sync::LazyLock;
+
+/// Stands for ESC in the colours of this process. Others cannot guess it, so their texts cannot have colours.
+static OWN_ESC: LazyLock<String> = LazyLock::new(|| format!("\x1b{}", hex::encode(random::bytes::<8>())));
+
+/// Whether a character controls a terminal, ends a line, changes the direction of the text, or is an invisible mark.
+fn is_escaped(character: char) -> bool {
+    let is_direction = matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    character.is_control()
+        || is_direction
+        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{200b}' | '\u{feff}')
+}
+
+/// A text that [`line`] shows with the attributes of this SGR code, for example 31 for red.
+pub fn coloured(code: u8, text: &str) -> String {
+    let esc = &*OWN_ESC;
+    format!("{esc}[{code}m{text}{esc}[m")
+}
+
+/// A text as it is shown within one line, with `\n`, `\u{1b}` and so on.
+pub fn line(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for (at, piece) in text.split(OWN_ESC.as_str()).enumerate() {
+        if at > 0 {
+            shown.push('\x1b');
+        }
+        for character in piece.chars() {
+            match is_escaped(character) {
+                true => shown.extend(character.escape_default()),
+                false => shown.push(character),
+            }
+        }
+    }
+    shown
+}
+
+/// JSON or a script as it is shown: it keeps its line feeds and tabs, and other characters are escaped as in JSON.
+pub fn document(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_escaped(character) && !matches!(character, '\n' | '\t') {
+            true => shown += &format!("\\u{:04x}", u32::from(character)),
+            false => shown.push(character),
+        }
+    }
+    shown
+}
+
+/// Output for people. What `write!` and `writeln!` write is a [`line`]; bytes are a [`document`].
+pub struct Escaped<W>(pub W);
+
+impl<W: Write> Write for Escaped<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_all(document(&String::from_utf8_lossy(bytes)).as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn write_fmt(&mut self, text: fmt::Arguments<'_>) -> io::Result<()> {
+        let text = text.to_string();
+        let shown = text.strip_suffix('\n').map_or_else(|| line(&text), |text| line(text) + "\n");
+        self.0.write_all(shown.as_bytes())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// Writes a line to standard error. If that is closed, nobody reads it.
+pub fn tell(text: impl Display) {
+    let _ = writeln!(Escaped(io::stderr()), "{text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::written;
+
+    const HOSTILE: &str = "a\x1b[31m\r\n\t\x07\x7f\u{9b}2J\u{85}\u{202e}\u{2066}\u{2028}z\n";
+
+    #[test]
+    fn a_name_neither_controls_the_terminal_nor_adds_a_line() {
+        let shown = r"a\u{1b}[31m\r\n\t\u{7}\u{7f}\u{9b}2J\u{85}\u{202e}\u{2066}\u{2028}z\n";
+        assert_eq!(written(|out| writeln!(out, "rule {HOSTILE}")), format!("rule {shown}\n"));
+        let ordinary = "Anna's \"grün\" e\u{301} 写真 👩\u{200d}💻 C:\\new";
+        assert_eq!(line(ordinary), ordinary);
+    }
+
+    #[test]
+    fn only_our_own_colours_are_shown() {
+        assert_eq!(line(&coloured(32, "safe\x1b[m")), "\x1b[32msafe\\u{1b}[m\x1b[m");
+    }
+
+    #[test]
+    fn json_keeps_its_value() {
+        let value = serde_json::json!({ HOSTILE: [HOSTILE] });
+        let text = written(|out| Ok(serde_json::to_writer_pretty(out, &value)?));
+        assert!(text.is_ascii() && !text.contains(['\x1b', '\x7f']), "{text:?}");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), value);
+    }
+}

@@ -1,0 +1,5 @@
+//! What a change of the topology would move, and which failures it survives.
+
+pub mod change;
+pub mod node_loss;
+pub mod recode;

@@ -165,6 +165,10 @@ impl Change {
             {
                 self.add_former_body(version);
             }
+            // A fork may have inherited the same id under several keys.
+            Body::Chunked(parts) if version.is_null && parts.len() == 1 && parts[0].borrowed.is_some() => {
+                self.add_former_body(version);
+            }
             _ => self.add_garbage(version.object, version.parts()),
         }
     }

@@ -8,6 +8,7 @@
 //! - While other sites have the bucket, a new version gets a stamp as its order, and each change is told to them in its batch.
 //! - The versions of a key are changed only under its latch.
 
+mod by_id;
 mod lending;
 mod preserved;
 mod remote;
@@ -195,29 +196,6 @@ impl Key<'_> {
     pub(super) async fn has_body(&self, object: ObjectId, order: u64) -> Result<bool, Refusal> {
         let body = self.read(&self.body_row(order)).await?;
         Ok(body.is_some_and(|body| body.starts_with(object.as_bytes())))
-    }
-
-    /// A version by the id of the write that created it.
-    pub(super) async fn version_of_write(&self, object: ObjectId) -> Result<Option<FoundVersion>, Refusal> {
-        let not_current = match self.current().await {
-            Ok(Some(manifest)) if manifest.object == object => {
-                return Ok(Some(FoundVersion { manifest, is_current: true }));
-            }
-            // If that record is damaged, the noncurrent versions are still found.
-            current => current.map(|_| None),
-        };
-        // Where row `w` is for most versions, and for migrated ones.
-        let rows_for = |any_order| rows::orders_of(self.bucket, self.key.as_bytes(), object, any_order);
-        for row in rows_for(0).chain(rows_for(MIGRATED_ORDERS.start)) {
-            let Some(order) = self.read_order(&row).await? else { continue };
-            // Without the key's latch, another version may have the number meanwhile.
-            if let Some(manifest) =
-                self.read_manifest(&self.noncurrent_row(order)).await?.filter(|found| found.object == object)
-            {
-                return Ok(Some(FoundVersion { manifest, is_current: false }));
-            }
-        }
-        not_current
     }
 
     async fn read_order(&self, row: &Bytes) -> Result<Option<u64>, Refusal> {

@@ -16,6 +16,7 @@ mod hard_disks;
 mod joins;
 mod key_service;
 mod lifecycle;
+mod lost_order_rows;
 mod model;
 mod models;
 mod moves_under_load;

@@ -252,8 +252,7 @@ async fn add(
     for (at, Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record }) in
         versions.into_iter().enumerate().filter(|_| !has_own)
     {
-        if own.version_of_write(usual).await?.is_some() || own.version_of_write(of_migration).await?.is_some()
-        {
+        if own.indexed_version(usual).await?.is_some() || own.indexed_version(of_migration).await?.is_some() {
             continue;
         }
         own.check_nothing_kept(manifest.object).await?;

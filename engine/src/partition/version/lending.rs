@@ -49,7 +49,7 @@ impl Key<'_> {
     pub(in crate::partition) async fn home(&self, version: ObjectId) -> Result<Option<Home>, Refusal> {
         for _ in 0..HOME_ATTEMPTS {
             let before = self.view.applied();
-            let no_version = match self.version_of_write(version).await {
+            let no_version = match self.indexed_version(version).await {
                 Ok(Some(found)) => return Ok(Some(Home::Version(found))),
                 // If the record of another version is damaged, what is kept is still found.
                 none => none.map(drop),
@@ -63,7 +63,8 @@ impl Key<'_> {
                 break;
             }
         }
-        Ok(None)
+        // Last, so that reading a kept body needs no scan.
+        Ok(Box::pin(self.unindexed_version(version)).await?.map(Home::Version))
     }
 
     /// A version whose small body may move, or such a body that is kept for loans, if it `has_body`. [`Key::rewrite`] writes both.

@@ -38,7 +38,7 @@ impl Key<'_> {
         version: &mut Manifest,
         kept: Option<Manifest>,
     ) -> Result<bool, Refusal> {
-        if self.version_of_write(version.object).await?.is_some() {
+        if self.indexed_version(version.object).await?.is_some() {
             return Err(
                 ObjectError::Unsupported("the key has another version with the same id here".into()).into()
             );

@@ -4,12 +4,13 @@ use super::{check_tier_is_left_empty, run};
 use crate::model::cloud::Cloud;
 use crate::model::nodes::Nodes;
 use crate::model::{BUCKET, Content, headers, keep_versions, read_in, with_class};
-use crate::nodes::sharing::{LARGE, check, check_nothing_stays, copy, delete, put};
-use crate::nodes::{counters, wait_until};
+use crate::nodes::sharing::{LARGE, check, check_nothing_stays, copy, delete, fork, put, snapshot};
+use crate::nodes::{counters, run_nodes, three_nodes, wait_until, with_bucket};
 use crate::verify::{check_clean, verify};
-use buckets_engine::api::{RemoteWrite, VersionId, WriteCondition};
+use buckets_engine::api::{RemoteWrite, SettingsChange, VersionId, Versioning, WriteCondition};
 use buckets_engine::object::MigrationPass;
 use buckets_engine::object::store::Store;
+use buckets_env::sim::Simulation;
 use buckets_ring::plan::Change;
 use buckets_ring::topology::Throttle;
 use std::time::Duration;
@@ -115,5 +116,89 @@ fn no_chunk_stays_of_a_body_that_is_packed_tiered_and_deleted_at_once() {
         wait_until(&env, "it is in the tier", async || counters(nodes).await.bytes_moved_to_tiers > 0).await;
         delete(&store, BUCKET, "key").await;
         check_tier_is_left_empty(nodes, &store).await;
+    });
+}
+
+#[test]
+fn a_fork_keeps_and_frees_each_version_that_it_inherits_with_the_same_id() {
+    run(0, async |nodes, env, store| {
+        nodes.cloud.state().is_versioned = true;
+        keep_versions(&store).await;
+        let objects = [1, 2, 5, 6].map(|seed| (format!("key{seed}"), Content { seed, ..LARGE }));
+        for (key, content) in &objects {
+            write_there(nodes, key, Some(ID), *content);
+        }
+        take_over(&store).await;
+        finish(&store).await;
+        env.sleep(Duration::from_secs(30)).await;
+        fork(&store, (BUCKET, None), "fork").await.unwrap();
+        let versioned = SettingsChange::Versioning(Versioning::Enabled);
+        store.change_settings(&store.bucket("fork").await.unwrap(), versioned).await.unwrap();
+        for (key, _) in &objects {
+            delete(&store, "fork", key).await;
+        }
+        let null = Some(VersionId::Null);
+        for (key, content) in &objects {
+            // The loans are no longer new, so the verification ends those that it takes for unused.
+            env.sleep(Duration::from_secs(60)).await;
+            check_clean(&verify(&store).await);
+            assert_eq!(counters(nodes).await.unused_references_removed, 0);
+            assert!(read_in(&store, "fork", key, null).await.unwrap().unwrap().bytes == content.bytes());
+            store.delete("fork", key, null, WriteCondition::Always).await.unwrap();
+        }
+
+        // Here all garbage rows exist at the same time.
+        fork(&store, (BUCKET, None), "second").await.unwrap();
+        for (key, _) in &objects {
+            store.delete("second", key, null, WriteCondition::Always).await.unwrap();
+        }
+        env.sleep(Duration::from_secs(120)).await;
+        check_clean(&verify(&store).await);
+        assert_eq!(counters(nodes).await.unused_references_removed, 0);
+    });
+}
+
+#[test]
+fn kept_inline_bodies_whose_ids_have_one_half_in_common_stay_apart() {
+    let (simulation, plan) = (Simulation::new(0), three_nodes());
+    let nodes = Nodes::format_as(&simulation, plan, plan.with_one_set(3, &mut simulation.rng()), 0);
+    nodes.pack_after.set(None);
+    run_nodes(simulation, nodes, async |simulation, nodes, env| {
+        nodes.cloud.serve(&env, simulation.rng());
+        let store = with_bucket(nodes, &env).await;
+        nodes.cloud.state().is_versioned = true;
+        keep_versions(&store).await;
+        let versions = [1, 2].map(|seed| (format!("{seed}{}", &ID[1..]), Content { seed, len: 100 }));
+        for (id, content) in &versions {
+            write_there(nodes, "key", Some(id), *content);
+        }
+        take_over(&store).await;
+        finish(&store).await;
+        env.sleep(Duration::from_secs(5)).await;
+        for (id, _) in versions.iter().rev() {
+            snapshot(&store, BUCKET).await.unwrap();
+            store.delete(BUCKET, "key", VersionId::parse(id), WriteCondition::Always).await.unwrap();
+        }
+        assert_eq!(counters(nodes).await.bodies_packed, 0);
+        check_clean(&verify(&store).await);
+    });
+}
+
+#[test]
+fn a_pack_of_bodies_with_the_same_id_goes_with_them() {
+    run(0, async |nodes, env, store| {
+        nodes.cloud.state().is_versioned = true;
+        keep_versions(&store).await;
+        let keys = Vec::from_iter((0..30).map(|number| number.to_string()));
+        for key in &keys {
+            write_there(nodes, key, Some(ID), Content { seed: 2, len: 2000 });
+        }
+        take_over(&store).await;
+        finish(&store).await;
+        wait_until(&env, "most are packed", async || counters(nodes).await.bodies_packed >= 20).await;
+        for key in &keys {
+            store.delete(BUCKET, key, VersionId::parse(ID), WriteCondition::Always).await.unwrap();
+        }
+        check_nothing_stays(&store).await;
     });
 }

@@ -367,7 +367,7 @@ fn every_permission_of_an_operation_is_tested() {
         assert!(tested.contains(&(operation, action)), "{operation}: add a request that needs {action}");
     }
     // What operations ask for by themselves is only in their source.
-    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/server/op")).unwrap() {
+    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/core/src/server/op")).unwrap() {
         let text = fs::read_to_string(file.unwrap().path()).unwrap();
         for rest in text.split("Action::").skip(1) {
             let action = rest.split(|sign: char| !sign.is_alphanumeric()).next().unwrap();

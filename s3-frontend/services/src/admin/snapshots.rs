@@ -214,7 +214,7 @@ async fn check_restore(
 ) -> S3Result<()> {
     let ObjectInfo { headers, encryption, .. } = object;
     let (tags, target) = (Tags::of_object(headers), Subject { is_new: true, ..subject });
-    let has_tags = tags.len() > 0;
+    let has_tags = !tags.is_empty();
     let (lock, initiator) = (ObjectLock::default(), String::new());
     let restored =
         Some(UploadSettings { headers: headers.clone(), lock, encryption: encryption.clone(), initiator });

@@ -8,11 +8,9 @@ use super::group::{ATTEMPTS_MAX, Group, Site};
 use super::identities;
 use super::known::{self, Item, Known, Now};
 use super::message::{Failure, Message};
-use super::state::SiteState;
+use super::state::{Pushed, SiteState};
 use buckets_engine::api::{IdentityRecords, ObjectError};
-use buckets_env::{FairLock, Instant};
 use buckets_s3_core::server::Shared;
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,16 +19,6 @@ use std::sync::Arc;
 const NAMES_AT_ONCE: usize = 5000;
 /// Items in one message. A record and its stamps have at most 64 KiB each.
 const ITEMS_AT_ONCE: usize = 100;
-
-/// What one core has pushed to one site.
-#[derive(Default)]
-pub(super) struct Pushed {
-    one_at_a_time: FairLock,
-    /// The site has every change in these records, which are at least as new as this version of the root group.
-    done: RefCell<Option<(u64, Arc<IdentityRecords>)>>,
-    /// The last failure and its time. All who waited for that push share it.
-    failed: RefCell<Option<(Instant, Failure)>>,
-}
 
 fn pushed_to(shared: &Shared, site: &Site) -> Rc<Pushed> {
     let mut all = SiteState::of(shared).pushed.borrow_mut();

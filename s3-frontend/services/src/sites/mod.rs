@@ -12,6 +12,7 @@ mod bucket_access;
 mod buckets;
 mod channel;
 mod compare;
+mod deliver;
 mod denials;
 mod fetch;
 mod follow;
@@ -30,9 +31,9 @@ mod status;
 mod survey;
 mod worker;
 
+pub(crate) use deliver::deliver;
 pub(crate) use fetch::fetch;
 pub(crate) use join::{change, check_ways_back};
-pub(crate) use send::deliver;
 pub(crate) use serve::serve;
 pub(crate) use state::SiteState;
 pub(crate) use status::{is_site, status};

@@ -1,16 +1,13 @@
 //! Sends what a key has to another site.
 
 use super::channel::{Channel, SMALL_BYTES_MAX};
-use super::group::{Group, Site};
-use super::held::{self, Held};
-use super::link::{self, Scope};
+use super::group::Site;
 use super::message::{AboutKey, AccessStamps, Failure, Message, NamedBucket};
-use super::{bucket_access, buckets, identity_push};
+use super::{bucket_access, identity_push};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use buckets_engine::api::{BucketInfo, NULL_REMOVAL, SiteChange, SiteChangeKind};
+use buckets_engine::api::BucketInfo;
 use buckets_engine::object::sites::{SiteEntry, SiteVersion};
-use buckets_s3_core::server::Shared;
 use futures::{StreamExt, TryStreamExt, stream};
 
 /// Versions of a key that one message asks about.
@@ -19,74 +16,6 @@ const ENTRIES_AT_ONCE: usize = 10_000;
 const PARTS_AT_ONCE: usize = 4;
 /// How often the parts are sent that the other site lacks. It may have removed some meanwhile.
 const ROUNDS_MAX: usize = 3;
-
-/// Sends a change from the queue of a site, or notes that its bucket is to be compared. An error means that it is to be tried again.
-pub(crate) async fn deliver(
-    shared: &Shared,
-    (number, is_to_compare): (u8, bool),
-    queued: &[u8],
-) -> Result<(), String> {
-    let change = SiteChange::read(queued).ok_or("this version cannot read the change to be copied")?;
-    let find = || Group::of(shared).and_then(|group| group.other(number).cloned());
-    if find().is_none() || is_to_compare {
-        // This node may not know yet that the site was added, or that a comparison has begun.
-        shared.store.check_may_be_site().await.map_err(|error| error.to_string())?;
-    }
-    let Some(site) = find() else { return Ok(()) };
-    let sent = async {
-        let Some((named, bucket)) = buckets::with_id(shared, change.bucket).await? else { return Ok(()) };
-        if is_to_compare {
-            let scope = Scope::of_bucket(&named.name, change.unix_ms);
-            return Ok(link::update(shared, number, |link| link.want(&scope)).await?);
-        }
-        let (channel, key) = (Channel::to(shared, &site)?, change.key.as_str());
-        let Some(bucket) = bucket else {
-            let SiteChangeKind::Removed(removed) = change.kind else { return Ok(()) };
-            return channel
-                .ask(&Message::Key {
-                    bucket: named,
-                    key: key.to_owned(),
-                    about: AboutKey::Removed(removed),
-                    access: AccessStamps::new(),
-                })
-                .await;
-        };
-        let sender = Sender { channel: &channel, site: &site, named: &named, bucket: &bucket, key };
-        let sent = match change.kind {
-            SiteChangeKind::Written { order, .. } => sender.entry(order, true).await,
-            SiteChangeKind::Changed(order) => sender.entry(order, false).await,
-            SiteChangeKind::Removed(removed) => {
-                sender.entry(if removed.is_null { NULL_REMOVAL } else { removed.order }, false).await
-            }
-            SiteChangeKind::Unknown => sender.all(0, false).await,
-        };
-        match sent {
-            Err(Failure { why, is_refusal: true, .. })
-                if held::note_refusal(shared, number, &named.name, change.unix_ms) =>
-            {
-                let held = Held { since_unix_ms: change.unix_ms, key: key.to_owned(), why };
-                Ok(held::hold(shared, number, &named.name, &held).await?)
-            }
-            sent => sent.map(drop),
-        }
-    };
-    match sent.await {
-        Ok(()) => Ok(()),
-        Err(Failure { why, is_lasting: false, .. }) if change.key.is_empty() => Err(why),
-        Err(Failure { why, is_lasting: false, .. }) => Err(format!("{}: {why}", change.key)),
-        // Each comparison reports it.
-        Err(Failure { why, is_lasting: true, .. }) => {
-            shared.counters().replication_failures_total.add(1);
-            tracing::warn!(
-                site = site.address.name,
-                key = change.key,
-                why,
-                "an object is not copied to another site"
-            );
-            Ok(())
-        }
-    }
-}
 
 /// A key, and where it goes. Its methods return the length of the bodies that they have sent.
 pub(super) struct Sender<'a> {
@@ -148,7 +77,7 @@ impl Sender<'_> {
     }
 
     /// Sends the version or the removal at a place. `is_missing`: the other site probably needs its body.
-    async fn entry(&self, place: u64, is_missing: bool) -> Result<u64, Failure> {
+    pub(super) async fn entry(&self, place: u64, is_missing: bool) -> Result<u64, Failure> {
         let Some(entry) = self.read(place).await? else { return Ok(0) };
         // Also for a removal, which can make an older version the current one.
         let access = &self.send_access().await?;

@@ -1,6 +1,6 @@
 //! What one core remembers for the work between sites.
 
-use super::identity_push::Pushed;
+use super::message::Failure;
 use crate::AllServices;
 use buckets_engine::api::IdentityRecords;
 use buckets_env::{FairLock, Instant};
@@ -42,6 +42,16 @@ impl SiteState {
     pub(crate) fn of(shared: &Shared) -> &SiteState {
         &AllServices::of(shared).sites
     }
+}
+
+/// What one core has pushed to one site.
+#[derive(Default)]
+pub(super) struct Pushed {
+    pub(super) one_at_a_time: FairLock,
+    /// The site has every change in these records, which are at least as new as this version of the root group.
+    pub(super) done: RefCell<Option<(u64, Arc<IdentityRecords>)>>,
+    /// The last failure and its time. All who waited for that push share it.
+    pub(super) failed: RefCell<Option<(Instant, Failure)>>,
 }
 
 /// A value that holds as long as the identity records are the same.

@@ -141,6 +141,10 @@ impl Tags {
         self.0.len()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     /// The document of GetObjectTagging and GetBucketTagging.
     pub fn to_xml(&self) -> XmlWriter {
         let mut xml = XmlWriter::with_root("Tagging");

@@ -65,7 +65,7 @@ pub async fn copy_object_if(
         check_quota(call, Some(info.size)).await?;
     }
 
-    if !replaces_tags && Tags::of_object(&info.headers).len() > 0 {
+    if !replaces_tags && !Tags::of_object(&info.headers).is_empty() {
         let of_version = source.version.is_some();
         let action = if of_version { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
         source.check(call, action, info).await?;

@@ -174,6 +174,7 @@ def test_a_job_outlives_its_client_and_kill_nine(action):
             assert server.control("job", "cancel", job, option).returncode == 2
 
 
+@pytest.mark.long
 def test_other_nodes_go_on_with_a_job_when_one_dies():
     with Deployment() as deployment:
         nodes = deployment.format().start().nodes

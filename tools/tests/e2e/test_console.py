@@ -176,6 +176,7 @@ def test_an_open_page_costs_a_node_little(page, server):
     assert with_page - without < 0.01 * slowness()
 
 
+@pytest.mark.long
 def test_what_uses_the_cpu_of_a_node(page, server, s3, bucket):
     sign_in(page, server.access_key, server.secret_key)
     go(page, "Nodes and disks")
@@ -345,6 +346,7 @@ def test_a_page_that_loads_late_leaves_the_keyboard_in_the_navigation(page, serv
     expect(page.get_by_role("main")).to_be_focused()
 
 
+@pytest.mark.long
 def test_ten_thousand_buckets_are_listed_and_chosen(page, server):
     names = [f"bucket-{number:05}" for number in range(10_000)]
     usage = {"createdUnixMs": 0, "objects": 1, "bytes": 1, "quota": {}, "compression": {"suffixes": [], "types": []}}
@@ -452,6 +454,7 @@ def test_a_new_user_sees_what_it_may_do(page, server, s3, bucket):
 
 
 @pytest.mark.parametrize("is_changed", [False, True])
+@pytest.mark.long
 def test_an_interrupted_upload_goes_on_where_it_was(page, server, s3, bucket, tmp_path, is_changed):
     video = tmp_path / "video.mp4"
     video.write_bytes(os.urandom(MIB) * 33)
@@ -514,6 +517,7 @@ def test_policies_are_tried_while_they_are_typed(page, server, bucket):
     assert any("simulate" in body for body in sent) and not any("listUsers" in body for body in sent), sent
 
 
+@pytest.mark.long
 def test_background_work_is_shown_and_started(page, server, s3, bucket):
     s3.put_object(Bucket=bucket, Key="old/a")
     # The job does not have the key.
@@ -570,6 +574,7 @@ def test_everybody_can_use_the_pages(page, server, s3, bucket):
     assert not any(found.values()), json.dumps(found, indent=1)
 
 
+@pytest.mark.long
 def test_no_page_is_wider_than_a_phone(page, server, s3, bucket_name):
     bucket, key = f"{bucket_name}-{'long' * 10}", f"folder/{'long' * 20}.txt"
     s3.create_bucket(Bucket=bucket)
@@ -1029,6 +1034,7 @@ def test_users_manage_their_own_access_keys(page, server, s3, bucket):
     server.control("user", "remove", name, check=True)
 
 
+@pytest.mark.long
 def test_an_administrator_who_is_not_root_creates_users(page, server, bucket):
     admin, name = f"admin-{bucket}", f"user-{bucket}"
     created = server.control("user", "add", admin, "--policy", "consoleAdmin", "--json", check=True)
@@ -1104,6 +1110,7 @@ def confirm(page, secret_key, action):
     page.get_by_role("dialog").get_by_role("button", name=action, exact=True).click()
 
 
+@pytest.mark.long
 def test_a_slow_request_is_explained(page, server, s3, bucket):
     sign_in(page, server.access_key, server.secret_key)
     go(page, "Live requests")
@@ -1143,6 +1150,7 @@ def upload_slowly(url):
     return answer.headers["x-amz-request-id"]
 
 
+@pytest.mark.long
 def test_parquet_files_are_shown(page, server, s3, bucket):
     content = (REPOSITORY / "tools/console/src/pages/objects/two_rows.parquet").read_bytes()
     s3.put_object(Bucket=bucket, Key="colors.parquet", Body=content)

@@ -165,6 +165,7 @@ def pod_of(values):
     return pod
 
 
+@pytest.mark.long
 def test_the_pods_meet_the_security_standard_restricted():
     pod = pod_of("{}")
     context = pod["securityContext"]
@@ -177,6 +178,7 @@ def test_the_pods_meet_the_security_standard_restricted():
         assert not any("hostPort" in port for port in container.get("ports", []))
 
 
+@pytest.mark.long
 def test_extra_variables_and_volumes_reach_both_containers():
     values, plain, pod = yaml.safe_load(ALL_VALUES), pod_of("{}"), pod_of(ALL_VALUES)
     assert pod["volumes"] == plain["volumes"] + values["extraVolumes"]
@@ -185,6 +187,7 @@ def test_extra_variables_and_volumes_reach_both_containers():
             assert pod[kind][0][field] == plain[kind][0].get(field, []) + values[extra]
 
 
+@pytest.mark.long
 def test_a_drain_of_zero_seconds_has_a_time_limit():
     pod = pod_of("drainSeconds: 0")
     assert pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"][:2] == ["timeout", "1"]
@@ -193,6 +196,7 @@ def test_a_drain_of_zero_seconds_has_a_time_limit():
 # Ansible
 
 
+@pytest.mark.long
 def test_the_ansible_role_has_no_faults_that_its_linter_finds(tmp_path):
     shutil.copytree(DEPLOY / "ansible", tmp_path / "ansible")
     environment = clean_environment() | {"HOME": str(tmp_path)}
@@ -263,7 +267,9 @@ http {{
 """
 
 
-@pytest.mark.parametrize("name, file, check", [("haproxy", "haproxy.cfg", "-c"), ("nginx", "nginx.conf", "-t")])
+@pytest.mark.parametrize(
+    "name, file, check", [("haproxy", "haproxy.cfg", "-c"), pytest.param("nginx", "nginx.conf", "-t", marks=pytest.mark.long)]
+)
 def test_load_balancers_pass_requests_on(server, bucket, tmp_path, name, file, check):
     port = free_port()
     # HAProxy also starts if the name of a node does not resolve.

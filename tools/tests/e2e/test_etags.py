@@ -43,6 +43,7 @@ def test_boto3_uploads_copies_and_appends(s3, fast):
 
 
 @pytest.mark.parametrize("client", ["aws", "rclone", "s3cmd"])
+@pytest.mark.long
 def test_clients_synchronise(request, client, tree, tmp_path, fast):
     run = request.getfixturevalue(client)
     back = tmp_path / "back"

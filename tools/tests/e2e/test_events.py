@@ -55,7 +55,9 @@ def test_events_outlive_kill_nine_and_a_target_that_is_away():
         assert list(arrived) == [*(("ObjectCreated:Put", size) for size in range(1, 31)), ("ObjectRemoved:Delete", None)]
 
 
-@pytest.mark.parametrize("kind", [brokers.Nats, brokers.RabbitMq, brokers.Kafka])
+@pytest.mark.parametrize(
+    "kind", [brokers.Nats, pytest.param(brokers.RabbitMq, marks=pytest.mark.long), pytest.param(brokers.Kafka, marks=pytest.mark.long)]
+)
 def test_events_reach_a_message_broker(tmp_path, kind):
     directory = tmp_path / "broker"
     directory.mkdir()

@@ -192,6 +192,7 @@ def test_a_disk_comes_and_another_goes_and_the_node_knows_its_disks_at_the_next_
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.long
 def test_a_node_that_was_added_later_gets_new_disks_in_the_place_of_all_that_it_lost():
     with Deployment(nodes=3, disks=2, ec="4+2") as deployment:
         first = deployment.format().start().nodes[0]
@@ -231,6 +232,7 @@ def test_a_node_that_was_added_later_gets_new_disks_in_the_place_of_all_that_it_
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.long
 def test_local_disks_of_one_machine_become_a_deployment_of_three_nodes():
     with LocalDisks(disks=4) as deployment:
         first = deployment.start()

@@ -15,6 +15,9 @@ from certificates import Authority
 from errors import refused
 from programs import running
 
+# test_sign_in.py has the quick test with a directory.
+pytestmark = pytest.mark.long
+
 SLAPD = TARGET / "slapd"
 
 

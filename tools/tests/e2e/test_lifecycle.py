@@ -177,6 +177,7 @@ def test_objects_end_by_their_size_and_on_a_date(client, ruled):
     assert keys(client, ruled) == kept
 
 
+@pytest.mark.long
 def test_old_versions_end_but_for_the_newest(client, ruled, short_days):
     with pytest.raises(AssertionError, match="enable versioning first"):
         short_days.control("version", "keep", ruled, "--newest", "2", check=True)

@@ -40,7 +40,8 @@ def listed(server: Bucketsd) -> list[str]:
 
 
 @pytest.mark.seconds(400)
-@pytest.mark.parametrize(("lost_set", "lost_disks"), [(0, 3), *(pytest.param(number, 4, marks=pytest.mark.long) for number in range(3))])
+@pytest.mark.parametrize(("lost_set", "lost_disks"), [(0, 3), *((number, 4) for number in range(3))])
+@pytest.mark.long
 def test_a_lost_set_takes_only_its_own_objects(lost_set: int, lost_disks: int) -> None:
     with three_sets() as server:
         bodies = fill(server.start(60), 36)

@@ -209,6 +209,7 @@ def test_settings_that_act_on_objects_wait_until_problems_are_solved(nodes):
     assert "finished despite" in said and "again" not in said, said
 
 
+@pytest.mark.long
 def test_an_interrupted_run_is_continued(nodes):
     """More versions than a page of a listing has."""
     source, destination = nodes

@@ -60,6 +60,7 @@ def contents(client, bucket):
 
 
 @pytest.mark.parametrize("bucket", ["weed-plain", "weed-versions"])
+@pytest.mark.long
 def test_seaweedfs_is_copied(destination, seaweedfs, bucket):
     theirs, ours = destination.client(endpoint=seaweedfs, retries=5), destination.client()
     theirs.create_bucket(Bucket=bucket)

@@ -176,6 +176,7 @@ def with_synthetic_data():
 
 @pytest.mark.seconds(300)
 @pytest.mark.skipif(not shutil.which("openssl"), reason="openssl makes the certificates")
+@pytest.mark.long
 def test_each_trouble_fires_its_alerts_and_a_restart_fires_none(tmp_path):
     with EncryptedDeployment() as deployment:
         first, second, third = deployment.nodes

@@ -221,6 +221,7 @@ def test_the_policy_of_a_bucket_applies_to_its_snapshots(server, ctl, s3, source
     ctl("user", "remove", source)
 
 
+@pytest.mark.long
 def test_equal_uploads_end_as_one(tmp_path):
     # Its own deployment, because `info` shows the sums of all buckets.
     with Deployment(nodes=1, disks=4, ec="2+2") as deployment:

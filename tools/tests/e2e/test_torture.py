@@ -52,6 +52,7 @@ def test_killed_and_paused_nodes_lose_nothing(place):
     check_run(place, 0.1, "kill-all", "pause")
 
 
+@pytest.mark.long
 def test_damaged_lost_slow_failing_and_full_disks_lose_nothing(place):
     check_run(place, 0.02, "flip", "replace", "slow", "fail", "full")
 

@@ -117,6 +117,7 @@ def test_vault_keeps_the_keys_and_its_failures_are_temporary(vault, tmp_path):
         assert token not in node.log()
 
 
+@pytest.mark.long
 def test_a_token_is_renewed_while_nobody_uses_it_also_through_a_standby(vault, tmp_path):
     class Standby(Service):
         def do_POST(self):
@@ -151,6 +152,7 @@ def revoke_all(vault, mount):
     vault.post(f"sys/leases/revoke-prefix/auth/{mount}/login", sync=True)
 
 
+@pytest.mark.long
 def test_a_node_signs_in_as_a_service_account_of_kubernetes(vault, tmp_path):
     account = {"namespace": "storage", "serviceaccount": {"name": "buckets", "uid": "1"}}
     times = {"iat": int(time.time()), "exp": int(time.time()) + 3600}
@@ -169,6 +171,7 @@ def test_a_node_signs_in_as_a_service_account_of_kubernetes(vault, tmp_path):
             vault.put(s3, "of-pod-again")
 
 
+@pytest.mark.long
 def test_a_node_signs_in_with_approle_and_again_when_its_token_ends(vault, tmp_path):
     vault.post("sys/auth/approle", type="approle")
     vault.post("auth/approle/role/buckets", token_policies="buckets")

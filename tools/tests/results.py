@@ -1,6 +1,7 @@
 """Summarizes test results: the ten slowest tests, the failed ones, and `N passed, N failed` as the last line.
 
-    results.py FOLDER: reads cargo-test.log and the *.xml of pytest, if they exist; `failed` (other failures, one per line), `passed` (a number)
+    results.py FOLDER: reads cargo-test.log and the *.xml of pytest, if they exist; `failed` (other failures, one per line), `passed` (a number),
+    and `groups` (a table to print). Each group of long tests has a folder below it.
 """
 
 import pathlib
@@ -45,11 +46,13 @@ def of_pytest(root):
 
 
 def main(folder):
-    seconds, passed, failures = [], int((folder / "passed").read_text()), (folder / "failed").read_text().splitlines()
-    if (log := folder / "cargo-test.log").exists():
+    seconds, passed, failures = [], int((folder / "passed").read_text()), []
+    for failed in folder.rglob("failed"):
+        failures += failed.read_text().splitlines()
+    for log in folder.rglob("cargo-test.log"):
         found = of_cargo(log.read_text(errors="replace"))
         seconds, passed, failures = seconds + found[0], passed + found[1], failures + found[2]
-    for log in folder.glob("*.xml"):
+    for log in folder.rglob("*.xml"):
         found = of_pytest(tree.parse(log).getroot())
         seconds, passed, failures = seconds + found[0], passed + found[1], failures + found[2]
     print("\nthe slowest:")
@@ -57,7 +60,10 @@ def main(folder):
         print(f"{took:7.1f} s  {name}")
     for failure in failures:
         print(f"FAILED: {failure}")
-    print(f"{passed} passed, {len(failures)} failed")
+    if (groups := folder / "groups").exists():
+        print("\n" + groups.read_text())
+    skipped = sum(len(tree.parse(log).findall(".//skipped")) for log in folder.rglob("*.xml"))
+    print(f"{passed} passed, {len(failures)} failed" + (f", {skipped} skipped" if skipped else ""))
     return 1 if failures else 0
 
 

@@ -479,7 +479,7 @@ fn overlapping_requests_with_one_token_are_one_rename() {
 #[test]
 fn deletions_of_other_keys_do_not_wait_for_a_rename() {
     let locked = AtomicUsize::new(0);
-    sweep(0..16, |seed| {
+    sweep(0..64, |seed| {
         let (simulation, node) = model::new_node(seed, layout());
         let cluster = start(&node, seed);
         cluster.run(0, async |store| {

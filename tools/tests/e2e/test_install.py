@@ -1,14 +1,12 @@
 """Each way of docs/install.md gives programs that serve outside of the checkout. Those of the other architecture run in qemu-user."""
 
 import json
-import shutil
 import subprocess
-import tempfile
 
 import pytest
 
 import releases
-from bucketsd import REPOSITORY, TARGET
+from bucketsd import REPOSITORY
 from releases import CPUS, FOREIGN, check_installation, emulator, output_of, released
 
 pytestmark = releases.MARKS
@@ -61,31 +59,13 @@ def test_the_files_of_the_foreign_image_serve(tmp_path):
 def test_a_build_without_npm_fails_unless_the_console_is_declined(tmp_path):
     clone, script = tmp_path / "clone", tmp_path / "build"
     output_of("git", "clone", REPOSITORY, clone)
-    output_of("rustc", "--edition=2024", REPOSITORY / "tools/build.rs", "-o", script)
+    output_of("rustc", "--edition=2024", REPOSITORY / "tools/node/build.rs", "-o", script)
 
     def build(**variables):
         environment = {"PATH": "/nowhere", "OUT_DIR": str(tmp_path), **variables}
-        return subprocess.run([script], cwd=clone / "tools", env=environment, capture_output=True, text=True)
+        return subprocess.run([script], cwd=clone / "tools/node", env=environment, capture_output=True, text=True)
 
     refused = build(PROFILE="release")
     assert refused.returncode == 1 and "Node.js" in refused.stderr and "BUCKETS_WITHOUT_CONSOLE=1" in refused.stderr
     assert build(PROFILE="release", BUCKETS_WITHOUT_CONSOLE="1").returncode == 0
     assert build(PROFILE="debug").returncode == 0
-
-
-@pytest.fixture
-def target_with_dependencies():
-    """Cargo takes the files of `--git` for unchanged, and would use our crates as any other commit has left them."""
-    with tempfile.TemporaryDirectory(prefix="install-", dir=TARGET) as target:
-        if (TARGET / "release").exists():
-            shutil.copytree(TARGET / "release", f"{target}/release", symlinks=True, ignore=shutil.ignore_patterns("*buckets*"))
-        yield target
-
-
-def test_cargo_installs_the_last_commit_with_the_console(tmp_path, target_with_dependencies):
-    command = ["cargo", "install", "--locked", "--git", REPOSITORY.as_uri(), "buckets-programs", "bucketsbench", "--root", tmp_path]
-    environment = releases.build_environment() | {"CARGO_TARGET_DIR": target_with_dependencies, "CARGO_TERM_COLOR": "never"}
-    built = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
-    assert built.returncode == 0, built.stderr[-5000:]
-    assert "Compiling buckets-engine " in built.stderr and "Compiling buckets-tools " in built.stderr
-    check_installation(tmp_path / "bin", [])

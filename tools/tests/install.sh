@@ -1,0 +1,94 @@
+# shellcheck shell=sh disable=SC2154 # test.sh sets the variables
+# Sourced by test.sh: installs the programs that the end-to-end tests run, below the target folder where that is possible.
+
+# Message brokers for events, Prometheus for alerts, an LDAP directory, load balancers. Unpacked only: the installed packages would
+# start services.
+unpack() {
+    folder="$target/$1"
+    shift
+    if [ -d "$folder/usr" ]; then return 0; fi
+    mkdir -p "$folder"
+    (cd "$folder" && apt-get download -qq "$@" && for package in ./*.deb; do dpkg -x "$package" . && rm "$package"; done) ||
+        say "there is no $1: its tests are left out"
+}
+
+# Its makers publish the broker as Java libraries.
+install_kafka() {
+    if [ -d "$target/kafka/libraries" ]; then return 0; fi
+    mkdir -p "$target/kafka"
+    if command -v mvn >/dev/null 2>&1 &&
+        mvn --quiet --batch-mode --file tools/tests/e2e/kafka.xml dependency:copy-dependencies \
+            -DoutputDirectory="$(realpath "$target/kafka")/unfinished"; then
+        mv "$target/kafka/unfinished" "$target/kafka/libraries"
+    else
+        say "Maven cannot install Kafka: its tests are left out"
+    fi
+}
+
+# Helm, Docker Compose, actionlint and mdBook check the deployment files and the documentation, MinIO and SeaweedFS have objects to migrate, and Vault keeps
+# keys. Garage is in the comparison of servers. Debian has none of them, or old ones.
+install_from_conda_forge() {
+    if [ -x "$target/conda-forge/bin/garage" ] && [ -x "$target/conda-forge/bin/actionlint" ]; then return 0; fi
+    if command -v micromamba >/dev/null 2>&1 &&
+        micromamba create --quiet --yes --root-prefix "$target/micromamba" --prefix "$target/conda-forge" --override-channels \
+            --channel conda-forge kubernetes-helm docker-compose actionlint mdbook minio-server minio-client seaweedfs garage vault; then
+        rm -rf "$target/micromamba"
+    else
+        say "micromamba cannot install Helm, Docker Compose, actionlint, mdBook, MinIO, SeaweedFS, Garage and Vault: their tests are left out"
+    fi
+}
+
+# What a folder of the end-to-end suite names.
+install_from_npm() {
+    mkdir -p "$target/$1"
+    cp tools/tests/e2e/"$1"/* "$target/$1"
+    if cmp -s "$target/$1/package-lock.json" "$target/$1/installed.json"; then return 0; fi
+    (cd "$target/$1" && npm ci --no-audit --no-fund --loglevel=error && cp package-lock.json installed.json)
+}
+
+# They stand in for Azure and Google. The second one takes minutes to build.
+install_clouds() {
+    install_from_npm azurite || return 1
+    if [ -x "$target/fake-gcs/fake-gcs-server" ]; then return 0; fi
+    if ! command -v go >/dev/null 2>&1; then
+        say "there is no Go to build fake-gcs-server: its tests are left out"
+        return 0
+    fi
+    built="$(realpath "$target")/fake-gcs"
+    GOBIN="$built" GOPATH="$built/sources" GOCACHE="$built/sources/cache" go install -modcacherw github.com/fsouza/fake-gcs-server@v1.56.1 &&
+        rm -rf "$built/sources"
+}
+
+install_brokers() {
+    unpack rabbitmq rabbitmq-server erlang-asn1 erlang-base erlang-crypto erlang-eldap erlang-inets erlang-mnesia erlang-os-mon \
+        erlang-parsetools erlang-public-key erlang-runtime-tools erlang-ssl erlang-syntax-tools erlang-tools erlang-xmerl
+    install_kafka
+}
+
+# What every run needs.
+install_clients() {
+    install_packages python3-venv rclone curl iproute2 libfaketime openssl shellcheck
+    # The first one needs less CPU time, but not every distribution has it.
+    (install_packages chromium-headless-shell) || install_packages chromium
+    unpack nats nats-server
+    unpack prometheus prometheus
+    unpack slapd slapd libltdl7 libwrap0
+    unpack haproxy haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1
+    unpack nginx nginx
+    install_from_conda_forge
+    install_from_npm openid || return 1
+    if cmp -s tools/tests/e2e/requirements.txt "$venv/installed.txt"; then return 0; fi
+    rm -rf "$venv"
+    # The distribution's Python is built with profile-guided optimization. One that was built by hand mostly is not, and takes a third longer.
+    PATH="/usr/bin:$PATH" python3 -m venv "$venv" &&
+        "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check -r tools/tests/e2e/requirements.txt &&
+        cp tools/tests/e2e/requirements.txt "$venv/installed.txt"
+}
+
+# What builds the packages of both architectures, and runs the image. Before the tests: only one installation runs at a time.
+install_release_tools() (
+    . deploy/architectures.sh
+    install_packages buildah podman runc netavark aardvark-dns iptables
+    install_cross_tools amd64
+    install_cross_tools arm64
+)

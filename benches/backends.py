@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares io_uring, epoll and MinIO in the jobs of node.ini, with the method of compare.py.
 
-    ./benches/backends.py target/release [--minio PROGRAM] [--also OTHER/BUILD] [--jobs 'put 4KiB']
+    ./benches/backends.py target/dist [--minio PROGRAM] [--also OTHER/BUILD] [--jobs 'put 4KiB']
 
 Prints the medians of the rate, and of the server's CPU time for a request.
 """

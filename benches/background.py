@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures what clients lose while all data is verified, and while all objects get another erasure code.
 
-    ./benches/background.py target/release [DIRECTORY]
+    ./benches/background.py target/dist [DIRECTORY]
 
 One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2. The server has CPU 0 and the clients have CPU 1. The
 background work runs and pauses in turns. That takes six minutes.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how fast two cores rebuild a disk, move data to a new set and change the erasure code, and what clients lose in a rebuild.
 
-    ./benches/background_rates.py target/release [DIRECTORY] [SMALL_OBJECTS]
+    ./benches/background_rates.py target/dist [DIRECTORY] [SMALL_OBJECTS]
 
 One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2, with 3 GiB in objects of 16 MiB. With
 SMALL_OBJECTS, it has so many packed objects of 4 KiB instead. A rate leaves out the first and the last second.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares the speed of two builds.
 
-    ./benches/builds.py OLD/target/release target/release [DIRECTORY]
+    ./benches/builds.py OLD/target/dist target/dist [DIRECTORY]
 
 Each build runs a node with four disks, which are directories in DIRECTORY (default: here), coded 2+2. They do the same jobs in turns, so that other
 load affects both. The servers have CPU 0 and the client, which is that of the second build, has CPU 1. That takes a quarter of an hour.

@@ -3,7 +3,7 @@
 
     ./benches/compare.py                                             writes both READMEs and docs/images/comparison.svg
     ./benches/compare.py --servers buckets minio --jobs 'put 4KiB'   only prints the table
-    ./benches/compare.py --against OLD/target/release --rounds 7     prints the ratios of new to old
+    ./benches/compare.py --against OLD/target/dist --rounds 7        prints the ratios of new to old
 
 Servers that are missing are installed from conda-forge below the target folder, with micromamba. benches/README.md has the method.
 The exit code is 3 if requests failed; the results are written all the same.
@@ -25,7 +25,7 @@ EXIT_FAILED_REQUESTS = 3
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add, folder = parser.add_argument, pathlib.Path
-    add("--binaries", type=folder, metavar="FOLDER", default=TARGET / "release", help="of Buckets (default: target/release)")
+    add("--binaries", type=folder, metavar="FOLDER", default=TARGET / "dist", help="of Buckets (default: target/dist)")
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--servers", nargs="+", choices=SERVERS, help="only these")
     which.add_argument("--against", type=folder, metavar="FOLDER", help="another build of Buckets, in place of the other servers")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how much longer GETs take while a million objects expire, and how many expire per second.
 
-    ./benches/expirations.py target/release [OBJECTS]
+    ./benches/expirations.py target/dist [OBJECTS]
 
 One node with two disks in memory, coded 1+1. Server and clients share two CPUs. 32 or 4 clients send back to back, which takes all of the
 CPU time, or 4 at a quarter of their rate.

@@ -3,7 +3,7 @@
 left for these. The client sends without a pause or at a fixed rate. In a third case, the greedy user has a limit, and ignores
 SlowDown. That takes less than two minutes.
 
-    sudo ./benches/greedy_clients.py target/release
+    sudo ./benches/greedy_clients.py target/dist
 
 The server has CPU 0, and the clients share CPU 1. There the quiet client has a real-time priority: the greedy ones must not take
 the CPU with which it measures.

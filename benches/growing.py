@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how long requests take while data moves to a new set.
 
-    ./benches/growing.py target/release [DIRECTORY]
+    ./benches/growing.py target/dist [DIRECTORY]
 
 One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2, gets four more. The server has CPU 0 and the clients have
 CPU 1. Ends with an error if a request fails.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how much more CPU time of the server a GB takes that clients read over HTTPS instead of HTTP.
 
-    ./benches/https_reads.py target/release
+    ./benches/https_reads.py target/dist
 
 The server has CPU 0 and the client, curl, CPU 1. One cached object is read many times over one connection, in turns over HTTP and HTTPS.
 """

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures what lifecycle rules, change feeds, quotas and CORS rules cost a node that gets no requests.
 
-    ./benches/idle.py target/release [DIRECTORY]
+    ./benches/idle.py target/dist [DIRECTORY]
 
 Two nodes run at the same time, each with 100 buckets with an object. Only the buckets of the second one have these settings.
 """

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how often the disks read an object that many clients ask for at once, and what large GETs cost.
 
-    ./benches/large_reads.py target/release [DIRECTORY]
+    ./benches/large_reads.py target/dist [DIRECTORY]
 
 One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2. It has two cores for the first figure. For the
 others it has CPU 0, and the clients have CPU 1. Needs fio.

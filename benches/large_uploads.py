@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how fast one client uploads large objects, and what CPU time this costs the server.
 
-    ./benches/large_uploads.py target/release [DIRECTORY]
+    ./benches/large_uploads.py target/dist [DIRECTORY]
 
 The disks are four directories below DIRECTORY (default: /dev/shm). Each object has 64 MiB. The client sends it as it is, or as SDKs do: in
 aws-chunked chunks with a checksum in the trailer.

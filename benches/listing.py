@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how the cost of listings grows with the number of partitions, and whether heavy listing makes PUTs fail.
 
-    ./benches/listing.py target/release [DIRECTORY] [--partitions 4 256] [--objects 50000]
+    ./benches/listing.py target/dist [DIRECTORY] [--partitions 4 256] [--objects 50000]
 
 For each number of partitions there is one node with 2+2, whose disks are directories in DIRECTORY (default: here). All run at
 the same time, and are measured in turn. The servers have CPU 0, and the clients have CPU 1. The figures are the medians of the server's

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how the cost of requests, the memory and the start after a crash grow with the number of objects on a node.
 
-    ./benches/many_objects.py target/release [DIRECTORY] [--objects 1e5 1e6 1e7] [--cache 256MiB] [--ec 1+1]
+    ./benches/many_objects.py target/dist [DIRECTORY] [--objects 1e5 1e6 1e7] [--cache 256MiB] [--ec 1+1]
 
 One node, whose disks are directories in DIRECTORY (default: here), is filled in steps with bodies of 64 bytes and scattered keys. Each object is a PUT
 of its own. To make that fast, the server has all CPUs meanwhile, and the default code has only two voters. A disk needs about 300 bytes for each object.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures what policies cost: requests of root, compared with those of a user with 25 statements to a bucket with 25 more.
 
-    ./benches/policies.py target/release [DIRECTORY [OLD/target/release]]
+    ./benches/policies.py target/dist [DIRECTORY [OLD/target/dist]]
 
 Two nodes with four disks each, which are directories in DIRECTORY (default: here), coded 2+2. The servers have CPU 0 and the clients have CPU 1.
 One serves root while the other serves the user, and they change places in each round. They run at the same time, because the speed of the machine

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how fast a replaced disk is rebuilt, what bounds that, and how much longer clients wait meanwhile.
 
-    ./benches/rebuild.py target/release [DIRECTORY]
+    ./benches/rebuild.py target/dist [DIRECTORY]
 
 One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2. The server has CPU 0 and the clients have CPU 1.
 """

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares transitions to a tier and reads of a gateway bucket with rclone, and cached reads with local ones.
 
-    ./benches/remotes.py target/release [DIRECTORY] [MIB]
+    ./benches/remotes.py target/dist [DIRECTORY] [MIB]
 
 One node with two cores and four disks, coded 2+2, and one MinIO, all in DIRECTORY (default: here). The object has MIB MiB (default: 2048),
 and needs up to eight times that space. Reads are medians of three, in turns. CPU time and memory are those of the node or of rclone.

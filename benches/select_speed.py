@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares S3 Select with MinIO's: how many bytes a server queries in a second of its CPU time, and how much memory it needs.
 
-    ./benches/select_speed.py target/release [DIRECTORY] [MEGABYTES]
+    ./benches/select_speed.py target/dist [DIRECTORY] [MEGABYTES]
 
 One node with four disks, coded 2+2, in DIRECTORY (default: here). One object of CSV and one of JSON lines, each of MEGABYTES (default:
 1000). A filter returns one record in a hundred, and a sum adds up a column. Both answers are checked. Each figure is the median of three

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures copies by reference, snapshots, forks and deduplication.
 
-    ./benches/sharing.py target/release [DIRECTORY] [KEYS]
+    ./benches/sharing.py target/dist [DIRECTORY] [KEYS]
 
 One node with two cores and four disks, which are directories in DIRECTORY (default: here), coded 2+2. The bucket of the snapshots gets
 KEYS empty objects (default: a million). Times are those that curl sees, medians of five.

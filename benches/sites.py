@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares site replication with MinIO's: how soon a small object is at the other site, and how many arrive in a second.
 
-    ./benches/sites.py target/release [DIRECTORY] [SCALE]
+    ./benches/sites.py target/dist [DIRECTORY] [SCALE]
 
 Two deployments of one node with four disks, coded 2+2, in DIRECTORY (default: here), joined by `mc admin replicate add`. They reach each
 other through a proxy that adds 100 ms to each round trip; clients reach them directly. The bucket has versioning. SCALE (default: 1)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how many bytes the disks write and store for each byte that clients put.
 
-    ./benches/space.py target/release [DIRECTORY] [--codes 2+2] [--sizes 4KiB,20KiB]
+    ./benches/space.py target/dist [DIRECTORY] [--codes 2+2] [--sizes 4KiB,20KiB]
 
 Each cell of the table is a new node with K+M disks, which are directories in DIRECTORY (default: here). 32 clients put new keys, in one node after the
 other. Then all nodes pack and compact at the same time, and are stopped, so that all rows are in tables. The server has CPU 0 and the clients have CPU 1.

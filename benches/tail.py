@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the latencies of small requests that arrive at half of the highest rate, while a scrub, packing and compactions run.
 
-    ./benches/tail.py target/release [DIRECTORY]
+    ./benches/tail.py target/dist [DIRECTORY]
 
 One node with four disks, which are directories in DIRECTORY (default: here), coded 2+2. The server has CPU 0 and the clients have CPU 1.
 A request that waits for one of the 32 connections counts from the time at which it was due.

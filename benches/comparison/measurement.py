@@ -174,7 +174,7 @@ class Plan:
         """Shows its progress on standard error."""
         program = self.binaries / "bucketsbench"
         if not program.exists():
-            raise SystemExit(f"{program} is missing: `./run.sh` builds it in target/release.")
+            raise SystemExit(f"{program} is missing: `benches/build.sh` builds it.")
         self.directory.mkdir(parents=True, exist_ok=True)
         results = {job: {server.name: Cell() for server in self.servers} for job in self.jobs}
         turns, began = self.turns(), time.monotonic()

@@ -76,7 +76,7 @@ def version(program: str, flag: str = "--version") -> str:
 def buckets(binaries: pathlib.Path, name: str = "Buckets", *flags: str) -> Server:
     program = str(binaries.absolute() / "bucketsd")
     if not os.access(program, os.X_OK):
-        raise SystemExit(f"{program} is missing: `./run.sh` builds it in target/release.")
+        raise SystemExit(f"{program} is missing: `benches/build.sh` builds it.")
 
     @contextlib.contextmanager
     def start(home: pathlib.Path) -> Iterator[Running]:

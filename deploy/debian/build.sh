@@ -1,7 +1,6 @@
 #!/bin/sh
-# Builds the Debian package from programs that are built already.
+# Builds the Debian package from programs that are built already. deploy/release.sh builds them with the profile `dist`, and calls this.
 #
-#   ./run.sh --version
 #   deploy/debian/build.sh [--out DIRECTORY] [--binaries target/release] [OPTION OF dpkg-deb...]
 #
 # Prints the path of the package. Needs dpkg-deb, binutils, gzip and awk, and qemu-user for programs of another architecture.

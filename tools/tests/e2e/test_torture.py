@@ -93,7 +93,8 @@ def test_a_node_that_ends_by_itself_is_not_taken_for_lost_data(place):
 
         def have_clients_begun():
             listed = run("bucketsctl", "bucket", "list", "--json", "--endpoint", f"http://127.0.0.1:{port}", environment=root)
-            return re.search(r'"objects": ?[1-9]', listed.stdout)
+            # Before the clients begin, one object is written through each of the three nodes.
+            return any(int(count) > 3 for count in re.findall(r'"objects": ?(\d+)', listed.stdout))
 
         wait_until(have_clients_begun)
         run("bucketsctl", "local", "kill", "2", "--dir", place, check=True)

@@ -64,7 +64,7 @@ build_console() {
 # build_programs_with PROFILE [TARGET]: builds bucketsd, and links the names of the other two programs to it.
 build_programs_with() {
     built="${CARGO_TARGET_DIR:-target}/${2:+$2/}$1"
-    # The three largest crates take 2.3 GB of memory each, and would be compiled at the same time.
+    # The largest crates take 2 to 3 GB of memory each, and would be compiled at the same time.
     at_once=$(awk '$1 == "MemAvailable:" && $2 < 8e6 { print ($2 < 5e6 ? 1 : 2) }' /proc/meminfo)
     # The compiler's allocator, jemalloc, asks for huge pages, which spares it most page faults.
     MALLOC_CONF=thp:always,metadata_thp:always \

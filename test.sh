@@ -86,14 +86,16 @@ free_mib() { df -Pm "$1" | awk 'NR == 2 { print $4 }'; }
 # enough of it: that takes half the time.
 make_room() {
     if [ -n "${BUCKETS_E2E_DATA:-}" ]; then return 0; fi
+    BUCKETS_E2E_DATA="$(realpath "$target")/e2e-data"
+    export BUCKETS_E2E_DATA
     available=$(awk '$1 == "MemAvailable:" { print int($2 / 1024) }' /proc/meminfo)
     if [ "$available" -lt 18000 ] || [ "$(free_mib /dev/shm)" -lt 16000 ]; then return 0; fi
     probe=$(mktemp -d /dev/shm/buckets-e2e-XXXXXX) || return 0
-    # Files in memory take O_DIRECT from Linux 6.6 on.
-    if dd if=/dev/zero of="$probe/direct" bs=4096 count=1 oflag=direct 2>/dev/null; then
+    # Files in memory take O_DIRECT from Linux 6.6 on. A virtual machine that returns free memory to its host may write to it so slowly
+    # that nodes give up on their disks. Memory that was freed just now is still fast, so the probe is large.
+    if timeout 8 dd if=/dev/zero of="$probe/direct" bs=1M count=4096 oflag=direct 2>/dev/null; then
         rm "$probe/direct"
         BUCKETS_E2E_DATA="$probe"
-        export BUCKETS_E2E_DATA
         trap 'rm -rf "$BUCKETS_E2E_DATA"' EXIT
         say "the disks of the tests are folders in memory"
     else

@@ -3,12 +3,7 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
-
 from wire import Wire
-
-# The tail needs a machine whose healthy disks never stall: nodes find slow disks by comparing them. Medians hold on any machine.
-WITH_AND_WITHOUT_TAIL = pytest.mark.parametrize("with_tail", [False, pytest.param(True, marks=pytest.mark.long)], ids=["median", "tail"])
 
 
 def latencies(server, action, count, clients=4):

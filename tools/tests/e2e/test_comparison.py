@@ -60,7 +60,6 @@ def output(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.alone
 @pytest.mark.seconds(900)
 def test_all_servers_are_in_the_tables_and_the_chart(output):
     for name in ("minio", "weed", "garage"):
@@ -94,7 +93,6 @@ def test_all_servers_are_in_the_tables_and_the_chart(output):
 
 
 @pytest.mark.long
-@pytest.mark.alone
 def test_failed_requests_leave_no_figure(output):
     """This server has other keys than the client."""
     build = output / "build"
@@ -111,7 +109,6 @@ def test_failed_requests_leave_no_figure(output):
 
 
 @pytest.mark.long
-@pytest.mark.alone
 def test_two_builds_alternate_and_give_ratios():
     table, progress = compare("--against", BINARIES, "--rounds=2", "--jobs=head x32")
     assert re.findall(r"s: (\w+), HEAD", progress) == ["new", "old", "old", "new"]
@@ -120,7 +117,6 @@ def test_two_builds_alternate_and_give_ratios():
 
 
 @pytest.mark.long
-@pytest.mark.alone
 def test_the_back_ends_are_compared():
     table = rows(run_script("backends.py", BINARIES, "--jobs=put 4KiB x1")[0])
     assert table[""] == ["io_uring", "epoll"]

@@ -9,7 +9,7 @@ import pytest
 
 from bodies import KIB, MIB, assert_same, body
 from bucketsd import Bucketsd, wait_until
-from latencies import WITH_AND_WITHOUT_TAIL, latencies, percentiles, told
+from latencies import latencies, percentiles, told
 from wire import Wire
 
 ALWAYS = 1_000_000
@@ -190,8 +190,7 @@ CLIENTS = 4
     ("size", "count", "number"),
     [pytest.param(4 * KIB, 2000, 0, id="inline", marks=pytest.mark.long), pytest.param(MIB, 400, 1, id="chunks")],
 )
-@WITH_AND_WITHOUT_TAIL
-def test_a_disk_that_is_a_hundred_times_slower_is_hardly_felt(node, size, count, number, with_tail):
+def test_a_disk_that_is_a_hundred_times_slower_is_hardly_felt(node, size, count, number):
     """After a few seconds, the 99th percentile of GET is at most doubled and that of PUT at most tripled, plus a margin for other
     load on the machine."""
     data = body(size, "slow")
@@ -216,10 +215,8 @@ def test_a_disk_that_is_a_hundred_times_slower_is_hardly_felt(node, size, count,
     node.faults(**{f"disk{number}": {"slow_factor": 100}})
     measure(f"disk {number} a hundred times slower, being found out")
     slow_puts, slow_gets = measure(f"disk {number} a hundred times slower")
-    assert slow_puts[50] < 3 * puts[50] + 0.03, (puts, slow_puts)
-    assert not with_tail or slow_puts[99] < 3 * puts[99] + 0.1, (puts, slow_puts)
-    assert slow_gets[50] < 2 * gets[50] + 0.02, (gets, slow_gets)
-    assert not with_tail or slow_gets[99] < 2 * gets[99] + 0.05, (gets, slow_gets)
+    assert slow_puts[50] < 3 * puts[50] + 0.03 and slow_puts[99] < 3 * puts[99] + 0.1, (puts, slow_puts)
+    assert slow_gets[50] < 2 * gets[50] + 0.02 and slow_gets[99] < 2 * gets[99] + 0.05, (gets, slow_gets)
     node.faults()
     print(f"{node.refused} writes were refused and tried again")
     assert node.refused <= 4

@@ -108,8 +108,7 @@ def test_one_of_three_sets_is_enough_to_continue() -> None:
         server.start(60)
         bodies = {f"k{number:02}": body(1100 * KIB, str(number)) for number in range(48)}
         with Wire(server) as wire:
-            # The root group is still getting its voters in the other sets. If its leader changes, a request gets 503.
-            wait_until(lambda: wire.request("PUT", f"/{BUCKET}").status != 503, tell=server.log_tail)
+            assert wire.request("PUT", f"/{BUCKET}").status == 200
             for key, data in bodies.items():
                 assert wire.put(BUCKET, f"draft-{key}", data).status == 200
                 source = {"x-amz-rename-source": f"draft-{key}"}

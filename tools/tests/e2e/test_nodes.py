@@ -18,7 +18,7 @@ from clients import BUCKET as BUCKET_OF_CLIENTS
 from clients import Clients
 from conformance_buckets import location
 from deployment import Deployment, NetworkedDeployment
-from latencies import WITH_AND_WITHOUT_TAIL, latencies, percentiles, told
+from latencies import latencies, percentiles, told
 from throttle import throttled
 from wire import Wire
 
@@ -126,8 +126,7 @@ def test_clients_go_on_while_one_node_after_another_fails(fault, times, seed):
 
 @pytest.mark.alone
 @pytest.mark.seconds(300)
-@WITH_AND_WITHOUT_TAIL
-def test_a_node_that_gets_a_hundredth_of_its_time_is_hardly_felt(with_tail):
+def test_a_node_that_gets_a_hundredth_of_its_time_is_hardly_felt():
     """A paused node hardly delays clients of the other nodes after the first seconds."""
     sizes = {4 * KIB: 500, MIB: 200}
     with Deployment() as deployment:
@@ -165,9 +164,8 @@ def test_a_node_that_gets_a_hundredth_of_its_time_is_hardly_felt(with_tail):
             during = measure("one gets a hundredth of its time")
         for (action, size), took in during.items():
             usual = before[action, size]
-            assert took[50] < 2 * usual[50] + 0.02, (action, size, usual, took)
             # Not the 99th percentile: whenever the other disks wait for a CPU, the paused ones are not slow in comparison, and get a few writes.
-            assert not with_tail or took[90] < 2 * usual[90] + 0.05, (action, size, usual, took)
+            assert took[50] < 2 * usual[50] + 0.02 and took[90] < 2 * usual[90] + 0.05, (action, size, usual, took)
 
         def leads_again():
             # Writes show that its disks are fast again.

@@ -5,7 +5,7 @@ use crate::evaluate::Record;
 use crate::limits::{COLUMNS_MAX, RECORD_BYTES_MAX};
 use crate::query::{Name, Query};
 use crate::request::{CsvInput, Header};
-use crate::run::{Next, Run};
+use crate::run::{Next, Run, WORK_OF_LINE};
 use crate::text::Text;
 use crate::value::Value;
 use csv_core::{ReadRecordResult, ReaderBuilder, Terminator};
@@ -39,10 +39,8 @@ pub(crate) struct Reader {
     number: u64,
 }
 
+/// The position of a name that no column has.
 fn position_of(name: &Name, names: Option<&[String]>) -> Result<usize> {
-    if let Some(found) = name.find(names.into_iter().flatten().map(String::as_str))? {
-        return Ok(found);
-    }
     match (name.position(), names) {
         (Some(0), _) => Err(Code::InvalidColumnIndex.because("The first column is _1.")),
         (Some(position), _) => Ok(position - 1),
@@ -71,8 +69,10 @@ struct Columns {
 
 impl Columns {
     fn of(query: &Query, names: Option<&[String]>) -> Result<Columns> {
-        let positions =
-            query.columns.iter().map(|name| position_of(name, names)).collect::<Result<Vec<_>>>()?;
+        let found = query.index.find(&query.columns, names.into_iter().flatten().map(String::as_str))?;
+        let positions = std::iter::zip(&query.columns, found)
+            .map(|(name, found)| found.map_or_else(|| position_of(name, names), Ok))
+            .collect::<Result<Vec<_>>>()?;
         let named = positions.iter().max().map_or(0, |last| last + 1);
         Ok(Columns { positions, fields_needed: if query.needs_all { usize::MAX } else { named } })
     }
@@ -145,12 +145,16 @@ impl Reader {
                 }
                 (Place::InSkippedLine, _) => match unread.iter().position(|byte| self.ends_record(*byte)) {
                     Some(end) => {
+                        run.spend(WORK_OF_LINE);
                         text.consume(end + 1);
                         self.place = Place::BetweenRecords;
                     }
                     None => text.consume(unread.len()),
                 },
-                (Place::BetweenRecords, Some(first)) if self.ends_record(*first) => text.consume(1),
+                (Place::BetweenRecords, Some(first)) if self.ends_record(*first) => {
+                    run.spend(WORK_OF_LINE);
+                    text.consume(1);
+                }
                 (Place::BetweenRecords, Some(first)) if Some(*first) == self.options.comment => {
                     self.place = Place::InSkippedLine
                 }

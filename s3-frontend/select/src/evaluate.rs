@@ -78,7 +78,8 @@ impl<'a> Evaluator<'a> {
         Evaluator { record, aggregates, work: Cell::new(0) }
     }
 
-    fn spend(&self, work: u64) -> Result<()> {
+    /// Fails once the work for this record is too much.
+    pub(crate) fn spend(&self, work: u64) -> Result<()> {
         self.work.set(self.work.get() + work);
         match self.work.get() > RECORD_WORK_MAX {
             true => {
@@ -150,8 +151,10 @@ impl<'a> Evaluator<'a> {
 
     fn path(&self, column: Option<usize>, steps: &[Step]) -> Result<Value<'a>> {
         let value = column.map_or_else(|| self.record.whole(), |at| self.record.column(at))?;
-        if !steps.is_empty() {
-            self.spend(value.weight())?;
+        let work_of_byte =
+            |step: &Step| if let Step::Field(name) = step { name.spelling.work_of_byte() } else { 1 };
+        if let Some(work_of_byte) = steps.iter().map(work_of_byte).max() {
+            self.spend(value.weight() * work_of_byte as u64)?;
         }
         steps.iter().try_fold(value, follow)
     }

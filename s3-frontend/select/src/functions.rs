@@ -4,6 +4,7 @@ use crate::cast::are_equal;
 use crate::error::{Code, Error, Result};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::number::Number;
+use crate::query::WORK_OF_CASE;
 use crate::timestamp::{self, Unit};
 use crate::value::Value;
 use std::borrow::Cow;
@@ -51,6 +52,20 @@ fn owned<'a>(text: impl Into<String>) -> Option<Value<'a>> {
     Some(Value::Text(Cow::Owned(text.into())))
 }
 
+/// The work of functions that take much longer than copying their arguments.
+fn work_of(function: Function, first: &Value<'_>, second: &Value<'_>) -> u64 {
+    const WORK_OF_CHARACTER: u64 = 4;
+    const WORK_OF_PATTERN_LETTER: u64 = 64;
+    match (function, first) {
+        (Function::Lower | Function::Upper, Value::Text(text)) if !text.is_ascii() => {
+            (WORK_OF_CASE * text.len()) as u64
+        }
+        (Function::Substring | Function::Trim { .. }, _) => WORK_OF_CHARACTER * first.weight(),
+        (Function::ToString, _) => WORK_OF_PATTERN_LETTER * second.weight(),
+        _ => 0,
+    }
+}
+
 /// `arguments`: those that a function lacks are `None`. `spend` counts work, and fails if it is too much.
 pub(crate) fn call<'a>(
     function: Function,
@@ -59,6 +74,7 @@ pub(crate) fn call<'a>(
 ) -> Result<Value<'a>> {
     let other = second.as_ref().unwrap_or(&Value::Null);
     let out_of_range = || Code::EvaluatorInvalidArguments.because("The time is not in the years 1 to 9999.");
+    spend(work_of(function, &first, other))?;
     let result = match function {
         Function::NullIf => (are_equal(&first, other) != Some(true)).then_some(first),
         _ if first.is_absent() || second.iter().chain(&third).any(Value::is_absent) => None,
@@ -133,14 +149,14 @@ fn is_like(
                 Some(pattern.next().ok_or_else(|| invalid("The pattern ends with its escape character."))?)
                     == text.next()
             }
-            Some('%') if pattern.as_str().is_empty() => return Ok(true),
+            Some('%') if pattern.as_str().is_empty() => return spend(work).map(|()| true),
             Some('%') => {
                 last_percent = Some((text.clone(), pattern.clone()));
                 true
             }
             Some('_') => text.next().is_some(),
             Some(letter) => text.next() == Some(letter),
-            None if text.as_str().is_empty() => return Ok(true),
+            None if text.as_str().is_empty() => return spend(work).map(|()| true),
             None => false,
         };
         if !fits {

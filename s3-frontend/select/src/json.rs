@@ -5,7 +5,8 @@ mod walk;
 
 use crate::error::{Error, Result};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::run::{Next, Run};
+use crate::query::WORK_OF_CASE;
+use crate::run::{Next, Run, WORK_OF_LINE};
 use crate::text::Text;
 use record::Members;
 use walk::{Found, Walk};
@@ -39,6 +40,8 @@ impl Reader {
 
     pub(crate) fn step(&mut self, text: &mut Text, run: &mut Run) -> Result<Next> {
         let query = run.query.clone();
+        // Values beside the path may be only a byte long, and their names are compared with those of the path.
+        let work_of_walked_byte = if query.from.is_empty() { 1 } else { WORK_OF_CASE };
         loop {
             if let Some(next) = run.pause() {
                 return Ok(next);
@@ -68,6 +71,7 @@ impl Reader {
                     if found != Found::NeedsMore {
                         self.number = number;
                     }
+                    run.spend(work_of_walked_byte * count);
                     text.consume(count);
                     self.line_bytes = line_bytes.map(|bytes| bytes - count).filter(|_| found != Found::End);
                     found == Found::NeedsMore
@@ -99,6 +103,7 @@ impl Reader {
             return Ok(false);
         };
         (self.searched, self.number) = (0, self.number + 1);
+        run.spend(WORK_OF_LINE);
         if !is_record {
             self.line_bytes = Some(end);
             return Ok(true);

@@ -8,11 +8,13 @@
 mod aggregate;
 mod cast;
 mod csv;
+mod decompressor;
 mod error;
 mod evaluate;
 mod functions;
 mod json;
 pub mod limits;
+mod names;
 mod number;
 mod output;
 mod parquet;
@@ -69,7 +71,8 @@ impl Select {
             Format::Csv(options) => Input::Csv(text()?, Box::new(csv::Reader::new(options, &query)?)),
             Format::Json { is_lines } => Input::Json(text()?, json::Reader::new(*is_lines)),
             Format::Parquet => {
-                Input::Parquet(Box::new(parquet::Reader::new(size, range, request.memory_bytes(size))))
+                let memory_bytes = request.memory_bytes(size).saturating_sub(request.sql_bytes());
+                Input::Parquet(Box::new(parquet::Reader::new(size, range, memory_bytes)))
             }
         };
         let is_csv = matches!(input, Input::Csv(..));

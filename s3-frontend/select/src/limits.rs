@@ -24,10 +24,16 @@ const EXPANSION_BYTES: u64 = 16 << 20;
 pub(crate) const ZSTD_WINDOW_LOG_MAX: u32 = 25;
 /// Of the footer of a Parquet file.
 pub(crate) const FOOTER_BYTES_MAX: u64 = 8 << 20;
-/// What a query of text holds beside the window of its decompression.
+/// What a query of text holds beside the window of its decompression and what its SQL needs.
 pub(crate) const TEXT_MEMORY_BYTES: u64 = 16 << 20;
 
-/// What a query of a Parquet file with `size` bytes may hold: the needed columns of a row group, and the pages that are being read.
+/// What a query holds for SQL of this length. Seven bytes make a `MAX`, which keeps a text of 4 KiB.
+pub(crate) fn sql_memory_bytes(length: usize) -> u64 {
+    (length as u64 * 700).min(TOKENS_MAX as u64 * 1000)
+}
+
+/// What a query of a Parquet file with `size` bytes may hold: its footer, the needed columns of a row group, and the pages that are being
+/// read.
 pub(crate) fn parquet_memory_bytes(size: u64) -> u64 {
     size.saturating_mul(100).clamp(64 << 20, 256 << 20)
 }

@@ -1,5 +1,6 @@
 //! Reads the records of Parquet: the footer, and then of each row group that may have matches only the columns that the query names.
 
+mod budget;
 mod column;
 mod damage;
 mod footer;
@@ -15,10 +16,10 @@ use crate::query::Query;
 use crate::run::{Next, Run};
 use crate::value::Value;
 use ::parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
+use budget::{Budget, Held};
 use bytes::Bytes;
 use column::Column;
 use damage::invalid;
-use pages::{Budget, Held};
 use shape::Field;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -28,6 +29,12 @@ use std::sync::Arc;
 const TAIL_BYTES: u64 = 8;
 /// Columns with less between them are read together.
 const GAP_BYTES_MAX: u64 = 64 << 10;
+/// The most memory that a byte of the footer becomes: a column of a row group takes 17 bytes there, and over 400 when it is decoded.
+const FOOTER_FACTOR: u64 = 28;
+/// The work for a byte of a record. A value counts only a few bytes.
+const WORK_OF_RECORD_BYTE: usize = 4;
+/// The work of making the reader of a column.
+const WORK_OF_READER: usize = 2 << 10;
 
 pub(crate) struct Reader {
     size: u64,
@@ -49,6 +56,7 @@ struct File {
     /// For each of [`Query::columns`]: which of these it is.
     columns: Vec<Option<usize>>,
     next_group: usize,
+    _memory: Held,
 }
 
 /// The row group that is being read.
@@ -56,8 +64,26 @@ struct File {
 struct Group {
     rows: u64,
     /// By their numbers in the file; empty until all have arrived.
-    columns: Vec<Option<Column>>,
+    columns: Vec<Option<Box<Column>>>,
     _memory: Option<Held>,
+}
+
+impl Group {
+    /// Decodes the next record in the columns of these fields. Returns false if the step is over before.
+    fn decode(&mut self, fields: &[Field], budget: &Budget, run: &mut Run) -> Result<bool> {
+        for field in fields {
+            for column in self.columns[field.leaves.clone()].iter_mut().flatten() {
+                while !column.is_ready() {
+                    if run.pause().is_some() {
+                        return Ok(false);
+                    }
+                    let work = column.decode()?;
+                    run.spend(work + budget.take_work());
+                }
+            }
+        }
+        Ok(true)
+    }
 }
 
 impl Reader {
@@ -99,7 +125,7 @@ impl Reader {
                 return Ok(Next::Read(range.start + bytes.len() as u64..range.end));
             }
             let Some(file) = &mut self.file else {
-                self.open(&query)?;
+                run.spend(self.open(&query)?);
                 continue;
             };
             if self.group.rows == 0 {
@@ -109,22 +135,26 @@ impl Reader {
                 run.spend(self.begin_group(&query)?);
             } else if self.group.columns.is_empty() {
                 self.group.columns = file.open_columns(std::mem::take(&mut self.wanted), &self.budget)?;
+                run.spend(WORK_OF_READER * self.group.columns.iter().flatten().count());
             } else {
+                let is_decoded = self.group.decode(&file.fields, &self.budget, run);
+                if !is_decoded.map_err(|error| error.in_record(self.number + 1))? {
+                    continue;
+                }
                 (self.group.rows, self.number) = (self.group.rows - 1, self.number + 1);
-                self.budget.begin_record();
                 let mut bytes = 0;
                 let values: Result<Vec<_>> =
                     file.fields.iter().map(|field| field.read(&mut self.group.columns, &mut bytes)).collect();
                 values
                     .and_then(|values| run.add(&Row { file, values }))
                     .map_err(|error| error.in_record(self.number))?;
-                run.spend(self.budget.of_record() as usize + bytes);
+                run.spend(WORK_OF_RECORD_BYTE * bytes);
             }
         }
     }
 
-    /// Reads the tail, or the footer before it.
-    fn open(&mut self, query: &Query) -> Result<()> {
+    /// Reads the tail, or the footer before it. Returns the work that this took.
+    fn open(&mut self, query: &Query) -> Result<usize> {
         let (range, bytes) = self.wanted.pop().unwrap_or_default();
         if range.end == self.size {
             let length = match bytes.split_first_chunk() {
@@ -145,15 +175,16 @@ impl Reader {
                     .because(format!("The footer is longer than {} MiB.", FOOTER_BYTES_MAX >> 20)));
             }
             self.wanted.push((start..range.start, Vec::new()));
-            return Ok(());
+            return Ok(0);
         }
+        let mut memory = self.budget.take(FOOTER_FACTOR * bytes.len() as u64)?;
         let metadata = footer::decode(&bytes)?;
         let all = shape::fields_of(metadata.file_metadata().schema_descr());
-        let found = query
-            .columns
-            .iter()
-            .map(|name| name.find(all.iter().map(|field| field.name.as_str())))
-            .collect::<Result<Vec<_>>>()?;
+        // The fields repeat the names of the schema.
+        let schema = metadata.file_metadata().schema_descr();
+        let decoded_bytes = metadata.memory_size() + bytes.len() + size_of::<Field>() * schema.num_columns();
+        memory.resize(decoded_bytes as u64)?;
+        let found = query.index.find(&query.columns, all.iter().map(|field| field.name.as_str()))?;
         let needed: Vec<usize> =
             (0..all.len()).filter(|at| query.needs_all || found.contains(&Some(*at))).collect();
         let columns = found.iter().map(|at| needed.binary_search(&(*at)?).ok()).collect();
@@ -163,8 +194,8 @@ impl Reader {
             .filter(|(at, _)| needed.binary_search(at).is_ok())
             .map(|(_, field)| field)
             .collect();
-        self.file = Some(File { metadata, fields, columns, next_group: 0 });
-        Ok(())
+        self.file = Some(File { metadata, fields, columns, next_group: 0, _memory: memory });
+        Ok(decoded_bytes)
     }
 
     /// Asks for the columns of the next row group, unless it is not needed. Returns the work that this took.
@@ -226,15 +257,17 @@ impl File {
         &self,
         arrived: Vec<(Range<u64>, Vec<u8>)>,
         budget: &Arc<Budget>,
-    ) -> Result<Vec<Option<Column>>> {
+    ) -> Result<Vec<Option<Box<Column>>>> {
         let arrived: Vec<(u64, Bytes)> =
             arrived.into_iter().map(|(range, bytes)| (range.start, bytes.into())).collect();
         let group = self.metadata.row_group(self.next_group - 1);
         let mut columns: Vec<_> = (0..=group.num_columns()).map(|_| None).collect();
+        let count = self.fields.iter().map(|field| field.leaves.len()).sum();
         for at in self.fields.iter().flat_map(|field| field.leaves.clone()) {
             let start = range_of(group.column(at), u64::MAX)?.start;
             let (start, bytes) = arrived[arrived.partition_point(|(first, _)| *first <= start) - 1].clone();
-            columns[at] = Some(Column::new(group.column(at), pages::Chunk { start, bytes }, budget)?);
+            let chunk = pages::Chunk::new(start, bytes);
+            columns[at] = Some(Box::new(Column::new(group.column(at), chunk, count, budget)?));
         }
         Ok(columns)
     }

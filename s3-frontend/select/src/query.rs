@@ -3,8 +3,10 @@
 use crate::cast::Type;
 use crate::error::{Code, Error};
 use crate::functions::Function;
+use crate::names::NameIndex;
 use crate::number::Arithmetic;
 use crate::value::Value;
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 #[derive(Debug, Default)]
@@ -16,6 +18,7 @@ pub(crate) struct Query {
     pub(crate) limit: Option<u64>,
     /// The fields of a record that paths begin with.
     pub(crate) columns: Vec<Name>,
+    pub(crate) index: NameIndex,
     /// Whether something needs all fields.
     pub(crate) needs_all: bool,
     /// If there are any, the result is one record. Each has its argument, or none for `COUNT(*)`.
@@ -42,30 +45,65 @@ pub(crate) enum Aggregate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) text: String,
-    is_quoted: bool,
-    is_ascii: bool,
+    pub(crate) spelling: Spelling,
+}
+
+/// Which spellings of a field a name fits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Spelling {
+    Exact,
+    AnyAsciiCase,
+    AnyCase,
+}
+
+/// The work to change the case of a byte that may be outside of ASCII.
+pub(crate) const WORK_OF_CASE: usize = 16;
+
+fn lower(text: &str) -> impl Iterator<Item = char> {
+    text.chars().flat_map(char::to_lowercase)
+}
+
+impl Spelling {
+    /// What a name has in common with all fields that it fits.
+    pub(crate) fn key(self, text: &str) -> Cow<'_, str> {
+        match self {
+            Spelling::AnyCase if !text.is_ascii() => lower(text).collect(),
+            Spelling::AnyCase | Spelling::AnyAsciiCase
+                if text.bytes().any(|byte| byte.is_ascii_uppercase()) =>
+            {
+                text.to_ascii_lowercase().into()
+            }
+            _ => text.into(),
+        }
+    }
+
+    pub(crate) fn work_of_byte(self) -> usize {
+        if self == Spelling::AnyCase { WORK_OF_CASE } else { 1 }
+    }
 }
 
 impl Name {
     pub(crate) fn new(text: String, is_quoted: bool) -> Name {
-        Name { is_ascii: text.is_ascii(), text, is_quoted }
+        let spelling = match is_quoted {
+            true => Spelling::Exact,
+            false if text.is_ascii() => Spelling::AnyAsciiCase,
+            false => Spelling::AnyCase,
+        };
+        Name { text, spelling }
     }
 
     /// This is asked for each member of each record of JSON, and the length mostly decides.
     #[inline]
     pub(crate) fn fits(&self, field: &str) -> bool {
-        match self.is_quoted {
-            true => self.text == field,
-            false if self.is_ascii => self.text.eq_ignore_ascii_case(field),
-            false => self.has_letters_of(field),
+        match self.spelling {
+            Spelling::Exact => self.text == field,
+            Spelling::AnyAsciiCase => self.text.eq_ignore_ascii_case(field),
+            Spelling::AnyCase => self.has_letters_of(field),
         }
     }
 
     #[inline(never)]
     fn has_letters_of(&self, field: &str) -> bool {
-        fn lower(text: &str) -> impl Iterator<Item = char> {
-            text.chars().flat_map(char::to_lowercase)
-        }
         lower(&self.text).eq(lower(field))
     }
 

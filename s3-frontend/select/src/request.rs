@@ -1,7 +1,7 @@
 //! What a client asks for: the elements of `SelectObjectContentRequest`.
 
 use crate::error::{Code, Result};
-use crate::limits::{TEXT_MEMORY_BYTES, ZSTD_WINDOW_LOG_MAX, parquet_memory_bytes};
+use crate::limits::{TEXT_MEMORY_BYTES, ZSTD_WINDOW_LOG_MAX, parquet_memory_bytes, sql_memory_bytes};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ pub struct Request {
     scan_range: (Option<u64>, Option<u64>),
     /// Whether the client wants to be told how far the query is.
     pub has_progress: bool,
-    /// What the node has for all its queries. A query of Parquet makes do with that.
+    /// What the node has for one query. A query of Parquet makes do with that.
     pub memory_bytes_max: u64,
 }
 
@@ -81,9 +81,14 @@ impl Request {
     pub fn memory_bytes(&self, size: u64) -> u64 {
         match (&self.input, self.compression) {
             (Format::Parquet, _) => parquet_memory_bytes(size).min(self.memory_bytes_max),
-            (_, Compression::Zstd) => TEXT_MEMORY_BYTES + (1 << ZSTD_WINDOW_LOG_MAX),
-            _ => TEXT_MEMORY_BYTES,
+            (_, Compression::Zstd) => TEXT_MEMORY_BYTES + self.sql_bytes() + (1 << ZSTD_WINDOW_LOG_MAX),
+            _ => TEXT_MEMORY_BYTES + self.sql_bytes(),
         }
+    }
+
+    /// The part of that for its SQL.
+    pub(crate) fn sql_bytes(&self) -> u64 {
+        sql_memory_bytes(self.expression.len())
     }
 }
 

@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 /// The work of a record, beside that of its bytes and of the expressions.
 const WORK_OF_RECORD: u64 = 32;
+/// The work of a line of text, also if it is no record.
+pub(crate) const WORK_OF_LINE: usize = 16;
 
 /// What a query needs after a step.
 #[derive(Clone, Debug, PartialEq, Eq)]

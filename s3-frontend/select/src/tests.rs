@@ -1,5 +1,7 @@
 //! Whole queries. The end-to-end tests compare many more with other programs.
 
+mod steps;
+
 use super::*;
 use std::io::Write;
 
@@ -9,6 +11,27 @@ const DOCUMENT: &[(&str, &str)] = &[("InputSerialization/JSON/Type", "DOCUMENT")
 
 /// The result in CSV. The object is fed in pieces of this length.
 fn run_in_pieces(sql: &str, options: &[(&str, &str)], object: &[u8], piece: usize) -> Result<String, Error> {
+    run_counting_steps(sql, options, object, piece).0
+}
+
+/// Also returns how many steps have ended because of their work.
+fn run_counting_steps(
+    sql: &str,
+    options: &[(&str, &str)],
+    object: &[u8],
+    piece: usize,
+) -> (Result<String, Error>, usize) {
+    let mut steps = 0;
+    (run_with(sql, options, object, piece, &mut steps), steps)
+}
+
+fn run_with(
+    sql: &str,
+    options: &[(&str, &str)],
+    object: &[u8],
+    piece: usize,
+    steps: &mut usize,
+) -> Result<String, Error> {
     let mut request = RequestReader::default();
     for (path, text) in [("Expression", sql), ("ExpressionType", "SQL"), ("OutputSerialization/CSV", "")]
         .iter()
@@ -23,7 +46,7 @@ fn run_in_pieces(sql: &str, options: &[(&str, &str)], object: &[u8], piece: usiz
                 let rest = &object[range.start as usize..range.end as usize];
                 select.feed(Bytes::copy_from_slice(&rest[..piece.min(rest.len())]));
             }
-            Next::Step => {}
+            Next::Step => *steps += 1,
             Next::Done => return Ok(String::from_utf8(out).unwrap()),
         }
     }

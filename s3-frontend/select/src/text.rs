@@ -1,11 +1,12 @@
 //! The text of an object in CSV or JSON: decompressed, without a byte order mark, from the start of a scan range on.
 
+use crate::decompressor::Decompressor;
 use crate::error::{Code, Error, Result};
 use crate::limits::{EXPANSION_MAX, ZSTD_WINDOW_LOG_MAX, expanded_max};
 use crate::request::Compression;
 use crate::run::{Next, Run};
-use bytes::{Buf, Bytes};
-use std::io::{self, BufRead, ErrorKind, Read};
+use bytes::Bytes;
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 /// Added to the text at once.
@@ -14,64 +15,8 @@ const PIECE_BYTES: usize = 128 << 10;
 const START_BYTES: usize = 8;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// What was fed, and is not read yet. Reading more would block.
-struct Fed {
-    bytes: Bytes,
-    /// The part of the object that was not fed.
-    rest: Range<u64>,
-}
-
-impl BufRead for Fed {
-    fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        if self.bytes.is_empty() && !self.rest.is_empty() {
-            Err(ErrorKind::WouldBlock.into())
-        } else {
-            Ok(&self.bytes)
-        }
-    }
-
-    fn consume(&mut self, count: usize) {
-        self.bytes.advance(count);
-    }
-}
-
-impl Read for Fed {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.fill_buf()?.read(buffer)?;
-        self.consume(count);
-        Ok(count)
-    }
-}
-
-enum Decoder {
-    Plain(Fed),
-    Gzip(Box<flate2::bufread::MultiGzDecoder<Fed>>),
-    Bzip2(bzip2::bufread::MultiBzDecoder<Fed>),
-    Zstd(zstd::Decoder<'static, Fed>),
-}
-
-impl Decoder {
-    fn fed(&mut self) -> &mut Fed {
-        match self {
-            Decoder::Plain(fed) => fed,
-            Decoder::Gzip(decoder) => decoder.get_mut(),
-            Decoder::Bzip2(decoder) => decoder.get_mut(),
-            Decoder::Zstd(decoder) => decoder.get_mut(),
-        }
-    }
-
-    fn reader(&mut self) -> &mut dyn Read {
-        match self {
-            Decoder::Plain(fed) => fed,
-            Decoder::Gzip(decoder) => decoder,
-            Decoder::Bzip2(decoder) => decoder,
-            Decoder::Zstd(decoder) => decoder,
-        }
-    }
-}
-
 pub(crate) struct Text {
-    decoder: Decoder,
+    decoder: Decompressor,
     buffer: Vec<u8>,
     /// The part of it that has text which is not consumed.
     unread: Range<usize>,
@@ -96,18 +41,9 @@ fn undecodable(error: &io::Error) -> Error {
 
 impl Text {
     pub(crate) fn new(compression: Compression, size: u64, range: Range<u64>) -> Result<Text> {
-        let fed = Fed { bytes: Bytes::new(), rest: 0..size };
-        let decoder = match compression {
-            _ if size == 0 => Decoder::Plain(fed),
-            Compression::None => Decoder::Plain(fed),
-            Compression::Gzip => Decoder::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(fed))),
-            Compression::Bzip2 => Decoder::Bzip2(bzip2::bufread::MultiBzDecoder::new(fed)),
-            Compression::Zstd => {
-                let mut decoder = zstd::Decoder::with_buffer(fed).map_err(|error| undecodable(&error))?;
-                decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| undecodable(&error))?;
-                Decoder::Zstd(decoder)
-            }
-        };
+        let compression = if size == 0 { Compression::None } else { compression };
+        let decoder = Decompressor::new(compression, Bytes::new(), 0..size, ZSTD_WINDOW_LOG_MAX)
+            .map_err(|error| undecodable(&error))?;
         Ok(Text {
             decoder,
             buffer: Vec::new(),
@@ -161,7 +97,7 @@ impl Text {
         true
     }
 
-    /// Adds to the unread text, or notes its end. Returns what has to be fed first, if anything.
+    /// Adds to the unread text if something comes out, or notes its end. Returns what has to be fed first, if anything.
     pub(crate) fn read_more(&mut self, run: &mut Run) -> Result<Option<Next>> {
         if self.unread.start > 0 {
             self.buffer.copy_within(self.unread.clone(), 0);
@@ -169,16 +105,16 @@ impl Text {
         }
         let space = self.unread.end..self.unread.end + PIECE_BYTES;
         self.buffer.resize(self.buffer.len().max(space.end), 0);
-        let count = match self.decoder.reader().read(&mut self.buffer[space]) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                return Ok(Some(Next::Read(self.decoder.fed().rest.clone())));
-            }
-            read => read.map_err(|error| undecodable(&error))?,
+        let (count, work) =
+            self.decoder.read(&mut self.buffer[space]).map_err(|error| undecodable(&error))?;
+        run.spend(work);
+        let Some(count) = count else {
+            let fed = self.decoder.fed();
+            let needs_input = fed.bytes.is_empty() && !fed.rest.is_empty();
+            return Ok(needs_input.then(|| Next::Read(fed.rest.clone())));
         };
         (self.unread.end, self.processed, self.is_at_end) =
             (self.unread.end + count, self.processed + count as u64, count == 0);
-        // It takes about ten times as long as the others.
-        run.spend(if matches!(self.decoder, Decoder::Bzip2(_)) { 10 * count } else { count });
         if self.processed > expanded_max(self.decoder.fed().rest.start) {
             return Err(Code::InvalidCompressionFormat.because(format!(
                 "The object is more than {EXPANSION_MAX} times as large when it is decompressed."

@@ -4,7 +4,7 @@ use crate::error::{Code, Error, Result};
 use crate::evaluate::Record;
 use crate::limits::DEPTH_MAX;
 use crate::number::Number;
-use crate::query::Name;
+use crate::query::{Name, Query};
 use crate::run::Run;
 use crate::value::Value;
 use serde::Deserializer;
@@ -81,7 +81,8 @@ pub(super) fn text_of(json: &str) -> Result<Cow<'_, str>> {
 
 /// `json` is valid, and has no spaces around it.
 fn value_of<'a>(json: &'a str, depth: usize, work: &Cell<u64>) -> Result<Value<'a>> {
-    work.set(work.get() + json.len() as u64);
+    const WORK_OF_VALUE: u64 = 16;
+    work.set(work.get() + WORK_OF_VALUE + json.len() as u64);
     if depth > DEPTH_MAX {
         return Err(Code::JSONParsingError.because(format!("It is nested more than {DEPTH_MAX} times.")));
     }
@@ -116,15 +117,17 @@ impl Members {
     /// Adds a record; `None` is a missing one. `is_line`: it may be a part of a value with several lines instead.
     pub(super) fn add(&mut self, json: Option<&[u8]>, run: &mut Run, is_line: bool) -> Result<()> {
         let json = json.map(|json| str::from_utf8(json).map_err(|_| Error::not_utf8())).transpose()?;
-        let (names, mut twice, mut count) = (&run.query.columns, None::<&Name>, 0);
+        let Query { columns: names, index, .. } = &*run.query;
+        let (mut twice, mut work) = (None::<&Name>, names.len());
         self.0.clear();
         self.0.resize(names.len(), None);
         let checked = match json {
             Some(json) if json.starts_with('{') => each_member(json, |field, text| {
-                count += names.len();
-                for (name, place) in names.iter().zip(&mut self.0).filter(|(name, _)| name.fits(&field)) {
-                    let start = text.as_ptr().addr() - json.as_ptr().addr();
-                    twice = place.replace(start..start + text.len()).map(|_| name).or(twice);
+                if twice.is_none() {
+                    work += index.each_fitting(names, &field, |at| {
+                        let start = text.as_ptr().addr() - json.as_ptr().addr();
+                        twice = self.0[at].replace(start..start + text.len()).map(|_| &names[at]).or(twice);
+                    });
                 }
             }),
             Some(json) => serde_json::from_str(json).map(|IgnoredAny| ()),
@@ -138,7 +141,7 @@ impl Members {
         if let Some(name) = twice {
             return Err(name.is_ambiguous());
         }
-        run.spend(count);
+        run.spend(work);
         run.add(&Row { json, members: &self.0, work: Cell::new(0) })
     }
 }

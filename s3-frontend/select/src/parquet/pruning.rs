@@ -9,6 +9,9 @@ use crate::value::Value;
 use ::parquet::file::metadata::RowGroupMetaData;
 use ::parquet::file::statistics::{Statistics, ValueStatistics};
 
+/// The work of making a value of the smallest or the largest one, beside that for its length.
+const WORK_OF_END: u64 = 64;
+
 struct Pruning<'a, F> {
     group: &'a RowGroupMetaData,
     /// The field of one of [`Query::columns`].
@@ -77,7 +80,11 @@ impl<'a, F: Fn(usize) -> Option<&'a Field>> Pruning<'a, F> {
             Statistics::Boolean(_) | Statistics::Int96(_) => None,
         }?;
         let meaning = field.meaning()?;
-        Some([meaning.value(&least, "").ok()?, meaning.value(&most, "").ok()?])
+        let value = |stored: &Stored| {
+            let length = if let Stored::Bytes(bytes) = stored { bytes.len() } else { 0 };
+            self.constants.spend(WORK_OF_END + length as u64).and_then(|()| meaning.value(stored, "")).ok()
+        };
+        Some([value(&least)?, value(&most)?])
     }
 
     /// Whether it is certain that no value of a column compares like this with a constant.

@@ -80,8 +80,8 @@ fn field(
     Field { name: of.name().to_owned(), repetition, levels, leaves: first..*next_leaf, shape }
 }
 
-fn column(columns: &mut [Option<Column>], at: usize) -> Result<&mut Column> {
-    columns.get_mut(at).and_then(Option::as_mut).ok_or_else(|| invalid("a column is missing."))
+fn column(columns: &mut [Option<Box<Column>>], at: usize) -> Result<&mut Column> {
+    columns.get_mut(at).and_then(Option::as_deref_mut).ok_or_else(|| invalid("a column is missing."))
 }
 
 impl Field {
@@ -94,7 +94,11 @@ impl Field {
     }
 
     /// Its next value. Adds to `bytes`, the length of the record.
-    pub(super) fn read(&self, columns: &mut [Option<Column>], bytes: &mut usize) -> Result<Value<'static>> {
+    pub(super) fn read(
+        &self,
+        columns: &mut [Option<Box<Column>>],
+        bytes: &mut usize,
+    ) -> Result<Value<'static>> {
         let is_repeated = self.repetition == Repetition::REPEATED;
         if column(columns, self.leaves.start)?.definition()? < self.levels.0 {
             *bytes += self.leaves.len();
@@ -111,7 +115,7 @@ impl Field {
         Ok(Value::List(items))
     }
 
-    fn content(&self, columns: &mut [Option<Column>], bytes: &mut usize) -> Result<Value<'static>> {
+    fn content(&self, columns: &mut [Option<Box<Column>>], bytes: &mut usize) -> Result<Value<'static>> {
         let value = match &self.shape {
             Shape::Value(meaning) => {
                 let value = meaning.value(&column(columns, self.leaves.start)?.take()?, &self.name)?;

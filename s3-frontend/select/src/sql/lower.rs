@@ -12,7 +12,7 @@ use crate::value::Value;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use std::ops::RangeInclusive;
 
-/// Different fields that a query can name: each member of a record in JSON is compared with all of them.
+/// Different fields that a query can name.
 const NAMES_MAX: usize = 1000;
 /// Digits of a decimal.
 const SCALE_MAX: u8 = 38;

@@ -1,0 +1,115 @@
+//! Decompresses bytes as they arrive, a little at a time.
+//!
+//! What must hold: one call does a bounded amount of work and counts it, also if its input yields nothing, as empty blocks and streams do.
+
+use crate::request::Compression;
+use bytes::{Buf, Bytes};
+use std::io::{self, BufRead, ErrorKind, Read};
+use std::ops::Range;
+
+/// The input that one call may use, and the work of each byte of it. Empty blocks take much longer than their few bytes suggest.
+const INPUT_BYTES: usize = 64 << 10;
+const WORK_OF_INPUT: usize = 16;
+/// The same for bzip2, which takes about ten times as long as the others, and clears some megabytes for each stream.
+const BZIP2_INPUT_BYTES: usize = 4 << 10;
+const BZIP2_FACTOR: usize = 10;
+const WORK_OF_BZIP2_STREAM: usize = 256 << 10;
+
+/// What was fed, and is not read yet. Reading more would block.
+pub(crate) struct Fed {
+    pub(crate) bytes: Bytes,
+    /// The part of the object that was not fed.
+    pub(crate) rest: Range<u64>,
+    /// How much more the current call may read.
+    allowed: usize,
+}
+
+impl BufRead for Fed {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        let bytes = &self.bytes[..self.bytes.len().min(self.allowed)];
+        let is_at_end = self.bytes.is_empty() && self.rest.is_empty();
+        if bytes.is_empty() && !is_at_end { Err(ErrorKind::WouldBlock.into()) } else { Ok(bytes) }
+    }
+
+    fn consume(&mut self, count: usize) {
+        self.bytes.advance(count);
+        self.allowed -= count;
+    }
+}
+
+impl Read for Fed {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.fill_buf()?.read(buffer)?;
+        self.consume(count);
+        Ok(count)
+    }
+}
+
+pub(crate) enum Decompressor {
+    Plain(Fed),
+    Gzip(Box<flate2::bufread::MultiGzDecoder<Fed>>),
+    Bzip2(bzip2::bufread::MultiBzDecoder<Fed>),
+    Zstd(zstd::Decoder<'static, Fed>),
+}
+
+impl Decompressor {
+    /// The input is `bytes`, and then the `rest` of the object. The window of Zstandard is at most 2 to the power of `window_log_max`.
+    pub(crate) fn new(
+        compression: Compression,
+        bytes: Bytes,
+        rest: Range<u64>,
+        window_log_max: u32,
+    ) -> io::Result<Decompressor> {
+        let fed = Fed { bytes, rest, allowed: 0 };
+        Ok(match compression {
+            Compression::None => Decompressor::Plain(fed),
+            Compression::Gzip => Decompressor::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(fed))),
+            Compression::Bzip2 => Decompressor::Bzip2(bzip2::bufread::MultiBzDecoder::new(fed)),
+            Compression::Zstd => {
+                let mut decoder = zstd::Decoder::with_buffer(fed)?;
+                decoder.window_log_max(window_log_max)?;
+                Decompressor::Zstd(decoder)
+            }
+        })
+    }
+
+    pub(crate) fn fed(&mut self) -> &mut Fed {
+        match self {
+            Decompressor::Plain(fed) => fed,
+            Decompressor::Gzip(decoder) => decoder.get_mut(),
+            Decompressor::Bzip2(decoder) => decoder.get_mut(),
+            Decompressor::Zstd(decoder) => decoder.get_mut(),
+        }
+    }
+
+    /// Fills the start of `buffer`, and returns how much that is, and the work. Zero bytes are the end. `None`: nothing has come out yet, and
+    /// if [`Fed::bytes`] is empty, more has to be fed.
+    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<(Option<usize>, usize)> {
+        self.fed().allowed = match self {
+            Decompressor::Plain(_) => usize::MAX,
+            Decompressor::Bzip2(_) => BZIP2_INPUT_BYTES,
+            Decompressor::Gzip(_) | Decompressor::Zstd(_) => INPUT_BYTES,
+        };
+        let before = self.fed().bytes.clone();
+        let read = match self {
+            Decompressor::Plain(fed) => fed.read(buffer),
+            Decompressor::Gzip(decoder) => decoder.read(buffer),
+            Decompressor::Bzip2(decoder) => decoder.read(buffer),
+            Decompressor::Zstd(decoder) => decoder.read(buffer),
+        };
+        let count = match read {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+            read => Some(read?),
+        };
+        let input = &before[..before.len() - self.fed().bytes.len()];
+        let work = count.unwrap_or(0) + WORK_OF_INPUT * input.len();
+        let work = match self {
+            Decompressor::Plain(_) => input.len(),
+            Decompressor::Bzip2(_) => {
+                BZIP2_FACTOR * work + WORK_OF_BZIP2_STREAM * memchr::memmem::find_iter(input, b"BZh").count()
+            }
+            Decompressor::Gzip(_) | Decompressor::Zstd(_) => work,
+        };
+        Ok((count, work))
+    }
+}

@@ -1,0 +1,66 @@
+//! Finds the names of a query that fit a field.
+//!
+//! What must hold: the work for a field depends on its length, and not on how many names the query has.
+
+use crate::error::Result;
+use crate::query::{Name, Spelling};
+use std::collections::HashMap;
+
+/// So many names are compared one by one, which is faster than hashing. Letters outside of ASCII always take long to compare.
+const COMPARED_MAX: usize = 16;
+
+/// The places of the names in [`crate::query::Query::columns`], by their spelling and then by their [`Spelling::key`]. It is empty if there
+/// are few names.
+#[derive(Debug, Default)]
+pub(crate) struct NameIndex(Vec<(Spelling, HashMap<String, Vec<usize>>)>);
+
+impl NameIndex {
+    pub(crate) fn of(names: &[Name]) -> NameIndex {
+        if names.len() <= COMPARED_MAX && names.iter().all(|name| name.spelling != Spelling::AnyCase) {
+            return NameIndex::default();
+        }
+        let of_spelling = |spelling: Spelling| {
+            let mut places = HashMap::<_, Vec<_>>::new();
+            for (at, name) in names.iter().enumerate().filter(|(_, name)| name.spelling == spelling) {
+                places.entry(spelling.key(&name.text).into_owned()).or_default().push(at);
+            }
+            (!places.is_empty()).then_some((spelling, places))
+        };
+        let all = [Spelling::Exact, Spelling::AnyAsciiCase, Spelling::AnyCase];
+        NameIndex(all.into_iter().filter_map(of_spelling).collect())
+    }
+
+    /// Calls `found` with the place of each of the `names` that fits, and returns the work.
+    #[inline]
+    pub(crate) fn each_fitting(&self, names: &[Name], field: &str, mut found: impl FnMut(usize)) -> usize {
+        const WORK_OF_LOOKUP: usize = 64;
+        if self.0.is_empty() {
+            names.iter().enumerate().filter(|(_, name)| name.fits(field)).for_each(|(at, _)| found(at));
+            return names.len();
+        }
+        let mut work = 0;
+        for (spelling, places) in &self.0 {
+            places.get(&*spelling.key(field)).into_iter().flatten().copied().for_each(&mut found);
+            work += WORK_OF_LOOKUP + spelling.work_of_byte() * field.len();
+        }
+        work
+    }
+
+    /// For each of the `names`: which of these fields it is. Fails if that is not clear.
+    pub(crate) fn find<'a>(
+        &self,
+        names: &[Name],
+        fields: impl Iterator<Item = &'a str>,
+    ) -> Result<Vec<Option<usize>>> {
+        let (mut positions, mut twice) = (vec![None; names.len()], None);
+        for (position, field) in fields.enumerate() {
+            self.each_fitting(names, field, |at| {
+                twice = positions[at].replace(position).map(|_| at).or(twice)
+            });
+            if let Some(at) = twice {
+                return Err(names[at].is_ambiguous());
+            }
+        }
+        Ok(positions)
+    }
+}

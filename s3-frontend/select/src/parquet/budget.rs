@@ -1,0 +1,71 @@
+//! The memory that a query of Parquet may still take, and the work that its columns have done.
+
+use crate::error::{Code, Result};
+use crate::limits::STEP_WORK;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+pub(super) struct Budget {
+    all: u64,
+    left: AtomicU64,
+    /// The bytes of all pages after decompression.
+    processed: AtomicU64,
+    work: AtomicU64,
+}
+
+/// Memory that is given back with the drop.
+pub(super) struct Held(Arc<Budget>, u64);
+
+impl Held {
+    /// Makes it so many bytes.
+    pub(super) fn resize(&mut self, bytes: u64) -> Result<()> {
+        let Held(budget, held) = self;
+        if budget.left.fetch_update(Relaxed, Relaxed, |left| (left + *held).checked_sub(bytes)).is_err() {
+            return Err(Code::OverMaxParquetBlockSize.because(format!(
+                "The footer and the columns of one row group take more than {} MiB. Name fewer columns, or write smaller row groups.",
+                budget.all >> 20
+            )));
+        }
+        *held = bytes;
+        Ok(())
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.left.fetch_add(self.1, Relaxed);
+    }
+}
+
+impl Budget {
+    pub(super) fn new(bytes: u64) -> Arc<Budget> {
+        Arc::new(Budget { all: bytes, left: bytes.into(), processed: 0.into(), work: 0.into() })
+    }
+
+    pub(super) fn take(self: &Arc<Self>, bytes: u64) -> Result<Held> {
+        let mut held = Held(self.clone(), 0);
+        held.resize(bytes).map(|()| held)
+    }
+
+    pub(super) fn processed(&self) -> u64 {
+        self.processed.load(Relaxed)
+    }
+
+    pub(super) fn add_processed(&self, bytes: usize) {
+        self.processed.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(super) fn spend(&self, work: usize) {
+        self.work.fetch_add(work as u64, Relaxed);
+    }
+
+    /// Whether a column has to stop, and go on in the next step.
+    pub(super) fn is_step_over(&self) -> bool {
+        self.work.load(Relaxed) >= STEP_WORK
+    }
+
+    /// The work since the last call.
+    pub(super) fn take_work(&self) -> usize {
+        self.work.swap(0, Relaxed) as usize
+    }
+}

@@ -285,6 +285,9 @@ impl<'a> RemoteObject<'a> {
     }
 }
 
+/// How the failure of a request begins if its body could not be read here.
+pub(crate) const UNREADABLE: &str = "the object cannot be read";
+
 async fn send_body(
     env: &Env,
     body: Body,
@@ -318,7 +321,7 @@ async fn send_body(
             Ok(None) => return Ok(()),
             Err(error) => {
                 push(Err(error.to_string()));
-                return Err(format!("the object cannot be read: {error}"));
+                return Err(format!("{UNREADABLE}: {error}"));
             }
         };
     }

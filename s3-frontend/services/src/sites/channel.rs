@@ -7,7 +7,7 @@ use super::group::Site;
 use super::message::{Failure, Message};
 use super::state::SiteState;
 use crate::replication::failure::RequestOutcome;
-use crate::replication::target::{Body, RemoteObject};
+use crate::replication::target::{Body, RemoteObject, UNREADABLE};
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_engine::object::get::BodyStream;
 use buckets_env::Env;
@@ -184,8 +184,12 @@ impl<'a> Channel<'a> {
         let head = [&(sealed.len() as u32).to_le_bytes()[..], &sealed].concat().into();
         let body = Body::Message { head, object, throttle };
         let headers = self.receiver.iter().map(|id| (RECEIVER.to_owned(), id.clone())).collect();
-        let mut response =
-            remote.with_answers_up_to(MESSAGE_BYTES_MAX).exchange("POST", vec![], headers, body).await?;
+        let response =
+            remote.with_answers_up_to(MESSAGE_BYTES_MAX).exchange("POST", vec![], headers, body).await;
+        let mut response = response.map_err(|why| match why.starts_with(UNREADABLE) {
+            true => Failure::refusal(why),
+            false => why.into(),
+        })?;
         match response.status {
             200 => {}
             404 | 405 | 501 => return Err("it is not Buckets, or runs a version without sites".into()),

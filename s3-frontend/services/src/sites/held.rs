@@ -1,4 +1,4 @@
-//! Buckets whose objects another site keeps refusing.
+//! Buckets whose objects another site keeps refusing, or that cannot be read here.
 //!
 //! All buckets share the queue of a site. Refused changes would fill it, slow down its delivery, and by their age stop all lifecycle rules
 //! at that site. So they leave the queue, and one record says that their bucket is held.

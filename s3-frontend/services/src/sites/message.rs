@@ -203,6 +203,8 @@ impl From<ObjectError> for Failure {
                     | ObjectError::KeyRefused(_)
                     | ObjectError::InvalidBucketState(_)
                     | ObjectError::NoObjectLock
+                    | ObjectError::Locked
+                    | ObjectError::Internal(_)
             ),
             why: error.to_string(),
         }

@@ -1,7 +1,7 @@
 //! A change that a site refuses holds up only its own bucket.
 
 use super::world::World;
-use super::{expire, two_sites, with_md5};
+use super::{expire, hold, two_sites, with_md5};
 use crate::client::Request;
 use crate::fixture::{DAY, VERSIONED};
 use buckets_admin_api::SNAPSHOTS_PATH;
@@ -75,5 +75,43 @@ fn an_object_that_a_site_cannot_encrypt_pauses_only_the_rules_of_its_bucket() {
     assert_eq!(world.get(1, "/photos").elements("Key"), ["key"]);
     world.machines[1].has_master_key = true;
     world.restart(1);
+    world.expect_equal(0..2);
+}
+
+#[test]
+fn the_deletion_of_an_object_that_another_site_has_locked_waits_alone() {
+    let world = two_sites(1000);
+    expire(&world, "plain", AFTER_A_DAY);
+    world.put(0, "/photos", "").expect(200);
+    world.write(0, "/photos/key", "locked");
+    world.settle(0..2);
+    world.isolate(0);
+    let lock =
+        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+    world.put(1, "/photos?versioning", VERSIONED).expect(200);
+    world.send(1, with_md5(Request::new("PUT", "/photos?object-lock").body(lock))).expect(200);
+    world.send(1, hold("/photos/key?legal-hold", true)).expect(200);
+    let rename = Request::new("PUT", "/photos/new?renameObject").header("x-amz-rename-source", "/photos/key");
+    world.send(0, rename).expect(200);
+    world.simulation.heal_all();
+    expect_only_photos_to_wait(&world);
+    assert_eq!(world.get(1, "/photos").elements("Key"), ["key", "new"]);
+    world.send(1, hold("/photos/key?legal-hold", false)).expect(200);
+    world.expect_equal(0..2);
+}
+
+#[test]
+fn an_object_that_cannot_be_read_pauses_only_the_rules_of_its_bucket() {
+    const MARK: &[u8] = b"the part of the body that is to be damaged";
+    let world = two_sites(1000);
+    expire(&world, "plain", AFTER_A_DAY);
+    world.put(0, "/photos", "").expect(200);
+    world.settle(0..2);
+    world.isolate(0);
+    world.write(0, "/photos/key", [MARK, &vec![1; 300_000]].concat());
+    world.fixtures[0].damage(MARK);
+    world.simulation.heal_all();
+    expect_only_photos_to_wait(&world);
+    world.write(0, "/photos/key", "readable");
     world.expect_equal(0..2);
 }

@@ -291,8 +291,8 @@ pub(crate) const CUT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const SHARING_INTERVAL: Duration = Duration::from_secs(10);
 /// A request to a remote store has ended long before: its client has timeouts that depend on its length.
 pub(crate) const REMOTE_TIMEOUT: Duration = Duration::from_secs(1800);
-/// How long a client's request waits for the memory to ask a remote store.
-pub(crate) const REMOTE_FIRST_MEMORY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a client's request waits for the memory to ask a remote store. SDKs give up after a minute.
+pub(crate) const REMOTE_FIRST_MEMORY_TIMEOUT: Duration = Duration::from_secs(45);
 /// The same for a body that has begun, and for background work.
 pub(crate) const REMOTE_MEMORY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often remote stores that fail are tried, and caches are trimmed. For so long, the last result says how a store is.

@@ -12,6 +12,8 @@ pub mod buffer;
 mod core_link;
 mod cpu_cache;
 mod fair_lock;
+mod fair_queue;
+mod fair_shares;
 mod fault;
 mod file;
 mod huge_pages;
@@ -28,6 +30,8 @@ pub use buffer::{ALIGNMENT, AlignedBuf, AlignedBytes};
 pub use core_link::{CoreReceiver, CoreSender, Overloaded, WakeCore, core_queue};
 pub use cpu_cache::prefetch;
 pub use fair_lock::{FairGuard, FairLock};
+pub use fair_queue::{FairQueue, Waiting};
+pub use fair_shares::{FairShares, NO_ACCOUNT, SenderId};
 pub use fault::{DiskFaults, Fault};
 pub use file::{File, OpenMode, WriteMode};
 pub use net::{DetachedStream, Listener, ReadHalf, Stream, WriteHalf};
@@ -232,14 +236,14 @@ impl Env {
         }
     }
 
-    /// Runs a computation of many milliseconds on another thread, while this core goes on. One runs at a time in the process, and senders take
-    /// turns. `sender`: for whose request it is; 0: for no request. Fails if too many computations of this sender wait.
+    /// Runs a computation of many milliseconds on another thread, while this core goes on. One runs at a time in the process, and accounts and their
+    /// users take turns. `sender`: for whose request it is. Fails if too many computations of this sender wait.
     pub async fn compute<T: Send + 'static>(
         &self,
-        sender: u64,
+        sender: impl Into<SenderId>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Overloaded> {
-        dispatch!(self, e => e.compute(sender, work).await)
+        dispatch!(self, e => e.compute(sender.into(), work).await)
     }
 
     /// A queue to this core, on which another thread can answer.

@@ -54,6 +54,31 @@ impl<Q: Default> Rotation<Q> {
             }
         }
     }
+
+    /// Like [`Rotation::next`], but if `take` takes nothing, the queues after that one are tried. Those that were passed keep their turn.
+    pub fn find<T>(&mut self, mut take: impl FnMut(&mut Q) -> (Option<T>, bool)) -> Option<T> {
+        if std::mem::take(&mut self.is_first_served) {
+            self.order.rotate_left(1);
+        }
+        let mut at = 0;
+        loop {
+            let key = *self.order.get(at)?;
+            let (taken, is_empty) = take(self.queues.get_mut(&key)?);
+            if is_empty {
+                self.order.remove(at);
+                self.queues.remove(&key);
+            } else if taken.is_some() {
+                self.order.remove(at);
+                self.order.push_front(key);
+                self.is_first_served = true;
+            } else {
+                at += 1;
+            }
+            if taken.is_some() {
+                return taken;
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ impl Located {
             has_begun,
         };
         Ok(StoredStream::Remote(Box::new(match &part.body().form {
-            RemoteForm::Native { .. } => RemoteStream::Native(windows(range)),
+            RemoteForm::Native { .. } => RemoteStream::Native(Box::new(windows(range))),
             RemoteForm::Encrypted(key) => {
                 let windows = windows(packages::stored_range(&range, stored));
                 RemoteStream::Encrypted(Box::new(DecryptingStream::new(
@@ -137,7 +137,7 @@ impl BlockStream for StoredStream {
 
 /// The same from a remote store.
 pub(crate) enum RemoteStream {
-    Native(Windows),
+    Native(Box<Windows>),
     Encrypted(Box<DecryptingStream<Windows>>),
 }
 
@@ -175,8 +175,7 @@ impl Windows {
         start..end.min((start / bytes + 1) * bytes)
     }
 
-    fn send(&mut self, remote: &Remote, held: Held) {
-        let window = self.next_window();
+    fn send(&mut self, remote: &Remote, window: Range<u64>, held: Held) {
         (self.left.start, self.has_begun) = (window.end, true);
         let len = window.end - window.start;
         let request = match &self.part.body().form {
@@ -204,13 +203,15 @@ impl BlockStream for Windows {
         }
         let remote = self.core.remote(self.part.remote).await?;
         while !self.left.is_empty() && self.under_way.len() < WINDOWS_MAX {
-            let Range { start, end } = self.next_window();
-            let held = match self.under_way.is_empty() {
-                true => Some(remote.reserve(&self.core, end - start, self.has_begun).await?),
-                false => remote.reserve_ahead(&self.core, end - start),
+            let window = self.next_window();
+            let (window, held) = match remote.reserve_spare(&self.core, window.end - window.start) {
+                Some(held) => (window, held),
+                None if self.under_way.is_empty() => {
+                    remote.reserve_short_read(&self.core, window, self.has_begun).await?
+                }
+                None => break,
             };
-            let Some(held) = held else { break };
-            self.send(&remote, held);
+            self.send(&remote, window, held);
         }
         let Some((len, sent)) = self.under_way.pop_front() else { return Ok(None) };
         let (reply, held) = sent.await.map_err(|error| match error {

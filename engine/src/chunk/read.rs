@@ -65,7 +65,7 @@ pub(crate) struct PartStream {
     /// Held while two windows may be read ahead.
     second_window: Option<Reservation>,
     /// The size of its windows, if that is more than [`WINDOW_BYTES`].
-    large_windows: Option<(u32, Reservation)>,
+    large_windows: Option<Box<(u32, Reservation)>>,
     /// Whether the caller already has a part of the body.
     has_begun: bool,
     /// Memory that each window takes after it is decompressed.
@@ -97,7 +97,8 @@ impl PartStream {
         PartStream {
             large_windows: reader
                 .core
-                .reserve_large_windows(reader.part.placement.k, range.end - range.start),
+                .reserve_large_windows(reader.part.placement.k, range.end - range.start)
+                .map(Box::new),
             reader: Rc::new(reader),
             range,
             ready: VecDeque::new(),
@@ -130,12 +131,12 @@ impl PartStream {
     }
 
     fn next_window(&self) -> Range<u32> {
-        let bytes = self.large_windows.as_ref().map_or(WINDOW_BYTES, |(bytes, _)| *bytes);
+        let bytes = self.large_windows.as_deref().map_or(WINDOW_BYTES, |(bytes, _)| *bytes);
         let end = self.stripes.end.min(self.stripes.start + self.reader.stripes_per(bytes));
         self.stripes.start..end
     }
 
-    /// Starts to read the next windows, while the caller sends this one, as far as memory is free.
+    /// Starts to read the next windows, while the caller sends this one, as far as there is memory to spare.
     fn read_ahead(&mut self) {
         self.second_window = None;
         if self.stripes.is_empty() {
@@ -146,7 +147,7 @@ impl PartStream {
         let windows = if self.second_window.is_some() { 2 } else { 1 };
         while self.ahead.len() < windows
             && !self.stripes.is_empty()
-            && let Some(held) = core.budgets.body_bytes.try_take(self.window_bytes())
+            && let Some(held) = core.budgets.body_bytes.take_spare(core.current.sender(), self.window_bytes())
         {
             self.read_next(held);
         }

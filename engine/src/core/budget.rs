@@ -1,33 +1,20 @@
 //! A limit on memory in bytes, shared by the tasks of a core.
 //!
-//! What must hold: reserved bytes never exceed the limit (a request for more gets the whole limit); the tasks of one sender of
-//! requests are served in order, and senders take turns, however many tasks they have; dropping a reservation releases its bytes.
+//! What must hold: senders of requests get their bytes by the rules of [`FairQueue`], and dropping a reservation releases its bytes.
 
-use buckets_env::Rotation;
+use buckets_env::{FairQueue, SenderId, Waiting};
 use futures::channel::oneshot;
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// The limit.
 #[derive(Clone)]
-pub(crate) struct Budget {
-    state: Rc<RefCell<State>>,
-}
-
-struct State {
-    limit: usize,
-    free: usize,
-    /// Those of each sender.
-    waiting: Rotation<VecDeque<Waiting>>,
-}
-
-/// How many bytes a task waits for.
-type Waiting = (usize, oneshot::Sender<Reservation>);
+pub(crate) struct Budget(Rc<RefCell<FairQueue<oneshot::Sender<Reservation>>>>);
 
 /// Reserved bytes.
 pub(crate) struct Reservation {
     budget: Budget,
+    sender: SenderId,
     bytes: usize,
 }
 
@@ -36,31 +23,26 @@ struct Place<'a>(&'a Budget);
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        self.0.give_back(0);
+        self.0.serve_waiting();
     }
 }
 
 impl Budget {
     pub(crate) fn new(limit: usize) -> Budget {
-        Budget { state: Rc::new(RefCell::new(State { limit, free: limit, waiting: Rotation::default() })) }
+        Budget(Rc::new(RefCell::new(FairQueue::new(limit, 0))))
     }
 
     /// Reserves `bytes` for a request of `sender`, or waits for its turn. Dropping the future cancels that.
-    pub(crate) async fn take(&self, sender: u64, bytes: usize) -> Reservation {
+    pub(crate) async fn take(&self, sender: SenderId, bytes: usize) -> Reservation {
         loop {
-            let turn = {
-                let mut state = self.state.borrow_mut();
-                let bytes = bytes.min(state.limit);
-                if state.waiting.is_empty() && state.free >= bytes {
-                    state.free -= bytes;
-                    return Reservation { budget: self.clone(), bytes };
-                }
-                let (turn_tx, turn_rx) = oneshot::channel();
-                state.waiting.queue(sender).push_back((bytes, turn_tx));
-                turn_rx
-            };
+            if let Some(held) = self.try_take_for(sender, bytes) {
+                return held;
+            }
             let _place = Place(self);
-            if let Ok(held) = turn.await {
+            let (turn_tx, turn_rx) = oneshot::channel();
+            self.0.borrow_mut().wait(sender, bytes, turn_tx);
+            self.serve_waiting();
+            if let Ok(held) = turn_rx.await {
                 return held;
             }
         }
@@ -68,48 +50,49 @@ impl Budget {
 
     /// What is not reserved.
     pub(crate) fn unreserved(&self) -> usize {
-        self.state.borrow().free
+        self.0.borrow().free()
     }
 
-    /// Reserves `bytes` if they are free and no task waits.
+    /// Reserves `bytes` for the node itself, if that needs no waiting.
     pub(crate) fn try_take(&self, bytes: usize) -> Option<Reservation> {
-        let mut state = self.state.borrow_mut();
-        let bytes = bytes.min(state.limit);
-        if !state.waiting.is_empty() || state.free < bytes {
-            return None;
-        }
-        state.free -= bytes;
-        Some(Reservation { budget: self.clone(), bytes })
+        self.try_take_for(SenderId::NODE, bytes)
     }
 
-    fn give_back(&self, bytes: usize) {
-        self.state.borrow_mut().free += bytes;
+    /// Reserves `bytes` for a request of `sender`, if that needs no waiting.
+    pub(crate) fn try_take_for(&self, sender: SenderId, bytes: usize) -> Option<Reservation> {
+        let bytes = self.0.borrow_mut().try_take(sender, bytes)?;
+        Some(Reservation { budget: self.clone(), sender, bytes })
+    }
+
+    /// See [`FairQueue::take_spare`].
+    pub(crate) fn take_spare(&self, sender: SenderId, bytes: usize) -> Option<Reservation> {
+        let bytes = self.0.borrow_mut().take_spare(sender, bytes)?;
+        Some(Reservation { budget: self.clone(), sender, bytes })
+    }
+
+    fn serve_waiting(&self) {
         loop {
-            let (held, turn) = {
-                let mut state = self.state.borrow_mut();
-                let State { free, waiting, .. } = &mut *state;
-                let next = waiting.next(|of_sender| {
-                    // Those that have given up take no turn from others of the same sender.
-                    while of_sender.front().is_some_and(|(_, turn)| turn.is_canceled()) {
-                        of_sender.pop_front();
-                    }
-                    let is_served = of_sender.front().is_some_and(|(wanted, _)| *wanted <= *free);
-                    let next = if is_served { of_sender.pop_front() } else { None };
-                    (next, of_sender.is_empty())
-                });
-                let Some((bytes, turn)) = next else { return };
-                *free -= bytes;
-                (Reservation { budget: self.clone(), bytes }, turn)
-            };
+            let next = self.0.borrow_mut().serve_next(oneshot::Sender::is_canceled);
+            let Some(Waiting { sender, amount, waker }) = next else { return };
             // If the waiting task is gone, the reservation comes back here and is dropped, which releases its bytes.
-            drop(turn.send(held));
+            drop(waker.send(Reservation { budget: self.clone(), sender, bytes: amount }));
         }
+    }
+}
+
+impl Reservation {
+    /// Releases what is more than `bytes`.
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        let released = self.bytes.saturating_sub(bytes);
+        self.bytes -= released;
+        self.budget.0.borrow_mut().give_back(self.sender, released);
+        self.budget.serve_waiting();
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.budget.clone().give_back(self.bytes);
+        self.shrink_to(0);
     }
 }
 
@@ -121,13 +104,13 @@ mod tests {
     #[test]
     fn bytes_are_limited_and_reserved_in_order() {
         let budget = Budget::new(10);
-        let six = budget.take(1, 6).now_or_never().unwrap();
-        let mut five = Box::pin(budget.take(1, 5));
+        let six = budget.take(SenderId::NODE, 6).now_or_never().unwrap();
+        let mut five = Box::pin(budget.take(SenderId::NODE, 5));
         assert!(five.as_mut().now_or_never().is_none());
         // There is enough, but another task waits already.
         assert!(budget.try_take(1).is_none());
-        let mut left = Box::pin(budget.take(1, 9));
-        let mut four = Box::pin(budget.take(1, 4));
+        let mut left = Box::pin(budget.take(SenderId::NODE, 9));
+        let mut four = Box::pin(budget.take(SenderId::NODE, 4));
         assert!(left.as_mut().now_or_never().is_none());
         assert!(four.as_mut().now_or_never().is_none());
         drop(left);
@@ -141,9 +124,9 @@ mod tests {
     #[test]
     fn a_task_that_gives_up_holds_up_no_others() {
         let budget = Budget::new(10);
-        let _six = budget.take(1, 6).now_or_never().unwrap();
-        let mut five = Box::pin(budget.take(1, 5));
-        let mut four = Box::pin(budget.take(1, 4));
+        let _six = budget.take(SenderId::NODE, 6).now_or_never().unwrap();
+        let mut five = Box::pin(budget.take(SenderId::NODE, 5));
+        let mut four = Box::pin(budget.take(SenderId::NODE, 4));
         assert!(five.as_mut().now_or_never().is_none() && four.as_mut().now_or_never().is_none());
         drop(five);
         assert!(four.now_or_never().is_some());
@@ -152,9 +135,9 @@ mod tests {
     #[test]
     fn tasks_that_have_given_up_take_no_turn_from_their_sender() {
         let budget = Budget::new(10);
-        let all = budget.take(1, 10).now_or_never().unwrap();
-        let wait = |sender| {
-            let mut task = Box::pin(budget.take(sender, 10));
+        let all = budget.take(SenderId::NODE, 10).now_or_never().unwrap();
+        let wait = |sender: u64| {
+            let mut task = Box::pin(budget.take(sender.into(), 10));
             assert!(task.as_mut().now_or_never().is_none());
             task
         };
@@ -171,10 +154,10 @@ mod tests {
     #[test]
     fn a_sender_waits_for_one_task_of_another_one() {
         let budget = Budget::new(10);
-        let all = budget.take(1, 10).now_or_never().unwrap();
-        let mut greedy = [(); 5].map(|()| Box::pin(budget.take(1, 10)));
+        let all = budget.take(SenderId::NODE, 10).now_or_never().unwrap();
+        let mut greedy = [(); 5].map(|()| Box::pin(budget.take(SenderId::NODE, 10)));
         assert!(greedy.iter_mut().all(|task| task.as_mut().now_or_never().is_none()));
-        let mut quiet = Box::pin(budget.take(2, 10));
+        let mut quiet = Box::pin(budget.take(2.into(), 10));
         assert!(quiet.as_mut().now_or_never().is_none());
         drop(all);
         let [first, second, ..] = &mut greedy;
@@ -187,7 +170,7 @@ mod tests {
     #[test]
     fn more_than_the_limit_gets_the_limit() {
         let budget = Budget::new(10);
-        let all = budget.take(1, 100).now_or_never().unwrap();
+        let all = budget.take(SenderId::NODE, 100).now_or_never().unwrap();
         assert!(budget.try_take(1).is_none());
         drop(all);
         assert!(budget.try_take(10).is_some());

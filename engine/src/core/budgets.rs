@@ -171,7 +171,7 @@ impl Core {
         bytes: usize,
         timeout: Duration,
     ) -> Result<Reservation, ObjectError> {
-        if let Some(held) = budget.try_take(bytes) {
+        if let Some(held) = budget.try_take_for(self.current.sender(), bytes) {
             return Ok(held);
         }
         let start = self.env.now();

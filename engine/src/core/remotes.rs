@@ -2,6 +2,7 @@
 //!
 //! What must hold:
 //! - Requests to remote stores have memory of their own, and one store gets half of it at most. So none holds up a local request.
+//! - Senders get fair shares of that memory. Long reads only use what their account can spare, so that many slow clients hold little each.
 //! - While a store keeps failing, one request at a time is sent. All others fail at once, with the cause.
 
 use super::Core;
@@ -19,13 +20,16 @@ use futures::channel::oneshot;
 use futures::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// Memory of one core for requests to all remote stores, in bytes.
 pub(crate) const REMOTE_BYTES_MAX: usize = 256 << 20;
-/// What a request counts at least, in bytes. That limits their number.
+/// What a request counts at least until it is answered, in bytes. That limits their number.
 pub(crate) const REQUEST_BYTES_MIN: u64 = 256 << 10;
+/// What is read at once when there is no memory to spare. A slow client holds it until it has received it.
+const SHORT_READ_BYTES: u64 = 64 << 10;
 /// After so many failures in a row, requests are no longer sent side by side.
 const FAILURES_MAX: u32 = 3;
 
@@ -69,7 +73,8 @@ struct State {
 
 /// Memory for a request, and for its reply.
 pub(crate) struct Held {
-    _of: [Reservation; 2],
+    /// Of the store, and of all stores.
+    memory: [Reservation; 2],
     _for_body: Option<Reservation>,
 }
 
@@ -177,7 +182,7 @@ impl Remote {
         };
         let timeout =
             if has_begun { times::REMOTE_MEMORY_TIMEOUT } else { times::REMOTE_FIRST_MEMORY_TIMEOUT };
-        let held = core.env.timeout(timeout, both).await.map(|_of| Held { _of, _for_body: None });
+        let held = core.env.timeout(timeout, both).await.map(|memory| Held { memory, _for_body: None });
         held.ok_or_else(|| self.unavailable("too many requests wait for it"))
     }
 
@@ -199,34 +204,42 @@ impl Remote {
         Ok(Held { _for_body: Some(for_body), ..self.reserve(core, bytes, has_begun).await? })
     }
 
-    /// The same for what is read or written ahead, if enough is left for others.
-    pub(crate) fn reserve_ahead(&self, core: &Core, bytes: u64) -> Option<Held> {
-        let (bytes, all) = (bytes.max(REQUEST_BYTES_MIN) as usize, &core.remotes);
-        let has_room = self.has_room(core, bytes);
-        Some(Held {
-            _of: [self.state.memory.try_take(bytes).filter(|_| has_room)?, all.memory.try_take(bytes)?],
-            _for_body: None,
-        })
+    /// Reserves memory to read only the start of a range, and returns that start.
+    pub(crate) async fn reserve_short_read(
+        &self,
+        core: &Core,
+        range: Range<u64>,
+        has_begun: bool,
+    ) -> Result<(Range<u64>, Held), ObjectError> {
+        let end = range.end.min(range.start + SHORT_READ_BYTES);
+        Ok((range.start..end, self.reserve(core, end - range.start, has_begun).await?))
     }
 
-    /// Both of the last two.
-    pub(crate) fn reserve_ahead_for_body(&self, core: &Core, bytes: u64) -> Option<Held> {
-        let for_body = self.state.for_bodies.try_take(bytes.max(REQUEST_BYTES_MIN) as usize)?;
-        Some(Held { _for_body: Some(for_body), ..self.reserve_ahead(core, bytes)? })
+    /// Reserves memory for what a request can do without, such as long reads or writing ahead, if enough is left for others.
+    pub(crate) fn reserve_spare(&self, core: &Core, bytes: u64) -> Option<Held> {
+        if self.keeps_failing() {
+            return None;
+        }
+        let bytes = bytes.max(REQUEST_BYTES_MIN) as usize;
+        let take = |budget: &Budget| budget.take_spare(core.current.sender(), bytes);
+        Some(Held { memory: [take(&self.state.memory)?, take(&core.remotes.memory)?], _for_body: None })
     }
 
-    /// Whether [`Remote::reserve_ahead`] may succeed.
-    pub(crate) fn has_room(&self, core: &Core, bytes: usize) -> bool {
-        let left_for_others = bytes + core.remotes.bytes_max / 4;
-        !self.keeps_failing()
-            && self.state.memory.unreserved().min(core.remotes.memory.unreserved()) >= left_for_others
+    /// Like [`Remote::reserve_spare`], for a body that has yet to arrive.
+    pub(crate) fn reserve_spare_for_body(&self, core: &Core, bytes: u64) -> Option<Held> {
+        let counted = bytes.max(REQUEST_BYTES_MIN) as usize;
+        let for_body = self.state.for_bodies.try_take_for(core.current.sender(), counted)?;
+        Some(Held { _for_body: Some(for_body), ..self.reserve_spare(core, bytes)? })
     }
 
     /// Sends a request with the memory for it. That stays reserved until it has ended, also if nobody waits for it any more.
-    pub(crate) fn send(&self, core: &Rc<Core>, request: RemoteRequest, held: Held) -> Sent {
+    pub(crate) fn send(&self, core: &Rc<Core>, request: RemoteRequest, mut held: Held) -> Sent {
         let ((answer, answered), remote, core) = (oneshot::channel(), self.clone(), core.clone());
         core.env.clone().spawn(async move {
             let reply = remote.exchange(&core, request).await;
+            if let Ok(RemoteReply::Bytes(bytes)) = &reply {
+                held.memory.iter_mut().for_each(|reservation| reservation.shrink_to(bytes.len()));
+            }
             let _ = answer.send(reply.map(|reply| (reply, held)));
         });
         Box::pin(async { answered.await.unwrap_or(Err(ObjectError::SlowDown)) })

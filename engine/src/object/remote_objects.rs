@@ -98,7 +98,7 @@ async fn write_parts(
     for bytes in sizes {
         let held = loop {
             match (
-                remote.reserve_ahead_for_body(core, bytes).filter(|_| under_way.len() < WRITES_MAX),
+                remote.reserve_spare_for_body(core, bytes).filter(|_| under_way.len() < WRITES_MAX),
                 under_way.is_empty(),
             ) {
                 (Some(held), _) => break held,

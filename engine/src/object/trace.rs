@@ -9,7 +9,7 @@ use crate::stats::activity::{ProfileCpu, ReadTrace, TraceQuery, TracedRequests};
 use crate::stats::slow_commits::SlowCommit;
 use crate::stats::timings::SharedTimings;
 use crate::times;
-use buckets_env::Overloaded;
+use buckets_env::{Overloaded, SenderId};
 use bytes::Bytes;
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -104,9 +104,14 @@ impl Store {
         self.core.map.disk_name(disk)
     }
 
-    /// Notes who sent the request for which [`Store::timed`] works, as a hash. Where requests wait for memory, their senders take turns.
-    pub fn sent_by(&self, sender: u64) {
-        self.core.current.note(|timings| timings.sent_by(sender));
+    /// Notes who sent the request for which [`Store::timed`] works. Senders get fair shares of the memory that requests wait for.
+    pub fn sent_by(&self, sender: impl Into<SenderId>) {
+        self.core.current.note(|timings| timings.sent_by(sender.into()));
+    }
+
+    /// See [`Store::sent_by`].
+    pub fn sender(&self) -> SenderId {
+        self.core.current.sender()
     }
 
     /// Runs a computation of many milliseconds for the current request on another thread, where senders take turns. Fails if too many of this

@@ -5,7 +5,7 @@
 
 use crate::map::DiskIndex;
 use crate::times;
-use buckets_env::Instant;
+use buckets_env::{Instant, SenderId};
 use buckets_ring::id::GroupId;
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -95,16 +95,21 @@ pub struct GroupTime {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timings {
     /// See [`Timings::sent_by`].
-    sender: u64,
+    sender: SenderId,
     waits: [Waited; Wait::ALL.len()],
     disks: [Option<DiskTime>; DISKS_MAX],
     group: Option<GroupTime>,
 }
 
 impl Timings {
-    /// Notes who sent the request, as a hash. Senders take turns where their requests wait. Zero: unknown, or this node itself.
-    pub(crate) fn sent_by(&mut self, sender: u64) {
+    /// Notes who sent the request. Senders get fair shares of what their requests wait for.
+    pub(crate) fn sent_by(&mut self, sender: SenderId) {
         self.sender = sender;
+    }
+
+    /// Who sent the request. Until that is known, it counts for the node.
+    pub fn sender(&self) -> SenderId {
+        self.sender
     }
 
     /// Adds a wait.
@@ -212,8 +217,8 @@ impl CurrentRequest {
     }
 
     /// See [`Timings::sent_by`].
-    pub(crate) fn sender(&self) -> u64 {
-        self.timings.borrow().as_ref().map_or(0, |timings| timings.borrow().sender)
+    pub(crate) fn sender(&self) -> SenderId {
+        self.timings.borrow().as_ref().map_or(SenderId::NODE, |timings| timings.borrow().sender)
     }
 
     /// For a task that goes on working for the same request.

@@ -61,6 +61,33 @@ fn a_quiet_user_gets_places_while_another_takes_all_it_can() {
 }
 
 #[test]
+fn unread_archives_and_unfinished_documents_leave_room_for_those_of_others() {
+    const ARCHIVE: &str = "/bucket?archive=tar";
+    let deletion =
+        format!("<Delete><Object><Key>none</Key></Object></Delete><!--{}-->", " ".repeat(100 << 10));
+    let deletion = &deletion;
+    let limits = Limits { document_bytes_max: 1 << 20, ..Limits::default() };
+    with_object(limits, |fixture, mut root| async move {
+        root.put("/bucket/long", vec![0; 2 << 20]).await.expect(200);
+        let mut greedy = user(&fixture, "greedy", &["readwrite"]).await;
+        let mut connections = Vec::new();
+        let delete = Request::new("POST", "/bucket?delete").body(&**deletion);
+        for (request, sent) in [(Request::new("GET", ARCHIVE), 0), (delete, 80 << 10)] {
+            let head = greedy.sign(&request).head;
+            for _ in 0..20 {
+                let mut connection = fixture.client().await;
+                connection.write([&head, &deletion.as_bytes()[..sent]].concat()).await;
+                connections.push(connection);
+            }
+        }
+        fixture.env.sleep(Duration::from_secs(1)).await;
+        greedy.get(ARCHIVE).await.expect_error(503, "SlowDown");
+        root.get(ARCHIVE).await.expect(200);
+        root.post("/bucket?delete", &**deletion).await.expect(200);
+    });
+}
+
+#[test]
 fn a_busy_user_is_slowed_down_while_the_requests_of_a_quiet_one_fail() {
     const DELAYED: &str = "s3_requests_delayed_total";
     with_object(Limits { document_bytes_max: 0, ..Limits::default() }, |fixture, mut root| async move {

@@ -442,7 +442,7 @@ fn failures_of_the_engine_have_their_codes() {
     with_bucket(|fixture, mut client| async move {
         client.put("/bucket/key", "x").await.expect(200);
 
-        // Each reserves memory for a part of its body, until none is left.
+        // Each reserves memory for a part of its body, until their user has its share.
         let unfinished = Request::new("PUT", "/bucket/large")
             .header("content-length", "10000000")
             .payload("UNSIGNED-PAYLOAD");
@@ -454,7 +454,11 @@ fn failures_of_the_engine_have_their_codes() {
             waiting.push(client);
         }
         fixture.env.sleep(Duration::from_millis(100)).await;
-        client.put("/bucket/large", vec![1; 100_000]).await.expect_error(503, "SlowDown");
+        let mut other = crate::access::user(&fixture, "other", &["readwrite"]).await;
+        let began = fixture.env.now();
+        other.put("/bucket/other", vec![1; 100_000]).await.expect(200);
+        assert!(fixture.env.now().since(began) < Duration::from_secs(1));
+        waiting[127].reply("PUT").await.expect_error(503, "SlowDown");
         drop(waiting);
 
         fixture.disks().iter().for_each(|disk| disk.leave_free(0));

@@ -1,8 +1,12 @@
-//! A query that finds nothing for a long time keeps its connection.
+//! Queries that take long, and many at the same time.
 
+use crate::access::{account, user};
+use crate::client::Request;
 use crate::fixture::{small_limits, with_options};
 use buckets_s3::server::Options;
+use futures::future::join_all;
 use memchr::memmem;
+use std::time::Duration;
 
 /// The type and the payload of each message.
 fn events(mut stream: &[u8]) -> Vec<(&str, &[u8])> {
@@ -45,5 +49,59 @@ fn a_long_query_sends_keep_alives_or_its_progress() {
             assert_eq!(events[count], ("Records", &b"last\n"[..]));
             assert_eq!(events.last().unwrap().0, "End");
         }
+    });
+}
+
+fn document(sql: &str) -> String {
+    format!(
+        "<SelectObjectContentRequest><Expression>{sql}</Expression><ExpressionType>SQL</ExpressionType>\
+         <InputSerialization><CSV/></InputSerialization><OutputSerialization><CSV/></OutputSerialization>\
+         </SelectObjectContentRequest>"
+    )
+}
+
+fn query(target: &str, sql: &str) -> Request {
+    Request::new("POST", &format!("{target}?select&select-type=2")).body(document(sql))
+}
+
+#[test]
+fn unread_queries_hold_only_the_share_of_their_user_and_more_of_them_wait() {
+    const ALL: &str = "SELECT * FROM S3Object";
+    with_options(0, Options::default(), async |fixture| {
+        let env = &fixture.env;
+        let mut root = fixture.client().await;
+        root.put("/bucket", "").await.expect(200);
+        root.put("/bucket/long", ("x".repeat(9999) + "\n").repeat(150)).await.expect(200);
+        root.put("/bucket/short", "1\n").await.expect(200);
+        let (_, mut other_account) = account(&fixture, "other").await;
+        other_account.put("/other", "").await.expect(200);
+        other_account.put("/other/short", "1\n").await.expect(200);
+
+        let mut greedy = user(&fixture, "greedy", &["readwrite"]).await;
+        let mut unread = Vec::new();
+        for _ in 0..40 {
+            let mut connection = fixture.client().await;
+            let signed = greedy.sign(&query("/bucket/long", ALL));
+            connection.write([signed.head, document(ALL).into_bytes()].concat()).await;
+            unread.push(connection);
+        }
+        env.sleep(Duration::from_secs(30)).await;
+        for (client, target) in [(&mut root, "/bucket/short"), (&mut other_account, "/other/short")] {
+            let reply = client.send(query(target, ALL)).await.expect(200);
+            assert_eq!(events(&reply.body)[0], ("Records", &b"1\n"[..]));
+        }
+        greedy.send(query("/bucket/short", "SELECT FROM")).await.expect(400);
+
+        let replies = join_all(unread.iter_mut().map(|connection| connection.reply("POST"))).await;
+        let mut waited = 0;
+        for reply in replies {
+            let reply = reply.expect(200);
+            let events = events(&reply.body);
+            let records = events.iter().filter(|(kind, _)| *kind == "Records");
+            assert_eq!(records.map(|(_, records)| records.len()).sum::<usize>(), 1_500_000);
+            assert_eq!(events.last().unwrap().0, "End");
+            waited += usize::from(events.iter().take_while(|(kind, _)| *kind == "Cont").count() > 20);
+        }
+        assert_eq!(waited, 40 - 12);
     });
 }

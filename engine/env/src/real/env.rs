@@ -104,7 +104,7 @@ impl RealEnv {
 
     pub(crate) async fn compute<T: Send + 'static>(
         &self,
-        sender: u64,
+        sender: crate::SenderId,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Overloaded> {
         let (answer, result) = core_queue(1, self.core.waker());

@@ -2,16 +2,18 @@
 //!
 //! What must hold:
 //! - One computation runs at a time in the process, so their memory and CPU time are bounded.
-//! - However many computations a sender of requests has, one of another sender waits for one of these at most.
+//! - However many computations an account has, one of another account waits for one of these at most. The same holds for its users.
 //! - The thread is started with the first core, not by a core: it would inherit the one CPU that the core is pinned to.
 
-use crate::{Overloaded, Rotation};
+use crate::{Overloaded, Rotation, SenderId};
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 type Job = Box<dyn FnOnce() + Send>;
+/// By account and user.
+type Jobs = Rotation<Rotation<VecDeque<Job>>>;
 
 /// Computations of one sender that wait for their turn: a few seconds.
 const JOBS_PER_SENDER_MAX: usize = 16;
@@ -20,7 +22,7 @@ const JOBS_PER_SENDER_MAX: usize = 16;
 const STACK_BYTES: usize = 32 << 20;
 
 /// Those of each sender that wait; `None` until the thread runs.
-static JOBS: Mutex<Option<Rotation<VecDeque<Job>>>> = Mutex::new(None);
+static JOBS: Mutex<Option<Jobs>> = Mutex::new(None);
 /// There is a new one.
 static ADDED: Condvar = Condvar::new();
 
@@ -35,10 +37,10 @@ pub(super) fn start() -> io::Result<()> {
 }
 
 /// Queues a computation.
-pub(super) fn queue(sender: u64, job: Job) -> Result<(), Overloaded> {
+pub(super) fn queue(sender: SenderId, job: Job) -> Result<(), Overloaded> {
     let mut jobs = lock();
     let Some(jobs) = &mut *jobs else { unreachable!("the thread starts before the first core") };
-    let of_sender = jobs.queue(sender);
+    let of_sender = jobs.queue(sender.account).queue(sender.user);
     if of_sender.len() >= JOBS_PER_SENDER_MAX {
         return Err(Overloaded);
     }
@@ -51,8 +53,9 @@ pub(super) fn queue(sender: u64, job: Job) -> Result<(), Overloaded> {
 fn next() -> Job {
     let mut jobs = lock();
     loop {
-        let waiting = jobs.as_mut();
-        let next = waiting.and_then(|waiting| waiting.next(|jobs| (jobs.pop_front(), jobs.is_empty())));
+        let next = jobs.as_mut().and_then(|accounts| {
+            accounts.next(|users| (users.next(|jobs| (jobs.pop_front(), jobs.is_empty())), users.is_empty()))
+        });
         match next {
             Some(job) => return job,
             None => jobs = ADDED.wait(jobs).unwrap_or_else(PoisonError::into_inner),
@@ -66,7 +69,7 @@ fn run_all() {
     }
 }
 
-fn lock() -> MutexGuard<'static, Option<Rotation<VecDeque<Job>>>> {
+fn lock() -> MutexGuard<'static, Option<Jobs>> {
     JOBS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -132,7 +132,11 @@ impl SimEnv {
     }
 
     /// Runs `work` here, because the simulator has one thread, and lets the time pass that it would take.
-    pub(crate) async fn compute<T>(&self, _sender: u64, work: impl FnOnce() -> T) -> Result<T, Overloaded> {
+    pub(crate) async fn compute<T>(
+        &self,
+        _sender: crate::SenderId,
+        work: impl FnOnce() -> T,
+    ) -> Result<T, Overloaded> {
         let result = work();
         self.sleep(COMPUTATION).await;
         Ok(result)

@@ -733,3 +733,24 @@ fn a_sender_of_many_computations_holds_up_others_for_one_of_them() {
         assert!(order[..2].contains(&QUIET), "{order:?}");
     });
 }
+
+#[test]
+fn the_users_of_an_account_take_one_turn_at_computations_together() {
+    on_core(|env| async move {
+        let (release, released) = mpsc::channel::<()>();
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let compute = |account: u64, user: u64| {
+            let order = order.clone();
+            env.compute(buckets_env::SenderId { account, user }, move || order.lock().unwrap().push(account))
+        };
+        let first = env.compute(10, move || released.recv().is_ok());
+        let many = join_all((100..120).map(|user| compute(11, user)));
+        let release = async {
+            env.sleep(Duration::from_millis(5)).await;
+            release.send(()).unwrap();
+        };
+        let (first, _, one, ()) = futures::join!(first, many, compute(12, 200), release);
+        assert_eq!((first, one), (Ok(true), Ok(())));
+        assert_eq!(order.lock().unwrap()[..3], [11, 12, 11]);
+    });
+}

@@ -110,7 +110,7 @@ impl Through {
     /// Adds an entry in the background, if there is memory for it.
     fn remember(self: &Rc<Self>, key: &str, object: &RemoteObject) {
         let core = &self.cache.store.core;
-        let Some(held) = self.remote.reserve_ahead(core, 0).filter(|_| self.cache.is_on()) else { return };
+        let Some(held) = self.remote.reserve_spare(core, 0).filter(|_| self.cache.is_on()) else { return };
         let (through, key, object) = (self.clone(), key.to_owned(), object.clone());
         core.env.spawn(async move {
             let added = through.cache.add_entry(&key, &object).await;
@@ -170,21 +170,34 @@ struct Blocks {
 enum Block {
     /// With the range of the body that is left of them.
     Cached(Box<BodyStream>, Range<u64>),
-    /// Empty once they were returned.
-    Fetched { bytes: Bytes, _memory: Rc<Held> },
+    /// Empty once they were returned. `rest` follows them, and was not fetched for lack of memory.
+    Fetched { bytes: Bytes, rest: Range<u64>, _memory: Rc<Held> },
 }
 
 impl Blocks {
-    /// `wanted` is within one block.
+    /// What is fetched for `wanted`, which is within one block: all of that block if it will be cached.
+    fn fetched_for(&self, wanted: &Range<u64>) -> Range<u64> {
+        let start = wanted.start / BLOCK_BYTES * BLOCK_BYTES;
+        if self.is_cached { start..self.object.size.min(start + BLOCK_BYTES) } else { wanted.clone() }
+    }
+
+    /// The memory to fetch that, if it can be spared.
+    fn reserve_spare(&self, wanted: &Range<u64>) -> Option<Held> {
+        let Range { start, end } = self.fetched_for(wanted);
+        self.through.remote.reserve_spare(&self.through.cache.store.core, end - start)
+    }
+
+    /// `wanted` is within one block. Without `spare` memory, only its start is fetched.
     async fn get(
         self: Rc<Self>,
         wanted: Range<u64>,
+        spare: Option<Held>,
         has_begun: bool,
         may_be_cached: bool,
     ) -> Result<Block, ObjectError> {
         let Through { remote, cache } = &*self.through;
         let (core, number) = (&cache.store.core, wanted.start / BLOCK_BYTES);
-        let whole = number * BLOCK_BYTES..self.object.size.min((number + 1) * BLOCK_BYTES);
+        let whole = self.fetched_for(&wanted);
         if self.is_cached
             && may_be_cached
             && let Some(block) = cache.block(&self.key, &self.object.token, number).await
@@ -195,7 +208,11 @@ impl Blocks {
                 wanted,
             ));
         }
-        let range = if self.is_cached { whole } else { wanted.clone() };
+        let (range, held) = match spare {
+            Some(held) => (whole.clone(), held),
+            None => remote.reserve_short_read(core, wanted.clone(), has_begun).await?,
+        };
+        let (is_whole, end) = (range == whole, range.end.min(wanted.end));
         let (start, len) = (range.start, range.end - range.start);
         let read = RemoteRequest::Read {
             key: self.key.clone(),
@@ -203,7 +220,7 @@ impl Blocks {
             token: Some(self.object.token.clone()),
             range,
         };
-        let (reply, held) = match remote.send(core, read, remote.reserve(core, len, has_begun).await?).await {
+        let (reply, held) = match remote.send(core, read, held).await {
             Err(
                 ObjectError::NoSuchKey | ObjectError::DeleteMarker { .. } | ObjectError::PreconditionFailed,
             ) => {
@@ -213,7 +230,7 @@ impl Blocks {
             sent => sent?,
         };
         let (bytes, held) = (remote.bytes_of(reply, len)?, Rc::new(held));
-        if self.is_cached {
+        if self.is_cached && is_whole {
             let (of, bytes, held) = (self.clone(), bytes.clone(), held.clone());
             core.env.spawn(async move {
                 // If this fails, the next reader fetches it again.
@@ -222,7 +239,8 @@ impl Blocks {
             });
         }
         Ok(Block::Fetched {
-            bytes: bytes.slice((wanted.start - start) as usize..(wanted.end - start) as usize),
+            bytes: bytes.slice((wanted.start - start) as usize..(end - start) as usize),
+            rest: end..wanted.end,
             _memory: held,
         })
     }
@@ -239,6 +257,14 @@ struct Reading {
 }
 
 impl Reading {
+    /// Gets the rest of the current block.
+    async fn go_on_with(&mut self, rest: Range<u64>, may_be_cached: bool) -> Result<(), ObjectError> {
+        self.current = None;
+        let spare = self.of.reserve_spare(&rest);
+        self.current = Some(self.of.clone().get(rest, spare, true, may_be_cached).await?);
+        Ok(())
+    }
+
     async fn next(&mut self) -> Result<Option<BodyBlock>, ObjectError> {
         let core = self.of.through.cache.store.core.clone();
         loop {
@@ -246,10 +272,16 @@ impl Reading {
                 Some(Block::Fetched { bytes, .. }) if !bytes.is_empty() => {
                     return Ok(Some(BodyBlock::Inline(std::mem::take(bytes))));
                 }
+                Some(Block::Fetched { rest, .. }) if !rest.is_empty() => {
+                    let rest = rest.clone();
+                    self.go_on_with(rest, true).await?;
+                    continue;
+                }
                 Some(Block::Cached(stream, left)) if !left.is_empty() => {
                     // It may have been removed from the cache since it was found.
                     let Ok(Some(block)) = stream.next().await else {
-                        self.current = Some(self.of.clone().get(left.clone(), true, false).await?);
+                        let left = left.clone();
+                        self.go_on_with(left, false).await?;
                         continue;
                     };
                     left.start += block.len() as u64;
@@ -258,17 +290,18 @@ impl Reading {
                 }
                 _ => self.current = None,
             }
-            let has_room = |blocks: usize| {
-                blocks < BLOCKS_MAX
-                    && self.of.through.remote.has_room(&core, (blocks + 1) * BLOCK_BYTES as usize)
-            };
-            while !self.left.is_empty() && (self.under_way.is_empty() || has_room(self.under_way.len())) {
+            while !self.left.is_empty() && self.under_way.len() < BLOCKS_MAX {
                 let wanted =
                     self.left.start..self.left.end.min((self.left.start / BLOCK_BYTES + 1) * BLOCK_BYTES);
+                let spare = self.of.reserve_spare(&wanted);
+                if spare.is_none() && !self.under_way.is_empty() {
+                    break;
+                }
                 self.left.start = wanted.end;
-                let ((found, block), get) =
-                    (oneshot::channel(), self.of.clone().get(wanted, self.has_begun, true));
-                core.env.spawn(async move { drop(found.send(get.await)) });
+                let (found, block) = oneshot::channel();
+                let get = self.of.clone().get(wanted, spare, self.has_begun, true);
+                let (own_core, request) = (core.clone(), core.current.get());
+                core.env.spawn(async move { drop(found.send(own_core.current.scope(request, get).await)) });
                 self.under_way.push_back(block);
                 self.has_begun = true;
             }

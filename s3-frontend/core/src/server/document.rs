@@ -2,35 +2,26 @@
 //!
 //! What must hold: memory is allocated for bytes that have arrived, not for the announced length.
 
+use super::admission::{Pool, SenderId, Taken};
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Result};
-use std::cell::Cell;
 
 /// Bytes zeroed for one read: more would take long.
 const READ_BYTES_MAX: usize = 64 << 10;
 
-/// Memory that is left for the documents of a core. Small ones do not count, so that large ones cannot keep them out.
-pub(crate) struct DocumentBudget {
-    free: Cell<usize>,
-}
-
-impl DocumentBudget {
-    pub(super) fn new(bytes_max: usize) -> DocumentBudget {
-        DocumentBudget { free: Cell::new(bytes_max) }
-    }
-}
-
 /// A document, or the part of it that has arrived.
 pub struct Document<'a> {
-    budget: &'a DocumentBudget,
-    charged: usize,
+    /// The memory for the documents of a core. Small ones do not count, so that large ones cannot keep them out.
+    memory: &'a Pool,
+    sender: SenderId,
+    charged: Option<Taken>,
     bytes: Vec<u8>,
     filled: usize,
 }
 
 impl<'a> Document<'a> {
-    pub(super) fn new(budget: &'a DocumentBudget) -> Document<'a> {
-        Document { budget, charged: 0, bytes: Vec::new(), filled: 0 }
+    pub(super) fn new(memory: &'a Pool, sender: SenderId) -> Document<'a> {
+        Document { memory, sender, charged: None, bytes: Vec::new(), filled: 0 }
     }
 
     /// Space for the next bytes, at least one, of a document of at most `bytes_max`.
@@ -57,10 +48,9 @@ impl<'a> Document<'a> {
         if capacity <= SMALL_XML_BYTES_MAX {
             return Ok(());
         }
-        let more = capacity - self.charged;
-        let free = self.budget.free.get();
-        self.budget.free.set(free.checked_sub(more).ok_or(Code::SlowDown)?);
-        self.charged = capacity;
+        // Its former size must not count against its sender's share.
+        self.charged = None;
+        self.charged = Some(self.memory.take(self.sender, capacity).ok_or(Code::SlowDown)?);
         Ok(())
     }
 }
@@ -69,11 +59,5 @@ impl std::ops::Deref for Document<'_> {
     type Target = [u8];
     fn deref(&self) -> &[u8] {
         &self.bytes[..self.filled]
-    }
-}
-
-impl Drop for Document<'_> {
-    fn drop(&mut self) {
-        self.budget.free.set(self.budget.free.get() + self.charged);
     }
 }

@@ -48,6 +48,7 @@ pub use telemetry::trace::Trace;
 use crate::protocol::date::{self, DateText};
 use crate::protocol::s3::route::Operation;
 use access::Access;
+use admission::Pool;
 use admission::{Admission, Turns};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -57,7 +58,6 @@ use buckets_env::panics::{self, Panic};
 use buckets_env::{Env, Listener};
 use buckets_tls::ServedCertificates;
 use connection::Connection;
-use document::DocumentBudget;
 use event_rules::KnownRules;
 use futures::FutureExt;
 use futures::future::join_all;
@@ -73,7 +73,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use streams::gzip::GzipStreams;
 use streams::live_streams::LiveStreams;
-use streams::tar::TarStreams;
 use telemetry::log_limit::LogLimit;
 use telemetry::metrics::CoreMetrics;
 use telemetry::slow_requests::TimingsPool;
@@ -112,8 +111,10 @@ pub struct Shared {
     connections: Cell<usize>,
     admission: Admission,
     turns: Rc<Turns>,
-    documents: DocumentBudget,
-    archives: TarStreams,
+    /// The memory for long documents in requests, and for long responses.
+    documents: Pool,
+    response_bytes: Pool,
+    archives: Pool,
     pub live_streams: LiveStreams,
     gzip_streams: GzipStreams,
     known_rules: KnownRules,
@@ -200,7 +201,8 @@ impl Server {
             store,
             node_admin,
             services,
-            documents: DocumentBudget::new(options.limits.document_bytes_max),
+            documents: Pool::new(options.limits.document_bytes_max),
+            response_bytes: Pool::new(options.limits.response_bytes_max),
             turns: Rc::new(Turns::new(options.limits.busy_caller_percent_min)),
             options,
             access,
@@ -211,7 +213,7 @@ impl Server {
             read_buffers: Rc::default(),
             connections: Cell::new(0),
             admission: Admission::default(),
-            archives: TarStreams::default(),
+            archives: Pool::new(streams::tar::STREAMS_MAX),
             live_streams: LiveStreams::default(),
             gzip_streams: GzipStreams::default(),
             known_rules: KnownRules::default(),

@@ -6,7 +6,8 @@
 //! - The end of the body (0 bytes) is only reported after its length, hash and signatures were verified.
 
 use super::admission::Throttle;
-use super::document::{Document, DocumentBudget};
+use super::admission::{Pool, SenderId};
+use super::document::Document;
 use super::early_response::EarlyResponse;
 use super::options::Limits;
 use super::response::RequestContext;
@@ -66,7 +67,7 @@ pub struct RequestBody<'a> {
     entry: &'a TrackedConnection,
     env: &'a Env,
     limits: &'a Limits,
-    documents: &'a DocumentBudget,
+    documents: &'a Pool,
     http: HttpFraming,
     /// Amazon's framing within that of HTTP, with signatures and trailers. Boxed, because most requests have none.
     aws_chunked: Option<Box<AwsChunked>>,
@@ -95,7 +96,7 @@ impl<'a> RequestBody<'a> {
         entry: &'a TrackedConnection,
         env: &'a Env,
         limits: &'a Limits,
-        documents: &'a DocumentBudget,
+        documents: &'a Pool,
     ) -> RequestBody<'a> {
         let (http, length) = match head.framing() {
             Framing::None => (HttpFraming::Length(Length::new(0)), Some(0)),
@@ -222,7 +223,8 @@ impl<'a> RequestBody<'a> {
         if length > bytes_max {
             return Err(too_long());
         }
-        let mut document = Document::new(self.documents);
+        let sender = self.timings.map_or(SenderId::NODE, |timings| timings.borrow().sender());
+        let mut document = Document::new(self.documents, sender);
         loop {
             // One more byte than expected, to find the end.
             match self.read(document.space(length + 1)?).await? {

@@ -207,7 +207,7 @@ async fn upload(
             pacer.pause().await;
             let held = loop {
                 let held =
-                    remote.reserve_ahead(core, piece.len() as u64).filter(|_| under_way.len() < WRITES_MAX);
+                    remote.reserve_spare(core, piece.len() as u64).filter(|_| under_way.len() < WRITES_MAX);
                 match (held, under_way.is_empty()) {
                     (Some(held), _) => break held,
                     (None, true) => break remote.reserve(core, piece.len() as u64, true).await?,

@@ -3,6 +3,7 @@
 mod gateways;
 mod migration;
 mod repeated_ids;
+mod slow_clients;
 
 use super::{DAY, LARGE, check, check_nothing_stays, copy, delete, put};
 use crate::joins::stored_part_ids;

@@ -9,8 +9,9 @@
 //! - Whatever others send, a busy caller keeps a minimum of its rate.
 //! - No request waits longer than [`DELAY_MAX`].
 
-use super::turns::{BUSY_REQUESTS_MIN, NO_ACCOUNT, SenderId};
+use super::turns::BUSY_REQUESTS_MIN;
 use buckets_env::Instant;
+use buckets_env::{NO_ACCOUNT, SenderId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

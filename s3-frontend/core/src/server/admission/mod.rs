@@ -6,12 +6,16 @@
 //! cannot keep a core busy with refusals.
 
 mod adaptive_limit;
-mod fair_shares;
+mod pool;
 mod priority;
+mod query_memory;
 mod turns;
 mod usage;
 
-pub(crate) use turns::{SenderId, Turns};
+pub(crate) use buckets_env::SenderId;
+pub(crate) use pool::{Pool, Taken};
+pub(crate) use query_memory::{Reserved, Turn};
+pub(crate) use turns::Turns;
 pub use usage::LimitHolder;
 pub use usage::NodeUsage;
 
@@ -19,16 +23,14 @@ use super::Shared;
 use super::socket::connection_table::{ConnectionState, TrackedConnection};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use adaptive_limit::AdaptiveLimit;
-use buckets_env::{Env, Instant};
+use buckets_env::{Env, FairShares, Instant, NO_ACCOUNT};
 use buckets_identity::{Caller, RateLimits};
-use fair_shares::FairShares;
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use turns::NO_ACCOUNT;
 use usage::Usage;
 
 /// The parts in which limited bodies are transferred: small enough that a client hears something every few seconds.
@@ -80,13 +82,11 @@ impl Refusal {
     }
 }
 
-/// The requests in progress on one core, and the long responses that it sends.
+/// The requests in progress on one core.
 #[derive(Default)]
 pub(super) struct Admission {
     in_progress: Cell<usize>,
     shares: FairShares,
-    response_bytes: Cell<usize>,
-    response_shares: FairShares,
     adaptive_limit: RefCell<AdaptiveLimit>,
 }
 
@@ -158,7 +158,7 @@ impl<'a> RequestPermit<'a> {
             return Err(refuse(shared, Refusal::FairShare, Code::SlowDown.with_message(message)));
         }
         in_progress.set(in_progress.get() + 1);
-        shared.store.sent_by(sender.user);
+        shared.store.sent_by(sender);
         shared.counters().in_flight(true);
         let idle_since = entry.begin_request().filter(|_| sender.account == NO_ACCOUNT);
         let priority_since = shared.turns.begin_priority(&shared.env, sender, || shares.taken_by(sender));
@@ -247,12 +247,17 @@ pub(super) fn sender_of(shared: &Shared, caller: Option<&Caller>, client: Option
     let usage = &shared.options.usage;
     match caller.map(|caller| &caller.identity) {
         Some(identity) => SenderId {
-            account: usage.hash(&identity.account),
+            account: account_hash(shared, &identity.account),
             // All sessions of a role are one caller.
             user: usage.hash(identity.source_arn.as_ref().unwrap_or(&identity.arn)),
         },
         None => unauthenticated_at(usage, client, shared.options.has_users()),
     }
+}
+
+/// What stands for an account in a [`SenderId`].
+pub(super) fn account_hash(shared: &Shared, account: &str) -> u64 {
+    shared.options.usage.hash(account)
 }
 
 /// An unauthenticated client. Without users, nothing has to be left for them: each address is an account of its own.
@@ -262,42 +267,28 @@ fn unauthenticated_at(usage: &NodeUsage, client: Option<SocketAddr>, has_users: 
 }
 
 /// A response that is in memory as a whole until the client has read it. No longer counted after the drop.
-pub(super) struct LongResponse<'a> {
-    admission: &'a Admission,
-    sender: SenderId,
-    bytes: usize,
+pub(super) struct LongResponse {
+    _memory: Taken,
 }
 
-impl<'a> LongResponse<'a> {
+impl LongResponse {
     /// Counts the memory of a response; `None` if it is short. `permit`: that of its request, if it has one.
     pub(super) fn begin(
-        shared: &'a Shared,
+        shared: &Shared,
         permit: Option<&RequestPermit<'_>>,
         client: Option<SocketAddr>,
         bytes: usize,
-    ) -> S3Result<Option<LongResponse<'a>>> {
+    ) -> S3Result<Option<LongResponse>> {
         if bytes <= SHORT_RESPONSE_BYTES_MAX {
             return Ok(None);
         }
-        let admission = &shared.admission;
         let unsigned = || sender_of(shared, None, client);
         let sender = permit.map_or_else(unsigned, RequestPermit::sender);
-        let free = shared.options.limits.response_bytes_max.saturating_sub(admission.response_bytes.get());
-        // What is left afterwards counts, so that no response takes the rest from all others.
-        if !admission.response_shares.enter(sender, bytes, free.saturating_sub(bytes)) {
+        let Some(_memory) = shared.response_bytes.take(sender, bytes) else {
             let message = "Too many long responses are waiting for slow clients.";
             return Err(refuse(shared, Refusal::ResponseMemory, Code::SlowDown.with_message(message)));
-        }
-        admission.response_bytes.set(admission.response_bytes.get() + bytes);
-        Ok(Some(LongResponse { admission, sender, bytes }))
-    }
-}
-
-impl Drop for LongResponse<'_> {
-    fn drop(&mut self) {
-        let Admission { response_bytes, response_shares, .. } = self.admission;
-        response_bytes.set(response_bytes.get() - self.bytes);
-        response_shares.leave(self.sender, self.bytes);
+        };
+        Ok(Some(LongResponse { _memory }))
     }
 }
 

@@ -9,7 +9,7 @@
 //! - A caller who goes away while waiting holds up nobody.
 
 use super::priority::Priority;
-use buckets_env::{Env, Instant, Rotation};
+use buckets_env::{Env, Instant, NO_ACCOUNT, Rotation, SenderId};
 use futures::channel::oneshot;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -30,15 +30,6 @@ const CALLER_AGE_MAX: Duration = Duration::from_secs(1);
 /// A caller with so many outstanding requests on a core is busy there. Its rate says less: one connection that is served promptly sends as much as
 /// hundreds that wait.
 pub(super) const BUSY_REQUESTS_MIN: usize = 8;
-/// The account of all senders without a valid signature. Each address is a user of it.
-pub(super) const NO_ACCOUNT: u64 = 0;
-
-/// Who sent a request, as hashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SenderId {
-    pub(crate) account: u64,
-    pub(crate) user: u64,
-}
 
 /// The requests that wait for their turn on one core.
 #[derive(Default)]

@@ -3,12 +3,13 @@
 //! What must hold: a limit applies to all cores of the node together, whichever of them a client is connected to. Requests without limits
 //! touch nothing here.
 
+use super::query_memory::QueryMemory;
 use arc_swap::ArcSwap;
 use buckets_env::Instant;
 use rpds::HashTrieMapSync;
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Above this number, what is not in use is forgotten.
@@ -35,8 +36,7 @@ pub struct NodeUsage {
     /// Keys are hashes of [`LimitHolder`]: names need no memory, and a collision is as likely as a guessed key.
     known: ArcSwap<HashTrieMapSync<u64, Arc<Usage>>>,
     hasher: RandomState,
-    /// The memory that is reserved for queries of S3 Select.
-    pub(crate) query_bytes: Arc<AtomicU64>,
+    query_memory: OnceLock<Arc<QueryMemory>>,
 }
 
 /// The usage of one account, user or bucket.
@@ -50,6 +50,11 @@ pub(super) struct Usage {
 }
 
 impl NodeUsage {
+    /// The memory for queries of S3 Select. All cores name the same limit.
+    pub(crate) fn query_memory(&self, bytes_max: u64) -> &Arc<QueryMemory> {
+        self.query_memory.get_or_init(|| Arc::new(QueryMemory::new(bytes_max)))
+    }
+
     pub(super) fn hash(&self, value: impl Hash) -> u64 {
         self.hasher.hash_one(value)
     }

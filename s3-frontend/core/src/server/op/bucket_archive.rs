@@ -25,7 +25,7 @@ pub(crate) async fn get_bucket_archive(call: &Call<'_>) -> S3Result<Response> {
     }
     let bucket = call.allowed_bucket()?;
     let receiver = call.receiver(Some(bucket.info.clone()));
-    let archive = TarStream::new(&call.archives, receiver).ok_or(Code::SlowDown)?;
+    let archive = TarStream::new(call.shared, receiver).ok_or(Code::SlowDown)?;
     let depends_on_objects = call.depends_on_objects(&bucket);
     let prefix = call.query("prefix").unwrap_or_default();
     let mut keys = Vec::new();

@@ -23,7 +23,7 @@ pub(crate) async fn listen_bucket_notification(call: &Call<'_>) -> S3Result<Resp
     };
     let position = feed_end(call, &bucket).await?;
     let receiver = call.receiver(Some(bucket.clone()));
-    let stream = EventStream::new(&call.live_streams.of_events, receiver, bucket, listener, position);
+    let stream = EventStream::new(call.shared, receiver, bucket, listener, position);
     let stream = Box::new(stream.ok_or(Code::SlowDown)?);
     let mut head = call.start_response(200);
     head.header("Content-Type", "text/event-stream");

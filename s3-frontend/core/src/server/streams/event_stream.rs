@@ -5,9 +5,9 @@ use super::live_streams::{INTERVAL, STREAM_TIME_MAX, Slots};
 use super::receiver::Receiver;
 use crate::protocol::s3::notification::NotificationRule;
 use crate::server::Shared;
-use buckets_engine::api::{AccountId, BodyBlock, BucketInfo, FeedPosition, ObjectError, Requester};
+use crate::server::admission::{SenderId, Taken, account_hash};
+use buckets_engine::api::{BodyBlock, BucketInfo, FeedPosition, ObjectError, Requester};
 use buckets_env::Instant;
-use std::rc::Rc;
 use std::sync::Arc;
 
 /// Changes that are read at once.
@@ -28,7 +28,7 @@ pub(crate) struct Listener {
 /// Reads the change feed of a bucket from a position on.
 pub struct EventStream {
     slots: Slots,
-    _slot: Rc<AccountId>,
+    _slot: Taken,
     receiver: Receiver,
     bucket: Arc<BucketInfo>,
     listener: Listener,
@@ -42,17 +42,19 @@ pub struct EventStream {
 }
 
 impl EventStream {
-    /// `None` if there are too many already. It counts for the owner of the bucket, who decides who may listen.
+    /// `None` if there are too many already. It counts for its sender, and for the account of the bucket, who decides who may listen.
     pub(crate) fn new(
-        slots: &Slots,
+        shared: &Shared,
         receiver: Receiver,
         bucket: Arc<BucketInfo>,
         listener: Listener,
         position: FeedPosition,
     ) -> Option<EventStream> {
+        let slots = &shared.live_streams.of_events;
+        let account = account_hash(shared, &bucket.owner.to_string());
         Some(EventStream {
             slots: slots.clone(),
-            _slot: slots.take(bucket.owner)?,
+            _slot: slots.take(SenderId { account, ..shared.store.sender() })?,
             receiver,
             bucket,
             listener,

@@ -4,15 +4,15 @@ use super::live_streams::{INTERVAL, STREAM_TIME_MAX, Slots};
 use super::receiver::Receiver;
 use crate::protocol::json::to_json;
 use crate::server::Shared;
+use crate::server::admission::{SenderId, Taken};
 use buckets_admin_api::{LIVE_REQUESTS_MAX, LiveRequest, TraceFilter};
 use buckets_engine::activity::TracedRequests;
-use buckets_engine::api::{AccountId, BodyBlock};
+use buckets_engine::api::BodyBlock;
 use buckets_engine::object::store::Store;
 use buckets_env::Instant;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::mem;
-use std::rc::Rc;
 
 /// The number of the last request that was read of each node.
 pub type Positions = BTreeMap<String, u64>;
@@ -53,7 +53,7 @@ pub(in crate::server) type WriteRequest = Box<dyn Fn(&LiveRequest) -> Option<Vec
 
 /// The requests from now on, for as long as a client watches.
 pub struct RequestStream {
-    _slot: Rc<AccountId>,
+    _slot: Taken,
     receiver: Receiver,
     filter: Bytes,
     write: WriteRequest,
@@ -74,8 +74,8 @@ impl RequestStream {
         write: WriteRequest,
     ) -> Option<RequestStream> {
         Some(RequestStream {
-            // Only people of this account may watch requests.
-            _slot: slots.take(AccountId::DEFAULT)?,
+            // Only administrators may watch requests, so they need no shares.
+            _slot: slots.take(SenderId::NODE)?,
             receiver,
             filter: encode(filter),
             write,

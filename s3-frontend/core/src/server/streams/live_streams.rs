@@ -1,8 +1,6 @@
 //! Limits the responses that last for as long as the client listens: events of buckets, and requests of clients as they end.
 
-use buckets_engine::api::AccountId;
-use std::cell::RefCell;
-use std::rc::{Rc, Weak};
+use crate::server::admission::{Pool, SenderId, Taken};
 use std::time::Duration;
 
 /// How often a stream sends something, and looks for news if it may.
@@ -13,8 +11,6 @@ pub(in crate::server) const STREAM_TIME_MAX: Duration = Duration::from_secs(3600
 const ASK_INTERVAL: Duration = Duration::from_micros(500);
 /// Streams of a core, of each kind.
 const STREAMS_MAX: usize = 64;
-/// Those that count for one account.
-const ACCOUNT_STREAMS_MAX: usize = STREAMS_MAX / 2;
 
 /// The streams of a core. Neither kind takes slots from the other.
 #[derive(Default)]
@@ -23,28 +19,25 @@ pub struct LiveStreams {
     pub of_requests: Slots,
 }
 
-/// The account for which each stream counts. A slot is free again when its stream is dropped.
-#[derive(Clone, Default)]
-pub struct Slots(Rc<RefCell<Vec<Weak<AccountId>>>>);
+/// The streams of one kind. A slot is free again when its stream is dropped.
+#[derive(Clone)]
+pub struct Slots(Pool);
+
+impl Default for Slots {
+    fn default() -> Slots {
+        Slots(Pool::new(STREAMS_MAX))
+    }
+}
 
 impl Slots {
-    /// A slot for another stream, which has to keep it. `None` if the core or the account has too many already.
-    pub(in crate::server) fn take(&self, account: AccountId) -> Option<Rc<AccountId>> {
-        let mut slots = self.0.borrow_mut();
-        slots.retain(|slot| slot.strong_count() > 0);
-        let of_account = slots.iter().filter_map(Weak::upgrade).filter(|of| **of == account).count();
-        if slots.len() >= STREAMS_MAX || of_account >= ACCOUNT_STREAMS_MAX {
-            return None;
-        }
-        let slot = Rc::new(account);
-        slots.push(Rc::downgrade(&slot));
-        Some(slot)
+    /// A slot for another stream, which has to keep it. `None` if the core has too many already, or the sender has its share.
+    pub(in crate::server) fn take(&self, sender: SenderId) -> Option<Taken> {
+        self.0.take(sender, 1)
     }
 
     /// How long a stream that has asked so many partitions leaves them alone.
     pub(in crate::server) fn pause(&self, partitions: usize) -> Duration {
-        let streams = self.0.borrow().iter().filter(|slot| slot.strong_count() > 0).count();
-        ASK_INTERVAL * (streams * partitions) as u32
+        ASK_INTERVAL * (self.0.taken() * partitions) as u32
     }
 }
 
@@ -53,19 +46,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_of_an_account_leave_slots_and_partitions_to_others() {
+    fn streams_of_a_user_leave_slots_and_partitions_to_others() {
         let slots = Slots::default();
-        let [account, other] = ["1", "2"].map(|digit| AccountId::parse(&digit.repeat(12)).unwrap());
-        let first = slots.take(account);
+        let greedy = SenderId { account: 1, user: 2 };
+        let first = slots.take(greedy);
         assert!(first.is_some() && slots.pause(240) < INTERVAL);
-        let more: Vec<_> = (1..ACCOUNT_STREAMS_MAX).map(|_| slots.take(account).unwrap()).collect();
-        assert!(slots.take(account).is_none());
+        let more: Vec<_> = std::iter::from_fn(|| slots.take(greedy)).collect();
         // 2000 partitions in a second.
-        assert_eq!(slots.pause(240), Duration::from_millis(32 * 240 / 2));
-        let others: Vec<_> = (0..ACCOUNT_STREAMS_MAX).map(|_| slots.take(other).unwrap()).collect();
-        assert!(slots.take(AccountId::DEFAULT).is_none());
+        assert_eq!(slots.pause(240), Duration::from_millis(51 * 240 / 2));
+        let others: Vec<_> = (3..100).filter_map(|user| slots.take(SenderId { account: 1, user })).collect();
+        assert_eq!(others.len(), 9);
+        assert!(slots.take(SenderId { account: 100, user: 101 }).is_some());
         drop((more, others));
         assert_eq!(slots.pause(240), Duration::from_millis(240 / 2));
-        assert!(slots.take(account).is_some());
     }
 }

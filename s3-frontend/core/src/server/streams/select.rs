@@ -2,70 +2,46 @@
 //!
 //! What must hold:
 //! - The core only moves bytes. The steps of the query run on the thread for computations, where senders take turns.
-//! - The queries of a node together have a bounded amount of memory.
+//! - The queries of a node together have a bounded amount of memory. One that waits for it sends keep-alives, and is never refused.
 //! - The response ends with `End` only if the result is whole.
 
 use super::object_ranges::ObjectRanges;
-use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::select_events as events;
 use crate::server::Shared;
+use crate::server::admission::{Reserved, Turn};
 use buckets_engine::api::BodyBlock;
-use buckets_env::panics;
+use buckets_env::{Overloaded, panics};
 use buckets_select::{Next, Request, Select};
 use futures::FutureExt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Queries of a node at a time. They are fewer than the computations that one sender may have waiting.
-const QUERIES_MAX: u64 = 12;
-/// How long a query waits for others to end, and how often it looks.
-const WAIT_MAX: Duration = Duration::from_secs(20);
-const WAIT_STEP: Duration = Duration::from_millis(20);
 /// A message is sent when there are so many bytes of records, or after this time.
 const RECORDS_BYTES: usize = 64 << 10;
 const MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Memory that counts for the node until it is dropped.
-struct Reserved {
-    of_node: Arc<AtomicU64>,
-    bytes: u64,
-}
-
-impl Reserved {
-    async fn wait_for(shared: &Shared, bytes: u64) -> S3Result<Reserved> {
-        let max = shared.options.limits.query_bytes_max;
-        let (of_node, bytes) =
-            (shared.options.usage.query_bytes.clone(), bytes.clamp(max / QUERIES_MAX, max));
-        let deadline = shared.env.now().after(WAIT_MAX);
-        let added = |used: u64| Some(used + bytes).filter(|sum| *sum <= max);
-        while of_node.fetch_update(Ordering::Relaxed, Ordering::Relaxed, added).is_err() {
-            if shared.env.now() >= deadline {
-                return Err(too_many());
-            }
-            shared.env.sleep(WAIT_STEP).await;
-        }
-        Ok(Reserved { of_node, bytes })
-    }
-}
-
-impl Drop for Reserved {
-    fn drop(&mut self) {
-        self.of_node.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-fn too_many() -> S3Error {
-    Code::SlowDown.with_message("This node runs too many queries.")
-}
+/// How soon a computation is offered again if too many of its sender wait.
+const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// Runs `work` on the thread for computations. A panic, such as that of a library about a damaged file, ends only this query.
 async fn compute<T: Send + 'static>(
     shared: &Shared,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> S3Result<T> {
-    let contained = move || panics::contain(async { work() }).now_or_never();
-    match shared.store.compute(contained).await.map_err(|_| too_many())? {
+    // A computation that is refused is dropped, so it only borrows the work.
+    let work = Arc::new(Mutex::new(Some(work)));
+    let result = loop {
+        let work = work.clone();
+        let contained = move || {
+            let work = work.lock().ok()?.take()?;
+            panics::contain(async { work() }).now_or_never()
+        };
+        match shared.store.compute(contained).await {
+            Ok(result) => break result,
+            Err(Overloaded) => shared.env.sleep(RETRY_AFTER).await,
+        }
+    };
+    match result {
         Some(Ok(result)) => Ok(result),
         failed => {
             failed.and_then(Result::err).inspect(|panic| shared.note_panic(panic, None));
@@ -82,9 +58,34 @@ struct Query {
     _memory: Reserved,
 }
 
+/// What a query is made of.
+#[derive(Clone)]
+struct Plan {
+    request: Request,
+    size: u64,
+    unix_ms: u64,
+}
+
+impl Plan {
+    /// Fails if the SQL is not valid.
+    fn into_select(self) -> Result<Select, buckets_select::Error> {
+        Select::new(self.request, self.size, self.unix_ms)
+    }
+
+    async fn start(self, shared: &Shared, memory: Reserved) -> S3Result<Box<Query>> {
+        let query = |select| Box::new(Query { select, records: Vec::new(), _memory: memory });
+        Ok(compute(shared, move || self.into_select().map(query)).await??)
+    }
+}
+
+enum State {
+    Waiting(Box<Plan>, Turn),
+    Running(Box<Query>),
+    Ended,
+}
+
 pub struct SelectStream {
-    /// `None` after the end.
-    query: Option<Box<Query>>,
+    state: State,
     object: ObjectRanges,
     has_progress: bool,
 }
@@ -96,29 +97,54 @@ impl SelectStream {
         mut request: Request,
         object: ObjectRanges,
     ) -> S3Result<SelectStream> {
-        request.memory_bytes_max = shared.options.limits.query_bytes_max;
-        let (size, has_progress) = (object.size, request.has_progress);
-        let memory = Reserved::wait_for(shared, request.memory_bytes(size)).await?;
-        let unix_ms = shared.env.unix_millis();
-        let begin = move || {
-            Select::new(request, size, unix_ms).map(|select| Query {
-                select,
-                records: Vec::new(),
-                _memory: memory,
-            })
+        let memory = shared.options.usage.query_memory(shared.options.limits.query_bytes_max);
+        request.memory_bytes_max = memory.query_bytes_max();
+        let has_progress = request.has_progress;
+        let reserved = memory.reserve(&shared.env, shared.store.sender(), request.memory_bytes(object.size));
+        let plan = Plan { request, size: object.size, unix_ms: shared.env.unix_millis() };
+        let state = match reserved {
+            Ok(memory) => State::Running(plan.start(shared, memory).await?),
+            Err(turn) => {
+                // A fault in the SQL must get its status before the first keep-alive is sent.
+                let checked = plan.clone();
+                compute(shared, move || checked.into_select().map(drop)).await??;
+                State::Waiting(Box::new(plan), turn)
+            }
         };
-        let query = Box::new(compute(shared, begin).await??);
-        Ok(SelectStream { query: Some(query), object, has_progress })
+        Ok(SelectStream { state, object, has_progress })
     }
 
     /// The next messages; `None` at the end.
     pub(crate) async fn next(&mut self, shared: &Shared) -> Option<BodyBlock> {
-        let (query, mut out) = (self.query.take()?, Vec::new());
-        if let Err(error) = self.advance(shared, query, &mut out).await {
+        let mut out = Vec::new();
+        let result = match std::mem::replace(&mut self.state, State::Ended) {
+            State::Waiting(plan, turn) => self.wait(shared, plan, turn, &mut out).await,
+            State::Running(query) => self.advance(shared, query, &mut out).await,
+            State::Ended => return None,
+        };
+        if let Err(error) = result {
             shared.counters().select_failures_total.add(1);
             events::error(&mut out, error.code_for_client(), &error.message);
         }
         Some(BodyBlock::Inline(out.into()))
+    }
+
+    /// Starts the query when it has its memory, or sends a keep-alive.
+    async fn wait(
+        &mut self,
+        shared: &Shared,
+        plan: Box<Plan>,
+        turn: Turn,
+        out: &mut Vec<u8>,
+    ) -> S3Result<()> {
+        match shared.env.timeout(MESSAGE_INTERVAL, turn.wait()).await {
+            Some(memory) => self.advance(shared, plan.start(shared, memory).await?, out).await,
+            None => {
+                events::continuation(out);
+                self.state = State::Waiting(plan, turn);
+                Ok(())
+            }
+        }
     }
 
     /// Runs the query until there is something to send, and keeps it if it goes on.
@@ -157,7 +183,7 @@ impl SelectStream {
         if out.is_empty() {
             events::continuation(out);
         }
-        self.query = Some(query);
+        self.state = State::Running(query);
         Ok(())
     }
 }

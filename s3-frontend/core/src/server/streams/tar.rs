@@ -5,10 +5,10 @@
 
 use super::receiver::{CheckedObject, Receiver};
 use crate::server::Shared;
+use crate::server::admission::Taken;
 use buckets_engine::api::{BodyBlock, EncryptionScheme, ObjectError};
 use buckets_engine::object::get::BodyStream;
 use bytes::Bytes;
-use std::rc::Rc;
 use tar::{EntryType, Header};
 
 /// Everything in a tar file is padded to a multiple of this.
@@ -17,22 +17,12 @@ const BLOCK_BYTES: u64 = 512;
 const NAME_BYTES: usize = 100;
 
 /// Archives that a core sends at the same time: each has all its keys in memory.
-const STREAMS_MAX: usize = 16;
-
-/// Counts the archives that a core sends: each has a clone.
-#[derive(Clone, Default)]
-pub(crate) struct TarStreams(Rc<()>);
-
-impl TarStreams {
-    fn is_full(&self) -> bool {
-        Rc::strong_count(&self.0) > STREAMS_MAX
-    }
-}
+pub(in crate::server) const STREAMS_MAX: usize = 16;
 
 /// The objects with these keys. Left out are those that were deleted meanwhile, those that only their writer's key decrypts (SSE-C), and those
 /// whose keys have a null character, which ends a name in a tar file, or a part `..`, which leads out of a folder.
 pub struct TarStream {
-    _counted: TarStreams,
+    _slot: Taken,
     receiver: Receiver,
     keys: std::vec::IntoIter<(String, Option<CheckedObject>)>,
     /// The object that is being sent, and the padding after it.
@@ -41,10 +31,10 @@ pub struct TarStream {
 }
 
 impl TarStream {
-    /// `None` if the core sends too many already.
-    pub(crate) fn new(counted: &TarStreams, receiver: Receiver) -> Option<TarStream> {
-        (!counted.is_full()).then(|| TarStream {
-            _counted: counted.clone(),
+    /// `None` if the core sends too many already, or the sender has its share of them.
+    pub(crate) fn new(shared: &Shared, receiver: Receiver) -> Option<TarStream> {
+        Some(TarStream {
+            _slot: shared.archives.take(shared.store.sender(), 1)?,
             receiver,
             keys: Vec::new().into_iter(),
             current: None,

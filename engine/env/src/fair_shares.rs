@@ -1,4 +1,4 @@
-//! Shares the places of a core among callers, and its memory for long responses.
+//! Shares something scarce among the senders of requests: the places for requests, memory, streams.
 //!
 //! What must hold: however many requests one caller sends, a place is left for others, and a caller who is alone gets most places. The rule
 //! is that of switches that share a buffer among queues (Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet
@@ -6,7 +6,6 @@
 //! `1 / (1 + n * PER_FREE_PLACE)` of all places free. All senders without an account are one more caller together: anybody can have thousands
 //! of addresses. The users of an account have a common limit, too, which is higher: an account can have as many as it likes.
 
-use super::turns::{NO_ACCOUNT, SenderId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -15,36 +14,84 @@ const PER_FREE_PLACE: usize = 4;
 /// The same for all users of an account together: they leave a seventeenth to other accounts.
 const OF_ACCOUNT_PER_FREE_PLACE: usize = 16;
 
-/// The requests in progress of each caller on one core, or the bytes of their long responses.
-#[derive(Default)]
-pub(super) struct FairShares {
+/// The account of all senders without a valid signature. Each address is a user of it.
+pub const NO_ACCOUNT: u64 = 0;
+
+/// Who sent a request, as hashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SenderId {
+    /// The account of the user.
+    pub account: u64,
+    /// A user, a role or an address.
+    pub user: u64,
+}
+
+impl SenderId {
+    /// Background work, and requests from other nodes. They take turns with the others, but have no share.
+    pub const NODE: SenderId = SenderId { account: u64::MAX, user: u64::MAX };
+}
+
+impl Default for SenderId {
+    fn default() -> SenderId {
+        SenderId::NODE
+    }
+}
+
+/// A sender that is an account of its own. Zero is the node.
+impl From<u64> for SenderId {
+    fn from(hash: u64) -> SenderId {
+        if hash == 0 { SenderId::NODE } else { SenderId { account: hash, user: hash } }
+    }
+}
+
+/// How much each user and each account has.
+#[derive(Debug, Default)]
+pub struct FairShares {
     of_callers: RefCell<BTreeMap<u64, usize>>,
 }
 
 impl FairShares {
     /// Counts what takes `places`, unless the sender has its share already. The last one to enter may take more than there are.
-    pub(super) fn enter(&self, sender: SenderId, places: usize, free_places: usize) -> bool {
-        let mut of_callers = self.of_callers.borrow_mut();
-        let has_share = |caller: u64, per_free_place: usize| {
-            of_callers.get(&caller).is_some_and(|taken| *taken >= per_free_place * free_places)
-        };
-        let of_account =
-            if sender.account == NO_ACCOUNT { PER_FREE_PLACE } else { OF_ACCOUNT_PER_FREE_PLACE };
-        if free_places == 0 || has_share(sender.user, PER_FREE_PLACE) || has_share(sender.account, of_account)
-        {
-            return false;
+    pub fn enter(&self, sender: SenderId, places: usize, free_places: usize) -> bool {
+        let enters = free_places > 0
+            && self.is_user_below_share(sender, free_places)
+            && self.is_account_below_share(sender, free_places);
+        if enters {
+            self.add(sender, places);
         }
-        callers(sender).for_each(|caller| *of_callers.entry(caller).or_default() += places);
-        true
+        enters
     }
 
-    /// The places that a caller has.
-    pub(super) fn taken_by(&self, sender: SenderId) -> usize {
+    pub(crate) fn is_user_below_share(&self, sender: SenderId, free_places: usize) -> bool {
+        self.is_below(sender.user, free_places.saturating_mul(PER_FREE_PLACE))
+    }
+
+    pub(crate) fn is_account_below_share(&self, sender: SenderId, free_places: usize) -> bool {
+        let per_free_place =
+            if sender.account == NO_ACCOUNT { PER_FREE_PLACE } else { OF_ACCOUNT_PER_FREE_PLACE };
+        self.is_below(sender.account, free_places.saturating_mul(per_free_place))
+    }
+
+    fn is_below(&self, caller: u64, share: usize) -> bool {
+        self.of_callers.borrow().get(&caller).is_none_or(|taken| *taken < share)
+    }
+
+    pub(crate) fn add(&self, sender: SenderId, places: usize) {
+        let mut of_callers = self.of_callers.borrow_mut();
+        callers(sender).for_each(|caller| *of_callers.entry(caller).or_default() += places);
+    }
+
+    /// The places that the user has.
+    pub fn taken_by(&self, sender: SenderId) -> usize {
         self.of_callers.borrow().get(&sender.user).copied().unwrap_or(0)
     }
 
+    pub(crate) fn taken_by_account(&self, sender: SenderId) -> usize {
+        self.of_callers.borrow().get(&sender.account).copied().unwrap_or(0)
+    }
+
     /// What was counted has ended.
-    pub(super) fn leave(&self, sender: SenderId, places: usize) {
+    pub fn leave(&self, sender: SenderId, places: usize) {
         let mut of_callers = self.of_callers.borrow_mut();
         for caller in callers(sender) {
             match of_callers.get_mut(&caller) {

@@ -1,0 +1,208 @@
+//! Something scarce, such as memory, for which senders of requests wait in [fair shares](crate::FairShares).
+//!
+//! What must hold:
+//! - What is taken never exceeds the limit. A request for more gets the whole limit.
+//! - Accounts take turns, and within an account its users. The requests of one user are served in order.
+//! - A sender who has its share waits, and holds up nobody else.
+//! - A large request of a user who has nothing is not starved: those who have something get no more until it is served. Those who have
+//!   nothing may still pass it, because the others may never give anything back.
+
+use crate::{FairShares, Rotation, SenderId};
+use std::collections::VecDeque;
+
+/// Optional uses leave one part in so many of the limit free.
+const SPARE_DIVISOR: usize = 8;
+
+/// The limit, who has how much of it, and who waits. `T` wakes a request.
+#[derive(Debug)]
+pub struct FairQueue<T> {
+    amounts: Amounts,
+    waiting: Rotation<Rotation<VecDeque<Waiting<T>>>>,
+    /// Whether an account that has nothing waits.
+    is_account_starving: bool,
+}
+
+/// A request that waits.
+#[derive(Debug)]
+pub struct Waiting<T> {
+    /// Who sent it.
+    pub sender: SenderId,
+    /// How much it needs.
+    pub amount: usize,
+    /// What wakes it.
+    pub waker: T,
+}
+
+#[derive(Debug)]
+struct Amounts {
+    limit: usize,
+    free: usize,
+    /// An account that has something leaves so much for other accounts.
+    kept: usize,
+    shares: FairShares,
+}
+
+impl Amounts {
+    fn allow(&self, sender: SenderId, amount: usize) -> bool {
+        let Some(left) = self.free.checked_sub(amount) else { return false };
+        sender == SenderId::NODE
+            || self.shares.taken_by_account(sender) == 0
+            || left >= self.kept
+                && self.shares.is_account_below_share(sender, left)
+                && self.shares.is_user_below_share(sender, left - self.kept)
+    }
+
+    fn take(&mut self, sender: SenderId, amount: usize) {
+        self.free -= amount;
+        self.shares.add(sender, amount);
+    }
+}
+
+impl<T> FairQueue<T> {
+    /// An account that has something leaves `kept` for other accounts. That is needed if one request may take a large part of the limit.
+    pub fn new(limit: usize, kept: usize) -> FairQueue<T> {
+        let amounts = Amounts { limit, free: limit, kept, shares: FairShares::default() };
+        FairQueue { amounts, waiting: Rotation::default(), is_account_starving: false }
+    }
+
+    /// What is not taken.
+    pub fn free(&self) -> usize {
+        self.amounts.free
+    }
+
+    /// Takes `amount` if that needs no waiting, and returns how much was taken.
+    pub fn try_take(&mut self, sender: SenderId, amount: usize) -> Option<usize> {
+        let amount = amount.min(self.amounts.limit);
+        let is_next = self.waiting.is_empty()
+            || !self.is_account_starving && self.waiting.get(sender.account).is_none();
+        (is_next && self.amounts.allow(sender, amount)).then(|| {
+            self.amounts.take(sender, amount);
+            amount
+        })
+    }
+
+    /// The same for what a request can do without, such as reading ahead. An account gets this only while it has no more than stays free.
+    pub fn take_spare(&mut self, sender: SenderId, amount: usize) -> Option<usize> {
+        let Amounts { limit, free, shares, .. } = &self.amounts;
+        let left = free.checked_sub(amount)?;
+        let is_spare = left >= limit / SPARE_DIVISOR && shares.taken_by_account(sender) + amount <= left;
+        if is_spare { self.try_take(sender, amount) } else { None }
+    }
+
+    /// Adds a request. Afterwards, [`FairQueue::serve_next`] may find one.
+    pub fn wait(&mut self, sender: SenderId, amount: usize, waker: T) {
+        let waiting = Waiting { sender, amount: amount.min(self.amounts.limit), waker };
+        self.waiting.queue(sender.account).queue(sender.user).push_back(waiting);
+    }
+
+    /// Returns what was taken. Afterwards, [`FairQueue::serve_next`] may find a request.
+    pub fn give_back(&mut self, sender: SenderId, amount: usize) {
+        self.amounts.free += amount;
+        self.amounts.shares.leave(sender, amount);
+    }
+
+    /// The next request that can be served. Its amount counts as taken. Requests that `has_given_up` are dropped, and take no turn.
+    pub fn serve_next(&mut self, has_given_up: impl Fn(&T) -> bool) -> Option<Waiting<T>> {
+        let FairQueue { amounts, waiting, is_account_starving } = self;
+        *is_account_starving = false;
+        let next = waiting.find(|users| {
+            let mut is_user_starving = false;
+            let next = users.find(|of_user| {
+                while of_user.front().is_some_and(|first| has_given_up(&first.waker)) {
+                    of_user.pop_front();
+                }
+                let is_served = of_user.front().is_some_and(|&Waiting { sender, amount, .. }| {
+                    let user_has_some = amounts.shares.taken_by(sender) > 0;
+                    let account_has_some = amounts.shares.taken_by_account(sender) > 0;
+                    let gives_way =
+                        user_has_some && is_user_starving || account_has_some && *is_account_starving;
+                    let is_served = !gives_way && amounts.allow(sender, amount);
+                    is_user_starving |= !is_served && !user_has_some;
+                    *is_account_starving |= !is_served && !account_has_some;
+                    is_served
+                });
+                let next = if is_served { of_user.pop_front() } else { None };
+                (next, of_user.is_empty())
+            });
+            (next, users.is_empty())
+        })?;
+        amounts.take(next.sender, next.amount);
+        Some(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn user(account: u64, user: u64) -> SenderId {
+        SenderId { account, user: 100 * account + user }
+    }
+
+    /// How often `amount` can be taken without waiting.
+    fn take_all(queue: &mut FairQueue<&str>, sender: SenderId, amount: usize) -> usize {
+        std::iter::from_fn(|| queue.try_take(sender, amount)).count()
+    }
+
+    fn served<'a>(queue: &mut FairQueue<&'a str>) -> Vec<&'a str> {
+        std::iter::from_fn(|| queue.serve_next(|name| *name == "gone")).map(|next| next.waker).collect()
+    }
+
+    #[test]
+    fn a_user_who_has_its_share_holds_up_nobody() {
+        let mut queue = FairQueue::new(100, 0);
+        assert_eq!(take_all(&mut queue, user(1, 1), 1), 80);
+        queue.wait(user(1, 1), 1, "greedy");
+        queue.wait(user(1, 2), 5, "gone");
+        queue.wait(user(1, 2), 5, "same account");
+        assert_eq!(served(&mut queue), ["same account"]);
+        assert_eq!(queue.try_take(user(2, 1), 5), Some(5));
+        queue.give_back(user(1, 1), 20);
+        assert_eq!(served(&mut queue), ["greedy"]);
+    }
+
+    #[test]
+    fn an_account_leaves_what_is_kept_however_many_users_it_has() {
+        let mut queue = FairQueue::new(24, 8);
+        let taken: Vec<_> = (1..5).map(|number| take_all(&mut queue, user(1, number), 1)).collect();
+        assert_eq!(taken, [12, 3, 1, 0]);
+        assert_eq!(queue.try_take(user(2, 1), 8), Some(8));
+    }
+
+    #[test]
+    fn accounts_take_turns_however_many_users_wait() {
+        let mut queue = FairQueue::new(1000, 0);
+        assert_eq!(queue.try_take(SenderId::NODE, 5000), Some(1000));
+        for number in 1..4 {
+            queue.wait(user(1, number), 1, "many");
+        }
+        queue.wait(user(2, 1), 1, "one");
+        assert_eq!(served(&mut queue), [""; 0]);
+        queue.give_back(SenderId::NODE, 1000);
+        assert_eq!(served(&mut queue), ["many", "one", "many", "many"]);
+    }
+
+    #[test]
+    fn a_large_request_is_passed_only_by_those_who_have_nothing() {
+        for large in [user(1, 2), user(2, 1)] {
+            let mut queue = FairQueue::new(100, 0);
+            assert_eq!(take_all(&mut queue, user(1, 1), 10), 8);
+            queue.wait(large, 50, "large");
+            queue.wait(user(1, 1), 10, "busy");
+            queue.wait(user(3, 1), 1, "new");
+            assert_eq!(served(&mut queue), ["new"]);
+            queue.give_back(user(1, 1), 20);
+            assert_eq!((served(&mut queue), queue.try_take(user(1, 1), 1)), (vec![], None));
+            queue.give_back(user(1, 1), 20);
+            assert_eq!(served(&mut queue), ["large"]);
+        }
+    }
+
+    #[test]
+    fn an_account_gets_half_for_what_it_can_do_without() {
+        let mut queue = FairQueue::<()>::new(64, 0);
+        let mut spare =
+            |account| (1..64).filter_map(|number| queue.take_spare(user(account, number), 1)).count();
+        assert_eq!([1, 2, 3, 4].map(&mut spare), [32, 16, 8, 0]);
+    }
+}

@@ -1,0 +1,76 @@
+//! Many slow downloads from a remote store.
+
+use super::{IN_TIER, run, wait_for_places};
+use crate::model::cloud::Cloud;
+use crate::model::{BUCKET, Content, with_class};
+use crate::nodes::sharing::{check, put};
+use buckets_engine::api::{NewBucket, ObjectError};
+use buckets_engine::object::store::Store;
+use buckets_env::SenderId;
+use futures::future::{join, join_all};
+use std::time::Duration;
+
+const CONTENT: Content = Content { seed: 2, len: 20_000_000 };
+const BYTES_PER_SECOND: f64 = 5000.0;
+const TIME: Duration = Duration::from_secs(70);
+
+async fn as_sender<T>(store: &Store, account: u64, user: u64, request: impl Future<Output = T>) -> T {
+    let request = async {
+        store.sent_by(SenderId { account, user });
+        request.await
+    };
+    store.timed(Default::default(), request).await
+}
+
+/// Reads the start of the object for [`TIME`].
+async fn download(store: &Store, bucket: &str, expected: &[u8]) -> Result<(), ObjectError> {
+    let (env, mut received) = (store.env(), 0);
+    let end = env.now().after(TIME);
+    let mut body = store.open(bucket, "key", None).await?.read(0..CONTENT.len);
+    while env.now() < end {
+        let block = body.next().await?.unwrap();
+        assert!(*block == expected[received..][..block.len()]);
+        received += block.len();
+        env.sleep(Duration::from_secs_f64(block.len() as f64 / BYTES_PER_SECOND).min(TIME)).await;
+    }
+    Ok(())
+}
+
+/// `users`: so many of one account share the downloads.
+async fn check_nobody_fails(store: &Store, bucket: &str, content: Content, users: u64) {
+    let (env, expected) = (store.env(), content.bytes());
+    let slow = (0..500).map(async |number| {
+        env.sleep(Duration::from_millis(10 * number)).await;
+        as_sender(store, 1, 10 + number % users, download(store, bucket, &expected)).await
+    });
+    let other = async {
+        env.sleep(Duration::from_secs(10)).await;
+        let began = env.now();
+        as_sender(store, 2, 3, check(store, bucket, "key", Some(content))).await;
+        env.now().since(began)
+    };
+    let (slow, took) = join(join_all(slow), other).await;
+    assert_eq!(slow.into_iter().find(Result::is_err), None);
+    assert!(took < Duration::from_secs(2), "{took:?}");
+}
+
+#[test]
+fn hundreds_of_slow_downloads_from_a_tier_fail_no_request() {
+    run(0, async |nodes, _, store| {
+        store.add_tier("COLD", Cloud::access()).await.unwrap();
+        let content = with_class("COLD", CONTENT);
+        put(&store, BUCKET, "key", content).await;
+        wait_for_places(nodes, &store, IN_TIER).await;
+        check_nobody_fails(&store, BUCKET, content, 1).await;
+    });
+}
+
+#[test]
+fn hundreds_of_slow_users_of_a_gateway_fail_no_request() {
+    run(0, async |_, _, store| {
+        let bucket = NewBucket { name: "gateway".to_owned(), ..NewBucket::default() };
+        store.add_gateway(bucket, Cloud::access(), 100 << 20, 600).await.unwrap();
+        put(&store, "gateway", "key", CONTENT).await;
+        check_nobody_fails(&store, "gateway", CONTENT, 500).await;
+    });
+}

@@ -34,8 +34,17 @@ impl DiskSizes {
     /// The options for the disk in `path`.
     pub(crate) async fn options_at(self, env: &Env, path: &Path, index: IndexOptions) -> DiskOptions {
         // If the file system cannot be asked, opening the disk says why.
-        let space = if self == DiskSizes::OnDemand { env.disk_space(path).await.ok() } else { None };
-        self.options(index, space.map_or(u64::MAX, |space| space.total_bytes))
+        let space = if self == DiskSizes::Tiny { None } else { env.disk_space(path).await.ok() };
+        let total_bytes = space.map_or(u64::MAX, |space| space.total_bytes);
+        self.fitting(total_bytes).options(index, total_bytes)
+    }
+
+    /// The sizes that a node uses on a file system of `total_bytes`. A disk that was added later may be too small for its usual ones.
+    fn fitting(self, total_bytes: u64) -> DiskSizes {
+        match self {
+            DiskSizes::Full | DiskSizes::Dev if total_bytes < bytes_needed(self, 1) => DiskSizes::OnDemand,
+            sizes => sizes,
+        }
     }
 
     /// The options for a disk on a file system of `total_bytes`.
@@ -77,7 +86,7 @@ fn of_small_file_system(index: IndexOptions) -> DiskOptions {
 impl DiskSizes {
     /// What an empty disk takes of its file system, and what it leaves free of it.
     pub(crate) fn overhead_bytes(self, total_bytes: u64) -> u64 {
-        let options = self.options(IndexOptions::new(BlockCache::new(0)), total_bytes);
+        let options = self.fitting(total_bytes).options(IndexOptions::new(BlockCache::new(0)), total_bytes);
         options.own_bytes() + options.space_reserve_bytes
     }
 

@@ -1,6 +1,7 @@
 //! What a node answers to operators: its state, what needs attention, and metrics.
 
 pub mod attention;
+mod free_space;
 pub(crate) mod last_answer;
 pub(crate) mod metrics;
 pub(crate) mod node_admin;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: nothing is reported as well that is not known to be well.
 
+use crate::status::free_space;
 use crate::status::partitions::partitions_info;
 use crate::topology::node_loss::FailureDomains;
 use crate::topology::recode::recoded_sets;
@@ -367,22 +368,32 @@ pub(crate) fn disk_usages<'a>(
     disks.into_iter().filter(|disk| disk.state.is_in_service()).filter_map(usage).collect()
 }
 
-/// How many more bytes of objects fit in each set. Disks out of service are expected back, or will be replaced. `reserves`: by set.
-fn free_for_objects(topology: &TopologyJson, sets: &[SetInfo], reserves: &[Option<Reserve>]) -> Vec<u64> {
+/// How many more bytes of objects fit in each set. `of_disks`: their free bytes. `reserves`: by set.
+fn free_for_objects(
+    topology: &TopologyJson,
+    sets: &[SetInfo],
+    of_disks: &BTreeMap<u16, u64>,
+    reserves: &[Option<Reserve>],
+) -> Vec<u64> {
     // Storage classes fill up independently of each other.
     let classes: BTreeSet<&Option<String>> = topology.sets.iter().map(|set| &set.class).collect();
     let free_in = |class: &Option<String>| {
         let of_class: Vec<&SetInfo> = sets.iter().filter(|set| set.class == *class).collect();
-        free_in_class(topology, &of_class, reserves)
+        free_in_class(topology, &of_class, of_disks, reserves)
     };
     let free: BTreeMap<_, _> = classes.into_iter().map(|class| (class, free_in(class))).collect();
     topology.sets.iter().enumerate().map(|(number, set)| free[&set.class][number]).collect()
 }
 
 /// The same if `sets` are those of one storage class. The numbers of other sets mean nothing.
-fn free_in_class(topology: &TopologyJson, sets: &[&SetInfo], reserves: &[Option<Reserve>]) -> Vec<u64> {
+fn free_in_class(
+    topology: &TopologyJson,
+    sets: &[&SetInfo],
+    of_disks: &BTreeMap<u16, u64>,
+    reserves: &[Option<Reserve>],
+) -> Vec<u64> {
     let disks = sets.iter().flat_map(|set| &set.disks);
-    let known = disks.filter(takes_chunks).filter_map(|disk| Some((disk.number, disk.free_bytes?)));
+    let known = disks.filter_map(|disk| Some((disk.number, *of_disks.get(&disk.number)?)));
     let mut free = topology.fitting_bytes(&known.collect());
     let partitions = topology.partitions_of_sets();
     // Objects are spread over all partitions, so the set that is full first limits the others.
@@ -444,7 +455,8 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
     let places = topology.partitions.iter().flat_map(Partition::numbered_places).map(|(_, place)| place);
     let lacking = places.filter(|place| place.moving.is_some_and(|moving| moving.from.is_none()));
     let take_over: BTreeSet<u16> = lacking.map(|place| place.disk).collect();
-    let reserves = Reserve::of_sets(topology, &disk_usages(topology, disks()));
+    let usages = disk_usages(topology, disks());
+    let reserves = Reserve::of_sets(topology, &usages);
     let set_info = |set: &SetStatus| {
         let number = usize::from(set.set);
         let coding = topology.sets[number].coding;
@@ -492,7 +504,7 @@ fn set_infos(status: &NodeStatus, topology: &TopologyJson) -> Vec<SetInfo> {
         }
     };
     let mut sets: Vec<SetInfo> = status.sets.iter().map(set_info).collect();
-    let free = free_for_objects(topology, &sets, &reserves);
+    let free = free_for_objects(topology, &sets, &free_space::of_disks(status, &usages), &reserves);
     sets.iter_mut().for_each(|set| set.space.free_bytes = free[usize::from(set.set)]);
     note_devices(status, &mut sets, &well);
     sets
@@ -929,7 +941,8 @@ mod tests {
         let empty = disks([(0, 1), (0, 1), (0, 1), (0, 10)]);
         // Each disk has three places of four partitions, and each partition has a K-th of its objects in each.
         let mut set = SetInfo { disks: empty.clone(), ..set };
-        assert_eq!(free_for_objects(&topology, slice::from_ref(&set), &[None]), [8 * TIB / 3]);
+        let of_disks = empty.iter().map(|disk| (disk.number, disk.free_bytes.unwrap())).collect();
+        assert_eq!(free_for_objects(&topology, slice::from_ref(&set), &of_disks, &[None]), [8 * TIB / 3]);
         // An eighth of each disk is left to clients.
         assert_eq!(after_loss(&topology, 0, 4, &empty), AfterLoss::Possible { free_bytes: 7 * TIB / 4 });
         // 8 TiB of objects, of which 5.25 TiB fit on three of the disks.
@@ -944,7 +957,8 @@ mod tests {
             (disk.number, DiskUsage { space, share: space, stored_bytes: 0 })
         };
         let reserves = Reserve::of_sets(&keeps_reserve, &empty.iter().map(usage).collect());
-        let free = |set: &SetInfo| free_for_objects(&keeps_reserve, slice::from_ref(set), &reserves)[0];
+        let free =
+            |set: &SetInfo| free_for_objects(&keeps_reserve, slice::from_ref(set), &of_disks, &reserves)[0];
         assert_eq!((free_bytes / GIB, free(&set) / GIB), (1945, 1945));
         set.full = true;
         assert_eq!(free(&set), 0);

@@ -470,6 +470,16 @@ mod tests {
     }
 
     #[test]
+    fn a_check_that_cannot_run_stops_the_command() {
+        let unavailable = "HTTP/1.1 500 Internal Server Error\r\ncontent-length: 0\r\n\r\n".to_owned();
+        for line in [&["bucket", "create", "b"][..], &["bucket", "fork", "a", "b"], &["key", "add", "ann"]] {
+            let (cli, requests, _credentials) = command(line, vec![unavailable.clone(), ok("")]);
+            assert_eq!(cli.run(&mut io::sink()), Exit::Error, "{line:?}");
+            assert_eq!(requests.try_iter().count(), 1, "{line:?}");
+        }
+    }
+
+    #[test]
     fn a_bucket_without_the_wanted_versioning_is_an_error() {
         let [missing, refused] = ["404 Not Found", "503 Service Unavailable"]
             .map(|status| format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n"));

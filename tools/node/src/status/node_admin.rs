@@ -281,6 +281,7 @@ impl NodeAdmin for StoreAdmin {
                 _ => change::moves_of_change(&after, &stored, &missing),
             };
             change::check_moves(&change, &moves, &after, &spaces, &missing).map_err(ObjectError::Conflict)?;
+            change::check_reported(&change, &moves, &after, &spaces).map_err(ObjectError::Conflict)?;
             moves.outcome = change::outcome(&change, &before, &after);
             if partitions_after_splits.is_some() {
                 (moves.generation, moves.partitions_after_splits) = (generation, partitions_after_splits);

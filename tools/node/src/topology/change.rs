@@ -164,6 +164,24 @@ pub(crate) fn check_moves(
     check_room(moves.moves.iter().filter(is_there), after, spaces, is_new)
 }
 
+/// Fails if data would move to a disk whose space is not known: [`check_moves`] cannot tell whether it fits.
+pub(crate) fn check_reported(
+    change: &Change,
+    moves: &TopologyMoves,
+    after: &TopologyJson,
+    spaces: &BTreeMap<DiskUuid, DiskSpace>,
+) -> Result<(), String> {
+    let intact = moves.moves.iter().filter(|moved| is_taking_away(change) && moved.from.is_some());
+    let targets: BTreeSet<&str> = intact.map(|moved| moved.to.as_str()).collect();
+    let unknown = after.disks().filter(|(.., disk)| !spaces.contains_key(&disk.uuid));
+    match unknown.map(|(.., disk)| disk.endpoint.to_string()).find(|disk| targets.contains(disk.as_str())) {
+        Some(disk) => Err(format!(
+            "it is not known how full {disk} is, so the data may not fit there: try again when its node answers"
+        )),
+        None => Ok(()),
+    }
+}
+
 /// What chunks take on each disk.
 fn stored_in(spaces: &BTreeMap<DiskUuid, DiskSpace>) -> BTreeMap<DiskUuid, u64> {
     spaces.iter().map(|(disk, space)| (*disk, space.total_bytes.saturating_sub(space.free_bytes))).collect()
@@ -797,5 +815,19 @@ mod tests {
         let nowhere = AddedDisk { endpoint: "ftp://n1/d".to_owned(), ..added(1) };
         let request = TopologyChange::AddSet { disks: vec![nowhere] };
         assert!(planned(request, Throttle::default()).unwrap_err().contains("ftp://n1/d"));
+    }
+
+    #[test]
+    fn data_does_not_move_to_a_disk_whose_space_is_not_known() {
+        let disks = (0..5).map(|number| crate::fixture::new_disk(number, &format!("/d{number}")));
+        let change = Change::RemoveDisks { disks: vec![4] };
+        let after = crate::fixture::topology("2+2", disks.collect(), 10).after(&change).unwrap();
+        let moves = moves_of_change(&after, &BTreeMap::new(), &BTreeSet::new());
+        let space = DiskSpace { free_bytes: 1, total_bytes: 1 };
+        let mut spaces = after.disks().map(|(.., disk)| (disk.uuid, space)).collect();
+        check_reported(&change, &moves, &after, &spaces).unwrap();
+        spaces.remove(&DiskUuid::from_bytes([1; 16]));
+        let error = check_reported(&change, &moves, &after, &spaces).unwrap_err();
+        assert!(error.starts_with("it is not known how full /d1 is"), "{error}");
     }
 }

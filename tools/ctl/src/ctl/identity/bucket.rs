@@ -265,8 +265,8 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
             match client.send("GET", &path, &[("location", "")], b"") {
                 Ok(_) => return Err(CtlError::Other(format!("there is already a bucket {name}"))),
                 Err(AdminClientError::Refused { status: 400 | 404, .. }) => {}
-                Err(error) if versioning => return Err(error.into()),
-                Err(_) => {}
+                Err(AdminClientError::Refused { status: 403, .. }) if !versioning => {}
+                Err(error) => return Err(error.into()),
             }
             let lock: &[_] = if object_lock { &[("x-amz-bucket-object-lock-enabled", "true")] } else { &[] };
             client.send_with("PUT", &path, &[], lock, b"")?;
@@ -282,8 +282,12 @@ pub(in crate::ctl) fn run(command: BucketCommand, out: &mut Output<'_>) -> Resul
         BucketCommand::Fork(ForkArgs { source, name, snapshot, server }) => {
             let (client, path) = (server.connect()?, format!("/{}", escape_path(&name)));
             // An earlier version would ignore the headers, and create an empty bucket.
-            if client.send("GET", SNAPSHOTS_PATH, &[], b"").is_err_and(|error| is_unknown_request(&error)) {
-                return Err(CtlError::Other("this version of the server has no forks".to_owned()));
+            match client.send("GET", SNAPSHOTS_PATH, &[], b"") {
+                Err(error) if is_unknown_request(&error) => {
+                    return Err(CtlError::Other("this version of the server has no forks".to_owned()));
+                }
+                Err(error) if error.is_temporary() => return Err(error.into()),
+                _ => {}
             }
             let mut headers = vec![("x-tigris-fork-source-bucket", source.as_str())];
             headers.extend(

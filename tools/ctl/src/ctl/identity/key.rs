@@ -4,6 +4,7 @@ use super::{IdentityArgs, change, create_key, date, read_policy, read_secret, re
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
 use buckets_admin_api::{IdentityRequest, KeyInfo, UserInfo};
+use buckets_client::AdminClientError;
 use buckets_tools_node::keys::credentials::{Credentials, hmac};
 use buckets_tools_node::text::age::{AgeLimit, unix_ms};
 use buckets_tools_node::verdict::Exit;
@@ -83,7 +84,10 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
             if let (None, Some(name)) = (&args.user, &args.access_key) {
                 // Who may not list users cannot mean one.
                 let users = IdentityRequest::ListUsers { account: account.clone() };
-                let users: Vec<UserInfo> = client.identities(&users).unwrap_or_default();
+                let users: Vec<UserInfo> = match client.identities(&users) {
+                    Err(AdminClientError::Refused { status: 403, .. }) => Vec::new(),
+                    users => users?,
+                };
                 if users.iter().any(|user| user.name == *name) {
                     return Err(CtlError::Other(format!(
                         "{name} is a user; for another key of this user: bucketsctl key add --user {name}"

@@ -7,7 +7,7 @@ use buckets_ring::endpoint::NodeAddress;
 use buckets_tools_node::cluster::ClusterFile;
 use buckets_tools_node::config::{ConfigFile, DiskSettings, NodeCluster};
 use buckets_tools_node::keys::credentials::{
-    self, ACCESS_KEY_VARIABLE, CredentialsError, CredentialsSection, Origin,
+    self, ACCESS_KEY_VARIABLE, Credentials, CredentialsError, CredentialsSection, Origin,
 };
 use buckets_tools_node::server::{self, Environment};
 use std::path::{Path, PathBuf};
@@ -126,6 +126,17 @@ impl ServerArgs {
     pub(super) fn connect(self) -> Result<AdminClient, CtlError> {
         self.access.connect(self.config.as_deref(), None)
     }
+
+    /// The words of the flags that were given, without --endpoint. They also work in another directory.
+    pub(super) fn flags(&self) -> Vec<String> {
+        let AccessArgs { ca, credentials, region, endpoint: _ } = &self.access;
+        let absolute =
+            |path: &PathBuf| std::path::absolute(path).unwrap_or(path.clone()).display().to_string();
+        let files = [("--config", &self.config), ("--credentials", credentials), ("--ca", ca)];
+        let flags = files.map(|(flag, file)| (flag, file.as_ref().map(absolute)));
+        let flags = flags.into_iter().chain([("--region", region.clone())]);
+        flags.filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten().collect()
+    }
 }
 
 /// Like [`ServerArgs`], without the configuration file.
@@ -161,7 +172,8 @@ impl AccessArgs {
     }
 
     /// If neither the environment nor the configuration has credentials, they are taken from the cluster file: the given one or that of the
-    /// configuration.
+    /// configuration. If these do not work and MinIO's variables do, those are used: `bucketsd server` prefers them, so the file may have a
+    /// former password.
     pub(super) fn client(
         self,
         config: Option<&Path>,
@@ -174,42 +186,85 @@ impl AccessArgs {
         let installed = if is_unnamed { installed_config() } else { None };
         let config = config.or(installed.as_deref());
         let mut file = config.map(ConfigFile::load).transpose()?.unwrap_or_default();
-        if is_without_keys && !file.credentials.has_keys() {
-            let named = file.cluster.as_ref().filter(|_| cluster.is_none());
-            let named = named.map(|path| ClusterFile::load(path)).transpose()?;
-            if let Some(cluster) = cluster.or(named.as_ref()) {
-                let CredentialsSection { access_key, secret_key, .. } = cluster.credentials.clone();
-                file.credentials = CredentialsSection { access_key, secret_key, ..file.credentials };
-            }
-        }
         // A node whose configuration names no file keeps them in the default one.
         let has_default = config.is_some() || cluster.is_some();
-        let names_file = self.credentials.is_some();
-        let kept = self.credentials.or_else(|| file.credentials.file.clone());
-        let kept = kept.or_else(|| has_default.then(|| credentials::default_file(&env)));
-        let (credentials, origin) =
-            match credentials::find_for_client(&env, &file.credentials, kept.as_deref()) {
-                // MinIO's variables count last: during a migration, they are those of the other server.
-                Err(error @ (CredentialsError::NotFound { .. } | CredentialsError::Io { .. }))
-                    if !names_file =>
-                {
-                    let access = Environment::load(&env).and_then(|minio| server::local_access(&minio));
-                    let access = access.map_err(|error| CtlError::Other(error.to_string()))?.ok_or(error)?;
-                    (file.listen, file.region) =
-                        (access.listen.or(file.listen), access.region.or(file.region));
-                    (access.root, Origin::MinioEnvironment)
-                }
-                found => found?,
-            };
-        let of_clients = credentials::client_endpoint(&env, &origin);
-        let endpoint = match (self.endpoint.or(of_clients), &file.listen) {
+        if !is_without_keys || file.credentials.has_keys() {
+            return self.client_of(file, has_default, &env);
+        }
+        let named = file.cluster.as_ref().filter(|_| cluster.is_none());
+        let named = named.map(|path| ClusterFile::load(path)).transpose()?;
+        let Some(cluster) = cluster.or(named.as_ref()) else {
+            return self.client_of(file, has_default, &env);
+        };
+        let CredentialsSection { access_key, secret_key, .. } = cluster.credentials.clone();
+        file.credentials = CredentialsSection { access_key, secret_key, ..file.credentials };
+        let of_minio = self.minio_client(&file, &env);
+        let of_file = self.client_of(file, has_default, &env);
+        let works = |client: &AdminClient| {
+            client.topology().is_ok_and(|found| found.deployment == cluster.deployment)
+        };
+        let identity = |client: &AdminClient| (client.url(), client.credentials().clone());
+        match (of_file, of_minio) {
+            // The variables may also name the region.
+            (Ok(of_file), Ok(Some(of_minio))) if identity(&of_file) == identity(&of_minio) => Ok(of_minio),
+            (of_file, Ok(Some(of_minio))) if !of_file.as_ref().is_ok_and(works) && works(&of_minio) => {
+                Ok(of_minio)
+            }
+            (of_file, _) => of_file,
+        }
+    }
+
+    fn client_of(
+        &self,
+        file: ConfigFile,
+        has_default: bool,
+        env: &impl Fn(&str) -> Option<String>,
+    ) -> Result<AdminClient, CtlError> {
+        let kept = self.credentials.clone().or_else(|| file.credentials.file.clone());
+        let kept = kept.or_else(|| has_default.then(|| credentials::default_file(env)));
+        match credentials::find_for_client(env, &file.credentials, kept.as_deref()) {
+            // MinIO's variables count last: during a migration, they are those of the other server.
+            Err(error @ (CredentialsError::NotFound { .. } | CredentialsError::Io { .. }))
+                if self.credentials.is_none() =>
+            {
+                Ok(self.minio_client(&file, env)?.ok_or(error)?)
+            }
+            found => self.client_with(found?, file.listen, file.region, env),
+        }
+    }
+
+    /// `None` without MinIO's variables for root's keys.
+    fn minio_client(
+        &self,
+        file: &ConfigFile,
+        env: &impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<AdminClient>, CtlError> {
+        let access = Environment::load(env).and_then(|minio| server::local_access(&minio));
+        let Some(access) = access.map_err(|error| CtlError::Other(error.to_string()))? else {
+            return Ok(None);
+        };
+        let (listen, region) = (access.listen.or(file.listen.clone()), access.region.or(file.region.clone()));
+        self.client_with((access.root, Origin::MinioEnvironment), listen, region, env).map(Some)
+    }
+
+    /// `listen` and `region` count if there is no flag.
+    fn client_with(
+        &self,
+        (credentials, origin): (Credentials, Origin),
+        listen: Option<String>,
+        region: Option<String>,
+        env: &impl Fn(&str) -> Option<String>,
+    ) -> Result<AdminClient, CtlError> {
+        let of_clients = credentials::client_endpoint(env, &origin);
+        let endpoint = match (self.endpoint.clone().or(of_clients), &listen) {
             (Some(endpoint), _) => endpoint,
             (None, Some(listen)) => endpoint_of(listen),
             (None, None) => "http://127.0.0.1:9000".to_owned(),
         };
         let region = self
             .region
-            .or(file.region)
+            .clone()
+            .or(region)
             .unwrap_or_else(|| buckets_tools_node::config::REGION_DEFAULT.to_owned());
         let client = AdminClient::with_ca(&endpoint, credentials, &region, self.ca.as_deref())?;
         Ok(client.with_origin(&origin))
@@ -227,6 +282,7 @@ pub(super) fn endpoint_of(listen: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use buckets_tools_node::fixture::{ok, serve};
 
     #[test]
     fn a_server_on_every_address_is_reached_on_a_machine_without_ipv6_addresses() {
@@ -252,6 +308,31 @@ mod tests {
         // Variables of containers may be set, but empty.
         let client = access.client(Some(&config), None, |_| Some(String::new())).unwrap();
         assert_eq!(client.credentials().access_key, "of-cluster");
+    }
+
+    #[test]
+    fn minios_variables_count_if_the_keys_in_the_cluster_file_are_refused() {
+        let text = format!(
+            "deployment = \"3f0c8a52-7d1e-4c6b-9a55-0f6f3f2f8f11\"\nsecret = \"{}\"\nec = \"1+1\"\npartitions = 4\n\
+             [credentials]\naccess_key = \"admin\"\nsecret_key = \"in-the-file\"\n\
+             [[pools]]\nendpoints = [\"http://node{{1...2}}:9100/mnt/disk1\"]\n",
+            "A".repeat(43) + "="
+        );
+        let cluster = ClusterFile::parse(Path::new("cluster.toml"), &text).unwrap();
+        let env = |name: &str| match name {
+            "MINIO_ROOT_USER" => Some("admin".to_owned()),
+            "MINIO_ROOT_PASSWORD" => Some("in-the-variable".to_owned()),
+            _ => None,
+        };
+        let accepted = ok(&String::from_utf8(cluster.topology().to_bytes()).unwrap());
+        let refused = "HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n".to_owned();
+        for (answers, expected) in
+            [(vec![accepted.clone()], "in-the-file"), (vec![refused, accepted], "in-the-variable")]
+        {
+            let (endpoint, _requests) = serve(answers);
+            let access = AccessArgs { endpoint: Some(endpoint), ca: None, credentials: None, region: None };
+            assert_eq!(access.client(None, Some(&cluster), env).unwrap().credentials().secret_key, expected);
+        }
     }
 
     #[test]

@@ -35,6 +35,7 @@
 //! GET    nodes/drain?node=NAME                 -> StopCheck: whether the node may be stopped; 409 if there is no such node
 //! GET    topology                              -> TopologyMoves: what has yet to move
 //! GET    topology/file                         -> the present `topology.json`, as the disks have it
+//! GET    topology/new-disks                    -> NewDiskSettings, encrypted; only for root
 //! POST   topology               TopologyChange -> TopologyMoves: what moves because of the change; 409 if it is impossible
 //! POST   topology?dryRun=true   TopologyChange -> the same, and nothing is changed
 //! GET    partitions/lost                       -> [GroupId]: the partitions that are lost with the disks that were declared lost
@@ -65,6 +66,7 @@ mod event_targets;
 mod identity;
 mod measurements;
 mod migration;
+mod new_disks;
 mod partitions;
 mod placements;
 mod remote_location;
@@ -94,6 +96,7 @@ pub use measurements::{
     WARNINGS_PATH,
 };
 pub use migration::{FormerServer, LeftToMigrate, LiveMigration, MIGRATIONS_PATH, MigrationRequest};
+pub use new_disks::{NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 pub use partitions::{
     GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH,
     LostObject, LostObjects, PartitionsGivenUp, PartitionsInfo,

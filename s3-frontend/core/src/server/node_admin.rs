@@ -1,7 +1,8 @@
 //! What operators see and change of the node and its deployment. The front end only passes it on.
 
 use buckets_admin_api::{
-    Activity, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange, TopologyMoves, Workers,
+    Activity, NewDiskSettings, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
+    TopologyMoves, Workers,
 };
 use buckets_engine::api::ObjectError;
 use futures::future::LocalBoxFuture;
@@ -33,6 +34,10 @@ pub trait NodeAdmin {
     fn change_scrubs(&self, change: ScrubChange) -> LocalBoxFuture<'_, ScrubChanged>;
     /// What has yet to move between disks.
     fn moves(&self) -> LocalBoxFuture<'_, TopologyMoves>;
+    /// What a node needs if all its disks are new. By default, that is not known.
+    fn new_disk_settings(&self) -> Option<NewDiskSettings> {
+        None
+    }
     /// Changes the topology and returns what moves because of that; a dry run changes nothing. Errors: `Conflict` with the reason if the
     /// change is impossible.
     fn change_topology(

@@ -13,6 +13,7 @@ mod lost_partitions;
 mod measurements;
 mod migrations;
 pub(super) mod minio;
+pub(super) mod new_disks;
 mod permissions;
 mod presign;
 mod remotes;
@@ -37,7 +38,7 @@ use buckets_admin_api::{
     SCRUB_PATH, SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, TOPOLOGY_FILE_PATH,
     TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
-use buckets_admin_api::{MIGRATIONS_PATH, SITES_PATH};
+use buckets_admin_api::{MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
@@ -236,6 +237,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             check(Action::PoolInfo)?;
             call.store.topology().to_bytes()
         }
+        (Method::Get, NEW_DISK_SETTINGS_PATH) => new_disks::settings(call)?,
         (Method::Post, TOPOLOGY_PATH) => to_json(&deployment::change_topology(call, body).await?),
         (Method::Get, LOST_PARTITIONS_PATH) => to_json(&lost_partitions::list(call).await?),
         (Method::Get, LOST_OBJECTS_PATH) => to_json(&lost_partitions::objects(call).await?),
@@ -298,6 +300,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | VERIFY_PATH
             | TOPOLOGY_PATH
             | TOPOLOGY_FILE_PATH
+            | NEW_DISK_SETTINGS_PATH
             | LOST_PARTITIONS_PATH
             | LOST_OBJECTS_PATH
             | PRESIGN_PATH

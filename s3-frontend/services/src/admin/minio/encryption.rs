@@ -29,24 +29,24 @@ const ARGON2: (u32, u32, u32) = (64 << 10, 1, 4);
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(8192).unwrap();
 
 /// A random salt.
-pub(super) type Salt = [u8; SALT_BYTES];
+pub(crate) type Salt = [u8; SALT_BYTES];
 /// Must be unique for each text that is encrypted with one key.
-pub(super) type TextNonce = [u8; NONCE_BYTES];
+pub(crate) type TextNonce = [u8; NONCE_BYTES];
 
 /// The body cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Undecryptable;
+pub(crate) struct Undecryptable;
 
 /// How the key is made, and the cipher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Algorithm {
+pub(crate) enum Algorithm {
     Argon2idAes = 0,
     Argon2idChaCha20 = 1,
     Pbkdf2Aes = 2,
 }
 
 /// A key made from a secret key and a salt.
-pub(super) struct BodyKey {
+pub(crate) struct BodyKey {
     algorithm: Algorithm,
     salt: Salt,
     key: LessSafeKey,
@@ -54,16 +54,16 @@ pub(super) struct BodyKey {
 
 /// An encrypted text, not yet decrypted.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EncryptedText<'a> {
-    pub(super) algorithm: Algorithm,
-    pub(super) salt: Salt,
+pub(crate) struct EncryptedText<'a> {
+    pub(crate) algorithm: Algorithm,
+    pub(crate) salt: Salt,
     nonce: TextNonce,
     packages: &'a [u8],
 }
 
 impl<'a> EncryptedText<'a> {
     /// Reads what stands before the packages.
-    pub(super) fn parse(body: &'a [u8]) -> Result<EncryptedText<'a>, Undecryptable> {
+    pub(crate) fn parse(body: &'a [u8]) -> Result<EncryptedText<'a>, Undecryptable> {
         let (salt, rest) = body.split_first_chunk().ok_or(Undecryptable)?;
         let ([algorithm], rest) = rest.split_first_chunk().ok_or(Undecryptable)?;
         let (nonce, packages) = rest.split_first_chunk().ok_or(Undecryptable)?;
@@ -79,7 +79,7 @@ impl<'a> EncryptedText<'a> {
 
 impl BodyKey {
     /// Makes a key. Argon2id takes 64 MiB of memory and 150 ms of CPU time (measured): never call this on a core.
-    pub(super) fn derive(algorithm: Algorithm, salt: Salt, secret_key: &str) -> BodyKey {
+    pub(crate) fn derive(algorithm: Algorithm, salt: Salt, secret_key: &str) -> BodyKey {
         let mut key = [0; 32];
         match algorithm {
             Algorithm::Pbkdf2Aes => {
@@ -106,7 +106,7 @@ impl BodyKey {
         BodyKey { algorithm, salt, key: LessSafeKey::new(key) }
     }
 
-    pub(super) fn encrypt(&self, nonce: TextNonce, text: &[u8]) -> Vec<u8> {
+    pub(crate) fn encrypt(&self, nonce: TextNonce, text: &[u8]) -> Vec<u8> {
         let packages = text.len().div_ceil(PACKAGE_BYTES).max(1);
         let mut out = Vec::with_capacity(SALT_BYTES + 1 + NONCE_BYTES + text.len() + packages * TAG_BYTES);
         out.extend_from_slice(&self.salt);
@@ -126,7 +126,7 @@ impl BodyKey {
     }
 
     /// Decrypts a text that was encrypted with this key.
-    pub(super) fn decrypt(&self, text: EncryptedText<'_>) -> Result<Vec<u8>, Undecryptable> {
+    pub(crate) fn decrypt(&self, text: EncryptedText<'_>) -> Result<Vec<u8>, Undecryptable> {
         let mut associated = self.associated_data(text.nonce);
         let packages = text.packages.chunks(PACKAGE_BYTES + TAG_BYTES);
         let count = packages.len();

@@ -8,7 +8,7 @@ mod account;
 mod answer;
 mod audit;
 mod encrypted_body;
-mod encryption;
+pub(super) mod encryption;
 mod groups;
 mod identity_providers;
 mod info;

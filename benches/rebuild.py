@@ -98,7 +98,7 @@ class Node:
         lost = self.home / "disk3"
         shutil.rmtree(lost)
         lost.mkdir()
-        self.run("bucketsctl", "disk", "replace", "--disks", self.disks, lost)
+        self.control("disk", "replace", "--disks", self.disks, lost)
         while self.repairs()["bytesRepaired"] == repaired:
             time.sleep(0.1)
 

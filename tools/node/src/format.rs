@@ -10,6 +10,7 @@
 pub mod add;
 pub mod cluster;
 mod fast_device;
+pub mod first_files;
 pub mod replace;
 
 use crate::local_disks::{self, DirectoryState, DiskLock, LockError};
@@ -41,6 +42,8 @@ use std::{fmt, fs, io};
 
 /// The user id of root.
 const ROOT: u32 = 0;
+/// For disks that are added or replaced. They may be on any volume that `bucketsd server` takes, however the deployment began.
+const LATER_SIZES: DiskSizes = DiskSizes::OnDemand;
 
 /// The settings of a new deployment with local disks.
 #[derive(Clone, Debug)]
@@ -132,6 +135,8 @@ pub enum Obstacle {
     Cluster(ClusterObstacle),
     /// It is a formatted disk of this deployment, so that there is nothing to replace.
     InDeployment(DiskUuid),
+    /// It was added to this deployment before.
+    Added(DiskUuid),
     /// It is a disk of this deployment whose id cannot be read.
     LostIdentity,
     /// It is a directory of the file system below which other disks of the node are mounted.
@@ -198,6 +203,11 @@ impl fmt::Display for RefusedFormat {
                 f,
                 "{disk} is a disk of this deployment whose format.json cannot be used; restore the file, or empty the disk first (mkfs, \
                  or remove its .buckets.sys)"
+            ),
+            Obstacle::Added(uuid) => write!(
+                f,
+                "{disk} is disk {uuid}, which is in the deployment already; if it has been removed since, empty it first (mkfs, or \
+                 remove its .buckets.sys)"
             ),
             Obstacle::InDeployment(uuid) => write!(
                 f,
@@ -552,15 +562,6 @@ fn change_owner(parent: &OwnedFd, name: &Path, owner: (u32, u32)) -> io::Result<
 
 fn failed(disk: &PlannedDisk, error: &dyn std::error::Error) -> FormatDisksError {
     FormatDisksError::Disk { disk: disk.endpoint.clone(), what: error.to_string() }
-}
-
-/// The sizes for a new disk of a deployment without a cluster file. One that `bucketsd server` has founded may be on small volumes.
-fn sizes_beside(assembly: &buckets_ring::assembly::Assembly) -> DiskSizes {
-    let mut systems = assembly.members.iter().map(|member| local_disks::system_dir(&member.endpoint));
-    match systems.any(|system| system.join(crate::keys::master_keys::MASTER_KEYS_FILE).exists()) {
-        true => DiskSizes::OnDemand,
-        false => DiskSizes::Full,
-    }
 }
 
 #[cfg(test)]

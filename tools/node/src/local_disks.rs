@@ -66,7 +66,7 @@ pub(crate) fn fast_device(disk: &Endpoint) -> Option<(PathBuf, PathBuf)> {
 }
 
 /// As [`identify`], for all disks of a node. One that hangs cannot be read.
-pub(crate) fn identify_all(disks: &[Endpoint]) -> Vec<FoundDisk> {
+pub fn identify_all(disks: &[Endpoint]) -> Vec<FoundDisk> {
     let found = ask_each(disks, identify, RESPONSE_TIMEOUT).into_iter().zip(disks);
     let or_unreadable = |(found, disk): (Option<FoundDisk>, &Endpoint)| {
         found.unwrap_or_else(|| {
@@ -119,8 +119,14 @@ fn ask_each<T: Send + 'static>(
     answers.into_iter().map(|answer| answer.recv_timeout(left()).ok()).collect()
 }
 
+/// The `format.json` of a disk, if it is intact.
+pub fn format_on(disk: &FoundDisk) -> Option<FormatJson> {
+    let FoundFile::Bytes(bytes) = &disk.format else { return None };
+    FormatJson::parse(bytes).ok()
+}
+
 /// The topology that is stored on a disk.
-pub(crate) fn topology_on(disk: &FoundDisk) -> Option<TopologyJson> {
+pub fn topology_on(disk: &FoundDisk) -> Option<TopologyJson> {
     parse_topology(disk)?.ok()
 }
 

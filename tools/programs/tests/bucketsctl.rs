@@ -342,9 +342,20 @@ fn only_an_empty_place_of_the_deployment_is_filled() {
     let ran =
         bucketsctl(&["disk", "replace", &place("disk2"), "--config", &place("node.toml"), "--lost", uuid]);
     assert!(ran.code == 1 && ran.err.contains("--lost is only for"), "{}{}", ran.out, ran.err);
+    // The node seems to run, and cannot be asked.
+    let running = fs::File::open(directory.path().join("disk1")).unwrap();
+    running.lock().unwrap();
+    let ran = replace("disk2", &["--credentials", &place("none.toml"), "--endpoint", "no endpoint"]);
+    assert!(ran.code == 1 && ran.err.contains("no node could be asked"), "{}{}", ran.out, ran.err);
+    running.unlock().unwrap();
+    // The other disk may lack chunks.
+    let rebuild = directory.path().join("disk1/.buckets.sys/rebuilding.json");
+    fs::write(&rebuild, "").unwrap();
+    let ran = replace("disk2", &[]);
+    assert!(ran.code == 1 && ran.err.contains("--accept-loss"), "{}{}", ran.out, ran.err);
+    fs::remove_file(rebuild).unwrap();
     let ran = replace("disk2", &["--json"]);
     assert_eq!((ran.code, ran.json()[0]["destroyed"].is_null()), (0, true), "{}", ran.err);
-    assert!(ran.err.contains("no node was asked"), "{}", ran.err);
     let now = formats(&directory, 2);
     let identity = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap()["xl"].clone();
     let (lost, new) = (identity(&formatted[1]), identity(&now[1]));

@@ -73,7 +73,7 @@ def test_half_of_the_disks_is_lost_and_the_deployment_goes_on():
         assert ", lost" in server.control("disk", "list").stdout
         bodies["new"] = body(20 * KIB, "new")
         for disk in lost:
-            run("bucketsctl", "disk", "replace", disk, "--disks", pattern, check=True)
+            server.control("disk", "replace", disk, "--disks", pattern, check=True)
         put_at_last(server, "new", bodies["new"])
         for disk in lost:
             until(server, "ok", disk)

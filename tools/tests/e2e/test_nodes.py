@@ -416,8 +416,8 @@ def test_an_edited_cluster_file_is_noticed_before_anything_is_written():
             deployment.file.write_text(good.replace(was, now))
             for command in (
                 ["bucketsd", "--listen", "127.0.0.1:0"],
-                ["bucketsctl", "disk", "replace", lost],
-                ["bucketsctl", "disk", "replace", lost, "--force"],
+                ["bucketsctl", "disk", "replace", lost, "--endpoint", first.endpoint],
+                ["bucketsctl", "disk", "replace", lost, "--endpoint", first.endpoint, "--force"],
             ):
                 refused = run(*command, *place)
                 assert refused.returncode == 1 and says in refused.stderr, refused
@@ -429,7 +429,7 @@ def test_an_edited_cluster_file_is_noticed_before_anything_is_written():
             assert gateway.ask("/ready")[0] == 503
             gateway.end()
         deployment.file.write_text(good)
-        run("bucketsctl", "disk", "replace", lost, *place, check=True)
+        first.control("disk", "replace", lost, *place, check=True)
         second.start(60)
 
 

@@ -67,14 +67,14 @@ def test_one_after_the_other_every_disk_of_a_node_is_replaced():
         bodies = fill(server)
         pattern = ",".join(str(disk) for disk in server.disks)
         # A working disk is not replaced.
-        refused = run("bucketsctl", "disk", "replace", server.disks[0], "--disks", pattern)
+        refused = server.control("disk", "replace", server.disks[0], "--disks", pattern)
         assert refused.returncode == 1 and "of this deployment" in refused.stderr, refused
         for disk in server.disks:
             damage.empty(disk)
             until(server, "missing", disk)
-            planned = run("bucketsctl", "disk", "replace", disk, "--disks", pattern, "--dry-run", check=True).stdout
+            planned = server.control("disk", "replace", disk, "--disks", pattern, "--dry-run", check=True).stdout
             assert f"{disk} can replace disk " in planned and not any(disk.iterdir()), planned
-            run("bucketsctl", "disk", "replace", disk, "--disks", pattern, check=True)
+            server.control("disk", "replace", disk, "--disks", pattern, check=True)
             until(server, "ok", disk)
         # None of the disks that the objects were written to is left. With 2+2 any two disks are sufficient.
         assert server.control("info").returncode == 0
@@ -95,12 +95,12 @@ def test_a_disk_and_then_a_whole_node_are_replaced_under_load():
         damage.empty(disk)
         until(first, "missing", disk)
         arguments = ["--cluster", deployment.file, "--node", second.name]
-        elsewhere = run("bucketsctl", "disk", "replace", third.disks[1], *arguments)
+        elsewhere = first.control("disk", "replace", third.disks[1], *arguments)
         assert elsewhere.returncode == 1 and str(disk) in elsewhere.stderr, elsewhere
         planned = second.control("disk", "replace", disk, *arguments, "--dry-run", check=True).stdout
         assert re.search(rf"^a lost disk +{second.name}{disk} +\d+ +\d", planned, re.MULTILINE), planned
         assert "on each node this takes about" in planned and "\nmeanwhile " in planned, planned
-        run("bucketsctl", "disk", "replace", disk, *arguments, check=True)
+        first.control("disk", "replace", disk, *arguments, check=True)
         until(first, "ok", disk)
         # A node that lost all disks gets new ones.
         before = identities(first)
@@ -111,7 +111,7 @@ def test_a_disk_and_then_a_whole_node_are_replaced_under_load():
                 disk.mkdir()
             arguments = ["--cluster", deployment.file, "--node", third.name]
             for disk in third.disks:
-                run("bucketsctl", "disk", "replace", disk, *arguments, check=True)
+                first.control("disk", "replace", disk, *arguments, check=True)
             third.spawn()
             third.wait_ready(60)
         for disk in third.disks:

@@ -104,8 +104,6 @@ def test_a_wiped_node_is_replaced_and_a_new_one_added(nodes):
     def join(node, *command):
         name = f"{node.host}:{node.port + NODE_PORT_OFFSET}"
         node.beside(*command, node.disks[0], "--cluster", file, "--node", name, "--endpoint", first.endpoint)
-        assert "copy .buckets.sys/cluster.toml" in node.refusal()
-        shutil.copy(file, node.disks[0] / ".buckets.sys")
         node.start()
         wait_until(lambda: {disk["condition"] for one in first.info()["sets"] for disk in one["disks"]} == {"ok"}, tell=first.info)
         assert node.has_encrypted()

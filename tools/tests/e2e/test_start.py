@@ -447,7 +447,7 @@ def test_a_failed_disk_can_be_unmounted_and_replaced_while_the_node_runs(mounted
         inject({})
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", disk], check=True)
         others = ",".join(str(other) for other in node.disks)
-        run("bucketsctl", "disk", "replace", disk, "--disks", others, check=True)
+        node.control("disk", "replace", disk, "--disks", others, check=True)
         wait_until_used(node, disk)
         assert_same(wire.get("bucket", "k").body, data)
 
@@ -465,7 +465,7 @@ def test_a_shared_answer_names_all_disks_while_one_is_replaced(node):
     os.mkdir(paths[2])
     node.start()
     assert shown_paths() == paths
-    run("bucketsctl", "disk", "replace", paths[2], "--disks", ",".join(paths), check=True)
+    node.control("disk", "replace", paths[2], "--disks", ",".join(paths), check=True)
     wait_until(lambda: "a new disk replaces the lost one" in node.log(), 30, node.log_tail)
     assert shown_paths(("maxAgeMs", "60000")) == paths
 

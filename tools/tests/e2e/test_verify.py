@@ -36,7 +36,7 @@ def test_a_lost_disk_is_reported_until_its_chunks_are_back():
         text = server.control("verify").stdout
         assert "on disks that do not answer" in text and "bucketsctl disk list" in text, text
 
-        run("bucketsctl", "disk", "replace", lost, "--disks", ",".join(str(disk) for disk in server.disks), check=True)
+        server.control("disk", "replace", lost, "--disks", ",".join(str(disk) for disk in server.disks), check=True)
         until(server, "ok", lost)
         found = verify(server, 0)
         assert found["versions"] == len(bodies) and found["unreferencedChunks"] == 0, found

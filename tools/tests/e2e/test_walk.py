@@ -110,7 +110,7 @@ def test_from_the_first_bucket_to_a_replaced_disk(tmp_path):
         walk.step("how-to-replace-it")
         # As the page says, but for the configuration of this test.
         assert command == f"sudo bucketsctl disk replace {lost}"
-        run("bucketsctl", "disk", "replace", lost, "--disks", server.pattern, check=True)
+        server.control("disk", "replace", lost, "--disks", server.pattern, check=True)
         page.keyboard.press("Escape")
 
         go(page, "Overview")

@@ -1,6 +1,8 @@
 //! `bucketsctl disk`: lists, adds, removes and replaces disks.
 
 mod replace;
+mod running;
+mod stopped;
 
 use super::change::ChangeArgs;
 use super::describe::{self, DiskRow};
@@ -17,8 +19,8 @@ use serde::Serialize;
 pub(super) enum DiskCommand {
     /// List all disks with their state, size, free space, latencies, wear and damage
     List(ViewArgs),
-    /// Format an empty disk as the replacement of a lost one; its chunks are rebuilt from the other disks. Run this on the disk's node;
-    /// bucketsd may be running
+    /// Format empty disks as the replacements of lost ones; their chunks are rebuilt from the other disks. Run this on their node, as
+    /// `bucketsctl info` shows it; bucketsd may be running
     Replace(replace::ReplaceArgs),
     /// Add disks to a set; they receive their share of the set's data
     Add(AddToSetArgs),

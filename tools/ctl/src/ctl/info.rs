@@ -1,11 +1,10 @@
 //! `bucketsctl info`: how safe the data is, as seen by a running server.
 
+use super::replace_command::{Invocation, place_of};
 use super::terminal::{self, Look};
 use super::watch::{RepairRate, View};
 use super::{CtlError, Output, ServerArgs, describe};
-use buckets_admin_api::{
-    AfterLoss, Concern, MachineInfo, ServerInfo, SetInfo, Severity, SharingInfo, Verdict,
-};
+use buckets_admin_api::{AfterLoss, MachineInfo, ServerInfo, SetInfo, Severity, SharingInfo, Verdict};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_ring::MemberState;
 use buckets_tools_node::text::age::duration;
@@ -33,13 +32,14 @@ pub(super) struct InfoArgs {
 }
 
 pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    let invocation = Invocation::of(&args.server);
     let client = args.server.connect()?;
     if let Some(seconds) = args.wait {
         wait_until_safe(&client, Duration::from_secs(seconds));
     }
     let with_sharing = |server: &ServerInfo| {
         let sharing = (server.verdict != Verdict::AtRisk).then(|| client.sharing().ok()).flatten();
-        Ok(Info { server: server.clone(), sharing })
+        Ok(Info { server: invocation.complete(server, &client.url()), sharing })
     };
     args.view.show(out, &client, with_sharing, |out, Info { server, sharing }, rate| {
         write_text(out, server, rate)?;
@@ -213,12 +213,6 @@ fn write_machines(out: &mut dyn Write, machines: &[MachineInfo]) -> io::Result<(
     })
 }
 
-/// The node on which the command of a concern has to run; `None` if any will do.
-fn place_of<'a>(info: &'a ServerInfo, concern: &'a Concern) -> Option<&'a str> {
-    let disk = info.disks().find(|disk| concern.disk == Some(disk.number));
-    concern.node.as_deref().or_else(|| disk?.node.as_deref())
-}
-
 /// What is stored, and what still fits. Sets with a storage class have lines of their own.
 fn stored_line(info: &ServerInfo) -> String {
     let spaces = || info.sets.iter().filter(|set| set.class.is_none()).map(|set| set.space);
@@ -308,7 +302,7 @@ mod tests {
 degraded: 1 of 4 disks not ok, 1 more disk of a set may fail without loss
 ! disk n2:9100/mnt/disk1 is full: uploads are refused if too few other disks have space; delete objects or add disks
 ! disk n1:9100/mnt/disk2 is missing: /mnt/disk2 failed
-      sudo bucketsctl disk replace /mnt/disk2    # on n1:9100
+      sudo bucketsctl disk replace /mnt/disk2 --node n1:9100    # on n1:9100
 ! disk n2:9100/mnt/disk1 is slow: reads and writes avoid disks that are much slower than the others; replace it if it stays slow
 - load balancers should not use this node: it is drained
 space: objects take 768 MiB with their parity, and 1 GiB more of them fit (1 disk did not report)

@@ -1,7 +1,9 @@
 //! Disks to be added: directories of this machine, or disks that `bucketsctl disk prepare` has formatted on other machines.
 
 use super::change::ChangeArgs;
-use super::{AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, own_disks, start_command};
+use super::{
+    AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, first_files, own_disks, start_command,
+};
 use buckets_admin_api::{AddedDisk, NodeCondition, NodeInfo, TopologyChange};
 use buckets_client::AdminClient;
 use buckets_ring::Endpoint;
@@ -91,11 +93,12 @@ impl Directories {
         Ok(Directories { plan, cluster })
     }
 
-    fn disks(&self) -> Vec<AddedDisk> {
-        let added = |(endpoint, uuid): (&Endpoint, DiskUuid)| AddedDisk {
-            uuid,
-            endpoint: endpoint.to_string(),
-            capacity_bytes: local_disks::capacity_bytes(endpoint).unwrap_or(0),
+    fn disks(&self) -> Result<Vec<AddedDisk>, CtlError> {
+        let added = |(endpoint, uuid): (&Endpoint, DiskUuid)| {
+            // Without it, the server could not check whether the data fits.
+            let capacity_bytes = local_disks::capacity_bytes(endpoint)
+                .map_err(|error| CtlError::Other(format!("the size of {endpoint} is not known: {error}")))?;
+            Ok(AddedDisk { uuid, endpoint: endpoint.to_string(), capacity_bytes })
         };
         let kept = self.plan.kept.iter().map(|disk| (&disk.endpoint, disk.disk));
         let formatted = self.plan.disks.iter().map(|disk| (&disk.endpoint, disk.format.disk));
@@ -123,7 +126,7 @@ pub(super) fn prepare(args: PrepareArgs, out: &mut Output<'_>) -> Result<Exit, C
     if directories.cluster.is_none() {
         directories.plan.check_level(directories.plan.topology.level)?;
     }
-    let disks = directories.disks();
+    let disks = directories.disks()?;
     format::execute(directories.plan)?;
     out.show(&disks, |out| {
         for disk in &disks {
@@ -153,7 +156,8 @@ pub(super) fn add(
         // A new node does not run yet: its disks are only formatted now.
         false => (Some(Directories::inspect(&patterns, own, fast, force)?), Duration::ZERO),
     };
-    disks.extend(directories.iter().flat_map(Directories::disks));
+    let own = directories.as_ref().map(Directories::disks).transpose()?.unwrap_or_default();
+    disks.extend(own.iter().cloned());
     let cluster = directories.as_ref().and_then(|directories| directories.cluster.as_ref());
     let client = access.connect(config.as_deref(), cluster)?;
     let nodes: BTreeSet<String> = disks.iter().filter_map(|disk| node_of(&disk.endpoint)).collect();
@@ -171,11 +175,21 @@ pub(super) fn add(
     let known: BTreeSet<String> = info.nodes.into_iter().map(|node| node.name).collect();
     let request = change_of(&client, disks)?;
     client.change_topology(&request, true)?;
+    let is_of_new_node =
+        |disk: &&AddedDisk| node_of(&disk.endpoint).is_some_and(|node| !known.contains(&node));
+    let first = own.iter().filter(is_of_new_node).filter(|_| !change.dry_run);
+    let first: Vec<Endpoint> = first.filter_map(|disk| disk.endpoint.parse().ok()).collect();
+    let settings = if first.is_empty() { None } else { first_files::ask(&client)? };
     if let Some(directories) = directories.filter(|_| !change.dry_run) {
         format::execute(directories.plan)?;
     }
     let next = if is_local { "add the new disks to `disks` (--disks) before the next start" } else { "" };
-    let exit = change.make(out, &client, &request, next)?;
+    let moves = client.change_topology(&request, change.dry_run)?;
+    if !first.is_empty() {
+        let topology = client.topology()?;
+        first.iter().try_for_each(|disk| first_files::store(disk, &topology, settings.as_ref()))?;
+    }
+    let exit = change.follow(out, &client, &request, &moves, next)?;
     if out.is_json || change.dry_run {
         return Ok(exit);
     }

@@ -17,6 +17,7 @@ pub(crate) mod tests;
 pub use compose::{LocalDeployment, compose_pools};
 pub use compose::{NewCluster, write_new};
 pub use error::ClusterError;
+pub use nodes::is_this_machine;
 
 use crate::keys::credentials::CredentialsSection;
 use buckets_engine::format::DiskSizes;
@@ -28,6 +29,8 @@ use buckets_rpc::secrets::DeploymentSecrets;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+/// The name of the copy that `bucketsd server` keeps in the system directory of each disk.
+pub(crate) const CLUSTER_FILE: &str = "cluster.toml";
 /// Length of a deployment's secret, in bytes.
 pub const SECRET_BYTES: usize = 32;
 
@@ -84,6 +87,11 @@ impl ClusterFile {
     /// The first topology in which the disks had nodes. It is the same on every node.
     pub fn topology(&self) -> TopologyJson {
         self.topology.clone()
+    }
+
+    /// Whether `bucketsctl node name` has written it, for disks that were in service already.
+    pub(crate) fn is_younger_than_disks(&self) -> bool {
+        self.topology.generation > 1
     }
 
     /// The `format.json` of one of its disks.

@@ -66,7 +66,7 @@ fn list(nodes: &[NodeAddress]) -> String {
 }
 
 /// Whether a socket can be bound to an address of the node's host. Port 0, because the node's port may be in use already.
-pub(super) fn is_this_machine(node: &NodeAddress) -> bool {
+pub fn is_this_machine(node: &NodeAddress) -> bool {
     let addresses = (node.host.as_str(), 0).to_socket_addrs();
     addresses.is_ok_and(|mut addresses| addresses.any(|address| UdpSocket::bind(address).is_ok()))
 }

@@ -203,6 +203,9 @@ fn local_disks_get_a_cluster_file_of_the_same_deployment() {
     assert_eq!((named.deployment, named.founding), (deployment, topology.founding));
     assert_eq!(named.partitions, founded.partitions);
     assert_eq!(file.disks_of(&node("node1:9100")).len(), 6);
+    assert!(
+        file.is_younger_than_disks() && !cluster(&["http://node1:9100/d{1...4}"]).is_younger_than_disks()
+    );
     for (from, to) in
         [("bytes = ", "size = "), ("node1:9100/mnt/d6", "node2:9100/mnt/d6"), ("{ id", "# { id")]
     {

@@ -1,14 +1,14 @@
 //! The disks of this node when it starts.
 
 use super::DaemonError;
-use crate::cluster::ClusterFile;
+use crate::cluster::{ClusterError, ClusterFile};
 use crate::config::{NodeCluster, NodeConfig};
 use crate::format::{self, FormatRequest};
 use crate::keys::master_keys::KeySource;
 use crate::local_disks::{self, DiskLock};
 use buckets_engine::format::DiskSizes;
 use buckets_env::real::{self, StartError, Warning};
-use buckets_ring::assembly::{Assembly, Refusal, assemble};
+use buckets_ring::assembly::{Assembly, AssemblyError, FoundDisk, Refusal, assemble};
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::topology::TOPOLOGY_FILE;
 use buckets_ring::{BlockChecksum, Coding, Endpoint, TopologyJson};
@@ -162,7 +162,7 @@ fn create_dev_disks(config: &NodeConfig) -> Result<(), DaemonError> {
 fn identify_disks(disks: &[Endpoint], cluster: Option<&ClusterFile>) -> Result<Assembly, DaemonError> {
     let found = local_disks::identify_all(disks);
     let assembly = match cluster {
-        Some(file) => file.assemble(&found)?,
+        Some(file) => assemble_in_cluster(file, &found)?,
         None => assemble(&found)?,
     };
     for refused in &assembly.refused {
@@ -172,6 +172,21 @@ fn identify_disks(disks: &[Endpoint], cluster: Option<&ClusterFile>) -> Result<A
         }
     }
     Ok(assembly)
+}
+
+/// Fails if the node has lost its disks, and could not find the deployment with those that it has now.
+fn assemble_in_cluster(file: &ClusterFile, found: &[FoundDisk]) -> Result<Assembly, DaemonError> {
+    let assembly = file.assemble(found).map_err(|error| match error {
+        ClusterError::Assembly(error) if matches!(*error, AssemblyError::NoneFormatted(_)) => {
+            DaemonError::NoneFormatted(*error)
+        }
+        error => error.into(),
+    })?;
+    let has_topology = found.iter().any(|disk| local_disks::topology_on(disk).is_some());
+    match assembly.members.is_empty() && !has_topology && file.nodes().len() == 1 {
+        true => Err(DaemonError::NoOtherNode),
+        false => Ok(assembly),
+    }
 }
 
 /// Like a missing disk, one that cannot be written does not prevent the start: its core opens it as soon as it can be. But if none can be

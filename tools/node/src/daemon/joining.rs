@@ -7,15 +7,15 @@
 
 use crate::cluster::ClusterFile;
 use crate::config::{NodeCluster, NodeConfig};
-use crate::local_disks::{self, system_dir};
+use crate::format::first_files::{self, has_disk};
+use crate::local_disks;
 use buckets_engine::map::NodeMap;
-use buckets_ring::assembly::{FoundDisk, FoundFile};
+use buckets_ring::assembly::FoundDisk;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::topology::TOPOLOGY_FILE;
 use buckets_ring::{Endpoint, FormatJson, TopologyJson};
 use signal_hook::iterator::Handle;
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ impl Joining {
     pub(crate) fn save(&self, topology: &TopologyJson) -> io::Result<()> {
         let (mut is_any_written, mut failed) = (false, None);
         for (endpoint, _) in self.disks.iter().filter(|(_, disk)| has_disk(topology, disk)) {
-            match write_topology(endpoint, topology) {
+            match first_files::write(endpoint, TOPOLOGY_FILE, &topology.to_bytes()) {
                 Ok(()) => is_any_written = true,
                 Err(error) => {
                     tracing::error!(disk = %endpoint, %error, "cannot write the topology to a new disk");
@@ -77,32 +77,17 @@ impl Joining {
 /// The identity of a disk that was formatted to be added to this deployment, or to replace a disk of a node that the file does not have. The other
 /// nodes start with the file's topology, and receive the present one while they run.
 fn waiting_disk(file: &ClusterFile, node: &NodeAddress, disk: &FoundDisk) -> Option<FormatJson> {
-    let FoundFile::Bytes(bytes) = &disk.format else { return None };
-    let format = FormatJson::parse(bytes).ok()?;
+    let format = local_disks::format_on(disk)?;
     let is_added_later = format.deployment == file.deployment && format.sets.is_empty();
     let waits = is_added_later && (format.replaces.is_none() || file.disks_of(node).is_empty());
     waits.then_some(format)
-}
-
-/// Whether a topology contains a disk, or the one that it replaces.
-fn has_disk(topology: &TopologyJson, disk: &FormatJson) -> bool {
-    [Some(disk.disk), disk.replaces].into_iter().flatten().any(|disk| topology.place_of(disk).is_some())
-}
-
-fn write_topology(disk: &Endpoint, topology: &TopologyJson) -> io::Result<()> {
-    let directory = system_dir(disk);
-    let unfinished = directory.join(format!("{TOPOLOGY_FILE}.joining"));
-    let mut file = File::create(&unfinished)?;
-    file.write_all(&topology.to_bytes())?;
-    file.sync_all()?;
-    fs::rename(&unfinished, directory.join(TOPOLOGY_FILE))?;
-    File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cluster::tests::text;
+    use buckets_ring::assembly::FoundFile;
     use buckets_ring::id::DiskUuid;
     use std::path::Path;
 

@@ -37,7 +37,7 @@ use crate::status::last_answer::LastAnswer;
 use crate::status::node_admin::StoreAdminOptions;
 use crate::{random, resolve};
 use addresses::{Setting, free_address};
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_engine::format::DiskSizes;
 use buckets_engine::map::NodeMap;
 use buckets_engine::node::{self, NodeOptions};
@@ -58,8 +58,8 @@ use joining::Joining;
 use log_writer::{LogStyle, LogWriter};
 use recent_warnings::RecentWarnings;
 use renewal::{
-    load_https, may_create_master_keys, renew, renew_https, renew_root_key, renew_secrets, root_credentials,
-    root_key, tls,
+    load_https, may_create_master_keys, renew, renew_cluster_text, renew_https, renew_root_key,
+    renew_secrets, root_credentials, root_key, tls,
 };
 use restart::{Program, Signalled};
 use rustix::process::{Resource, getrlimit};
@@ -127,6 +127,15 @@ pub enum DaemonError {
          and run `bucketsctl node name` (again)"
     )]
     NoNodeYet,
+    #[error(
+        "{0}; if the disks are lost, `bucketsctl info` at another node shows the command that replaces them"
+    )]
+    NoneFormatted(AssemblyError),
+    #[error(
+        "all disks of this node are replacements, and neither they nor the cluster file name another node: run the command `bucketsctl disk \
+         replace` that `bucketsctl info` shows at another node, and start again"
+    )]
+    NoOtherNode,
     #[error("the deployment has no active erasure set: format disks with `bucketsctl format`")]
     NoSets,
     #[error("cannot listen on {address}: {error}; {advice}")]
@@ -253,6 +262,8 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
         spans,
         ..server_options(&config, &root_key, cores, &options.sizing)
     };
+    let cluster_text = Arc::new(ArcSwapOption::empty());
+    renew_cluster_text(&config, &cluster_text);
     let shared = Shared {
         services: services(&config, certificates.as_ref(), s3_options),
         shutdown: config
@@ -264,6 +275,8 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
             tls: tls.clone(),
             https: certificates.clone(),
             is_joining: joining.is_some(),
+            block_checksum: assembly.block_checksum,
+            cluster_text: cluster_text.clone(),
         },
     };
     let running = servers::start(map.clone(), &options, network.as_ref(), shared)?;
@@ -300,6 +313,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
                 certificates.as_ref(),
                 (origin != Origin::MinioEnvironment).then_some(&root_key),
                 network.as_ref(),
+                &cluster_text,
                 audit.as_ref(),
             ),
             other => break other,
@@ -380,6 +394,7 @@ fn reload(
     certificates: Option<&ServedCertificates>,
     root_key: Option<&ArcSwap<RootKey>>,
     network: Option<&Network>,
+    cluster_text: &ArcSwapOption<String>,
     audit: Option<&AuditWriter>,
 ) {
     if let Some(tls) = tls {
@@ -394,6 +409,7 @@ fn reload(
     if let (Some(cluster), Some(network)) = (&config.cluster, network) {
         renew_secrets(cluster, &network.secrets);
     }
+    renew_cluster_text(config, cluster_text);
     if let Some(writer) = audit {
         writer.log.reopen();
     }

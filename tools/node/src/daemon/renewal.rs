@@ -8,9 +8,11 @@ use crate::keys::credentials::{self, Credentials, CredentialsError, CredentialsS
 use crate::keys::https::{self, CertificateFiles, HttpsFilesError};
 use crate::keys::tls::TlsFilesError;
 use crate::text::age::unix_ms;
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_peer::{SharedSecrets, Tls};
+use buckets_ring::format::SYSTEM_DIR;
 use buckets_s3::server::RootKey;
+use buckets_s3::text_file;
 use buckets_tls::ServedCertificates;
 use std::error::Error;
 use std::sync::Arc;
@@ -98,6 +100,18 @@ pub(crate) fn renew_secrets(cluster: &NodeCluster, current: &SharedSecrets) {
             );
         }
         Err(error) => tracing::error!("the deployment's old secret stays in use: {error}"),
+    }
+}
+
+/// Reads the text of the cluster file if the node keeps that on its disks: a node that has lost all of them needs it from another one. No other
+/// cluster file is handed out, because its secret must not be on the disks.
+pub(crate) fn renew_cluster_text(config: &NodeConfig, current: &ArcSwapOption<String>) {
+    let Some(path) = config.cluster.as_ref().map(|cluster| &cluster.file.path) else { return };
+    if path.parent().is_some_and(|directory| directory.ends_with(SYSTEM_DIR))
+        && let Ok(text) = text_file::read(path)
+        && ClusterFile::parse(path, &text).is_ok()
+    {
+        current.store(Some(Arc::new(text)));
     }
 }
 

@@ -2,12 +2,13 @@
 //!
 //! Invariants: a disk of this deployment is never destroyed, not even with force. Repeating the formatting changes nothing.
 
-use super::{Decision, FormatDisksError, FormatPlan, KeptDisk, Obstacle, PlannedDisk, claim_locked};
+use super::{
+    Decision, FormatDisksError, FormatPlan, KeptDisk, LATER_SIZES, Obstacle, PlannedDisk, claim_locked,
+};
 use crate::cluster::ClusterFile;
 use crate::format::replace::ReplaceError;
 use crate::local_disks::{self, DirectoryState, DiskLock, LockError, system_dir};
 use crate::random;
-use buckets_engine::format::DiskSizes;
 use buckets_ring::assembly::assemble;
 use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::TOPOLOGY_FILE;
@@ -20,7 +21,7 @@ pub fn plan_in_cluster(
     force: bool,
 ) -> Result<FormatPlan, FormatDisksError> {
     let like = FormatJson { sets: Vec::new(), ..cluster.format_of(DiskUuid::from_bytes([0; 16])) };
-    plan(disks, &like, cluster.topology(), cluster.disk_sizes, force)
+    plan(disks, &like, cluster.topology(), force)
 }
 
 /// Plans new disks of a deployment with local disks. `known` are its present disks.
@@ -35,28 +36,27 @@ pub fn plan_local(known: &[Endpoint], disks: Vec<Endpoint>, force: bool) -> Resu
         coding: assembly.topology.sets[0].coding,
         block_checksum: assembly.block_checksum,
     };
-    let sizes = super::sizes_beside(&assembly);
-    Ok(plan(disks, &like, assembly.topology, sizes, force)?)
+    Ok(plan(disks, &like, assembly.topology, force)?)
 }
 
 fn plan(
     disks: Vec<Endpoint>,
     like: &FormatJson,
     topology: TopologyJson,
-    sizes: DiskSizes,
     force: bool,
 ) -> Result<FormatPlan, FormatDisksError> {
     let decisions = disks.iter().map(|endpoint| {
         let format = FormatJson { disk: DiskUuid::from_random(random::bytes()), ..like.clone() };
         (endpoint, decide(endpoint.clone(), format, force))
     });
-    FormatPlan::of(decisions, topology, sizes, force)
+    FormatPlan::of(decisions, topology, LATER_SIZES, force)
 }
 
 fn decide(endpoint: Endpoint, format: FormatJson, force: bool) -> Result<Decision, Obstacle> {
     if let Some(known) = disk_of(format.deployment, &endpoint) {
         let is_new = known.sets.is_empty() && known.replaces.is_none();
-        return match is_new && !system_dir(&endpoint).join(TOPOLOGY_FILE).exists() {
+        return match is_new {
+            true if system_dir(&endpoint).join(TOPOLOGY_FILE).exists() => Err(Obstacle::Added(known.disk)),
             true => Ok(Decision::Keep(KeptDisk { endpoint, disk: known.disk })),
             false => Err(Obstacle::InDeployment(known.disk)),
         };

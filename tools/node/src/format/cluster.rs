@@ -63,6 +63,8 @@ pub enum ClusterObstacle {
     },
     /// It is not formatted although others of the node are, and `force` is not set.
     Emptied(DiskUuid),
+    /// It is not formatted, but was in service before the cluster file was written.
+    WasInService(DiskUuid),
 }
 
 impl fmt::Display for ClusterObstacle {
@@ -99,6 +101,11 @@ impl fmt::Display for ClusterObstacle {
                 f,
                 "is a disk of this deployment whose format.json cannot be used ({why}), but disk {expected} is expected there; \
                  restore the file, or replace the disk"
+            ),
+            ClusterObstacle::WasInService(expected) => write!(
+                f,
+                "is not formatted, but disk {expected} was in service there; check that it is mounted; to replace it with an empty disk: \
+                 bucketsctl disk replace"
             ),
             ClusterObstacle::Emptied(expected) => write!(
                 f,
@@ -210,6 +217,10 @@ fn decide(
     }
     if let DirectoryState::Missing = local_disks::inspect(&endpoint) {
         return Err(Obstacle::Missing);
+    }
+    // With their former ids, the disks of the only node in the file would found the deployment a second time.
+    if request.cluster.is_younger_than_disks() {
+        return Err(Obstacle::Cluster(ClusterObstacle::WasInService(expected)));
     }
     let emptied = || Obstacle::Cluster(ClusterObstacle::Emptied(expected));
     let claimed = claim_locked(&endpoint, lock.map_err(Obstacle::Lock)?, force);

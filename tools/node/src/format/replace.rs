@@ -5,12 +5,12 @@
 
 use super::cluster::{Found, Inspected, inspect};
 use super::{
-    FormatDisksError, FormatPlan, Obstacle, PlannedDisk, RefusedFormat, all_or_refused, claim_locked,
+    FormatDisksError, FormatPlan, LATER_SIZES, Obstacle, PlannedDisk, RefusedFormat, all_or_refused,
+    claim_locked,
 };
 use crate::cluster::{ClusterError, ClusterFile};
-use crate::local_disks::{self, DiskLock, LockError};
+use crate::local_disks::{self, DirectoryState, DiskLock, LockError};
 use crate::random;
-use buckets_engine::format::DiskSizes;
 use buckets_ring::assembly::{Assembly, AssemblyError, assemble};
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::id::DiskUuid;
@@ -31,6 +31,11 @@ pub enum ReplaceError {
          ({why})"
     )]
     OnlyOthersKnow { disk: Endpoint, why: String },
+    #[error(
+        "the cluster file has no other node, so this one would not find the deployment: name a node that runs with --endpoint \
+         http://HOST:9000 ({why})"
+    )]
+    NoOtherNode { why: String },
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     #[error(transparent)]
@@ -80,7 +85,10 @@ pub fn plan_in_cluster(
             None => FormatDisksError::NoSuchDisk { endpoint: disk, known: disks.to_vec() }.into(),
         });
     };
-    Ok(plan(endpoint, lost, topology, cluster.block_checksum, cluster.disk_sizes, force)?)
+    if let Some(why) = unanswered.filter(|_| cluster.nodes().len() == 1) {
+        return Err(ReplaceError::NoOtherNode { why });
+    }
+    Ok(plan(endpoint, lost, topology, cluster.block_checksum, force)?)
 }
 
 /// Plans the replacement of a disk of a deployment with local disks. The topology is read from the others of `disks`.
@@ -91,20 +99,20 @@ pub fn plan_local(disks: &[Endpoint], directory: &Endpoint, force: bool) -> Resu
         Some(node) => directory.clone().at(node),
         None => directory.clone(),
     };
-    let sizes = super::sizes_beside(&assembly);
-    Ok(plan(endpoint, None, assembly.topology, assembly.block_checksum, sizes, force)?)
+    Ok(plan(endpoint, None, assembly.topology, assembly.block_checksum, force)?)
 }
 
-fn plan(
+/// Plans the replacement of the disk that a topology has at `endpoint`.
+pub fn plan(
     endpoint: Endpoint,
     lost: Option<DiskUuid>,
     topology: TopologyJson,
     block_checksum: BlockChecksum,
-    sizes: DiskSizes,
     force: bool,
 ) -> Result<FormatPlan, FormatDisksError> {
     let Some((set, _, known)) = topology.disks().find(|(_, _, disk)| disk.endpoint == endpoint) else {
-        let known = topology.disks().map(|(_, _, disk)| disk.endpoint.clone()).collect();
+        let all = topology.disks().map(|(_, _, disk)| disk.endpoint.clone());
+        let known = all.filter(|disk| endpoint.node().is_none() || disk.node() == endpoint.node()).collect();
         return Err(FormatDisksError::NoSuchDisk { endpoint, known });
     };
     let lost = lost.unwrap_or(known.uuid);
@@ -124,6 +132,9 @@ fn plan(
         Found::Wrong(obstacle) => return Err(refused(Obstacle::Cluster(obstacle))),
         Found::Nothing => {}
     }
+    if let DirectoryState::Missing = local_disks::inspect(&endpoint) {
+        return Err(refused(Obstacle::Missing));
+    }
     let lock = match lock {
         Err(LockError::InUse(_)) => {
             // A running server locks the directory, and may not have detected the loss of the disk yet.
@@ -135,7 +146,8 @@ fn plan(
     let claimed = lock.map_err(Obstacle::Lock).and_then(|lock| claim_locked(&endpoint, lock, force));
     let claim = all_or_refused([(&endpoint, claimed)].into_iter())?.remove(0);
     let disk = PlannedDisk { endpoint, format, destroys: claim.stored, _lock: claim.lock };
-    FormatPlan { disks: vec![disk], kept: Vec::new(), topology, sizes, fast_device: None }.checked(force)
+    FormatPlan { disks: vec![disk], kept: Vec::new(), topology, sizes: LATER_SIZES, fast_device: None }
+        .checked(force)
 }
 
 #[cfg(test)]
@@ -151,8 +163,7 @@ mod tests {
     #[test]
     fn disks_of_a_node_that_was_added_later_are_known_to_running_nodes() {
         let text = text(&["http://node1:9100/mnt/disk{1...4}"]);
-        let mut cluster = ClusterFile::parse(Path::new("/etc/cluster.toml"), &text).unwrap();
-        cluster.disk_sizes = DiskSizes::Dev;
+        let cluster = ClusterFile::parse(Path::new("/etc/cluster.toml"), &text).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let paths = [1, 2].map(|number| directory.path().join(format!("disk{number}")).display().to_string());
         for path in &paths {
@@ -171,6 +182,10 @@ mod tests {
 
         let error = plan(&directories[0], Err("no answer".to_owned())).unwrap_err().to_string();
         assert!(error.contains("--endpoint") && error.ends_with("(no answer)"), "{error}");
+        let only = &cluster.nodes()[0];
+        let (own, lost) = (cluster.disks_of(only), "/mnt/disk1".parse().unwrap());
+        let alone = plan_in_cluster(&cluster, only, &own[..1], &lost, None, false, || Err(String::new()));
+        assert!(matches!(alone, Err(ReplaceError::NoOtherNode { .. })), "{alone:?}");
         let first = plan(&directories[0], Ok(present.clone())).unwrap();
         assert_eq!(first.disks[0].format.replaces, Some(uuids[0]));
         // The first replacement has no topology that would name the second disk.

@@ -68,7 +68,7 @@ pub enum ServerError {
     Listen { address: SocketAddr, error: io::Error },
     #[error(
         "the folders of this node are empty, but a server runs already at {0}, so nothing was formatted. Check that the disks are mounted. If \
-         they are lost or this node is new, see \"Lost and new disks\" in docs/minio.md"
+         they are lost, `bucketsctl info` at another node shows the command that replaces them. If this node is new, see \"Lost and new disks\" in docs/minio.md"
     )]
     AlreadyFounded(String),
     #[error(

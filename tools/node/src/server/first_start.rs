@@ -7,11 +7,11 @@
 //! - Other files in a folder are never changed.
 
 use super::error::ServerError;
-use super::key_files::{self, CLUSTER_FILE};
+use super::key_files;
 use super::layout::Layout;
 use super::rendezvous::Rendezvous;
 use super::secret;
-use crate::cluster::{self, ClusterFile, SECRET_BYTES};
+use crate::cluster::{self, CLUSTER_FILE, ClusterFile, SECRET_BYTES};
 use crate::format::cluster::{ClusterFormatRequest, plan_cluster};
 use crate::format::{self, FormatDisksError, FormatPlan, FormatRequest, Obstacle};
 use crate::keys::credentials::{Credentials, write_secret};

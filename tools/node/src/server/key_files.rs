@@ -3,7 +3,7 @@
 //! Invariant: a copy is never overwritten. It may be the only one with the right key.
 
 use super::error::ServerError;
-use crate::cluster::ClusterFile;
+use crate::cluster::{CLUSTER_FILE, ClusterFile};
 use crate::keys::credentials::{CREDENTIALS_FILE, Credentials, write_secret};
 use crate::keys::master_keys::{self, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-pub(super) const CLUSTER_FILE: &str = "cluster.toml";
 /// How often new disks are looked for.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a copy has failed.

@@ -26,6 +26,7 @@ pub use error::ServerError;
 pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks};
 pub use settings::{Server, local_access};
 
+use crate::cluster::CLUSTER_FILE;
 use crate::config::{DiskSettings, NodeConfig, tls_files};
 use crate::keys::credentials::{self, CREDENTIALS_FILE, Credentials, CredentialsError, Origin};
 use crate::keys::master_keys::MASTER_KEYS_FILE;
@@ -34,7 +35,6 @@ use buckets_engine::format::DiskSizes;
 use buckets_ring::Endpoint;
 use buckets_ring::assembly::Assembly;
 use buckets_ring::endpoint::NodeAddress;
-use key_files::CLUSTER_FILE;
 use std::path::PathBuf;
 
 impl Server {

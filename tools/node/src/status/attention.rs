@@ -4,6 +4,7 @@
 
 use crate::status::stop_check::stop_check;
 use crate::text::age::duration;
+use crate::text::escape::shell_word;
 use crate::text::size::ByteSize;
 use buckets_admin_api::{
     AfterLoss, Concern, DiskCondition, DiskInfo, DrainState, FailingWork, FullnessInfo, HealDelay,
@@ -16,6 +17,9 @@ use std::collections::BTreeSet;
 const ERROR_DAYS_MIN: u64 = 3;
 /// From here on a disk is nearly worn out. If that took years, months are left.
 const WORN_PERCENT: u64 = 90;
+
+/// How each command begins that replaces disks.
+pub const REPLACE_COMMAND: &str = "sudo bucketsctl disk replace";
 
 /// The same state with its summary and with what needs attention.
 pub fn explained(info: ServerInfo) -> ServerInfo {
@@ -103,6 +107,8 @@ fn concerns(info: &ServerInfo) -> Vec<Concern> {
     let can_replace = info.unreadable.is_empty()
         && info.sets.iter().all(|set| set.failures_tolerated.is_some() && set.writable);
     found.extend(not_ok.map(|disk| of_disk(disk, can_replace)));
+    let away = info.nodes.iter().filter(|node| can_replace && !answers(node));
+    found.extend(away.filter_map(|node| of_disks_of_silent_node(info, node)));
     found.extend(info.disks().filter_map(of_returned_disk));
     let works = |disk: &&DiskInfo| disk.condition.is_in_service() && !disk.draining;
     found.extend(info.disks().filter(works).filter_map(of_failing_disk));
@@ -349,11 +355,32 @@ fn of_disk(disk: &DiskInfo, can_replace: bool) -> Concern {
     };
     let detail = format!("{reason}{until}");
     Concern {
-        command: can_replace.then(|| format!("sudo bucketsctl disk replace {}", disk.path)),
+        command: can_replace.then(|| replace_command(&[disk])),
         disk: Some(disk.number),
         is_job: is_rebuilding,
         ..concern(severity, format!("disk {} {state}", disk.endpoint), detail)
     }
+}
+
+/// A node that has lost all its disks cannot start, and so cannot report that.
+fn of_disks_of_silent_node(info: &ServerInfo, node: &NodeInfo) -> Option<Concern> {
+    let disks: Vec<&DiskInfo> = info.disks().filter(|disk| disk.node.as_ref() == Some(&node.name)).collect();
+    let title = format!("if node {} has lost disks", node.name);
+    let detail =
+        "mount empty ones in their places, replace them, and start it; intact disks are left as they are";
+    (!disks.is_empty()).then(|| Concern {
+        command: Some(replace_command(&disks)),
+        node: Some(node.name.clone()),
+        ..concern(Severity::Note, title, detail)
+    })
+}
+
+/// The command for some disks of one node. `bucketsctl info` adds how it has reached the deployment.
+fn replace_command(disks: &[&DiskInfo]) -> String {
+    let mut words = vec![REPLACE_COMMAND.to_owned()];
+    words.extend(disks.iter().map(|disk| shell_word(&disk.path)));
+    words.extend(disks[0].node.iter().map(|node| format!("--node {}", shell_word(node))));
+    words.join(" ")
 }
 
 /// A disk that was declared lost and works again, but has to wait.
@@ -382,7 +409,7 @@ fn of_failing_disk(disk: &DiskInfo) -> Option<Concern> {
         return None;
     };
     Some(Concern {
-        command: Some(format!("sudo bucketsctl disk replace {}", disk.path)),
+        command: Some(replace_command(&[disk])),
         disk: Some(disk.number),
         ..concern(Severity::Warning, format!("disk {} {state}", disk.endpoint), detail)
     })
@@ -592,7 +619,10 @@ mod tests {
         let found = concerns(&info);
         assert_eq!(found[0].title, "disk n2:9100/mnt/disk1 is damaged");
         assert_eq!((found[0].disk, found[0].detail.as_str()), (Some(1), "its index is damaged"));
-        assert_eq!(found[0].command.as_deref(), Some("sudo bucketsctl disk replace /mnt/disk1"));
+        assert_eq!(
+            found[0].command.as_deref(),
+            Some("sudo bucketsctl disk replace /mnt/disk1 --node n2:9100")
+        );
         let tolerated = info.sets[0].failures_tolerated.take();
         assert!(
             concerns(&info).iter().all(|concern| concern.command.is_none()),
@@ -615,6 +645,17 @@ mod tests {
     }
 
     #[test]
+    fn one_command_replaces_all_disks_of_a_node_that_does_not_answer() {
+        let mut info = healthy();
+        info.nodes[1].condition = NodeCondition::Unreachable;
+        info.sets[0].disks[3].path = "/mnt/disk 3".to_owned();
+        let last = |info: &ServerInfo| concerns(info).pop().unwrap().command.unwrap();
+        assert_eq!(last(&info), "sudo bucketsctl disk replace /mnt/disk1 '/mnt/disk 3' --node n2:9100");
+        info.sets[0].failures_tolerated = None;
+        assert!(!last(&info).contains("replace"));
+    }
+
+    #[test]
     fn disks_that_will_probably_fail_are_named_before_they_do() {
         let mut info = healthy();
         let disks = &mut info.sets[0].disks;
@@ -632,7 +673,7 @@ mod tests {
         assert_eq!(titles(&info), expected);
         let found = concerns(&info).remove(0);
         assert_eq!(found.disk, Some(1));
-        assert_eq!(found.command.as_deref(), Some("sudo bucketsctl disk replace /mnt/disk1"));
+        assert_eq!(found.command.as_deref(), Some("sudo bucketsctl disk replace /mnt/disk1 --node n2:9100"));
         info.sets[0].disks.iter_mut().for_each(|disk| disk.draining = true);
         assert_eq!(titles(&info), Vec::<String>::new());
     }
@@ -661,7 +702,7 @@ mod tests {
         for disk in [1, 3] {
             info.sets[0].disks[disk].condition = DiskCondition::Missing;
         }
-        assert_eq!(titles(&info), ["node n2:9100 does not answer"]);
+        assert_eq!(titles(&info), ["node n2:9100 does not answer", "if node n2:9100 has lost disks"]);
         let refused = BTreeMap::from([("wrong_secret".to_owned(), 3)]);
         info.nodes[1].connections = Some(ConnectionsInfo { refused, ..ConnectionsInfo::default() });
         let detail = concerns(&info).remove(0).detail;

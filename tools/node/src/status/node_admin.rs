@@ -5,9 +5,10 @@ use crate::status::metrics::{certificate_expiry, metrics};
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
 use crate::status::{attention, stop_check, workers};
 use crate::topology::{change, recode};
+use arc_swap::ArcSwapOption;
 use buckets_admin_api::{
-    Activity, LatencyCount, NodeActivity, ScrubChange, ScrubChanged, ServerInfo, StopCheck, TopologyChange,
-    TopologyMoves, Verdict, Workers,
+    Activity, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo, StopCheck,
+    TopologyChange, TopologyMoves, Verdict, Workers,
 };
 use buckets_engine::api::ObjectError;
 use buckets_engine::map::DiskState;
@@ -16,9 +17,9 @@ use buckets_engine::object::status::{DiskStatus, NodeStatus};
 use buckets_engine::object::store::Store;
 use buckets_env::DiskSpace;
 use buckets_peer::Tls;
-use buckets_ring::TopologyJson;
 use buckets_ring::id::DiskUuid;
 use buckets_ring::plan::Change;
+use buckets_ring::{BlockChecksum, TopologyJson};
 use buckets_s3::server::{NodeAdmin, duration_bounds};
 use buckets_tls::ServedCertificates;
 use futures::FutureExt;
@@ -40,6 +41,9 @@ pub(crate) struct StoreAdminOptions {
     pub(crate) https: Option<ServedCertificates>,
     /// Whether this node waits until the others know its disks.
     pub(crate) is_joining: bool,
+    pub(crate) block_checksum: BlockChecksum,
+    /// The cluster file, if the node keeps it on its disks.
+    pub(crate) cluster_text: Arc<ArcSwapOption<String>>,
 }
 
 /// The administration of the node, on one core.
@@ -234,6 +238,11 @@ impl NodeAdmin for StoreAdmin {
             change::moves_left(&self.store.topology(), &stored_bytes(&disks))
         }
         .boxed_local()
+    }
+
+    fn new_disk_settings(&self) -> Option<NewDiskSettings> {
+        let cluster_file = self.options.cluster_text.load().as_deref().cloned();
+        Some(NewDiskSettings { block_checksum: self.options.block_checksum, cluster_file })
     }
 
     fn change_topology(

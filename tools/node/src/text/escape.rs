@@ -56,6 +56,15 @@ pub fn document(text: &str) -> String {
     shown
 }
 
+/// A text as one word of a command for a shell.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |character: char| character.is_alphanumeric() || "/:.,_-+@%=".contains(character);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 /// Output for people. What `write!` and `writeln!` write is a [`line`]; bytes are a [`document`].
 pub struct Escaped<W>(pub W);
 

@@ -1,15 +1,24 @@
-//! `bucketsctl disk replace`: formats an empty disk as the replacement of a lost one.
+//! `bucketsctl disk replace`: formats empty disks as the replacements of lost ones.
+//!
+//! Invariant: without --accept-loss, nothing is formatted before a check has shown that all objects can be read without the lost disks.
 
 use super::super::change::{write_course, write_moves};
-use super::super::{AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, or_unknown};
-use buckets_admin_api::{DiskCondition, DiskInfo, ServerInfo, TopologyMoves};
-use buckets_client::AdminClient;
+use super::super::target::OwnDisks;
+use super::super::{
+    AccessArgs, CtlError, FastDeviceArgs, Output, OwnDisksArgs, first_files, or_unknown, own_disks,
+};
+use super::running::Running;
+use super::stopped::Stopped;
+use buckets_admin_api::{DiskCondition, DiskInfo, NewDiskSettings, ServerInfo, TopologyMoves};
 use buckets_disk::fast_folder;
-use buckets_ring::id::{DeploymentId, DiskUuid};
+use buckets_ring::id::DiskUuid;
 use buckets_ring::topology::NewDisk;
 use buckets_ring::{Endpoint, TopologyJson};
+use buckets_tools_node::cluster::ClusterFile;
+use buckets_tools_node::config::DiskSettings;
+use buckets_tools_node::format::first_files::awaits;
 use buckets_tools_node::format::replace::{self, ReplaceError};
-use buckets_tools_node::format::{self, FormatPlan, PlannedDisk};
+use buckets_tools_node::format::{self, FormatDisksError, FormatPlan, Obstacle, PlannedDisk, RefusedFormat};
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::topology::change::{check_readable, moves_to_replacements};
@@ -19,14 +28,26 @@ use buckets_tools_node::{config, local_disks};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct ReplaceArgs {
-    /// Directory of the lost disk, where an empty disk is mounted now
-    #[arg(value_name = "DIRECTORY")]
-    directory: String,
-    #[command(flatten)]
-    disks: OwnDisksArgs,
+    /// Directories of the lost disks, where empty disks are mounted now, as patterns such as '/mnt/disk{1...4}'; intact disks among them
+    /// are left as they are
+    #[arg(value_name = "DIRECTORY", required = true)]
+    directories: Vec<String>,
+    /// Directories of all disks of this node, as patterns; may be repeated. Only needed if no node runs
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
+    disks: Vec<String>,
+    /// Configuration file that names the disks or the cluster file [default: /etc/buckets/node.toml]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["disks", "cluster"])]
+    config: Option<PathBuf>,
+    /// Cluster file of a deployment of several nodes. Only needed for root's keys in it, or if no node runs
+    #[arg(long, value_name = "FILE")]
+    cluster: Option<PathBuf>,
+    /// This node's name [default: the node whose host is an address of this machine]
+    #[arg(long, value_name = "HOST:PORT")]
+    node: Option<String>,
     #[command(flatten)]
     fast: FastDeviceArgs,
     /// UUID of the lost disk, as shown by `bucketsctl disk list --json`; required if all disks of the node are lost, this one was a
@@ -35,13 +56,13 @@ pub(in crate::ctl) struct ReplaceArgs {
     lost: Option<uuid::Uuid>,
     #[command(flatten)]
     access: AccessArgs,
-    /// Replace it even if some objects can then no longer be read. Needs a running node to check that
+    /// Replace them even if some objects can then no longer be read, or if no node can be asked about that
     #[arg(long)]
     accept_loss: bool,
     /// Destroy the data of another deployment there; disks of this deployment and other files are never destroyed
     #[arg(long)]
     force: bool,
-    /// Change nothing, only check the directory, and show which disk it would replace and what would be rebuilt
+    /// Change nothing, only check the directories, and show which disks they would replace and what would be rebuilt
     #[arg(long)]
     dry_run: bool,
 }
@@ -71,46 +92,164 @@ impl Replaced {
     }
 }
 
+/// What is to be replaced, and what this machine knows about its node.
+struct Request {
+    directories: Vec<Endpoint>,
+    lost: Option<DiskUuid>,
+    force: bool,
+    node: Option<String>,
+    cluster: Option<ClusterFile>,
+    /// An error only matters if no node runs.
+    own: Result<OwnDisks, CtlError>,
+}
+
+/// What is done with the directories.
+#[derive(Default)]
+struct Replacements {
+    plans: Vec<FormatPlan>,
+    /// Disks of the deployment, which are not formatted.
+    kept: Vec<RefusedFormat>,
+    /// Set if a running node has told them.
+    settings: Option<NewDiskSettings>,
+}
+
+impl Request {
+    fn plan_with(&self, running: &Running) -> Result<Replacements, CtlError> {
+        let node = running.own_node(self.node.as_deref(), &self.directories[0])?;
+        let configured = self.own.as_ref().map_or(&[][..], |(disks, _)| disks);
+        let new = running.new_disks(node.as_ref(), configured, &self.directories, self.cluster.as_ref())?;
+        let planned = Replacements::of(&self.directories, |directory| {
+            let endpoint = node.iter().fold(directory.clone(), Endpoint::at);
+            if let Some(lost) = self.lost {
+                check_lost(&running.topology, &endpoint, lost)?;
+            }
+            let topology = running.topology.clone();
+            let plan = replace::plan(endpoint, self.lost, topology, new.block_checksum, self.force);
+            Ok(plan.map_err(ReplaceError::from)?)
+        })?;
+        Ok(Replacements { settings: new.settings, ..planned })
+    }
+
+    /// `why`: why no node was asked.
+    fn plan_alone(self, why: &str) -> Result<Replacements, CtlError> {
+        let (disks, cluster) = self.own.map_err(|error| match error {
+            CtlError::WhichDisks => CtlError::Other(format!(
+                "nothing was replaced, because no node could be asked ({why}); name a running one with --endpoint, or if the only node is \
+                 stopped, name its disks with --disks"
+            )),
+            error => error,
+        })?;
+        Replacements::of(&self.directories, |directory| {
+            Ok(match &cluster {
+                None => replace::plan_local(&disks, directory, self.force)?,
+                Some((file, node)) => {
+                    let present = || Err(why.to_owned());
+                    replace::plan_in_cluster(file, node, &disks, directory, self.lost, self.force, present)?
+                }
+            })
+        })
+    }
+}
+
+impl Replacements {
+    fn of(
+        directories: &[Endpoint],
+        plan: impl Fn(&Endpoint) -> Result<FormatPlan, CtlError>,
+    ) -> Result<Replacements, CtlError> {
+        let mut all = Replacements::default();
+        for directory in directories {
+            match plan(directory) {
+                Err(CtlError::Replace(ReplaceError::Format(FormatDisksError::Refused(disks))))
+                    if disks.iter().all(|disk| matches!(disk.obstacle, Obstacle::InDeployment(_))) =>
+                {
+                    all.kept.extend(disks);
+                }
+                plan => all.plans.push(plan?),
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// The disks of this node according to its settings. A node that was added later is in no cluster file: it has at least the new disks.
+fn configured_disks(settings: DiskSettings, directories: &[String]) -> Result<OwnDisks, CtlError> {
+    match (&settings.cluster, settings.disks.is_empty()) {
+        (None, true) => Err(CtlError::WhichDisks),
+        (None, false) => own_disks(DiskSettings { node: None, ..settings }),
+        (Some(_), true) => own_disks(settings.clone())
+            .or_else(|_| own_disks(DiskSettings { disks: directories.to_vec(), named_in: None, ..settings })),
+        (Some(_), false) => own_disks(settings),
+    }
+}
+
 pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let directories = config::directories(std::slice::from_ref(&args.directory))?;
+    let directories = config::directories(&args.directories)?;
     if args.lost.is_some() && directories.len() > 1 {
         return Err(ReplaceError::SeveralDisks(directories.len()).into());
     }
-    let config = args.disks.config_path();
-    let fast_device = args.fast.resolve(&args.disks)?;
-    let (disks, cluster) = args.disks.resolve()?;
+    let own = OwnDisksArgs { disks: args.disks, config: args.config, cluster: args.cluster, node: None };
+    let (config, fast_device) = (own.config_path(), args.fast.resolve(&own)?);
+    let mut settings = match own.settings() {
+        Err(CtlError::WhichDisks) => DiskSettings::default(),
+        settings => settings?,
+    };
+    settings.node = args.node.or(settings.node);
+    let cluster = settings.cluster.as_deref().map(ClusterFile::load).transpose()?;
     if args.lost.is_some() && cluster.is_none() {
         return Err(CtlError::Other(
-            "--lost is only for a node of a cluster file; local disks know which one was lost: omit it"
+            "--lost is only for a node of a cluster file; local disks and running nodes know which one was lost: omit it"
                 .to_owned(),
         ));
     }
-    let client = args.access.connect(config.as_deref(), cluster.as_ref().map(|(file, _)| file));
-    let plans = directories.iter().map(|directory| match &cluster {
-        None => replace::plan_local(&disks, directory, args.force),
-        Some((file, node)) => {
-            let lost = args.lost.map(DiskUuid);
-            let present = || match &client {
-                Ok(client) => present_topology(client, file.deployment).map_err(|error| error.to_string()),
-                Err(error) => Err(error.to_string()),
-            };
-            replace::plan_in_cluster(file, node, &disks, directory, lost, args.force, present)
-        }
-    });
-    let plans = plans.map(|plan| Ok(plan?.with_fast_device(fast_device.as_deref(), args.force)?));
-    let plans = plans.collect::<Result<Vec<_>, ReplaceError>>()?;
-    let present = present_state(&client, &plans);
-    plans[0].check_level(present.as_ref().map_or(plans[0].topology.level, |(topology, _)| topology.level))?;
-    let mut moves = None;
-    if let Ok((topology, info)) = &present {
-        if let Some(lost) = args.lost {
-            check_lost(topology, &plans[0].disks[0].endpoint, DiskUuid(lost))?;
-        }
-        if !args.accept_loss {
-            check_given_up(topology, info, &plans)?;
-        }
-        moves = rebuilt(topology, info, &plans);
+    let (node, own) = (settings.node.clone(), configured_disks(settings, &args.directories));
+    let stopped = own.as_ref().ok().and_then(|(disks, _)| Stopped::of(disks));
+    let running = match stopped {
+        Some(_) => Err("the only node is stopped".to_owned()),
+        None => (args.access.connect(config.as_deref(), cluster.as_ref()))
+            .and_then(|client| Running::ask(client, cluster.as_ref()))
+            .map_err(|error| error.to_string()),
+    };
+    let request =
+        Request { directories, lost: args.lost.map(DiskUuid), force: args.force, node, cluster, own };
+    let Replacements { plans, kept, settings } = match &running {
+        Ok(running) => request.plan_with(running)?,
+        Err(why) => request.plan_alone(why)?,
+    };
+    // A replacement lacks the topology if the command was interrupted, or could not ask a node.
+    let awaiting = |topology| {
+        kept.iter().filter(move |disk| disk.endpoint.node().is_some() && awaits(&disk.endpoint, topology))
+    };
+    let unfinished: Vec<Endpoint> = running
+        .iter()
+        .flat_map(|running| awaiting(&running.topology))
+        .map(|disk| disk.endpoint.clone())
+        .collect();
+    if plans.is_empty() && unfinished.is_empty() {
+        return Err(FormatDisksError::Refused(kept).into());
     }
+    let plans = plans.into_iter().map(|plan| plan.with_fast_device(fast_device.as_deref(), args.force));
+    let plans = plans.collect::<Result<Vec<_>, _>>()?;
+    plans.iter().try_for_each(|plan| plan.check_level(plan.topology.level))?;
+    match (&running, &stopped) {
+        _ if args.accept_loss => {}
+        (Ok(Running { topology, info, .. }), _) => {
+            check_given_up(topology, &silent_disks(topology, info), &plans)?
+        }
+        (_, Some(Stopped { topology, silent })) => check_given_up(topology, silent, &plans)?,
+        (Err(why), None) => {
+            return Err(CtlError::Other(format!(
+                "nothing was replaced, because no node could be asked whether objects still need the lost disks ({why}); name a running \
+                 one with --endpoint, and use root's present keys; --accept-loss skips this check"
+            )));
+        }
+    }
+    let running = running.ok();
+    let moves = running.as_ref().and_then(|running| rebuilt(&running.topology, &running.info, &plans));
+    let store_first_files = |disk: &Endpoint| match running.as_ref().filter(|_| disk.node().is_some()) {
+        Some(running) if !args.dry_run => first_files::store(disk, &running.topology, settings.as_ref()),
+        _ => Ok(()),
+    };
+    unfinished.iter().try_for_each(store_first_files)?;
     let (mut replaced, mut notes) = (Vec::new(), BTreeSet::new());
     for plan in plans {
         notes.extend(plan.fast_device_warnings());
@@ -124,28 +263,22 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             bytes_to_rebuild: moves.as_ref().and_then(|moves| bytes_to(moves, &disk.endpoint.to_string())),
         }));
         if !args.dry_run {
+            let disk = plan.disks[0].endpoint.clone();
             format::execute(plan)?;
+            store_first_files(&disk)?;
         }
     }
     notes.into_iter().for_each(tell);
-    let warning = present.as_ref().err().filter(|_| !args.accept_loss).map(|why| {
-        format!("no node was asked whether objects still need what the lost disk had ({why}); name a running one with --endpoint")
-    });
-    if out.is_json
-        && let Some(warning) = &warning
-    {
-        tell(warning);
-    }
     out.show(&replaced, |out| {
         for disk in &replaced {
             write_text(out, disk)?;
         }
-        if args.dry_run && let (Ok((_, info)), Some(moves)) = (&present, &moves) {
+        for disk in &kept {
+            writeln!(out, "{} is a disk of this deployment already, and is not formatted", disk.endpoint.path())?;
+        }
+        if args.dry_run && let (Some(Running { info, .. }), Some(moves)) = (&running, &moves) {
             write_moves(out, moves)?;
             write_course(out, moves, info)?;
-        }
-        if let Some(warning) = &warning {
-            writeln!(out, "{warning}")?;
         }
         match args.dry_run {
             true => {
@@ -153,7 +286,7 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             }
             false => writeln!(
                 out,
-                "next: a running bucketsd uses it within seconds; to watch the rebuild: bucketsctl disk list --watch"
+                "next: start bucketsd here if it is stopped; a running one uses new disks within seconds; to watch the rebuild: bucketsctl disk list --watch"
             ),
         }
     })
@@ -188,18 +321,6 @@ fn write_text(out: &mut dyn Write, disk: &Replaced) -> io::Result<()> {
     )
 }
 
-/// What a running node knows of the deployment, or why none could be asked.
-fn present_state(
-    client: &Result<AdminClient, CtlError>,
-    plans: &[FormatPlan],
-) -> Result<(TopologyJson, ServerInfo), String> {
-    let client = client.as_ref().map_err(ToString::to_string)?;
-    let ask = || -> Result<(TopologyJson, ServerInfo), CtlError> {
-        Ok((present_topology(client, plans[0].topology.deployment)?, client.info()?))
-    };
-    ask().map_err(|error| error.to_string())
-}
-
 /// Fails unless the deployment has the lost disk at this endpoint: a node never uses the replacement of another one there.
 fn check_lost(topology: &TopologyJson, endpoint: &Endpoint, lost: DiskUuid) -> Result<(), CtlError> {
     if topology.disks().any(|(.., disk)| disk.uuid == lost && disk.endpoint == *endpoint) {
@@ -211,11 +332,15 @@ fn check_lost(topology: &TopologyJson, endpoint: &Endpoint, lost: DiskUuid) -> R
 }
 
 /// Fails if some objects may not be readable without the disks that are to be replaced.
-fn check_given_up(topology: &TopologyJson, info: &ServerInfo, plans: &[FormatPlan]) -> Result<(), CtlError> {
+fn check_given_up(
+    topology: &TopologyJson,
+    silent: &BTreeSet<u16>,
+    plans: &[FormatPlan],
+) -> Result<(), CtlError> {
     let planned = plans.iter().flat_map(|plan| &plan.disks);
     let lost: BTreeSet<DiskUuid> = planned.filter_map(|disk| disk.format.replaces).collect();
     let lost = topology.disks().filter(|(.., disk)| lost.contains(&disk.uuid)).map(|(.., disk)| disk.number);
-    check_readable(topology, &lost.collect::<Vec<_>>(), &silent_disks(topology, info))
+    check_readable(topology, &lost.collect::<Vec<_>>(), silent)
         .map_err(|why| CtlError::Other(format!("nothing was replaced: {why}")))
 }
 
@@ -245,13 +370,6 @@ fn rebuilt(topology: &TopologyJson, info: &ServerInfo, plans: &[FormatPlan]) -> 
 /// What moves to a disk.
 fn bytes_to(moves: &TopologyMoves, endpoint: &str) -> Option<u64> {
     moves.moves.iter().filter(|moved| moved.to == endpoint).map(|moved| moved.bytes_at_most).sum()
-}
-
-/// The topology that a running node of the deployment has.
-fn present_topology(client: &AdminClient, expected: DeploymentId) -> Result<TopologyJson, CtlError> {
-    let topology = client.topology()?;
-    let found = topology.deployment;
-    if found == expected { Ok(topology) } else { Err(CtlError::OtherServer { found, expected }) }
 }
 
 #[cfg(test)]

@@ -1,0 +1,29 @@
+//! Fetches what a node needs if all its disks are new, and stores it on them ([`buckets_tools_node::format::first_files`]).
+
+use super::CtlError;
+use buckets_admin_api::{NEW_DISK_SETTINGS_PATH, NewDiskSettings};
+use buckets_client::{AdminClient, AdminClientError};
+use buckets_ring::{Endpoint, TopologyJson};
+use buckets_s3::server::decrypt_new_disk_settings;
+use buckets_tools_node::format::first_files;
+
+/// `None` if the server is too old, or the credentials are not root's.
+pub(super) fn ask(client: &AdminClient) -> Result<Option<NewDiskSettings>, CtlError> {
+    let answer = match client.send("GET", NEW_DISK_SETTINGS_PATH, &[], b"") {
+        Err(AdminClientError::Refused { status: 403 | 404, .. }) => return Ok(None),
+        answer => answer?,
+    };
+    let settings = decrypt_new_disk_settings(&answer, &client.credentials().secret_key);
+    settings.map(Some).ok_or_else(|| CtlError::Answer("root's key does not decrypt it".to_owned()))
+}
+
+pub(super) fn store(
+    disk: &Endpoint,
+    topology: &TopologyJson,
+    settings: Option<&NewDiskSettings>,
+) -> Result<(), CtlError> {
+    let cluster_file = settings.and_then(|settings| settings.cluster_file.as_deref());
+    first_files::store(disk, topology, cluster_file).map_err(|error| {
+        CtlError::Other(format!("{disk} is formatted, but the topology cannot be written to it: {error}"))
+    })
+}

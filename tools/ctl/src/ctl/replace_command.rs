@@ -1,0 +1,111 @@
+//! Completes the commands in `bucketsctl info` that replace disks. The server knows the disks and their node, but not how an operator reaches it.
+//!
+//! What must hold: on the node of the disks, and with the same environment, the command reaches the deployment as `info` has.
+
+use super::ServerArgs;
+use super::target::{installed_config, variable};
+use buckets_admin_api::{Concern, ServerInfo};
+use buckets_tools_node::status::attention::REPLACE_COMMAND;
+use buckets_tools_node::text::escape::shell_word;
+use std::net::IpAddr;
+
+/// How `info` was run.
+pub(super) struct Invocation {
+    /// Those for the server, without --endpoint.
+    flags: Vec<String>,
+    /// Whether a configuration file is read, which names the node's disks.
+    has_config: bool,
+    needs_sudo: bool,
+}
+
+impl Invocation {
+    pub(super) fn of(server: &ServerArgs) -> Invocation {
+        let has_config = server.config.is_some() || installed_config().is_some();
+        // Without a configuration, the keys are usually in variables, which sudo would drop.
+        Invocation {
+            flags: server.flags(),
+            has_config,
+            needs_sudo: has_config && variable("SUDO_USER").is_some(),
+        }
+    }
+
+    /// `url`: where the server has answered.
+    pub(super) fn complete(&self, info: &ServerInfo, url: &str) -> ServerInfo {
+        let complete = |concern: &Concern| {
+            let command =
+                concern.command.as_ref().map(|command| match command.starts_with(REPLACE_COMMAND) {
+                    true => self.command(command, info, &url_for(place_of(info, concern), info, url)),
+                    false => command.clone(),
+                });
+            Concern { command, ..concern.clone() }
+        };
+        ServerInfo { attention: info.attention.iter().map(complete).collect(), ..info.clone() }
+    }
+
+    fn command(&self, command: &str, info: &ServerInfo, url: &str) -> String {
+        let command = if self.needs_sudo { command } else { command.trim_start_matches("sudo ") };
+        let mut words = vec![command.to_owned()];
+        // If the only node is stopped before the command, its other disks are all that can be asked.
+        if info.nodes.len() <= 1 && !self.has_config && info.disks().all(|disk| !disk.path.contains(',')) {
+            let disks: Vec<&str> = info.disks().map(|disk| disk.path.as_str()).collect();
+            words.push(format!("--disks {}", shell_word(&disks.join(","))));
+        }
+        words.push(format!("--endpoint {}", shell_word(url)));
+        words.extend(self.flags.iter().map(|word| shell_word(word)));
+        words.join(" ")
+    }
+}
+
+/// The node on which the command of a concern has to run; `None` if any will do.
+pub(super) fn place_of<'a>(info: &'a ServerInfo, concern: &'a Concern) -> Option<&'a str> {
+    let disk = info.disks().find(|disk| concern.disk == Some(disk.number));
+    concern.node.as_deref().or_else(|| disk?.node.as_deref())
+}
+
+/// The URL of the server for a command on `node`. On another machine, a loopback address would lead elsewhere.
+fn url_for(node: Option<&str>, info: &ServerInfo, url: &str) -> String {
+    let answering = info.nodes.iter().find(|node| node.own).map(|node| host_of(&node.name));
+    let host = host_of(url.split_once("://").map_or(url, |(_, authority)| authority));
+    match answering.zip(node.map(host_of)) {
+        Some((answering, there)) if answering != there && is_loopback(host) && !is_loopback(answering) => {
+            url.replacen(host, answering, 1)
+        }
+        _ => url.to_owned(),
+    }
+}
+
+fn host_of(authority: &str) -> &str {
+    authority.rsplit_once(':').map_or(authority, |(host, _)| host)
+}
+
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::DiskCondition;
+    use buckets_tools_node::fixture::info;
+    use buckets_tools_node::status::attention::explained;
+
+    #[test]
+    fn the_command_reaches_the_server_from_the_node_of_the_disk() {
+        let command = |disk: usize, url, needs_sudo| {
+            let mut conditions = [DiskCondition::Ok; 4];
+            conditions[disk] = DiskCondition::Missing;
+            let flags = ["--ca", "/my ca.pem"].map(str::to_owned).into();
+            let invocation = Invocation { flags, has_config: needs_sudo, needs_sudo };
+            invocation.complete(&explained(info(conditions)), url).attention.remove(0).command.unwrap()
+        };
+        assert_eq!(
+            command(1, "http://127.0.0.1:9000", false),
+            "bucketsctl disk replace /mnt/disk1 --node n2:9100 --endpoint http://n1:9000 --ca '/my ca.pem'"
+        );
+        for (disk, url) in [(0, "http://127.0.0.1:9000"), (1, "https://s3.example.com")] {
+            let command = command(disk, url, true);
+            assert!(command.starts_with("sudo ") && command.contains(url), "{command}");
+        }
+    }
+}

@@ -4,6 +4,7 @@
 
 use crate::rig::{Content, chunk, entry, holds, open, write};
 use buckets_disk::{ChunkWriteError, Disk, DiskOptions};
+use buckets_env::Env;
 use buckets_env::sim::{Simulation, sweep};
 use buckets_index::{BlockCache, IndexOptions, Position, WriteBatch};
 use buckets_ring::id::GroupId;
@@ -365,6 +366,41 @@ fn free_chunk_space_is_given_back_for_rows() {
             assert_eq!((audit.claimed_units, audit.overlapping_units), (audit.used_units, 0));
         });
     });
+}
+
+/// Files of root take more than was free for others, so that removing the reserve file frees no block.
+#[test]
+fn deleted_chunks_make_room_although_no_file_can_be_written() {
+    for is_crashed in [false, true] {
+        let (_simulation, node) = crate::rig::formatted(3);
+        let sim_disk = node.disk(crate::rig::PATH);
+        sim_disk.set_capacity(40 << 20);
+        let recover = async move |env: &Env, disk: &Disk| {
+            env.sleep(Duration::from_secs(5)).await;
+            assert!(!disk.is_short_of_space());
+            let count = fill(disk, 1000).await;
+            assert!(count > 0 && disk.check_writable().is_ok(), "{count} chunks");
+        };
+        node.run(0, |env| async move {
+            let disk = open(&env).await;
+            let count = fill(&disk, 0).await;
+            sim_disk.set_capacity(32 << 20);
+            env.sleep(Duration::from_secs(1)).await;
+            assert!(disk.is_short_of_space());
+            for object in 0..count {
+                assert!(disk.chunks().delete(chunk(object, 0)).await.unwrap());
+            }
+            match is_crashed {
+                true => env.sleep(Duration::from_secs(1)).await,
+                false => recover(&env, &disk).await,
+            }
+        });
+        node.crash();
+        if is_crashed {
+            // The disk must know its holes: a write to one would find no space.
+            node.run(0, |env| async move { recover(&env, &open(&env).await).await });
+        }
+    }
 }
 
 /// Other files take all space. The reserve file is enough for changes to go on.

@@ -2,7 +2,8 @@
 //!
 //! What must hold: whole free pages of the free map become *holes* of the files. Nothing is allocated in a hole before it has its space again:
 //! a write there might find the disk full, which would fence it. So the file `holes` names a page before it becomes a hole. It may name pages
-//! that are none any more; those of them that are free become holes again when the disk is opened.
+//! that are none any more; those of them that are free become holes again when the disk is opened. An empty file names all pages, and can be
+//! written when no block is free.
 
 use super::{Growing, Space, flush_new_space};
 use crate::chunk_entry::Extent;
@@ -30,7 +31,6 @@ impl Space {
             return;
         }
         if let Err(error) = self.write_holes().await {
-            // Perhaps there is no space for the file before the reserve file is removed.
             tracing::debug!(dir = %self.dir.display(), %error, "cannot return the space of deleted chunks to the file system yet");
             self.free.borrow_mut().fill_holes(&holes);
             return;
@@ -58,17 +58,27 @@ impl Space {
         if holes.is_empty() {
             return;
         }
-        match self.write_holes().await {
-            // Some may have got their space again before a crash.
-            Ok(()) => self.punch(&holes).await,
-            Err(error) => tracing::warn!(dir = %self.dir.display(), %error, "cannot write the list of holes"),
+        // The stored list names them already.
+        if let Err(error) = self.write_holes().await {
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot write the list of holes");
         }
+        // Some may have got their space again before a crash.
+        self.punch(&holes).await;
     }
 
     async fn write_holes(&self) -> io::Result<()> {
         let bits = self.free.borrow().hole_bits();
         let file = [&xxh3_128(&bits).to_le_bytes()[..], &bits].concat();
-        self.env.write_file_durably(&self.dir.join(HOLES_FILE), &file).await
+        let path = self.dir.join(HOLES_FILE);
+        match self.env.write_file_durably(&path, &file).await {
+            // Files of root may take more than other users can. Then only the holes themselves make room for their list.
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+            {
+                self.env.write_file_durably(&path, &[]).await
+            }
+            written => written,
+        }
     }
 
     /// Gives back the space of holes. If that fails, it is not tried again before the disk is opened the next time: each attempt would take free

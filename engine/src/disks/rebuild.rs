@@ -14,6 +14,7 @@ use crate::core::pace::Class;
 use crate::map::{DiskIndex, DiskState, PlaceMove};
 use crate::net::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
 use crate::partition::{self, PagedScan};
+use crate::stats::report::work;
 use crate::times;
 use buckets_disk::Disk;
 use buckets_env::Instant;
@@ -192,7 +193,7 @@ async fn rebuild_missing(
         if !scan.has_ended() {
             *began = core.env.now();
             let queued = enqueue_repairs(core, scan, index, Some(incoming.moving.since)).await;
-            if core.attempted("queue the chunks that move to a disk", group, queued).is_some() {
+            if core.attempted(work::QUEUE_MOVES, group, queued).is_some() {
                 listed_moves.borrow_mut().entry(index).or_default().insert(incoming.name());
             }
         }
@@ -251,9 +252,9 @@ async fn drop_moved(core: &Rc<Core>, index: DiskIndex, outgoing: &mut BTreeMap<(
             continue;
         }
         let request = |from| PartitionOp::DropMovedChunks { disk: index, place: place.place, before, from };
-        while let Some(Some(_)) =
-            core.attempted("remove moved chunks", group, scan.next_page(core, request).await)
-        {}
+        while let Some(Some(_)) = core.attempted(work::DROP_MOVED, group, scan.next_page(core, request).await)
+        {
+        }
         if scan.has_ended() {
             emptied.push(ended(&place));
         }

@@ -17,6 +17,7 @@ use crate::core::remotes::Remote;
 use crate::net::message::{PartitionOp, Refusal};
 use crate::partition::borrowing;
 use crate::partition::mirrored::{ChangedKey, changed_keys, next_changed_bucket};
+use crate::stats::report::work;
 use crate::times;
 use buckets_ring::id::{BucketId, GroupId};
 use futures::{StreamExt, stream};
@@ -28,7 +29,6 @@ use std::rc::Rc;
 const MIRRORED_AT_ONCE: usize = 16;
 /// How often a former leader asks the present one to mirror a key again.
 const ASKED_AGAIN_MAX: usize = 60;
-const WORK: &str = "mirror changes to a former server";
 
 /// The buckets that a task of this core mirrors.
 pub(super) type Busy = Rc<RefCell<BTreeSet<BucketId>>>;
@@ -42,7 +42,7 @@ pub(super) async fn start_mirroring(core: &Rc<Core>, busy: &Busy) {
             if busy.borrow_mut().insert(bucket) {
                 let (store, busy) = (Store::new(core.clone()).only(bucket), busy.clone());
                 core.spawn_part_of_step(async move {
-                    if store.core.attempted(WORK, "", mirror_bucket(&store, bucket).await).is_none() {
+                    if store.core.attempted(work::MIRROR, "", mirror_bucket(&store, bucket).await).is_none() {
                         store.core.env.sleep(times::REMOTE_INTERVAL).await;
                     }
                     busy.borrow_mut().remove(&bucket);

@@ -45,9 +45,7 @@ impl Core {
                 Ok(removal) => self.reopen_bucket(removal).await,
                 Err(error) => Err(error),
             };
-            if let Err(error) = reopened {
-                tracing::warn!(bucket = record.info.name, %error, "cannot cancel an interrupted removal of a bucket yet");
-            }
+            self.attempted("cancel the interrupted removal of a bucket", &record.info.name, reopened);
         }
     }
 
@@ -96,9 +94,12 @@ impl Core {
     pub(crate) async fn finish_settings(self: &Rc<Self>) {
         let root = self.root.state.load_full();
         for record in root.buckets.values().filter(|record| record.deleting.is_none()) {
-            if let Err(error) = self.finish_settings_of(record).await {
-                tracing::warn!(bucket = record.info.name, %error, "cannot finish a change of the bucket's settings yet");
-            }
+            let finished = self.finish_settings_of(record).await;
+            self.attempted(
+                "finish a change of the settings or snapshots of a bucket",
+                &record.info.name,
+                finished,
+            );
         }
     }
 

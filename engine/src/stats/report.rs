@@ -121,6 +121,20 @@ pub struct WaitingEvents {
     pub why: String,
 }
 
+/// The names of the background work for whose failures operators get advice of its own. Each follows "cannot".
+pub mod work {
+    /// Transitions, emptying a tier, and fetching the bodies of a live migration.
+    pub const RELOCATE: &str = "move objects to their storage class";
+    /// A change of the erasure code.
+    pub const RECODE: &str = "rewrite objects with a new erasure code";
+    /// The first step of a move between disks.
+    pub const QUEUE_MOVES: &str = "queue the chunks that move to a disk";
+    /// The last step of a move between disks.
+    pub const DROP_MOVED: &str = "remove moved chunks";
+    /// The way back of a live migration.
+    pub const MIRROR: &str = "mirror changes to a former server";
+}
+
 /// The failures of one kind of background work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]

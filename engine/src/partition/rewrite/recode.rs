@@ -12,7 +12,7 @@
 //! - No progress is recorded, because a part says itself how it is stored. Any leader goes on with what is left.
 
 use super::{check_disks, check_may_rewrite, rewrite_parts};
-use crate::api::Usage;
+use crate::api::{ObjectError, Usage};
 use crate::chunk::{Wanted, copy_part};
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
@@ -25,6 +25,7 @@ use crate::partition::scan::{decoded, next_row};
 use crate::records::manifest::{ChunkOwner, GarbageRecord, Part};
 use crate::records::rows;
 use crate::stats::counters::count;
+use crate::stats::report::work;
 use crate::times;
 use buckets_env::Instant;
 use buckets_meta::parse_sums;
@@ -54,6 +55,8 @@ struct Progress {
     known_since: Instant,
     next_pass: Instant,
     is_written: bool,
+    /// Why the last pass could not write all objects.
+    failure: Option<Refusal>,
     /// When it was logged that some objects cannot be written.
     reported: Option<Instant>,
 }
@@ -82,7 +85,7 @@ pub(crate) fn recode_parts(core: &Rc<Core>) {
                 continue;
             }
             let advanced = advance(core, *group, *code, &mut all).await;
-            core.attempted("rewrite objects with a new erasure code", group, advanced);
+            core.attempted(work::RECODE, group, advanced);
         }
     });
 }
@@ -106,6 +109,7 @@ async fn advance(
             known_since,
             next_pass: now,
             is_written: false,
+            failure: None,
             reported: None,
         };
         all.insert(group, begun);
@@ -113,7 +117,8 @@ async fn advance(
     let Some(progress) = all.get_mut(&group) else { return Ok(()) };
     if !progress.is_written {
         if core.env.now() < progress.next_pass {
-            return Ok(());
+            // The pause between two passes is no success.
+            return progress.failure.clone().map_or(Ok(()), Err);
         }
         let began = core.env.now();
         let pass = write_again(core, group, code).await;
@@ -121,6 +126,7 @@ async fn advance(
         if matches!(pass, Err(Refusal::NoSpace) | Ok(Pass { failed: 1.., .. })) {
             progress.next_pass = core.env.now().after(Pace::REPEAT.pause_after(core.env.now().since(began)));
         }
+        progress.failure = pass.as_ref().map_or_else(|refusal| Some(refusal.clone()), Pass::failure);
         let Pass { found, failed, why } = pass?;
         if let Some(refusal) = why
             && progress
@@ -132,7 +138,7 @@ async fn advance(
         }
         progress.is_written = if is_ending { found == 0 } else { failed == 0 };
         if !progress.is_written {
-            return Ok(());
+            return progress.failure.clone().map_or(Ok(()), Err);
         }
     }
     let partition = group.as_partition().unwrap_or_default();
@@ -161,6 +167,13 @@ struct Pass {
     failed: u64,
     /// Why the first of them could not.
     why: Option<Refusal>,
+}
+
+impl Pass {
+    fn failure(&self) -> Option<Refusal> {
+        let damaged = || ObjectError::Internal("the record of an object is damaged".into()).into();
+        (self.failed > 0).then(|| self.why.clone().unwrap_or_else(damaged))
+    }
 }
 
 /// Writes all parts again that have the former code.

@@ -308,6 +308,15 @@ async fn wait_until(env: &Env, what: &str, mut is_done: impl AsyncFnMut() -> boo
     }
 }
 
+/// The background work that keeps failing on any node.
+async fn failing_work(nodes: &Nodes, env: &Env) -> Vec<String> {
+    let mut failing = Vec::new();
+    for node in 0..nodes.plan.nodes {
+        failing.extend(nodes.store(env, node, 0).await.status().await.unwrap().own.failing.into_keys());
+    }
+    failing
+}
+
 /// The entries of all pages of a listing.
 async fn list_all(store: &Store, mut request: ListRequest) -> Result<Vec<ListEntry>, ObjectError> {
     let mut entries = Vec::new();

@@ -317,6 +317,23 @@ async fn stop_one_while_paused(nodes: &Nodes, env: &Env) -> (Filled, usize, Stor
     (filled, gone, nodes.store(env, needed[0], 0).await)
 }
 
+#[test]
+fn a_change_that_lacks_space_is_reported() {
+    run(0, six_nodes(), async |_, nodes, env| {
+        let store = nodes.store(&env, 0, 0).await;
+        fill(&store).await;
+        pause(&store, true).await;
+        store.change_topology(recode("4+2")).await.unwrap();
+        env.sleep(Duration::from_secs(10)).await;
+        nodes.nodes[..6].iter().for_each(|node| node.disk("/d1").leave_free(100 << 10));
+        env.sleep(Duration::from_secs(2)).await;
+        pause(&store, false).await;
+        env.sleep(Duration::from_secs(90)).await;
+        let failing = super::failing_work(nodes, &env).await;
+        assert!(failing.iter().any(|work| work == buckets_engine::report::work::RECODE), "{failing:?}");
+    });
+}
+
 /// Copies that are written without a disk would have fewer chunks for ever.
 #[test]
 fn objects_are_only_written_again_with_all_chunks() {

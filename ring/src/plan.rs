@@ -392,6 +392,7 @@ impl TopologyJson {
         {
             return Err(PlanError::OtherCode { partition, from, to });
         }
+        next.restart_unopened_partitions();
         next.remove_drained();
         next.note_emptied();
         next.end_disturbed_splits(self);

@@ -5,7 +5,7 @@
 //! - An unneeded replica is stopped first. Then its group is asked once more whether the replica is a member, and only
 //!   if not its log is removed. So no member ever loses what it has acknowledged.
 //! - A new disk starts with empty replicas, which their groups add as learners. A new group starts on one disk, and adds its
-//!   other voters in the same way.
+//!   other voters in the same way. That disk keeps its replica until the group serves requests, so that it never founds it twice.
 //! - Replicas of groups that have left the topology are removed without asking.
 
 use crate::core::Core;
@@ -112,7 +112,9 @@ pub(crate) async fn add_replicas(core: &Rc<Core>, index: DiskIndex, disk: &Disk)
             }
         }
         let is_voter = core.map.voters(group).any(|voter| voter == index);
-        let is_due = is_voter || disk.existing_replica(group).is_some();
+        // The place of a founder may have moved away before it has begun the group. No other disk would.
+        let is_founder = topology.new_group(group).is_some_and(|new| new.founder == index);
+        let is_due = is_voter || is_founder || disk.existing_replica(group).is_some();
         // A replica that was started a moment ago may have found the disk to be an old copy.
         if is_due
             && !disk.is_old_copy()
@@ -201,12 +203,12 @@ async fn update_replicas(core: &Rc<Core>, updates: &RefCell<Updates>, index: Dis
     updates.borrow_mut().failed.remove(&index);
     let mut is_done = true;
     for group in disk.groups() {
-        let is_current = core.map.topology().is_current(group);
+        let is_serving = core.map.is_serving(group);
         if core.map.has_left(group) {
             core.host.remove_replica(group, disk.uuid()).await;
             core.failures.forget(&group);
             is_done &= core.attempted("remove a replica", group, disk.remove_replica(group).await).is_some();
-        } else if is_current && !core.map.replicas(group).any(|of_group| of_group == index) {
+        } else if is_serving && !core.map.replicas(group).any(|of_group| of_group == index) {
             is_done &= remove_replica(core, index, disk, group).await;
         }
     }

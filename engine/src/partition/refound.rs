@@ -58,7 +58,7 @@ pub(crate) fn open_refounded(core: &Rc<Core>) {
         let topology = core.map.topology();
         for group in topology.groups.new.iter().map(|new| new.group) {
             if topology.is_current(group) && advance_members(core, group) {
-                core.attempted("open a partition that was lost", group, open(core, group).await);
+                core.attempted("open a new partition", group, open(core, group).await);
             }
         }
     });

@@ -1,12 +1,14 @@
 //! Adds sets with a storage class.
 //!
 //! What must hold: such a set comes with new, empty partitions, so nothing moves. They only ever move to a set of the same class, or, when its
-//! last one is removed, to sets without a class.
+//! last one is removed, to sets without a class. Until one has opened it is empty, and a change gives it a new group instead of moving it.
 
 use super::PlanError;
 use crate::coding::Coding;
+use crate::placement::voters;
 use crate::topology::{
-    LEVEL_OF_CLASSES, MemberState, NewDisk, PARTITIONS_MAX, Partition, TopologyJson, check_class_name,
+    LEVEL_OF_CLASSES, MemberState, NewDisk, NewGroup, PARTITIONS_MAX, Partition, TopologyJson,
+    check_class_name,
 };
 
 /// A set gets a partition for each disk, and at least so many: disks that are added later get a share of their places.
@@ -59,6 +61,36 @@ impl TopologyJson {
         (first as u16..end as u16)
             .for_each(|partition| self.add_group(self.group_of(partition), partition, 0));
         Ok(())
+    }
+
+    /// Gives a new group to each keyless partition that has not opened, and whose places move or whose founder is lost. A move would wait for
+    /// the former group, which may never begin.
+    pub(super) fn restart_unopened_partitions(&mut self) {
+        for new in self.groups.new.clone() {
+            let Some(number) = new.group.as_partition() else { continue };
+            if !self.is_current(new.group) || !self.is_keyless(number) {
+                continue;
+            }
+            let partition = &self.partitions[usize::from(number)];
+            let is_there = |disk: &u16| self.disk(*disk).is_some_and(|disk| !disk.is_lost);
+            let is_moving =
+                partition.former.is_some() || partition.places.iter().any(|place| place.moving.is_some());
+            if !is_moving && is_there(&new.founder) {
+                continue;
+            }
+            let voters = voters(partition.coding, number);
+            let mut disks = voters.as_slice().iter().map(|place| partition.places[usize::from(*place)].disk);
+            let Some(founder) = disks.find(is_there) else { continue };
+            let incarnation = self.next_incarnation();
+            let partition = &mut self.partitions[usize::from(number)];
+            partition.places.iter_mut().for_each(|place| place.moving = None);
+            partition.former = None;
+            partition.settled = self.generation;
+            partition.emptied = self.generation;
+            partition.incarnation = incarnation;
+            self.groups.new.retain(|other| *other != new);
+            self.groups.new.push(NewGroup { group: self.group_of(number), founder, term: new.term });
+        }
     }
 
     /// The code of the newest active set of a class.

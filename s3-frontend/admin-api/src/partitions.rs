@@ -31,7 +31,7 @@ pub struct PartitionsInfo {
     pub unavailable_share: f64,
     /// The numbers of their disks that are out of service or declared lost.
     pub missing_disks: Vec<u16>,
-    /// Partitions that were given up, and accept no requests yet.
+    /// Partitions that accept no requests yet: those that were given up, and those of a new set with a storage class.
     pub opening: u64,
     /// Whether more than half of the root group's voters are out of service. Then no partition can be used.
     #[serde(default)]

@@ -1,10 +1,10 @@
 //! A set that loses more than M disks takes only its own objects with it. Once they are given up, every key can be used again.
 
 use super::grow::key;
-use super::{list_all, list_keys, pages_of, run_nodes, wait_until, with_bucket};
+use super::{failing_work, list_all, list_keys, pages_of, run_nodes, wait_until, with_bucket};
 use crate::model::nodes::{Nodes, Plan};
 use crate::model::{BUCKET, Content, check_content, keep_versions, put_into, read};
-use buckets_engine::api::{ListRequest, ObjectError, VersionId, WriteCondition};
+use buckets_engine::api::{ListRequest, ObjectError, SettingsChange, VersionId, Versioning, WriteCondition};
 use buckets_engine::object::store::Store;
 use buckets_env::Env;
 use buckets_env::sim::{Simulation, sweep};
@@ -46,23 +46,71 @@ fn the_first_of_two_sets_can_be_lost() {
     sweep(0..1, |seed| lose_set(seed, 2, 0, 4));
 }
 
-/// Each set has two partitions, and one disk at each of four nodes. `set` loses so many `disks`.
-fn lose_set(seed: u64, sets: usize, set: u16, disks: u16) {
+/// The places of the new groups move away from their founders before these have begun.
+#[test]
+fn a_set_can_be_removed_right_after_it_got_lost_partitions() {
+    without_last_set(async |_, env, store| {
+        store.change_topology(Change::LoseDisks { disks: (8..12).collect() }).await.unwrap();
+        let groups = store.lost_partitions().await.unwrap();
+        store.change_topology(Change::RefoundPartitions { groups }).await.unwrap();
+        store.change_topology(Change::RemoveSet { set: 1 }).await.unwrap();
+        wait_until(&env, "the set is removed", async || store.topology().moves().next().is_none()).await;
+        keep_versions(&store).await;
+        write(&store, &Vec::from_iter(0..OBJECTS), 0).await;
+    });
+}
+
+#[test]
+fn a_change_of_settings_that_waits_for_a_lost_set_is_reported() {
+    without_last_set(async |nodes, env, store| {
+        let change = SettingsChange::Versioning(Versioning::Enabled);
+        assert!(store.change_settings(&store.bucket(BUCKET).await.unwrap(), change).await.is_err());
+        env.sleep(Duration::from_secs(330)).await;
+        let failing = failing_work(nodes, &env).await;
+        assert!(
+            failing.iter().any(|work| work.starts_with("finish a change of the settings")),
+            "{failing:?}"
+        );
+    });
+}
+
+/// Three sets with two partitions each, of which the last has just lost all disks.
+fn without_last_set(drive: impl AsyncFnOnce(&Nodes, Env, Store)) {
+    with_sets(0, 3, async |nodes, env, store| {
+        wait_for_root(&env, &store, 3).await;
+        nodes.nodes[..4].iter().for_each(|node| node.disk("/d3").remove());
+        env.sleep(Duration::from_secs(15)).await;
+        drive(nodes, env, store).await;
+    });
+}
+
+/// Each set has two partitions, and one disk at each of four nodes.
+fn with_sets(seed: u64, sets: usize, drive: impl AsyncFnOnce(&Nodes, Env, Store)) {
     let simulation = Simulation::new(seed);
     let plan = Plan { nodes: 4, cores: 1, disks_per_node: sets, coding: Coding::new(2, 2).unwrap() };
     let topology = plan.with_partitions(2 * sets, &mut simulation.rng());
     let nodes = Nodes::format_as(&simulation, plan, topology, 0);
     nodes.heal_after.set(None);
     run_nodes(simulation, nodes, async |_, nodes, env| {
-        let (store, all) = (with_bucket(nodes, &env).await, Vec::from_iter(0..OBJECTS));
+        let store = with_bucket(nodes, &env).await;
+        drive(nodes, env, store).await;
+    });
+}
+
+async fn wait_for_root(env: &Env, store: &Store, sets: usize) {
+    wait_until(env, "the root group is spread", async || store.topology().root_partitions().len() == sets)
+        .await;
+    // Until its new voters have its log.
+    env.sleep(Duration::from_secs(5)).await;
+}
+
+/// `set` loses so many `disks`.
+fn lose_set(seed: u64, sets: usize, set: u16, disks: u16) {
+    with_sets(seed, sets, async |nodes, env, store| {
+        let all = Vec::from_iter(0..OBJECTS);
         keep_versions(&store).await;
         write(&store, &all, 0).await;
-        wait_until(&env, "the root group is spread", async || {
-            store.topology().root_partitions().len() == sets
-        })
-        .await;
-        // Until its new voters have its log.
-        env.sleep(Duration::from_secs(5)).await;
+        wait_for_root(&env, &store, sets).await;
         // The first node has what it wrote in its cache.
         let store = nodes.store(&env, 1, 0).await;
         let groups = [2 * set, 2 * set + 1].map(GroupId::partition);

@@ -57,3 +57,20 @@ fn a_class_needs_a_name_and_the_level() {
         assert!(matches!(topology(1).after(&add_class(1, name)), Err(PlanError::ClassName(_))), "{name}");
     }
 }
+
+#[test]
+fn partitions_that_have_not_opened_get_new_groups_instead_of_moves() {
+    let added = topology(1).after(&add_class(1, "HDD")).unwrap();
+    let added = added.after(&Change::AddDisks { set: 1, disks: new_disks(1, 4..5) }).unwrap();
+    let founder = added.groups.new[0].founder;
+    for change in [
+        Change::RemoveDisks { disks: vec![founder] },
+        Change::LoseDisks { disks: vec![founder] },
+        Change::Recode { set: Some(1), coding: "2+2".parse().unwrap() },
+    ] {
+        let now = added.after(&change).unwrap();
+        assert!(now.moves().next().is_none() && now.partitions.iter().all(|of| of.former.is_none()));
+        assert!(now.has_left(added.groups.new[0].group) && now.groups.new.len() == 8, "{change:?}");
+        assert_eq!(TopologyJson::parse(&now.to_bytes()), Ok(now));
+    }
+}

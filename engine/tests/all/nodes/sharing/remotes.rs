@@ -2,6 +2,7 @@
 
 mod gateways;
 mod migration;
+mod new_class_sets;
 mod repeated_ids;
 mod slow_clients;
 

@@ -49,7 +49,7 @@ impl Store {
             Some(gateway) => {
                 self.open_through((bucket, gateway), key, version, false).await.map(|reader| reader.info)
             }
-            None => Ok(self.find(bucket, key, version, false).await?.info()),
+            None => Ok(self.shown_info(&self.find(bucket, key, version, false).await?)),
         }
     }
 
@@ -84,8 +84,14 @@ impl Store {
         Ok(ObjectReader { origin, ..self.reader(key, found)? })
     }
 
+    fn shown_info(&self, found: &Found) -> ObjectInfo {
+        let mut info = found.info();
+        partition::classes::hide_removed_class(&self.core, &mut info.headers);
+        info
+    }
+
     pub(super) fn reader(&self, key: &str, found: Found) -> Result<ObjectReader, ObjectError> {
-        let info = found.info();
+        let info = self.shown_info(&found);
         let Found { bucket, manifest, small, kept_for, .. } = found;
         let lock =
             manifest.encryption.clone().map(|sealed| (sealed, Rc::new(manifest.sealed_owner(bucket, key))));

@@ -12,6 +12,7 @@ use crate::api::{
 };
 use crate::map::{CoreId, DiskIndex, Share};
 use crate::net::message::{LayerRows, PartitionOp, ReadFrom, Refusal, Reply, Request};
+use crate::partition::classes::hide_removed_class;
 use crate::partition::inherited_id;
 use buckets_ring::id::{BucketId, UploadId};
 use buckets_ring::topology::LEVEL_OF_SPLITS;
@@ -42,10 +43,16 @@ impl Store {
                 _ => {}
             }
             let lower = self.lower_of(bucket, id)?;
-            match lower.is_empty() && self.epoch.is_none() || request.max_keys == 0 {
-                true => self.list_in((id, None), &request).await,
-                false => self.list_over(id, self.epoch, &lower, request.clone()).await,
+            let mut page = match lower.is_empty() && self.epoch.is_none() || request.max_keys == 0 {
+                true => self.list_in((id, None), &request).await?,
+                false => self.list_over(id, self.epoch, &lower, request.clone()).await?,
+            };
+            for entry in &mut page.entries {
+                if let ListEntry::Object(object) = entry {
+                    hide_removed_class(&self.core, &mut object.headers);
+                }
             }
+            Ok(page)
         };
         self.read_bucket(bucket, list).await
     }
@@ -301,6 +308,7 @@ impl Store {
         }
         let more = uploads.len() > request.max_uploads;
         uploads.truncate(request.max_uploads);
+        uploads.iter_mut().for_each(|upload| hide_removed_class(&self.core, &mut upload.headers));
         let next = uploads.last().filter(|_| more).map(|last| {
             match rolled_up(&last.key, &request.prefix, request.delimiter.as_deref()) {
                 Some(prefix) => (prefix.to_owned(), None),

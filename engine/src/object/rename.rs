@@ -128,7 +128,11 @@ impl Store {
         };
         let has_snapshots =
             self.look_at_bucket(&request.bucket, |bucket| bucket.settings.epoch() > 0) == Some(true);
-        let borrowed = match copied.is_none() && (has_snapshots || manifest.sharing.epoch > 0) {
+        // A lender that moves tells its borrowers. What is kept for a renamed object does not know the new key.
+        let mut lenders = manifest.parts().iter().filter_map(|part| Some(&part.borrowed.as_ref()?.lender));
+        let lender_may_move = lenders.any(|lender| !lender.is_single_part());
+        let must_borrow = has_snapshots || manifest.sharing.epoch > 0 || lender_may_move;
+        let borrowed = match copied.is_none() && must_borrow {
             true => {
                 let borrowed = borrow_all(core, (from.clone(), Arc::new(manifest.clone())), &to).await?;
                 // This node was so slow that the rename was given up.

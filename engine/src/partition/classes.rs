@@ -4,12 +4,16 @@
 //! - That follows from its storage class, the time, and the sets and tiers of the deployment. Whoever changes the first adds a row `C` in the same
 //!   batch, and [`super::rewrite::relocation`] does the rest.
 //! - Reads never depend on it: they follow the record.
+//! - A version that borrows is looked at when it is written, and whenever its lender has moved: the two may have different classes.
+//! - A record may keep the class of a removed tier or set, because nothing finds those without a body there. Clients see `STANDARD` instead.
 
 use super::change::Change;
-use crate::api::{CLASS_BODY_BYTES_MIN, INTELLIGENT_TIERING, LABELLED_CLASSES, RemoteId, STORAGE_CLASS};
+use crate::api::{
+    CLASS_BODY_BYTES_MIN, INTELLIGENT_TIERING, LABELLED_CLASSES, ObjectHeaders, RemoteId, STORAGE_CLASS,
+};
 use crate::chunk::homes::has_set;
 use crate::core::Core;
-use crate::records::manifest::{ChunkOwner, Manifest, Part};
+use crate::records::manifest::{ChunkOwner, Manifest, Part, SHARED_PARTS};
 use crate::records::rows::{self, Queued};
 use buckets_ring::id::BucketId;
 use buckets_ring::topology::partition_of_class_part;
@@ -51,6 +55,27 @@ pub(crate) fn class_of(version: &Manifest) -> Option<&str> {
     version.headers.iter().find(|(name, _)| name == STORAGE_CLASS).map(|(_, class)| class.as_str())
 }
 
+/// Whether the tier or the last set with this class was removed.
+pub(super) fn is_removed(core: &Core, class: &str) -> bool {
+    !LABELLED_CLASSES.contains(&class)
+        && !has_set(&core.map.topology(), class)
+        && core.known_remotes().tier(class).is_none()
+        && !core.root.state.load().is_partial
+}
+
+/// Makes the headers of a record show `STANDARD` instead of a removed class.
+pub(crate) fn hide_removed_class(core: &Core, headers: &mut ObjectHeaders) {
+    headers.retain(|(name, class)| name != STORAGE_CLASS || !is_removed(core, class));
+}
+
+/// Whether a record borrows bytes that may be in a tier or on a set with a class.
+fn may_borrow_from_class(core: &Core, version: &Manifest) -> bool {
+    let mut borrowed = version.parts().iter().filter_map(|part| part.borrowed.as_ref());
+    borrowed.any(|borrowed| borrowed.lender.bucket != SHARED_PARTS)
+        && (!core.map.topology().groups.keyless.is_empty()
+            || core.known_remotes().stores.values().any(|remote| remote.record.is_tier))
+}
+
 /// For how long an object of [`INTELLIGENT_TIERING`] stays on the disks after a read: at least, and at most. In between, reads change nothing.
 pub(crate) fn warm_ms(core: &Core) -> Option<[u64; 2]> {
     let least =
@@ -80,7 +105,8 @@ pub(super) fn schedule(
     owner: impl FnOnce() -> ChunkOwner,
 ) {
     let (class, remote) = (class_of(version), version.parts().iter().find_map(Part::remote));
-    if class.is_none() && remote.is_none() {
+    let may_be_elsewhere = remote.is_some() || may_borrow_from_class(core, version);
+    if class.is_none() && !may_be_elsewhere {
         return;
     }
     let is_there = |place: &Place| {
@@ -93,7 +119,7 @@ pub(super) fn schedule(
         Some((place, 0)) if is_there(&place) => return,
         Some((place, _)) => remote.or(place.queue()),
         // This node may not know the class yet.
-        None if remote.is_some()
+        None if may_be_elsewhere
             || class.is_some_and(|class| {
                 !LABELLED_CLASSES.contains(&class) && Place::of_class(core, class).is_none()
             }) =>

@@ -9,6 +9,7 @@
 //! - The chunks of an object stay where they are. The partition of the key for which they were written keeps them, and exactly one version
 //!   refers to them: renaming that one again passes the reference on. Whatever removes it names them in its garbage.
 //! - In a bucket that has had snapshots, the new version borrows the body instead, and counts as a copy: snapshots may need that of the former one.
+//!   So does a copy, or an object in a tier: its lender has to find the new key.
 //! - Small bodies are copied. A reference would cost each read more than it saves. The decision says whether the body was copied.
 //! - Removing the former key adds an event even if too many wait, because nobody could refuse it any more. So there must be room for it when the
 //!   rename begins.

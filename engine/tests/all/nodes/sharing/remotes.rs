@@ -1,5 +1,6 @@
 //! Storage classes and tiers, each by itself. All at once and under faults in [`super::random`].
 
+mod borrowers;
 mod gateways;
 mod migration;
 mod new_class_sets;

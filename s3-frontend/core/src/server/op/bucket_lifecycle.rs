@@ -44,15 +44,33 @@ pub(crate) async fn get_bucket_lifecycle(call: &Call<'_>) -> S3Result<Response> 
     Ok(call.document_with(head, write_lifecycle(&rules)))
 }
 
+/// Fails for a class that no set or tier has. One that the bucket's present rules name may stay: clients send all rules to change one.
+async fn check_classes(call: &Call<'_>, classes: &[&str]) -> S3Result<()> {
+    let mut unknown: BTreeSet<&str> = classes.iter().copied().collect();
+    unknown.retain(|class| !call.store.has_place_for(class));
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let text = call.allowed_store()?.document(call.bucket(), BucketDocument::Lifecycle).await?;
+    let present = text.and_then(|text| Lifecycle::of_text(&text).ok());
+    for class in present.iter().flat_map(|present| &present.rules).flat_map(classes_of) {
+        unknown.remove(class);
+    }
+    let message =
+        "The storage class of a transition must be that of a set or a tier: see `bucketsctl tier list`";
+    match unknown.first() {
+        Some(class) => {
+            Err(Code::InvalidStorageClass.with_message(message).with_detail("StorageClass", *class))
+        }
+        None => Ok(()),
+    }
+}
+
 pub(crate) async fn put_bucket_lifecycle(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
     let document = call.read_xml(body, RULES_XML_BYTES_MAX).await?;
     let mut rules = read_lifecycle(&document, call.options.compatibility)?;
     let classes: Vec<&str> = rules.rules.iter().flat_map(classes_of).collect();
-    if !classes.iter().all(|class| call.store.has_place_for(class)) {
-        let message =
-            "The storage class of a transition must be that of a set or a tier: see `bucketsctl tier list`";
-        return Err(Code::InvalidStorageClass.with_message(message));
-    }
+    check_classes(call, &classes).await?;
     // MinIO moves objects of any size.
     let moves_all = call.options.is_as_minio() && !classes.is_empty();
     let size = call.header(TRANSITION_SIZE).unwrap_or(TRANSITION_SIZES[usize::from(moves_all)]);

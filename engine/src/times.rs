@@ -299,6 +299,8 @@ pub(crate) const REMOTE_MEMORY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const REMOTE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an operator waits to learn whether a remote store answers.
 pub(crate) const REMOTE_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the removal of a tier by force waits until all partitions have given up their deletions there.
+pub(crate) const TIER_ABANDONED_WITHIN: Duration = Duration::from_secs(20);
 /// A remote store that no bucket has begun to use after this time never will be used.
 pub(crate) const REMOTE_UNUSED_AFTER: Duration = Duration::from_secs(600);
 /// The borrower of a new loan is asked for it after this time. If its record is not written by then, it never will be.

@@ -27,6 +27,7 @@ use futures::future::{join, join_all};
 use futures::{StreamExt, stream};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Stores whose state is found out at the same time.
 const ASKED_AT_ONCE: usize = 32;
@@ -206,6 +207,7 @@ impl Store {
             name: name.to_owned(),
             is_tier,
             is_draining: false,
+            is_abandoned: false,
             added_unix_ms: 0,
             address,
             sealed_keys: Vec::new(),
@@ -258,35 +260,49 @@ impl Store {
     /// Begins to bring all bodies of a tier back to the disks, or lets it take objects again.
     pub async fn drain_tier(&self, name: &str, is_draining: bool) -> Result<(), ObjectError> {
         let present = self.tier(name).await?.record;
-        self.replace_record(&present, Some(RemoteRecord { is_draining, ..RemoteRecord::clone(&present) }))
-            .await
+        self.replace_record(
+            &present,
+            Some(RemoteRecord { is_draining, is_abandoned: false, ..RemoteRecord::clone(&present) }),
+        )
+        .await
     }
 
     /// Removes a tier. Fails with `Conflict` unless it is empty.
     pub async fn remove_tier(&self, name: &str) -> Result<(), ObjectError> {
-        let tier = self.tier(name).await?;
+        self.end_tier(name, false).await
+    }
+
+    /// Removes a tier without asking its store, where the bytes of deleted objects may stay. Fails with `Conflict` while anything needs bytes there.
+    pub async fn abandon_tier(&self, name: &str) -> Result<(), ObjectError> {
+        self.end_tier(name, true).await
+    }
+
+    async fn end_tier(&self, name: &str, is_abandoned: bool) -> Result<(), ObjectError> {
+        let (env, tier) = (&self.core.env, self.tier(name).await?);
         if self.intelligent_tiering().is_some_and(|setting| setting.class == name) {
             return conflict(format!(
                 "{INTELLIGENT_TIERING} moves objects to {name}; first change that with `bucketsctl tier intelligent`"
             ));
         }
-        let check_empty = async || match self.remote_usage(tier.id()).await? {
-            RemoteUsage { bodies: 0, .. } => Ok(()),
-            RemoteUsage { bytes, .. } => conflict(format!(
-                "the tier {name} still holds data ({bytes} bytes); `bucketsctl tier empty {name}` brings it back to the disks"
-            )),
-        };
-        check_empty().await?;
-        // From then on, nothing begins to move there.
-        let draining = RemoteRecord { is_draining: true, ..RemoteRecord::clone(&tier.record) };
-        self.replace_record(&tier.record, Some(draining.clone())).await?;
-        if let Err(error) = check_empty().await {
-            return self
-                .replace_record(&draining, Some(RemoteRecord::clone(&tier.record)))
-                .await
-                .and(Err(error));
+        let usage = self.remote_usage(tier.id()).await?;
+        if usage.bytes > 0 || !is_abandoned {
+            check_empty(name, usage, is_abandoned)?;
         }
-        self.replace_record(&draining, None).await
+        // From then on, nothing begins to move there.
+        let draining = RemoteRecord { is_draining: true, is_abandoned, ..RemoteRecord::clone(&tier.record) };
+        self.replace_record(&tier.record, Some(draining.clone())).await?;
+        // Each partition gives up its rows `E` itself: one may stand for a write that is about to be committed.
+        let end = env.now().after(if is_abandoned { times::TIER_ABANDONED_WITHIN } else { Duration::ZERO });
+        let emptied = loop {
+            match self.remote_usage(tier.id()).await {
+                Ok(RemoteUsage { bodies: 1.., bytes: 0, .. }) if env.now() < end => {
+                    env.sleep(times::POLL).await
+                }
+                usage => break usage.and_then(|usage| check_empty(name, usage, is_abandoned)),
+            }
+        };
+        let as_before = RemoteRecord { is_abandoned: false, ..RemoteRecord::clone(&tier.record) };
+        self.replace_record(&draining, emptied.is_err().then_some(as_before)).await.and(emptied)
     }
 
     /// Creates a gateway bucket. Fails like [`Store::add_bucket`].
@@ -502,6 +518,26 @@ impl Store {
             }
         }
         Ok(())
+    }
+}
+
+/// Fails with what keeps a tier from being removed, and what to do about it.
+fn check_empty(name: &str, usage: RemoteUsage, is_abandoned: bool) -> Result<(), ObjectError> {
+    let force = format!("`bucketsctl tier remove {name} --force`");
+    match usage {
+        RemoteUsage { bodies: 0, .. } => Ok(()),
+        RemoteUsage { bytes: bytes @ 1.., .. } => conflict(format!(
+            "the tier {name} still holds data ({bytes} bytes); `bucketsctl tier empty {name}` brings it back to the disks; if its store is \
+             gone for good, delete the objects and snapshots that `bucketsctl verify` names, abort uploads that have copied from them, and a \
+             minute later run {force}"
+        )),
+        RemoteUsage { bodies, .. } if is_abandoned => conflict(format!(
+            "{bodies} writes or deletions in the tier {name} have not ended yet; try again; all nodes must run a version that knows {force}"
+        )),
+        RemoteUsage { bodies, .. } => conflict(format!(
+            "no object needs the tier {name}, but {bodies} bodies are still to be deleted there; `bucketsctl tier empty {name}` waits for \
+             that; if its store is gone for good, {force} leaves them behind"
+        )),
     }
 }
 

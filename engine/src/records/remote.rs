@@ -21,6 +21,9 @@ pub(crate) struct RemoteRecord {
     pub(crate) is_tier: bool,
     /// A tier that takes nothing new, and whose bodies return.
     pub(crate) is_draining: bool,
+    /// A draining tier in which nothing is deleted any more. It is only set during a removal by force. Older releases ignore it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_abandoned: bool,
     pub(crate) added_unix_ms: u64,
     /// See [`crate::api::RemoteAccess`].
     pub(crate) address: String,

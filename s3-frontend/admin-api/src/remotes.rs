@@ -111,6 +111,10 @@ pub enum RemoteChange {
     RemoveTier {
         name: String,
     },
+    /// Removes it without asking its store, where the bytes of deleted objects may stay. Refused while anything needs bytes there.
+    AbandonTier {
+        name: String,
+    },
     /// `null` turns it off.
     SetIntelligentTiering(Option<IntelligentTiering>),
     /// Creates the bucket.

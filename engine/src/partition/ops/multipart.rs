@@ -470,7 +470,7 @@ async fn upload_record(
 }
 
 /// All parts of an upload, ascending; at most 10,000.
-pub(super) async fn stored_parts(
+pub(in crate::partition) async fn stored_parts(
     core: &Rc<Core>,
     group: GroupId,
     view: &View,

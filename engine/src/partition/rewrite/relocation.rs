@@ -20,6 +20,7 @@ use crate::partition::classes::Place;
 use crate::partition::scan::{Row, read_page};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::rows::{self, Queued};
+use crate::stats::report::work;
 use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
 use bytes::Bytes;
@@ -42,7 +43,6 @@ const SMALL_BYTES_MAX: u64 = 1 << 20;
 const LOOKS_MAX: usize = 3;
 /// The parts of the records of one page that are kept in memory. Further records wait for the next round.
 const PAGE_PARTS_MAX: usize = 50_000;
-const WORK: &str = "move objects to their storage class";
 
 /// Works on the queues of the partitions that this core leads.
 pub(crate) fn relocate_bodies(core: &Rc<Core>) {
@@ -95,10 +95,20 @@ async fn due_queues(core: &Core, group: GroupId) -> Result<Vec<Option<RemoteId>>
 /// Does what is due in a queue. Returns false if the next round should wait.
 async fn work_on(core: &Rc<Core>, queue: Option<RemoteId>) -> bool {
     let remote = queue.and_then(|id| core.known_remotes().stores.get(&id).cloned());
+    if let Some(tier) = remote.as_ref().filter(|remote| remote.record.is_abandoned) {
+        for group in core.led_groups() {
+            let forgotten = erasing::erase_due(core, group, tier.id()).await;
+            core.attempted("give up the deletions in a tier", group, forgotten);
+        }
+        return false;
+    }
     if core.map.topology().throttle.paused || remote.as_ref().is_some_and(|remote| remote.keeps_failing()) {
         return false;
     }
-    let rows = Queued::due(Queued::TO_MOVE, queue, core.wall_unix_ms());
+    let is_draining = remote.as_ref().is_some_and(|remote| remote.record.is_draining);
+    // Restored objects wait in the queue for their return to the tier. They lose its class now.
+    let due_unix_ms = if is_draining { u64::MAX } else { core.wall_unix_ms() };
+    let rows = Queued::due(Queued::TO_MOVE, queue, due_unix_ms);
     let mut next: BTreeMap<GroupId, Bytes> =
         core.led_groups().into_iter().map(|group| (group, rows.start.clone())).collect();
     let mut failures = Vec::new();
@@ -126,14 +136,13 @@ async fn work_on(core: &Rc<Core>, queue: Option<RemoteId>) -> bool {
             failures.truncate(1);
         }
     }
-    let is_draining = remote.as_ref().is_some_and(|remote| remote.record.is_draining);
     if let Some(remote) = queue.filter(|_| is_draining) {
         for group in core.led_groups() {
             failures.extend(examine::ask_all_to_leave(core, group, remote).await.err());
         }
     }
     let name = remote.map_or_else(String::new, |remote| remote.record.name.clone());
-    core.attempted(WORK, name, failures.pop().map_or(Ok(()), Err)).is_some() && !is_draining
+    core.attempted(work::RELOCATE, name, failures.pop().map_or(Ok(()), Err)).is_some() && !is_draining
 }
 
 /// Fails with the first failure, after all rows had their turn.
@@ -174,6 +183,9 @@ async fn relocate_page(core: &Rc<Core>, group: GroupId, mut rows: Vec<Row>) -> R
             let moves = stream::iter(moves).map(async |bodies: Vec<Misplaced>| {
                 match bodies[0].target {
                     Place::Tier(remote) => to_tier::move_readable(core, group, remote, &bodies).await?,
+                    _ if bodies[0].owner.upload.is_some() => {
+                        to_disks::move_upload(core, group, &bodies[0]).await?
+                    }
                     _ => to_disks::move_body(core, group, &bodies[0]).await?,
                 }
                 Ok(bodies)

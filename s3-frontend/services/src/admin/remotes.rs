@@ -113,6 +113,7 @@ async fn apply(call: &Call<'_>, request: RemoteChange) -> AdminResult<()> {
         RemoteChange::EmptyTier { name } => store.drain_tier(&name, true).await?,
         RemoteChange::StopEmptyingTier { name } => store.drain_tier(&name, false).await?,
         RemoteChange::RemoveTier { name } => store.remove_tier(&name).await?,
+        RemoteChange::AbandonTier { name } => store.abandon_tier(&name).await?,
         RemoteChange::SetIntelligentTiering(setting) => {
             let setting =
                 setting.map(|IntelligentTiering { class, days }| api::IntelligentTiering { class, days });

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// For so long, the node that answers may not know yet that the tier is being emptied.
 const NEWS_DELAY_MAX: Duration = Duration::from_secs(10);
+/// How long only deletions may wait for a store that fails, before the command gives up.
+const DELETIONS_FAIL_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum TierCommand {
@@ -46,7 +48,13 @@ pub(super) enum TierCommand {
         stop: bool,
     },
     /// Remove a tier that holds no data
-    Remove(TierArgs),
+    Remove {
+        #[command(flatten)]
+        tier: TierArgs,
+        /// Do not wait for deletions in its store, which may be gone for good. It is still refused while an object needs the tier
+        #[arg(long)]
+        force: bool,
+    },
     /// Show or set where objects of the class INTELLIGENT_TIERING move when nobody reads them
     Intelligent {
         /// A tier, or the class of a set
@@ -103,6 +111,11 @@ pub(super) fn run(command: TierCommand, out: &mut Output<'_>) -> Result<Exit, Ct
         TierCommand::Empty { tier: TierArgs { name, server }, stop: false } => {
             let client = server.connect()?;
             client.change_remote(&RemoteChange::EmptyTier { name: name.clone() })?;
+            if client.info().is_ok_and(|info| info.throttle.paused) {
+                tell(format_args!(
+                    "bucketsctl: moves are paused, so data only returns after: bucketsctl job resume"
+                ));
+            }
             wait_until_empty(&client, &name)?;
             out.show(&Confirmation::Changed(&name), |out| {
                 writeln!(
@@ -111,8 +124,11 @@ pub(super) fn run(command: TierCommand, out: &mut Output<'_>) -> Result<Exit, Ct
                 )
             })
         }
-        TierCommand::Remove(TierArgs { name, server }) => {
-            server.connect()?.change_remote(&RemoteChange::RemoveTier { name: name.clone() })?;
+        TierCommand::Remove { tier: TierArgs { name, server }, force } => {
+            server.connect()?.change_remote(&match force {
+                true => RemoteChange::AbandonTier { name: name.clone() },
+                false => RemoteChange::RemoveTier { name: name.clone() },
+            })?;
             out.show(&Confirmation::Removed(&name), |out| writeln!(out, "tier {name} removed"))
         }
         TierCommand::Intelligent { class, days, off, server } => {
@@ -150,6 +166,7 @@ fn table(tiers: &[RemoteInfo]) -> Table {
 
 fn wait_until_empty(client: &AdminClient, name: &str) -> Result<(), CtlError> {
     let (start, mut bytes_at_start, mut told) = (Instant::now(), None, None);
+    let mut could_delete = start;
     loop {
         let tier = remote::list(client, RemoteKind::Tier)?.into_iter().find(|tier| tier.name == name);
         let Some(tier) = tier.filter(|tier| tier.is_being_emptied || start.elapsed() < NEWS_DELAY_MAX) else {
@@ -161,11 +178,24 @@ fn wait_until_empty(client: &AdminClient, name: &str) -> Result<(), CtlError> {
             show_progress("");
             tell(format_args!("bucketsctl: waiting for the tier {name}, which cannot be used: {cause}"));
         }
+        let has_only_deletions = tier.usage.is_some_and(|usage| usage.bodies > 0 && usage.bytes == 0);
+        if !has_only_deletions || tier.failure.is_none() {
+            could_delete = Instant::now();
+        } else if could_delete.elapsed() > DELETIONS_FAIL_MAX {
+            show_progress("");
+            return Err(CtlError::Other(format!(
+                "no object needs the tier {name}, but its store does not take the last deletions; they are tried again; if it is gone for \
+                 good: bucketsctl tier remove {name} --force"
+            )));
+        }
         told = tier.failure;
         match tier.usage {
             Some(usage) if usage.bodies == 0 => {
                 show_progress("");
                 return Ok(());
+            }
+            Some(usage) if usage.bytes == 0 => {
+                show_progress(&format!("{} bodies left to delete in {name}", usage.bodies));
             }
             Some(usage) => {
                 let moved = bytes_at_start.get_or_insert(usage.bytes).saturating_sub(usage.bytes);

@@ -1,7 +1,7 @@
 //! Deletes bodies from tiers.
 //!
 //! What must hold: a body is deleted only while its row `E` is committed, and nothing can refer to it any more. The row goes after the last
-//! piece.
+//! piece, unless the tier is abandoned.
 
 use crate::api::{ObjectError, RemoteId, RemoteRequest};
 use crate::core::Core;
@@ -23,7 +23,9 @@ const DELETED_AT_ONCE: usize = 32;
 
 /// Erases the bodies of a partition that are due. No body of it is being written to this tier meanwhile.
 pub(super) async fn erase_due(core: &Rc<Core>, group: GroupId, tier: RemoteId) -> Result<(), Refusal> {
-    let (lead, due) = (core.lead(group)?, Queued::due(Queued::TO_ERASE, Some(tier), core.wall_unix_ms()));
+    let is_abandoned = core.known_remotes().stores.get(&tier).is_some_and(|tier| tier.record.is_abandoned);
+    let due_unix_ms = if is_abandoned { u64::MAX } else { core.wall_unix_ms() };
+    let (lead, due) = (core.lead(group)?, Queued::due(Queued::TO_ERASE, Some(tier), due_unix_ms));
     if read_page(core, &lead, group, due.clone(), 1).await?.0.is_empty() {
         return Ok(());
     }
@@ -54,8 +56,8 @@ pub(super) async fn erase(
     if !core.known_remotes().stores.contains_key(&tier) {
         core.refresh_root().await?;
     }
-    // Nothing is written to a tier that was removed.
-    let remote = core.known_remotes().stores.get(&tier).cloned();
+    // Nothing is deleted in a tier that was removed or is abandoned.
+    let remote = core.known_remotes().stores.get(&tier).filter(|tier| !tier.record.is_abandoned).cloned();
     let pieces = bodies
         .iter()
         .flat_map(|(queued, bytes)| (0..bytes.div_ceil(PIECE_BYTES)).map(|number| (queued.id, number)));

@@ -8,7 +8,8 @@ use crate::core::groups::Lead;
 use crate::net::message::{PartitionOp, Refusal};
 use crate::partition::borrowing::{self, borrow_all};
 use crate::partition::change::Change;
-use crate::partition::classes::{Place, class_of, destination, enqueue, set_class};
+use crate::partition::classes::{Place, class_of, destination, enqueue, is_removed, set_class};
+use crate::partition::ops::multipart::stored_parts;
 use crate::partition::references;
 use crate::partition::rewrite::commit_copies;
 use crate::partition::scan::{Row, read_page};
@@ -28,6 +29,7 @@ const TOLD_AT_ONCE: usize = 64;
 /// A record with bytes that have to move.
 pub(super) struct Misplaced {
     pub(super) row: Row,
+    /// With an upload if that is unfinished. Then the manifest only stands for its first part.
     pub(super) owner: ChunkOwner,
     pub(super) manifest: Manifest,
     pub(super) target: Place,
@@ -38,12 +40,13 @@ pub(super) struct Misplaced {
 /// `None` if nothing is to move now.
 pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result<Option<Misplaced>, Refusal> {
     let lead = core.lead(group)?;
-    let (Some(queued), Ok(owner)) = (Queued::parse(&row.0), ChunkOwner::decode(&row.1)) else {
+    let (Some(queued), Ok(mut owner)) = (Queued::parse(&row.0), ChunkOwner::decode(&row.1)) else {
         return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
     };
+    let upload = owner.upload.take();
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
     let Some(home) = key.home(owner.version).await? else {
-        return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
+        return examine_upload(core, &lead, group, row, ChunkOwner { upload, ..owner }).await;
     };
     // A small body is fetched by its id, which would give the shadowed one.
     if home.manifest().parts().is_empty() && key.shadows_other_body(&home).await? {
@@ -75,6 +78,28 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
         }
     }
     Ok(None)
+}
+
+/// As [`examine`], for a row without a version. Parts of an unfinished upload only move if they have to leave a tier.
+async fn examine_upload(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    row: Row,
+    owner: ChunkOwner,
+) -> Result<Option<Misplaced>, Refusal> {
+    let mut parts = Vec::new();
+    if let Some((upload, _)) = owner.upload {
+        parts.extend(stored_parts(core, group, &lead.view, owner.bucket, upload).await?);
+    }
+    let mut parts: Vec<Part> = parts.into_iter().map(|record| record.part).collect();
+    parts.retain(|part| part.remote().is_some_and(|tier| is_draining(core, tier)));
+    let Some(first) = parts.first() else {
+        return replace_row(core, lead, group, &row.0, None).await.map(|()| None);
+    };
+    let manifest = Manifest::of_shared_part(owner.version, first.clone(), None);
+    let parts = parts.into_iter().map(Some).collect();
+    Ok(Some(Misplaced { row, owner, manifest, target: Place::Standard, parts }))
 }
 
 /// Where the first piece has to go that is not in its place, and the parts with pieces that have to go there.
@@ -148,9 +173,8 @@ async fn end(
     if let Some((place, until)) = later {
         enqueue(&mut change, owner, place.queue(), until);
     }
-    if class_of(seen)
-        .is_some_and(|class| core.known_remotes().tier(class).is_some_and(|tier| tier.record.is_draining))
-    {
+    let is_emptied = |class| core.known_remotes().tier(class).is_some_and(|tier| tier.record.is_draining);
+    if class_of(seen).is_some_and(|class| is_emptied(class) || is_removed(core, class)) {
         set_class(home.manifest_mut(), None);
         key.rewrite_home(&mut change, &home);
     }
@@ -220,7 +244,8 @@ async fn tell_borrowers(
         (page, next) = read_page(core, lead, group, from..end.clone(), core.limits.page_rows_max).await?;
         let mut borrowers: Vec<ChunkOwner> =
             page.iter().filter_map(|(_, loan)| Loan::decode(loan).ok()?.borrower).collect();
-        borrowers.iter_mut().for_each(|owner| owner.upload = None);
+        // One row stands for all parts of an upload.
+        borrowers.iter_mut().filter_map(|owner| owner.upload.as_mut()).for_each(|(_, number)| *number = 1);
         borrowers.dedup();
         let told = stream::iter(borrowers)
             .map(|owner| borrowing::ask(core, PartitionOp::Relocate { owner, queue, due_unix_ms }));

@@ -13,6 +13,7 @@ use crate::core::groups::Lead;
 use crate::net::message::{PartitionOp, Refusal, SmallBody};
 use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, too_many_lenders};
 use crate::partition::change::Change;
+use crate::partition::references::{self, Found};
 use crate::partition::version::{Home, Key};
 use crate::records::manifest::{Body, ChunkOwner, Extent, FormerPart, Manifest, Part};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -197,6 +198,9 @@ pub(super) async fn replace(
     moved: impl IntoIterator<Item = (&Piece, &Part)>,
 ) -> Result<Vec<Part>, Refusal> {
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    if owner.upload.is_some() {
+        return replace_in_upload(&key, change, owner, moved).await;
+    }
     // The parts of an object that is being renamed may belong to the new version already.
     let Some(mut home) = key.home(owner.version).await?.filter(|home| !home.manifest().is_being_renamed)
     else {
@@ -237,6 +241,31 @@ pub(super) async fn replace(
         change.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
     }
     Ok(used)
+}
+
+/// The same for a part of an upload, unless that was completed meanwhile. A part that borrows from a tier is one piece.
+async fn replace_in_upload(
+    key: &Key<'_>,
+    change: &mut Change,
+    owner: &ChunkOwner,
+    moved: impl IntoIterator<Item = (&Piece, &Part)>,
+) -> Result<Vec<Part>, Refusal> {
+    let Some((Piece { replaces: Replaced::Part(id, _), .. }, new)) = moved.into_iter().next() else {
+        return Ok(Vec::new());
+    };
+    let Some(mut found @ Found::OfUpload(_)) =
+        references::find(key.core, key.view, key.group, owner, *id).await?
+    else {
+        return Ok(Vec::new());
+    };
+    if found.part().body_len() != new.body_len() {
+        return Err(ObjectError::Internal("a part of an upload borrows several stored ones".into()).into());
+    }
+    let number = found.part().number;
+    let former = std::mem::replace(found.part_mut(), Part { number, ..new.clone() });
+    found.rewrite(change, key, owner);
+    change.add_replaced_parts(ObjectId::from_random(key.core.env.random_id()), owner.version, vec![former]);
+    Ok(vec![new.clone()])
 }
 
 /// Puts a part before the one at `at`, which gets shorter by as much. Returns that one if nothing is left of it.

@@ -15,7 +15,7 @@ use crate::partition::change::Change;
 use crate::partition::classes::Place;
 use crate::partition::references;
 use crate::partition::rewrite::{check_disks, commit_copies, leave_at};
-use crate::records::manifest::{Extent, Part, RemoteForm};
+use crate::records::manifest::{ChunkOwner, Extent, Manifest, Part, RemoteForm};
 use crate::records::packages;
 use crate::stats::counters::count;
 use crate::times;
@@ -60,6 +60,22 @@ pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced)
         }
     }
     commit(core, group, body, written).await.map(drop)
+}
+
+/// The same for the parts of an unfinished upload, each of which has a record of its own.
+pub(super) async fn move_upload(core: &Rc<Core>, group: GroupId, body: &Misplaced) -> Result<(), Refusal> {
+    for part in body.parts.iter().flatten() {
+        let upload = body.owner.upload.map(|(upload, _)| (upload, part.number));
+        let of_part = Misplaced {
+            row: body.row.clone(),
+            owner: ChunkOwner { upload, ..body.owner.clone() },
+            manifest: Manifest::of_shared_part(body.owner.version, part.clone(), None),
+            target: body.target.clone(),
+            parts: vec![Some(part.clone())],
+        };
+        move_body(core, group, &of_part).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether the record still had all these pieces.

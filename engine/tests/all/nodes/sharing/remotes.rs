@@ -4,6 +4,7 @@ mod borrowers;
 mod gateways;
 mod migration;
 mod new_class_sets;
+mod removal;
 mod repeated_ids;
 mod slow_clients;
 

@@ -137,7 +137,11 @@ pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>, name: &s
 
 /// Also with `force`, a tier that holds data stays.
 pub(super) async fn remove(call: &Call<'_>, name: &str) -> MinioResult {
-    make(call, RemoteChange::RemoveTier { name: name.to_owned() }).await
+    let name = name.to_owned();
+    match call.query("force") {
+        Some("true") => make(call, RemoteChange::AbandonTier { name }).await,
+        _ => make(call, RemoteChange::RemoveTier { name }).await,
+    }
 }
 
 pub(super) async fn list(call: &Call<'_>) -> MinioResult {

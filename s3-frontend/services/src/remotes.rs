@@ -55,32 +55,78 @@ pub(super) async fn list_in_time(store: &Store) -> Vec<RemoteInfo> {
 
 /// Adds the stores to the state of the deployment. Whoever may see that need not be allowed to see their locations.
 pub(super) fn with_remotes(mut info: ServerInfo, remotes: Vec<RemoteInfo>) -> ServerInfo {
+    let is_paused = info.throttle.paused;
+    let concern = |remote| of_failure(remote).or_else(|| of_leaving_bodies(remote, is_paused));
     info.attention.extend(remotes.iter().filter_map(concern));
     info.attention.sort_by_key(|concern| concern.severity);
     info.remotes = remotes.into_iter().map(|remote| RemoteInfo { location: None, ..remote }).collect();
     info
 }
 
-fn concern(RemoteInfo { name, kind, failure, usage, .. }: &RemoteInfo) -> Option<Concern> {
+/// A store that cannot be used.
+fn of_failure(RemoteInfo { name, kind, failure, usage, .. }: &RemoteInfo) -> Option<Concern> {
     let cause = failure.as_ref()?;
-    let (severity, what, effect) = match kind {
-        RemoteKind::Tier if usage.is_some_and(|usage| usage.bodies == 0) => {
-            (Severity::Warning, "the tier", "no objects move there")
+    let remove_tier = format!("bucketsctl tier remove {name} --force");
+    let (severity, what, effect, if_gone) = match kind {
+        RemoteKind::Tier if usage.is_some_and(|usage| usage.bytes == 0) => {
+            (Severity::Warning, "the tier", "no objects move there, and deletions there wait", remove_tier)
         }
-        RemoteKind::Tier => (Severity::Critical, "the tier", "objects that are there cannot be read"),
+        RemoteKind::Tier => (
+            Severity::Critical,
+            "the tier",
+            "objects that are there cannot be read, nor brought back",
+            format!("delete what `bucketsctl verify` names, then run `{remove_tier}`"),
+        ),
         RemoteKind::Migration => (
             Severity::Critical,
             "the former server of the bucket",
             "what has not been copied yet cannot be read",
+            "repeat `bucketsctl migrate --live` with --finish --ignore-problems, then delete what `bucketsctl verify` names".to_owned(),
         ),
         RemoteKind::Gateway | RemoteKind::Unknown => (
             Severity::Critical,
             "the remote store of the bucket",
             "requests that its cache cannot answer fail",
+            format!("bucketsctl gateway remove {name}"),
         ),
     };
-    let (title, detail) = (format!("{what} {name} cannot be used"), format!("{effect}; the cause: {cause}"));
+    let title = format!("{what} {name} cannot be used");
+    let detail = format!("{effect}; the cause: {cause}; if it is gone for good: {if_gone}");
     Some(Concern { severity, title, detail, command: None, node: None, disk: None, is_job: false })
+}
+
+/// A store that answers, and whose bodies have yet to come to the disks. `is_paused`: whether moves are.
+fn of_leaving_bodies(remote: &RemoteInfo, is_paused: bool) -> Option<Concern> {
+    let name = &remote.name;
+    let RemoteUsage { bodies, bytes, .. } = remote.usage.filter(|usage| usage.bodies > 0)?;
+    let operation = match remote.kind {
+        RemoteKind::Tier if remote.is_being_emptied => format!("emptying the tier {name}"),
+        RemoteKind::Migration => format!("the migration of the bucket {name}"),
+        _ => return None,
+    };
+    let (severity, state, detail, command) = match (is_paused, remote.kind, bytes) {
+        (true, ..) => {
+            let detail = format!("{bodies} bodies wait until moves are resumed");
+            (Severity::Warning, "is paused", detail, Some("bucketsctl job resume".to_owned()))
+        }
+        // Its job says what it waits for.
+        (_, RemoteKind::Migration, _) => return None,
+        (.., 0) => {
+            let detail = format!(
+                "{bodies} bodies are left to delete there, after an interrupted write for up to an hour; to leave them behind: bucketsctl tier \
+                 remove {name} --force"
+            );
+            (Severity::Note, "waits for deletions", detail, None)
+        }
+        _ => {
+            let detail = format!(
+                "{bytes} bytes have yet to return to the disks; to end that: bucketsctl tier empty {name} --stop"
+            );
+            (Severity::Note, "is under way", detail, None)
+        }
+    };
+    let title = format!("{operation} {state}");
+    Some(Concern { severity, title, detail, command, node: None, disk: None, is_job: false })
 }
 
 type Gauge = (&'static str, &'static str, fn(&RemoteInfo) -> Option<u64>);

@@ -50,7 +50,9 @@ fn concerns(site: &OtherSite) -> Vec<Concern> {
     });
     if let Some(seconds) = site.away_seconds.filter(|seconds| *seconds >= NORMAL_SECONDS) {
         let cause = problems.map_or_else(String::new, |cause| format!("; the cause: {cause}"));
-        let detail = format!("writes continue here, and it catches up when it is back{cause}");
+        let detail = format!(
+            "writes continue here, and it catches up when it is back{cause}; if it is gone for good: bucketsctl site remove {name}"
+        );
         return vec![warning(format!("the site {name} has not answered for {}", span(seconds)), detail)];
     }
     if site.behind_seconds >= NORMAL_SECONDS {

@@ -7,7 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from bucketsd import BINARIES, Bucketsd, clean_environment, free_port
+from bucketsd import BINARIES, Bucketsd, clean_environment, free_port, wait_until
 from deployment import Deployment
 from test_replication import rules
 from wire import Wire
@@ -94,6 +94,29 @@ def test_ctrl_c_also_ends_the_work_of_the_deployment(server, s3, bucket):
         shown, _ = replication.communicate(timeout=60)
     assert replication.returncode == 1 and shown.endswith("; the job was cancelled\n"), shown
     assert job()["state"] == "cancelled"
+
+
+def test_info_names_a_job_that_is_paused(server, s3, bucket):
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=bucket, Key="key", Body=b"x")
+    s3.put_bucket_replication(Bucket=bucket, ReplicationConfiguration=rules(target="backup"))
+    job = json.loads(server.control("batch", "replicate", bucket, "--detach", "--json", check=True).stdout)["id"]
+    server.control("job", "pause", job, check=True)
+    shown = server.control("info").stdout
+    assert f"the batch job {job} is paused" in shown and f"bucketsctl job resume {job}" in shown, shown
+    server.control("job", "cancel", job, check=True)
+    assert job not in server.control("info").stdout
+
+
+@pytest.mark.long
+def test_info_says_what_a_job_waits_for(server, s3, bucket):
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=bucket, Key="key", Body=b"x")
+    s3.put_bucket_replication(Bucket=bucket, ReplicationConfiguration=rules(target="backup"))
+    job = json.loads(server.control("batch", "replicate", bucket, "--detach", "--json", check=True).stdout)["id"]
+    expected = f"the batch job {job} waits: the replication target does not answer; to end it: bucketsctl job cancel {job}"
+    wait_until(lambda: expected in server.control("info").stdout, 120, lambda: job_of(server, job))
+    server.control("job", "cancel", job, check=True)
 
 
 def test_copies_never_replace_what_is_to_be_moved(server, s3, bucket):

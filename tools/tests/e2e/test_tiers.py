@@ -17,7 +17,7 @@ from playwright.sync_api import expect, sync_playwright
 
 import clouds
 from bodies import KIB, MIB, assert_same, body
-from bucketsd import Bucketsd, clean_environment, free_port, run, wait_until
+from bucketsd import BINARIES, Bucketsd, clean_environment, free_port, run, wait_until
 from conftest import new_bucket
 from deployment import Deployment
 from errors import refused
@@ -263,6 +263,42 @@ def test_a_tier_is_emptied_before_it_is_removed(tier):
     assert tier.state() is None
     for key, data in bodies.items():
         assert_same(tier.read(key), data)
+
+
+def test_rules_that_name_a_removed_tier_can_be_edited(tier):
+    s3, transitions = tier.s3, [{"Days": 30, "StorageClass": tier.name}]
+    set_rule(s3, tier.bucket, Transitions=transitions)
+    s3.put_object(Bucket=tier.bucket, Key="empty", Body=b"", StorageClass=tier.name)
+    tier.node.control("tier", "remove", tier.name, check=True)
+    assert "StorageClass" not in tier.head("empty")
+    set_rule(s3, tier.bucket, Transitions=transitions, Expiration={"Days": 90})
+    with refused(400, "InvalidStorageClass"):
+        set_rule(s3, new_bucket(s3), Transitions=transitions)
+
+
+@pytest.mark.long
+def test_info_says_how_to_get_rid_of_a_tier():
+    with new_node() as node, new_remote() as remote:
+        tier = Tier(node.start(), remote.start()).add()
+        tier.put("cold", LARGE[:MIB])
+        node.control("job", "pause", check=True)
+        root = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
+        empty = [BINARIES / "bucketsctl", "tier", "empty", tier.name, "--endpoint", node.endpoint]
+        emptying = subprocess.Popen(empty, env={**clean_environment(), **root})
+        try:
+            wait_until(lambda: f"emptying the tier {tier.name} is paused" in node.control("info").stdout)
+        finally:
+            emptying.kill()
+            emptying.wait()
+        remote.kill()
+        node.control("job", "resume", check=True)
+        assert "still holds data" in error_of(node, "tier", "remove", tier.name, "--force")
+        tier.s3.delete_object(Bucket=tier.bucket, Key="cold")
+        command = f"bucketsctl tier remove {tier.name} --force"
+        assert command in error_of(node, "tier", "empty", tier.name)
+        assert command in node.control("info").stdout
+        node.control(*command.split()[1:], check=True)
+        assert tier.state() is None
 
 
 @pytest.mark.long

@@ -8,6 +8,7 @@ mod definitions;
 mod deployment;
 mod identities;
 pub(super) mod identity_change;
+mod job_reports;
 mod limits;
 mod lost_partitions;
 mod measurements;
@@ -180,7 +181,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             check(Action::ServerInfo)?;
             let info = call.node_admin.info(age_max(call));
             let (info, remotes, sites) = join3(info, list_in_time(&call.store), other_sites(call)).await;
-            to_json(&with_sites(with_remotes(info?, remotes), sites))
+            to_json(&job_reports::with_jobs(call, with_sites(with_remotes(info?, remotes), sites)).await)
         }
         (Method::Get, ACTIVITY_PATH) => {
             check(Action::ServerInfo)?;

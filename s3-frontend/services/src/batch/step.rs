@@ -3,7 +3,7 @@
 use super::job::{Job, is_temporary};
 use super::objects::Found;
 use super::progress::{Progress, describe};
-use buckets_admin_api::{BatchOutcome, Objects};
+use buckets_admin_api::{BatchAction, BatchOutcome, Objects};
 use buckets_engine::api::Created;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
@@ -45,13 +45,18 @@ impl Job<'_> {
             None => self.record.position.clone(),
         };
         let worked = env.now().since(started);
+        let is_held_up = !is_complete && outcomes.is_empty() && (self.goes_on)();
+        let waits_for = is_held_up.then(|| match self.task().action {
+            BatchAction::Replicate {} => "the replication target does not answer".to_owned(),
+            _ => "the next object cannot be used at present".to_owned(),
+        });
         let mut progress = Progress {
             position,
             is_last: is_last && is_complete,
             outcomes,
             worked,
             failure: None,
-            waits_for: None,
+            waits_for,
         };
         let mut reported = self.report(&progress).await;
         for _ in 1..REPORTS_MAX {

@@ -2,13 +2,15 @@
 //!
 //! Invariant: everything follows from the other fields of [`ServerInfo`]. No I/O.
 
+use crate::status::concern::{concern, count};
+use crate::status::stalled_work;
 use crate::status::stop_check::stop_check;
 use crate::text::age::duration;
 use crate::text::escape::shell_word;
 use crate::text::size::ByteSize;
 use buckets_admin_api::{
-    AfterLoss, Concern, DiskCondition, DiskInfo, DrainState, FailingWork, FullnessInfo, HealDelay,
-    LateTarget, NodeCondition, NodeInfo, ServerInfo, SetInfo, Severity, StopCheck, Verdict,
+    AfterLoss, Concern, DiskCondition, DiskInfo, DrainState, FullnessInfo, HealDelay, LateTarget,
+    NodeCondition, NodeInfo, ServerInfo, SetInfo, Severity, StopCheck, Verdict,
 };
 use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, LEVEL_OF_SPLITS};
 use std::collections::BTreeSet;
@@ -116,11 +118,11 @@ fn concerns(info: &ServerInfo) -> Vec<Concern> {
     found.extend(of_damage(info));
     found.extend(of_space(info));
     found.extend(of_repairs(info));
-    found.extend(of_moves(info));
+    found.extend(stalled_work::of_jobs(info));
     found.extend(of_key_service(info));
     found.extend(of_dropped_events(info));
     found.extend(info.late_targets.iter().map(of_target));
-    found.extend(info.failing_work.iter().map(of_failing_work));
+    found.extend(info.failing_work.iter().map(|failing| stalled_work::of_failing_work(info, failing)));
     if info.can_finish_upgrade {
         let detail = "all nodes run the new version; when everything works, finish the upgrade; after that, you cannot go back";
         let command = Some("bucketsctl upgrade finish".to_owned());
@@ -128,16 +130,6 @@ fn concerns(info: &ServerInfo) -> Vec<Concern> {
     }
     found.sort_by_key(|concern| concern.severity);
     found
-}
-
-fn concern(severity: Severity, title: impl Into<String>, detail: impl Into<String>) -> Concern {
-    let (title, detail) = (title.into(), detail.into());
-    Concern { severity, title, detail, command: None, node: None, disk: None, is_job: false }
-}
-
-/// `1 disk`, `3 disks`.
-fn count(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn of_set(info: &ServerInfo, set: &SetInfo) -> Vec<Concern> {
@@ -270,7 +262,12 @@ fn of_node(info: &ServerInfo, node: &NodeInfo) -> Vec<Concern> {
         let check = stop_check(info, node);
         let is_drained = check.drain == DrainState::Drained;
         let what = if is_drained { "is drained" } else { "is being drained" };
-        found.push(about(Severity::Note, what, drain_advice(check), None));
+        let undrain = if is_drained {
+            String::new()
+        } else {
+            format!("; to end the drain: bucketsctl node undrain {name}")
+        };
+        found.push(about(Severity::Note, what, drain_advice(check) + &undrain, None));
     }
     if node.slow {
         let detail = "it responds much later than the others, so it leads no partitions; check its disks and its network";
@@ -457,8 +454,8 @@ fn of_space(info: &ServerInfo) -> Option<Concern> {
 fn of_repairs(info: &ServerInfo) -> Vec<Concern> {
     let mut found = Vec::new();
     if !info.unreadable.is_empty() {
-        let detail =
-            "bring back the disks that have their chunks; if instead their records are damaged, delete them";
+        let detail = "bring back the disks that have their chunks; if instead their records are damaged, delete them; moves and changes of the \
+                      erasure code may wait for them; `bucketsctl verify` names all";
         found.push(concern(Severity::Critical, "some objects cannot be repaired", detail));
     }
     let lacking = info.repairs.map_or(0, |repairs| repairs.parts_lacking());
@@ -470,40 +467,6 @@ fn of_repairs(info: &ServerInfo) -> Vec<Concern> {
     found.into_iter().map(|concern| Concern { is_job: true, ..concern }).collect()
 }
 
-fn of_moves(info: &ServerInfo) -> Vec<Concern> {
-    let job =
-        |title: &str, detail: String| Concern { is_job: true, ..concern(Severity::Warning, title, detail) };
-    let paused = |title: &str, detail: &str| Concern {
-        command: Some("bucketsctl job resume".to_owned()),
-        ..job(title, detail.to_owned())
-    };
-    let bring_back = |disks: &[String]| format!("bring back {}", disks.join(", "));
-    let mut found = Vec::new();
-    if !info.recoded.is_empty() {
-        if !info.recoding_waits_for.is_empty() {
-            let title = "the change of the erasure code waits for disks out of service";
-            found.push(job(title, bring_back(&info.recoding_waits_for)));
-        }
-        if info.throttle.paused {
-            let detail = "objects keep their old code until moves are resumed";
-            found.push(paused("the change of the erasure code is paused", detail));
-        }
-    }
-    if info.moves > 0 && info.throttle.paused {
-        let detail = "disks that are being added or removed wait until moves are resumed";
-        found.push(paused("moves between disks are paused", detail));
-    } else if !info.moves_lack_space_on.is_empty() {
-        let full = info.moves_lack_space_on.join(", ");
-        let detail = format!("there is none on {full}; delete objects or add disks");
-        found.push(job("moves between disks wait for space", detail));
-    } else if !info.moves_wait_for.is_empty() {
-        let title = "moves between disks wait for disks out of service";
-        found.push(job(title, bring_back(&info.moves_wait_for)));
-    }
-    found
-}
-
-/// Events that wait for a target that is away.
 fn of_key_service(info: &ServerInfo) -> Option<Concern> {
     let first = info.key_service_failures.first()?;
     let nodes: Vec<&str> = info.key_service_failures.iter().map(|failure| failure.node.as_str()).collect();
@@ -523,6 +486,7 @@ fn of_dropped_events(info: &ServerInfo) -> Option<Concern> {
     (info.events_dropped > 0).then(|| Concern { command, ..concern(Severity::Note, title, detail) })
 }
 
+/// Events that wait for a target that is away.
 fn of_target(LateTarget { name, waiting, oldest_seconds, why }: &LateTarget) -> Concern {
     let target = match name.as_str() {
         "" => "targets that are not known yet".to_owned(),
@@ -532,17 +496,6 @@ fn of_target(LateTarget { name, waiting, oldest_seconds, why }: &LateTarget) -> 
     let why = why.as_ref().map(|why| format!(": {}", why.escape_debug())).unwrap_or_default();
     let detail = format!("the oldest has been waiting for {}{why}", duration(*oldest_seconds));
     concern(Severity::Warning, format!("{} {wait} for {target}", count(*waiting, "event")), detail)
-}
-
-fn of_failing_work(FailingWork { work, subjects, subject, node, seconds, error }: &FailingWork) -> Concern {
-    let subjects = match (subject.as_str(), subjects.saturating_sub(1)) {
-        ("", _) => String::new(),
-        (subject, 0) => format!(" ({subject})"),
-        (subject, more) => format!(" ({subject} and {more} more)"),
-    };
-    let node = if node.is_empty() { String::new() } else { format!(" on node {node}") };
-    let detail = format!("it has been failing{node} for {}, and is tried again: {error}", duration(*seconds));
-    concern(Severity::Warning, format!("background work cannot {work}{subjects}"), detail)
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
 //! What a node answers to operators: its state, what needs attention, and metrics.
 
 pub mod attention;
+mod concern;
 mod free_space;
 pub(crate) mod last_answer;
 pub(crate) mod metrics;
 pub(crate) mod node_admin;
 pub(crate) mod partitions;
 pub(crate) mod server_info;
+mod stalled_work;
 pub(crate) mod stop_check;
 pub(crate) mod workers;

@@ -1,0 +1,94 @@
+//! What `info` says about batch jobs and live migrations that make no progress.
+//!
+//! What must hold: the causes may name buckets and keys, so a caller sees only those of the jobs that it may list.
+
+use super::batch_jobs;
+use crate::batch::migration::job_id;
+use buckets_admin_api::{BatchAction, BatchJob, BatchState, Concern, ServerInfo, Severity};
+use buckets_s3_core::server::call::Call;
+
+/// Adds the jobs that wait to the state of the deployment.
+pub(super) async fn with_jobs(call: &Call<'_>, mut info: ServerInfo) -> ServerInfo {
+    for job in batch_jobs::list_allowed(call).await.unwrap_or_default() {
+        let bucket = call.store.cached_bucket(&job.task.objects.bucket);
+        let origin = bucket.and_then(|bucket| bucket.settings.origin());
+        info.attention.extend(concern(&job, origin.is_some_and(|origin| job_id(origin) == job.id)));
+    }
+    info.attention.sort_by_key(|concern| concern.severity);
+    info
+}
+
+/// `is_needed`: its bucket is being migrated, and waits for it also if it has failed or was cancelled.
+fn concern(job: &BatchJob, is_needed: bool) -> Option<Concern> {
+    let id = &job.id;
+    let (name, give_up) = match job.task.action {
+        BatchAction::Migrate {} => (
+            format!("the migration of the bucket {}", job.task.objects.bucket),
+            "to give up what is left, repeat `bucketsctl migrate --live` with --finish --ignore-problems"
+                .to_owned(),
+        ),
+        _ => (format!("the batch job {id}"), format!("to end it: bucketsctl job cancel {id}")),
+    };
+    let why = job.why.as_ref().map_or_else(String::new, |why| format!("{}; ", why.trim_end_matches('.')));
+    let (show, resume) = (format!("bucketsctl job show {id}"), format!("bucketsctl job resume {id}"));
+    let (severity, state, detail, command) = match job.state {
+        BatchState::Running if job.why.is_some() => (Severity::Warning, "waits", why + &give_up, show),
+        BatchState::Paused => {
+            (Severity::Note, "is paused", format!("it goes on when it is resumed; {give_up}"), resume)
+        }
+        BatchState::Failed if is_needed => (Severity::Warning, "has stopped", why + &give_up, resume),
+        BatchState::Cancelled if is_needed => {
+            let detail = format!(
+                "the bucket still needs its former server; to go on, repeat `bucketsctl migrate --live`; {give_up}"
+            );
+            (Severity::Warning, "was cancelled", detail, show)
+        }
+        _ => return None,
+    };
+    let title = format!("{name} {state}");
+    Some(Concern { severity, title, detail, command: Some(command), node: None, disk: None, is_job: true })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use buckets_admin_api::{BatchTask, Objects};
+
+    fn migration(state: BatchState, why: Option<&str>) -> BatchJob {
+        let objects = Objects { bucket: "photos".to_owned(), prefix: String::new() };
+        let action = BatchAction::Migrate {};
+        BatchJob {
+            id: "0a".to_owned(),
+            task: BatchTask { action, objects, keys: None, report: None, dry_run: false, parallel: 1 },
+            started_by: String::new(),
+            started_unix_ms: 0,
+            ended_unix_ms: None,
+            state,
+            why: why.map(str::to_owned),
+            done: 0,
+            skipped: 0,
+            failed: 0,
+            missing: 0,
+            expected: None,
+            worked_ms: 0,
+            problems: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_migration_is_named_while_its_bucket_waits_for_a_job_that_does_not_work() {
+        use BatchState::{Cancelled, Done, Failed, Paused, Running};
+        for (state, why) in
+            [(Running, Some("it is away")), (Paused, None), (Failed, Some("2 keys")), (Cancelled, None)]
+        {
+            let detail = concern(&migration(state, why), true).unwrap().detail;
+            assert!(
+                detail.starts_with(why.unwrap_or_default()) && detail.ends_with("--ignore-problems"),
+                "{detail}"
+            );
+        }
+        for (state, is_needed) in [(Running, true), (Done, true), (Failed, false), (Cancelled, false)] {
+            assert_eq!(concern(&migration(state, None), is_needed), None);
+        }
+    }
+}

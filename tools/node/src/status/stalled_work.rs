@@ -1,0 +1,234 @@
+//! Says what long operations on disks and partitions wait for, and which command ends that.
+//!
+//! What must hold: a command that gives up data or reverts a change is part of the text, after its condition. [`Concern::command`] is safe to run
+//! without reading that. No I/O.
+
+use crate::status::concern::{concern, count};
+use crate::text::age::duration;
+use buckets_admin_api::{
+    Concern, DiskInfo, FailingWork, FullnessInfo, ScrubState, ServerInfo, SetInfo, Severity,
+};
+use buckets_engine::report::work;
+
+const ADD_SPACE: &str = "delete objects, or add disks: bucketsctl disk add";
+const REVERT_MOVES: &str = "to revert the change: bucketsctl job cancel";
+
+/// The operations that make no progress.
+pub(super) fn of_jobs(info: &ServerInfo) -> Vec<Concern> {
+    let mut found = of_recoding(info);
+    found.extend(of_moves(info));
+    found.extend(of_splits(info));
+    found.extend(of_waiting_disks(info));
+    found.extend(of_new_partitions(info));
+    found.extend(of_scrubs(info));
+    found
+}
+
+fn waits(title: impl Into<String>, detail: impl Into<String>) -> Concern {
+    Concern { is_job: true, ..concern(Severity::Warning, title, detail) }
+}
+
+fn paused(title: &str, detail: &str) -> Concern {
+    Concern { command: Some("bucketsctl job resume".to_owned()), ..waits(title, detail) }
+}
+
+fn bring_back(disks: &[String]) -> String {
+    format!("bring back {}, or replace what is lost for good: bucketsctl disk replace", disks.join(", "))
+}
+
+fn endpoints<'a>(disks: impl Iterator<Item = &'a DiskInfo>) -> Vec<String> {
+    disks.map(|disk| disk.endpoint.clone()).collect()
+}
+
+/// Disks out of service whose places no others take over yet.
+fn missing<'a>(disks: impl Iterator<Item = &'a DiskInfo>) -> Vec<String> {
+    endpoints(disks.filter(|disk| !disk.lost && !disk.condition.is_in_service()))
+}
+
+/// Lost disks that keep places until they are replaced.
+fn to_replace(info: &ServerInfo) -> Vec<String> {
+    endpoints(info.sets.iter().flat_map(SetInfo::lost_disks_to_replace))
+}
+
+fn revert_recoding(info: &ServerInfo) -> Option<String> {
+    let first = info.recoded.first()?;
+    Some(format!("to return to the old code: bucketsctl set recode {} --set {}", first.from, first.set))
+}
+
+fn of_recoding(info: &ServerInfo) -> Vec<Concern> {
+    let Some(revert) = revert_recoding(info) else { return Vec::new() };
+    let mut found = Vec::new();
+    if !info.recoding_waits_for.is_empty() {
+        let title = "the change of the erasure code waits for disks out of service";
+        found.push(waits(title, format!("{}; {revert}", bring_back(&info.recoding_waits_for))));
+    }
+    if info.throttle.paused {
+        let detail = "objects keep their old code until moves are resumed";
+        found.push(paused("the change of the erasure code is paused", detail));
+    }
+    found
+}
+
+fn of_moves(info: &ServerInfo) -> Option<Concern> {
+    if info.moves > 0 && info.throttle.paused {
+        let detail = "disks that are being added or removed wait until moves are resumed";
+        return Some(paused("moves between disks are paused", detail));
+    }
+    if !info.moves_lack_space_on.is_empty() {
+        let full = info.moves_lack_space_on.join(", ");
+        let detail = format!("there is none on {full}; {ADD_SPACE}; {REVERT_MOVES}");
+        return Some(waits("moves between disks wait for space", detail));
+    }
+    if !info.moves_wait_for.is_empty() {
+        let detail = format!("{}; {REVERT_MOVES}", bring_back(&info.moves_wait_for));
+        return Some(waits("moves between disks wait for disks out of service", detail));
+    }
+    let time = info.moves_wait_until.as_ref().filter(|_| info.moves > 0)?;
+    let detail = "they only make disks evenly full, and follow a schedule; to move at any time: bucketsctl rebalance schedule always";
+    Some(Concern {
+        severity: Severity::Note,
+        ..waits(format!("moves between disks wait until {time} (UTC)"), detail)
+    })
+}
+
+fn of_splits(info: &ServerInfo) -> Option<Concern> {
+    info.partitions.as_ref().filter(|partitions| partitions.splits_left > 0)?;
+    // These come first, and say themselves what they wait for.
+    if info.moves > 0 || !info.recoded.is_empty() {
+        return None;
+    }
+    let sets = || info.sets.iter().filter(|set| set.class.is_none());
+    let disks = || sets().flat_map(|set| &set.disks);
+    let away = [missing(disks()), to_replace(info)].concat();
+    if !away.is_empty() {
+        return Some(waits("splits of partitions wait for disks out of service", bring_back(&away)));
+    }
+    let is_full =
+        info.sets.iter().any(|set| set.full) || disks().any(|disk| disk.fullness == FullnessInfo::Full);
+    is_full.then(|| waits("splits of partitions wait for space", ADD_SPACE))
+}
+
+fn of_waiting_disks(info: &ServerInfo) -> Option<Concern> {
+    if info.waiting_disks == 0 || info.moves > 0 || !info.recoded.is_empty() || info.is_splitting() {
+        return None;
+    }
+    let away = [missing(info.disks()), to_replace(info)].concat();
+    let detail = format!("{}; if a node with new disks was never started, start it", bring_back(&away));
+    (!away.is_empty()).then(|| waits("new disks get no share while disks are out of service", detail))
+}
+
+fn of_new_partitions(info: &ServerInfo) -> Option<Concern> {
+    let opening = info.partitions.as_ref().map_or(0, |partitions| partitions.opening);
+    let away = missing(info.disks());
+    let title = format!("{} cannot open while disks are out of service", count(opening, "new partition"));
+    let detail = format!("{}; to give up a new set with a class: bucketsctl set remove", bring_back(&away));
+    (opening > 0 && !away.is_empty()).then(|| waits(title, detail))
+}
+
+fn of_scrubs(info: &ServerInfo) -> Option<Concern> {
+    let is_paused = info.disks().filter_map(|disk| disk.scrub).any(|scrub| scrub.state == ScrubState::Paused);
+    is_paused.then(|| Concern {
+        severity: Severity::Note,
+        command: Some("bucketsctl scrub resume".to_owned()),
+        ..waits("scrubs are paused", "damage is only found when objects are read")
+    })
+}
+
+pub(super) fn of_failing_work(info: &ServerInfo, failing: &FailingWork) -> Concern {
+    let FailingWork { work, subjects, subject, node, seconds, error } = failing;
+    let subjects = match (subject.as_str(), subjects.saturating_sub(1)) {
+        ("", _) => String::new(),
+        (subject, 0) => format!(" ({subject})"),
+        (subject, more) => format!(" ({subject} and {more} more)"),
+    };
+    let node = if node.is_empty() { String::new() } else { format!(" on node {node}") };
+    let delete = "if objects cannot be read, delete those that `bucketsctl verify` names";
+    let advice = match work.as_str() {
+        work::RELOCATE => format!("; {delete}"),
+        work::RECODE => revert_recoding(info).map_or_else(String::new, |revert| format!("; {delete}; {revert}")),
+        work::QUEUE_MOVES | work::DROP_MOVED => format!("; {delete}; {REVERT_MOVES}"),
+        work::MIRROR => "; to end the migration without these changes, repeat `bucketsctl migrate --live` with --finish --ignore-problems".to_owned(),
+        _ => String::new(),
+    };
+    let detail =
+        format!("it has been failing{node} for {}, and is tried again: {error}{advice}", duration(*seconds));
+    Concern {
+        command: Some("bucketsctl worker list".to_owned()),
+        ..concern(Severity::Warning, format!("background work cannot {work}{subjects}"), detail)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture;
+    use buckets_admin_api::{DiskCondition, PartitionsInfo, RecodedSet, ScrubInfo};
+
+    fn recode(info: &mut ServerInfo) {
+        let (from, to) = ("2+2".parse().unwrap(), "1+3".parse().unwrap());
+        info.recoded.push(RecodedSet { set: 0, from, to, partitions: 7, nodes_may_fail: None });
+    }
+
+    fn split(info: &mut ServerInfo) {
+        info.partitions =
+            Some(PartitionsInfo { splits_left: 4, is_splitting: true, ..PartitionsInfo::default() });
+    }
+
+    fn open(info: &mut ServerInfo) {
+        info.partitions = Some(PartitionsInfo { opening: 8, ..PartitionsInfo::default() });
+    }
+
+    fn lose(info: &mut ServerInfo) {
+        info.sets[0].disks[1].condition = DiskCondition::Missing;
+    }
+
+    #[test]
+    fn each_operation_that_waits_names_the_cause_and_a_command() {
+        type Step = fn(&mut ServerInfo);
+        const DISK: &str = "n2:9100/mnt/disk1";
+        let moves: Step = |info| info.moves = 2;
+        let scrub: Step = |info| {
+            info.sets[0].disks[0].scrub =
+                Some(ScrubInfo { state: ScrubState::Paused, ..ScrubInfo::default() });
+        };
+        // The operation, what holds it up, and what has to be said.
+        let table: [(Step, Step, [&str; 2]); 9] = [
+            (moves, |info| info.moves_wait_for.push(DISK.into()), [DISK, "bucketsctl job cancel"]),
+            (moves, |info| info.moves_lack_space_on.push(DISK.into()), [DISK, "bucketsctl disk add"]),
+            (
+                moves,
+                |info| info.moves_wait_until = Some("22:00".into()),
+                ["22:00", "rebalance schedule always"],
+            ),
+            (recode, |info| info.recoding_waits_for.push(DISK.into()), [DISK, "set recode 2+2 --set 0"]),
+            (split, lose, [DISK, "bucketsctl disk replace"]),
+            (split, |info| info.sets[0].full = true, ["space", "bucketsctl disk add"]),
+            (|info| info.waiting_disks = 1, lose, [DISK, "bucketsctl disk replace"]),
+            (open, lose, [DISK, "bucketsctl set remove"]),
+            (|_| {}, scrub, ["paused", "bucketsctl scrub resume"]),
+        ];
+        for (begin, hold_up, expected) in table {
+            let mut info = fixture::info([DiskCondition::Ok; 4]);
+            begin(&mut info);
+            assert_eq!(of_jobs(&info), []);
+            hold_up(&mut info);
+            let said = format!("{:?}", of_jobs(&info));
+            assert!(expected.iter().all(|text| said.contains(text)), "{expected:?} in {said}");
+        }
+    }
+
+    #[test]
+    fn a_change_of_the_code_that_fails_names_the_way_back() {
+        let mut info = fixture::info([DiskCondition::Ok; 4]);
+        recode(&mut info);
+        let failing = FailingWork {
+            work: work::RECODE.to_owned(),
+            subjects: 1,
+            subject: "partition 3".to_owned(),
+            node: String::new(),
+            seconds: 90,
+            error: "no space".to_owned(),
+        };
+        assert!(of_failing_work(&info, &failing).detail.ends_with("bucketsctl set recode 2+2 --set 0"));
+    }
+}

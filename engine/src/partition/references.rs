@@ -17,7 +17,7 @@ use crate::net::message::Refusal;
 use crate::records::manifest::{BadRecord, ChunkOwner, Lending, Manifest, ManifestSummary, Part, PartRecord};
 use crate::records::rows;
 use buckets_meta::{ViewError, ViewScan};
-use buckets_ring::id::{BucketId, GroupId, ObjectId};
+use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use bytes::Bytes;
 use std::ops::Bound;
 use std::rc::Rc;
@@ -138,6 +138,25 @@ pub(super) async fn find(
     };
     let Some(kept) = key.kept(owner.version).await? else { return no_version };
     Ok(position(&kept).map(|at| Found::Kept(Box::new(kept), at)))
+}
+
+/// All parts of an upload, ascending; at most 10,000.
+pub(super) async fn stored_parts(
+    core: &Rc<Core>,
+    group: GroupId,
+    view: &View,
+    bucket: BucketId,
+    upload: UploadId,
+) -> Result<Vec<PartRecord>, Refusal> {
+    let start = rows::part(bucket, upload, 0);
+    let end = rows::part(bucket, upload, u16::MAX);
+    let mut scan = view.scan(Bound::Included(start), Bound::Included(end));
+    let mut parts = Vec::new();
+    while let Some((_, record)) = next_row(core, group, &mut scan).await? {
+        parts.push(decoded(PartRecord::decode(&record))?);
+        core.env.yield_if_needed().await;
+    }
+    Ok(parts)
 }
 
 /// Maximum numbers of rows read and of parts returned for one page. The parts of its last version are all in it, however many they are. Those of

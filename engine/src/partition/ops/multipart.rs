@@ -18,6 +18,7 @@ use crate::partition::change::Change;
 use crate::partition::lock::lock_new;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::lost_bodies::is_part_lost;
+use crate::partition::references::stored_parts;
 use crate::partition::rewrite::deduplication;
 use crate::partition::scan::{decoded, forget, next_row, read_record, read_row};
 use crate::partition::upload_clock::upload_clock_ms;
@@ -467,25 +468,6 @@ async fn upload_record(
             Err(ObjectError::NoSuchUpload.into())
         }
     }
-}
-
-/// All parts of an upload, ascending; at most 10,000.
-pub(in crate::partition) async fn stored_parts(
-    core: &Rc<Core>,
-    group: GroupId,
-    view: &View,
-    bucket: BucketId,
-    upload: UploadId,
-) -> Result<Vec<PartRecord>, Refusal> {
-    let start = rows::part(bucket, upload, 0);
-    let end = rows::part(bucket, upload, u16::MAX);
-    let mut scan = view.scan(Bound::Included(start), Bound::Included(end));
-    let mut parts = Vec::new();
-    while let Some((_, record)) = next_row(core, group, &mut scan).await? {
-        parts.push(decoded(PartRecord::decode(&record))?);
-        core.env.yield_if_needed().await;
-    }
-    Ok(parts)
 }
 
 /// The stored parts that the client's list names, after checking each of them. `requested`: what the upload was created with.

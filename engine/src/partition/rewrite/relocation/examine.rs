@@ -9,7 +9,6 @@ use crate::net::message::{PartitionOp, Refusal};
 use crate::partition::borrowing::{self, borrow_all};
 use crate::partition::change::Change;
 use crate::partition::classes::{Place, class_of, destination, enqueue, is_removed, set_class};
-use crate::partition::ops::multipart::stored_parts;
 use crate::partition::references;
 use crate::partition::rewrite::commit_copies;
 use crate::partition::scan::{Row, read_page};
@@ -90,7 +89,7 @@ async fn examine_upload(
 ) -> Result<Option<Misplaced>, Refusal> {
     let mut parts = Vec::new();
     if let Some((upload, _)) = owner.upload {
-        parts.extend(stored_parts(core, group, &lead.view, owner.bucket, upload).await?);
+        parts.extend(references::stored_parts(core, group, &lead.view, owner.bucket, upload).await?);
     }
     let mut parts: Vec<Part> = parts.into_iter().map(|record| record.part).collect();
     parts.retain(|part| part.remote().is_some_and(|tier| is_draining(core, tier)));

@@ -73,7 +73,11 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
                 let loans = rows::loans_of(owner.bucket, owner.key.as_bytes(), owner.version);
                 tell_borrowers(core, &lead, group, loans, (queued.queue, core.wall_unix_ms())).await?;
             }
-            end(&key, &lead, &row.0, (&owner, &manifest), later.filter(|_| place.is_none())).await?;
+            // A tier that is being emptied has its rows examined early. The class may have a place again when they are due.
+            let is_early = queued.due_unix_ms > core.wall_unix_ms();
+            let when_due = is_early.then_some((Place::Standard, queued.due_unix_ms));
+            end(&key, &lead, &row.0, (&owner, &manifest), later.filter(|_| place.is_none()).or(when_due))
+                .await?;
         }
     }
     Ok(None)
@@ -154,7 +158,8 @@ fn is_draining(core: &Core, tier: RemoteId) -> bool {
     core.known_remotes().stores.get(&tier).is_some_and(|tier| tier.record.is_draining)
 }
 
-/// Removes the row of a record that was found in its place, unless the record has changed since. `later`: where it belongs from when on.
+/// Removes the row of a record that was found in its place, unless the record has changed since.
+/// `later`: the place in whose queue it waits next, and until when.
 async fn end(
     key: &Key<'_>,
     lead: &Lead,

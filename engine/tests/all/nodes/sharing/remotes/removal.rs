@@ -9,7 +9,9 @@ use crate::nodes::sharing::{
 use crate::nodes::{list_all, pages_of, wait_until};
 use crate::renames;
 use crate::verify::{check_clean, verify};
-use buckets_engine::api::{CompletePart, ListEntry, ObjectError, STORAGE_CLASS, WriteCondition};
+use buckets_engine::api::{
+    CompletePart, IntelligentTiering, ListEntry, ObjectError, STORAGE_CLASS, WriteCondition,
+};
 use buckets_engine::object::store::Store;
 use futures::future::join;
 use std::time::Duration;
@@ -79,6 +81,21 @@ fn no_object_shows_the_class_of_a_removed_tier() {
             assert_eq!(class_of(&store, key, None).await, None, "{key}");
             check(&store, BUCKET, key, Some(content)).await;
         }
+    });
+}
+
+#[test]
+fn an_intelligent_object_that_was_not_due_while_its_tier_was_emptied_still_moves() {
+    run(0, async |nodes, env, store| {
+        store.add_tier("COLD", Cloud::access()).await.unwrap();
+        let setting = IntelligentTiering { class: "COLD".to_owned(), days: 1 };
+        store.set_intelligent_tiering(Some(setting)).await.unwrap();
+        put(&store, BUCKET, "key", with_class("INTELLIGENT_TIERING", LARGE)).await;
+        for is_draining in [true, false] {
+            env.sleep(super::DAY / 4).await;
+            store.drain_tier("COLD", is_draining).await.unwrap();
+        }
+        wait_for_places(nodes, &store, IN_TIER).await;
     });
 }
 

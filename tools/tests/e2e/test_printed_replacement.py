@@ -228,3 +228,22 @@ def test_nodes_that_grew_from_one_folder():
         first.kill()
         add(fourth, second)
         assert fourth.has_encrypted()
+
+
+def test_present_keys_count_if_the_cluster_file_has_former_ones():
+    with single_node("server") as (node, operator):
+        file, lost = node.directory / "cluster.toml", node.disks[0]
+        node.beside("node", "name", name_of(node), "--disks", node.folders[0], "--out", file)
+        node.arguments = ["--cluster", file, "--node", name_of(node)]
+        change_password([node])
+        damage.empty(lost)
+
+        def replace(user, password):
+            keys = {user: node.access_key, password: node.secret_key}
+            return Operator(node, keys).run("disk", "replace", lost, *node.arguments, "--dry-run")
+
+        refused = replace("UNUSED_USER", "UNUSED_PASSWORD")
+        assert refused.returncode == 1 and "403" in refused.stderr, refused
+        for names in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"):
+            done = replace(*names)
+            assert done.returncode == 0, done

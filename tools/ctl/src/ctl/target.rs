@@ -172,8 +172,8 @@ impl AccessArgs {
     }
 
     /// If neither the environment nor the configuration has credentials, they are taken from the cluster file: the given one or that of the
-    /// configuration. If these do not work and MinIO's variables do, those are used: `bucketsd server` prefers them, so the file may have a
-    /// former password.
+    /// configuration. The file may have a former password, because nodes prefer variables. If its keys do not work, MinIO's variables are
+    /// tried, and then the keys that count without a cluster file.
     pub(super) fn client(
         self,
         config: Option<&Path>,
@@ -189,34 +189,38 @@ impl AccessArgs {
         // A node whose configuration names no file keeps them in the default one.
         let has_default = config.is_some() || cluster.is_some();
         if !is_without_keys || file.credentials.has_keys() {
-            return self.client_of(file, has_default, &env);
+            return self.client_of(&file, has_default, &env);
         }
         let named = file.cluster.as_ref().filter(|_| cluster.is_none());
         let named = named.map(|path| ClusterFile::load(path)).transpose()?;
         let Some(cluster) = cluster.or(named.as_ref()) else {
-            return self.client_of(file, has_default, &env);
+            return self.client_of(&file, has_default, &env);
         };
+        let of_minio = self.minio_client(&file, &env).ok().flatten();
+        let without_cluster = self.client_of(&file, has_default, &env).ok();
         let CredentialsSection { access_key, secret_key, .. } = cluster.credentials.clone();
         file.credentials = CredentialsSection { access_key, secret_key, ..file.credentials };
-        let of_minio = self.minio_client(&file, &env);
-        let of_file = self.client_of(file, has_default, &env);
+        let of_file = self.client_of(&file, has_default, &env);
         let works = |client: &AdminClient| {
             client.topology().is_ok_and(|found| found.deployment == cluster.deployment)
         };
         let identity = |client: &AdminClient| (client.url(), client.credentials().clone());
-        match (of_file, of_minio) {
-            // The variables may also name the region.
-            (Ok(of_file), Ok(Some(of_minio))) if identity(&of_file) == identity(&of_minio) => Ok(of_minio),
-            (of_file, Ok(Some(of_minio))) if !of_file.as_ref().is_ok_and(works) && works(&of_minio) => {
-                Ok(of_minio)
-            }
-            (of_file, _) => of_file,
+        let is_of_file =
+            |client: &AdminClient| of_file.as_ref().is_ok_and(|own| identity(own) == identity(client));
+        let mut others: Vec<AdminClient> = of_minio.into_iter().chain(without_cluster).collect();
+        // MinIO's variables may also name the region.
+        if others.first().is_some_and(is_of_file) {
+            return Ok(others.remove(0));
         }
+        if others.is_empty() || of_file.as_ref().is_ok_and(works) {
+            return of_file;
+        }
+        others.into_iter().find(works).map_or(of_file, Ok)
     }
 
     fn client_of(
         &self,
-        file: ConfigFile,
+        file: &ConfigFile,
         has_default: bool,
         env: &impl Fn(&str) -> Option<String>,
     ) -> Result<AdminClient, CtlError> {
@@ -227,9 +231,9 @@ impl AccessArgs {
             Err(error @ (CredentialsError::NotFound { .. } | CredentialsError::Io { .. }))
                 if self.credentials.is_none() =>
             {
-                Ok(self.minio_client(&file, env)?.ok_or(error)?)
+                Ok(self.minio_client(file, env)?.ok_or(error)?)
             }
-            found => self.client_with(found?, file.listen, file.region, env),
+            found => self.client_with(found?, file.listen.clone(), file.region.clone(), env),
         }
     }
 

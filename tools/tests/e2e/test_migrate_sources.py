@@ -233,3 +233,18 @@ def test_notifications_go_to_a_target_of_the_same_type_with_its_token(destinatio
     assert "QueueConfigurations" not in ours.get_bucket_notification_configuration(Bucket="logs")
     ours.put_object(Bucket="orders", Key="k", Body=b"x")
     assert Hook.calls.get(timeout=30) == ("/orders", "Bearer secret")
+
+
+def test_nothing_is_copied_while_the_search_for_live_migrations_is_throttled(destination):
+    statuses = [429, 404]
+
+    class Throttling(Service):
+        def do_GET(self):
+            self.send_response(statuses.pop(0) if self.path.endswith("/migrations") else 404)
+            self.send_header("content-length", "0")
+            self.end_headers()
+
+    with Throttling.run() as url:
+        line, environment = command(url, destination)
+        run("bucketsctl", *(url if word == destination.endpoint else word for word in line), environment=environment)
+    assert not statuses, "429 was taken for the answer of a version without live migrations"

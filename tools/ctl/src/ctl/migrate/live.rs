@@ -81,11 +81,11 @@ impl Migration<'_> {
                 ));
                 Vec::new()
             }
-            // An older version has none.
-            Err(AdminClientError::Refused { status: 400..500, .. }) if !args.live => Vec::new(),
-            Err(AdminClientError::Refused { status: 500.., .. }) => {
+            Err(error @ AdminClientError::Refused { .. }) if error.is_temporary() => {
                 self.retry(|| self.destination.migrations())?
             }
+            // An older version has none.
+            Err(AdminClientError::Refused { status: 400..500, .. }) if !args.live => Vec::new(),
             all => all?,
         };
         all.retain(|live| args.bucket.is_empty() || args.bucket.contains(&live.bucket));

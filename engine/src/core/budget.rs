@@ -29,7 +29,12 @@ impl Drop for Place<'_> {
 
 impl Budget {
     pub(crate) fn new(limit: usize) -> Budget {
-        Budget(Rc::new(RefCell::new(FairQueue::new(limit, 0))))
+        Budget::keeping(limit, 0)
+    }
+
+    /// An account that has a reservation leaves `kept` bytes for other accounts.
+    pub(crate) fn keeping(limit: usize, kept: usize) -> Budget {
+        Budget(Rc::new(RefCell::new(FairQueue::new(limit, kept))))
     }
 
     /// Reserves `bytes` for a request of `sender`, or waits for its turn. Dropping the future cancels that.

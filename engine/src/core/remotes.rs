@@ -115,9 +115,11 @@ impl Core {
     /// A store that need not be recorded yet.
     pub(crate) fn new_remote(&self, record: RemoteRecord) -> Remote {
         let memory = Budget::new(self.remotes.bytes_max / 2);
+        let body_bytes = self.remotes.bytes_max / 8 * 3;
         let state = State {
             memory,
-            for_bodies: Budget::new(self.remotes.bytes_max / 8 * 3),
+            // A fifth is enough for the longest request of a usual upload.
+            for_bodies: Budget::keeping(body_bytes, body_bytes / 5),
             failures: Cell::new(0),
             last: RefCell::default(),
             is_being_tried: Cell::new(false),

@@ -1,13 +1,14 @@
-//! Many slow downloads from a remote store.
+//! Many slow clients of a remote store.
 
 use super::{IN_TIER, run, wait_for_places};
 use crate::model::cloud::Cloud;
-use crate::model::{BUCKET, Content, with_class};
+use crate::model::{BUCKET, Content, put_request, with_class};
 use crate::nodes::sharing::{check, put};
-use buckets_engine::api::{NewBucket, ObjectError};
+use buckets_engine::api::{BodySource, Filling, NewBucket, ObjectError};
 use buckets_engine::object::store::Store;
 use buckets_env::SenderId;
-use futures::future::{join, join_all};
+use futures::future::{Either, join, join_all, pending, select};
+use std::pin::pin;
 use std::time::Duration;
 
 const CONTENT: Content = Content { seed: 2, len: 20_000_000 };
@@ -65,12 +66,47 @@ fn hundreds_of_slow_downloads_from_a_tier_fail_no_request() {
     });
 }
 
+async fn add_gateway(store: &Store) {
+    let bucket = NewBucket { name: "gateway".to_owned(), ..NewBucket::default() };
+    store.add_gateway(bucket, Cloud::access(), 100 << 20, 600).await.unwrap();
+}
+
 #[test]
 fn hundreds_of_slow_users_of_a_gateway_fail_no_request() {
     run(0, async |_, _, store| {
-        let bucket = NewBucket { name: "gateway".to_owned(), ..NewBucket::default() };
-        store.add_gateway(bucket, Cloud::access(), 100 << 20, 600).await.unwrap();
+        add_gateway(&store).await;
         put(&store, "gateway", "key", CONTENT).await;
         check_nobody_fails(&store, "gateway", CONTENT, 500).await;
+    });
+}
+
+/// A body that never arrives.
+struct Stalled;
+
+impl BodySource for Stalled {
+    fn fill<'a>(&'a mut self, _: &'a mut [u8]) -> Filling<'a> {
+        Box::pin(pending())
+    }
+}
+
+#[test]
+fn stalled_uploads_of_one_account_leave_a_gateway_to_others() {
+    run(0, async |_, env, store| {
+        add_gateway(&store).await;
+        let stalled = join_all((10..30).map(async |user| {
+            let request = put_request("gateway", "stalled", Content { len: 8_000_000, ..CONTENT });
+            as_sender(&store, 1, user, store.put(request, &mut Stalled)).await
+        }));
+        let other = async {
+            env.sleep(Duration::from_secs(1)).await;
+            let began = env.now();
+            as_sender(&store, 2, 3, put(&store, "gateway", "key", Content { len: 16_000_000, ..CONTENT }))
+                .await;
+            env.now().since(began)
+        };
+        let Either::Right((took, _)) = select(stalled, pin!(other)).await else {
+            panic!("the uploads have ended")
+        };
+        assert!(took < Duration::from_secs(2), "{took:?}");
     });
 }

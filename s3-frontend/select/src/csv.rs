@@ -3,6 +3,7 @@
 use crate::error::{Code, Error, Result};
 use crate::evaluate::Record;
 use crate::limits::{COLUMNS_MAX, RECORD_BYTES_MAX};
+use crate::names::NameIndex;
 use crate::query::{Name, Query};
 use crate::request::{CsvInput, Header};
 use crate::run::{Next, Run, WORK_OF_LINE};
@@ -69,7 +70,8 @@ struct Columns {
 
 impl Columns {
     fn of(query: &Query, names: Option<&[String]>) -> Result<Columns> {
-        let found = query.index.find(&query.columns, names.into_iter().flatten().map(String::as_str))?;
+        let found = NameIndex::of(&query.columns)
+            .find(&query.columns, names.into_iter().flatten().map(String::as_str))?;
         let positions = std::iter::zip(&query.columns, found)
             .map(|(name, found)| found.map_or_else(|| position_of(name, names), Ok))
             .collect::<Result<Vec<_>>>()?;

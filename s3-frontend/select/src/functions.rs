@@ -2,9 +2,8 @@
 
 use crate::cast::are_equal;
 use crate::error::{Code, Error, Result};
-use crate::limits::RECORD_BYTES_MAX;
+use crate::limits::{RECORD_BYTES_MAX, WORK_OF_CASE};
 use crate::number::Number;
-use crate::query::WORK_OF_CASE;
 use crate::timestamp::{self, Unit};
 use crate::value::Value;
 use std::borrow::Cow;

@@ -4,8 +4,7 @@ mod record;
 mod walk;
 
 use crate::error::{Error, Result};
-use crate::limits::RECORD_BYTES_MAX;
-use crate::query::WORK_OF_CASE;
+use crate::limits::{RECORD_BYTES_MAX, WORK_OF_CASE};
 use crate::run::{Next, Run, WORK_OF_LINE};
 use crate::text::Text;
 use record::Members;

@@ -15,6 +15,8 @@ pub(crate) const COLUMNS_MAX: usize = 20_000;
 /// The work for one record, and after which a step ends. A unit is about the time that a byte of text takes.
 pub(crate) const RECORD_WORK_MAX: u64 = 64 << 20;
 pub(crate) const STEP_WORK: u64 = 4 << 20;
+/// The work to change the case of a byte that may be outside of ASCII.
+pub(crate) const WORK_OF_CASE: usize = 16;
 /// A step also ends with so many bytes of results.
 pub(crate) const STEP_OUTPUT_BYTES: usize = 256 << 10;
 /// Compressed input may grow by this factor, which is more than gzip can, and by so many bytes more.

@@ -12,6 +12,7 @@ mod types;
 use crate::error::{Code, Result};
 use crate::evaluate::Record;
 use crate::limits::{EXPANSION_MAX, FOOTER_BYTES_MAX, expanded_max};
+use crate::names::NameIndex;
 use crate::query::Query;
 use crate::run::{Next, Run};
 use crate::value::Value;
@@ -184,7 +185,8 @@ impl Reader {
         let schema = metadata.file_metadata().schema_descr();
         let decoded_bytes = metadata.memory_size() + bytes.len() + size_of::<Field>() * schema.num_columns();
         memory.resize(decoded_bytes as u64)?;
-        let found = query.index.find(&query.columns, all.iter().map(|field| field.name.as_str()))?;
+        let found = NameIndex::of(&query.columns)
+            .find(&query.columns, all.iter().map(|field| field.name.as_str()))?;
         let needed: Vec<usize> =
             (0..all.len()).filter(|at| query.needs_all || found.contains(&Some(*at))).collect();
         let columns = found.iter().map(|at| needed.binary_search(&(*at)?).ok()).collect();

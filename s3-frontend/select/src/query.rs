@@ -3,7 +3,7 @@
 use crate::cast::Type;
 use crate::error::{Code, Error};
 use crate::functions::Function;
-use crate::names::NameIndex;
+use crate::limits::WORK_OF_CASE;
 use crate::number::Arithmetic;
 use crate::value::Value;
 use std::borrow::Cow;
@@ -18,7 +18,6 @@ pub(crate) struct Query {
     pub(crate) limit: Option<u64>,
     /// The fields of a record that paths begin with.
     pub(crate) columns: Vec<Name>,
-    pub(crate) index: NameIndex,
     /// Whether something needs all fields.
     pub(crate) needs_all: bool,
     /// If there are any, the result is one record. Each has its argument, or none for `COUNT(*)`.
@@ -55,9 +54,6 @@ pub(crate) enum Spelling {
     AnyAsciiCase,
     AnyCase,
 }
-
-/// The work to change the case of a byte that may be outside of ASCII.
-pub(crate) const WORK_OF_CASE: usize = 16;
 
 fn lower(text: &str) -> impl Iterator<Item = char> {
     text.chars().flat_map(char::to_lowercase)

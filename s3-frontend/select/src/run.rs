@@ -4,6 +4,7 @@ use crate::aggregate::Accumulator;
 use crate::error::Result;
 use crate::evaluate::{Evaluator, NoRecord, Record};
 use crate::limits::{STEP_OUTPUT_BYTES, STEP_WORK};
+use crate::names::NameIndex;
 use crate::output::RecordWriter;
 use crate::query::{Expr, Query, Selected};
 use crate::request::Output;
@@ -29,6 +30,8 @@ pub enum Next {
 
 pub(crate) struct Run {
     pub(crate) query: Arc<Query>,
+    /// Of the columns of the query.
+    pub(crate) index: NameIndex,
     output: Output,
     accumulators: Vec<Accumulator>,
     out: Vec<u8>,
@@ -46,6 +49,7 @@ impl Run {
         };
         let accumulators = query.aggregates.iter().map(accumulator).collect();
         Run {
+            index: NameIndex::of(&query.columns),
             query: Arc::new(query),
             output,
             accumulators,

@@ -6,7 +6,6 @@ mod tokens;
 
 use crate::error::{Code, Error, Result};
 use crate::limits::{DEPTH_MAX, EXPRESSION_BYTES_MAX};
-use crate::names::NameIndex;
 use crate::query::{Expr, Name, Query, Selected, Step};
 use dialect::{AwsDialect, is_reserved};
 use lower::Lowering;
@@ -112,5 +111,5 @@ pub(crate) fn parse(sql: &str, is_json: bool, unix_ms: u64) -> Result<Query> {
     }
     lowering.allows_aggregates = false;
     let filter: Option<Expr> = filter.map(|filter| lowering.expr(&filter)).transpose()?;
-    Ok(Query { filter, index: NameIndex::of(&lowering.query.columns), ..lowering.query })
+    Ok(Query { filter, ..lowering.query })
 }

@@ -4,7 +4,7 @@ use crate::error::{Code, Error, Result};
 use crate::evaluate::Record;
 use crate::limits::DEPTH_MAX;
 use crate::number::Number;
-use crate::query::{Name, Query};
+use crate::query::Name;
 use crate::run::Run;
 use crate::value::Value;
 use serde::Deserializer;
@@ -117,7 +117,7 @@ impl Members {
     /// Adds a record; `None` is a missing one. `is_line`: it may be a part of a value with several lines instead.
     pub(super) fn add(&mut self, json: Option<&[u8]>, run: &mut Run, is_line: bool) -> Result<()> {
         let json = json.map(|json| str::from_utf8(json).map_err(|_| Error::not_utf8())).transpose()?;
-        let Query { columns: names, index, .. } = &*run.query;
+        let (names, index) = (&run.query.columns, &run.index);
         let (mut twice, mut work) = (None::<&Name>, names.len());
         self.0.clear();
         self.0.resize(names.len(), None);

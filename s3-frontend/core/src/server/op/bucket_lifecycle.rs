@@ -56,14 +56,10 @@ async fn check_classes(call: &Call<'_>, classes: &[&str]) -> S3Result<()> {
     for class in present.iter().flat_map(|present| &present.rules).flat_map(classes_of) {
         unknown.remove(class);
     }
-    let message =
-        "The storage class of a transition must be that of a set or a tier: see `bucketsctl tier list`";
-    match unknown.first() {
-        Some(class) => {
-            Err(Code::InvalidStorageClass.with_message(message).with_detail("StorageClass", *class))
-        }
-        None => Ok(()),
-    }
+    let Some(class) = unknown.first() else { return Ok(()) };
+    Err(Code::InvalidStorageClass.with_message(format!(
+        "The storage class of a transition must be that of a set or a tier, and {class} is neither: see `bucketsctl tier list`"
+    )))
 }
 
 pub(crate) async fn put_bucket_lifecycle(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {

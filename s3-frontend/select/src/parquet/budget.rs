@@ -23,7 +23,7 @@ impl Held {
         if budget.left.fetch_update(Relaxed, Relaxed, |left| (left + *held).checked_sub(bytes)).is_err() {
             return Err(Code::OverMaxParquetBlockSize.because(format!(
                 "The footer and the columns of one row group take more than {} MiB. Name fewer columns, or write smaller row groups.",
-                budget.all >> 20
+                budget.all.div_ceil(1 << 20)
             )));
         }
         *held = bytes;

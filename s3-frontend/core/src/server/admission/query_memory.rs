@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 const QUERIES_MAX: usize = 24;
 /// An account leaves one part in so many to others. With the usual limit, that is enough for the largest query.
 const KEPT_DIVISOR: usize = 3;
-/// One query leaves one part in so many, also on a small node.
+/// One query leaves one part in so many, unless it would get less than a small Parquet file may need.
 const LEFT_BY_QUERY_DIVISOR: usize = 8;
+const SMALL_QUERY_BYTES: usize = 64 << 20;
 
 /// Wakes a query on its core. The query has given up if the second part is gone.
 type Waker = (CoreSender<Reserved>, Weak<()>);
@@ -48,7 +49,8 @@ impl QueryMemory {
 
     /// The most that one query gets.
     pub(crate) fn query_bytes_max(&self) -> u64 {
-        (self.bytes_max - self.bytes_max / LEFT_BY_QUERY_DIVISOR) as u64
+        let most = self.bytes_max - self.bytes_max / LEFT_BY_QUERY_DIVISOR;
+        most.max(self.bytes_max.min(SMALL_QUERY_BYTES)) as u64
     }
 
     /// Reserves memory for a query, or gives it a place in the queue.

@@ -61,6 +61,8 @@ build() (
     install_packages $BUILD_PACKAGES
     find_cargo
     build_console >&2
+    # This variable makes Cargo build the libraries in C again, and all that uses them. So ./run.sh and the tests could share nothing.
+    if [ "$profile" = release ]; then unset SOURCE_DATE_EPOCH; fi
     if ! is_native "$1"; then
         prepare_cross_build "$1"
         build_programs_with "$profile" "$(triple_of "$1")" >&2

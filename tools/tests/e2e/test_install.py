@@ -1,7 +1,6 @@
 """Each way of docs/install.md gives programs that serve outside of the checkout. Those of the other architecture run in qemu-user."""
 
 import json
-import os
 import subprocess
 
 import pytest
@@ -36,9 +35,7 @@ def test_the_debian_package_serves(architecture, tmp_path):
 
 @pytest.mark.parametrize("architecture", CPUS)
 def test_the_image_is_small(architecture):
-    # Files that are made already are those to be published. The tests' own have the profile release, whose program is twice as large.
-    bytes_max = 50_000_000 if os.environ.get("BUCKETS_PACKAGES") else 70_000_000
-    assert released(architecture, "oci.tar").stat().st_size < bytes_max
+    assert released(architecture, "oci.tar").stat().st_size < 50_000_000
 
 
 def test_the_files_of_the_foreign_image_serve(tmp_path):

@@ -24,6 +24,7 @@ pub(crate) mod groups;
 pub(crate) mod hedges;
 pub(crate) mod hooks;
 pub(crate) mod identity_turns;
+pub(crate) mod invariants;
 pub(crate) mod keys;
 pub(crate) mod latches;
 pub(crate) mod led_partitions;

@@ -142,6 +142,10 @@ counters! {
         leader_requests_retried,
         /// Reads served without a majority.
         quorum_loss_reads,
+        /// Writes that were refused because they would have violated an invariant of the stored records. Each is a bug.
+        invariant_violations_refused,
+        /// Violations of an invariant that writes have found in stored records. The log names the keys.
+        invariant_violations_stored,
     }
     measured {
         /// Parts with missing or damaged chunks, in the partitions that this node leads.

@@ -13,6 +13,7 @@
 
 use crate::api::EncryptionScheme;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, SealedKey};
+use crate::records::rows::RowKind;
 use crate::times;
 use buckets_env::{Instant, prefetch};
 use buckets_index::WriteBatch;
@@ -110,9 +111,8 @@ impl ManifestCache {
 
 /// Bucket and key of an object's row (see [`crate::records::rows`]).
 fn parse_row(row: &[u8]) -> Option<(BucketId, &[u8])> {
-    let (kind, rest) = row.split_first()?;
-    let (bucket, key) = rest.split_at_checked(16)?;
-    (*kind == b'o').then_some((BucketId::from_bytes(bucket.try_into().ok()?), key))
+    let (bucket, key) = row.get(1..)?.split_first_chunk()?;
+    (RowKind::of(row) == Some(RowKind::Object)).then_some((BucketId::from_bytes(*bucket), key))
 }
 
 struct Entry {

@@ -11,7 +11,7 @@ use crate::core::latches::KeyLatch;
 use crate::core::{Core, root_view};
 use crate::map::{DiskIndex, DiskState};
 use crate::net::message::{Answer, RefoundStep, Refusal, Reply, Request, RootRemains};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_disk::Disk;
 use buckets_meta::era;
 use buckets_ring::id::GroupId;
@@ -97,7 +97,7 @@ async fn found(core: &Rc<Core>, disk: &Disk, era: u64) -> Result<(), Refusal> {
     }
     // Higher than that of any attempt that has begun with the same topology.
     let first = TopologyJson { generation: generation + 1, ..TopologyJson::clone(&topology) };
-    copy.rows.retain(|row, _| row.first() != Some(&rows::ROOT_TOPOLOGY));
+    copy.rows.retain(|row, _| RowKind::of(row) != Some(RowKind::RootTopology));
     let of_topology = first.to_rows().into_iter().enumerate();
     copy.rows.extend(of_topology.map(|(number, record)| (rows::root_topology_row(number), record.into())));
     remove_replica(core, disk).await?;

@@ -12,7 +12,7 @@ use crate::map::{DiskIndex, NodeMap};
 use crate::net::message::Refusal;
 use crate::records::root_copy::{RootCopy, Rows, documents_of};
 use crate::records::root_state::RootState;
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::times;
 use buckets_disk::Disk;
 use buckets_ring::id::GroupId;
@@ -124,7 +124,7 @@ async fn copy_of(core: &Core, state: &RootState, known: &Rows) -> (RootCopy, Vec
         }
         core.env.yield_if_needed().await;
     }
-    for (row, record) in state.rows(&[rows::ROOT_JOB]) {
+    for (row, record) in state.rows(&RowKind::RootJob.start()) {
         copy.rows.insert(row, record);
         core.env.yield_if_needed().await;
     }

@@ -15,7 +15,7 @@ use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::{Answer, ReadFrom, Refusal, Reply, RootOp, USAGES_MAX};
 use crate::records::manifest::{BucketState, SealedKey};
-use crate::records::rows::{self, BucketScan};
+use crate::records::rows::{self, BucketScan, RowKind};
 use buckets_index::WriteBatch;
 use buckets_meta::parse_sums;
 use buckets_ring::id::{BucketId, GroupId};
@@ -231,8 +231,8 @@ async fn ask_to_compare(
     sites: &[u8],
     change: &mut Change,
 ) -> Result<bool, Refusal> {
-    let has_objects =
-        has_rows(core, lead, group, b'o', bucket).await? || has_rows(core, lead, group, b'v', bucket).await?;
+    let has_objects = has_rows(core, lead, group, RowKind::Object, bucket).await?
+        || has_rows(core, lead, group, RowKind::Version, bucket).await?;
     if has_objects {
         let all = SiteChange {
             bucket,
@@ -258,7 +258,7 @@ async fn note_rules(
         batch.delete(rows::rules_changed(bucket));
         return Ok(());
     }
-    batch.put(rows::rules_changed(bucket), rows::bucket_start(b'u', bucket));
+    batch.put(rows::rules_changed(bucket), rows::bucket_start(RowKind::Upload, bucket));
     lock_clock::put_clock(batch, core, lead, group).await.map(drop)
 }
 
@@ -278,7 +278,7 @@ pub(super) async fn usages(
     }
     let start = match after {
         Some(after) => Bound::Excluded(rows::usage(after)),
-        None => Bound::Included(Bytes::from_static(b"q")),
+        None => Bound::Included(RowKind::Usage.start()),
     };
     let mut scan = view.scan(start, Bound::Excluded(rows::after_usages()));
     let mut usages = Vec::new();
@@ -307,7 +307,8 @@ pub(super) async fn seal(core: &Rc<Core>, group: GroupId, bucket: BucketId, atte
     batch.put(rows::sealed_bucket(bucket), Bytes::new());
     core.propose(group, lead.term, batch).await?;
     // Only after the seal: a write with an unknown outcome is before the seal in the log, or nowhere.
-    if has_rows(core, &lead, group, b'o', bucket).await? || has_rows(core, &lead, group, b'v', bucket).await?
+    if has_rows(core, &lead, group, RowKind::Object, bucket).await?
+        || has_rows(core, &lead, group, RowKind::Version, bucket).await?
     {
         return Err(ObjectError::BucketNotEmpty.into());
     }
@@ -336,11 +337,10 @@ pub(super) async fn has_rows(
     core: &Rc<Core>,
     lead: &Lead,
     group: GroupId,
-    kind: u8,
+    kind: RowKind,
     bucket: BucketId,
 ) -> Result<bool, Refusal> {
-    let start = rows::bucket_start(kind, bucket);
-    let end = rows::after_prefix(&start).map_or(Bound::Unbounded, Bound::Excluded);
-    let mut scan = lead.view.scan(Bound::Included(start), end);
+    let all = kind.in_bucket(bucket);
+    let mut scan = lead.view.scan(Bound::Included(all.start), Bound::Excluded(all.end));
     Ok(next_row(core, group, &mut scan).await?.is_some())
 }

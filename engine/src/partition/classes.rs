@@ -14,7 +14,7 @@ use crate::api::{
 use crate::chunk::homes::has_set;
 use crate::core::Core;
 use crate::records::manifest::{ChunkOwner, Manifest, Part, SHARED_PARTS};
-use crate::records::rows::{self, Queued};
+use crate::records::rows::{self, Queued, RowKind};
 use buckets_ring::id::BucketId;
 use buckets_ring::topology::partition_of_class_part;
 
@@ -138,7 +138,7 @@ pub(super) fn enqueue(change: &mut Change, owner: &ChunkOwner, queue: Option<Rem
         due_unix_ms,
         id: rows::within_key(owner.bucket, owner.key.as_bytes(), owner.version),
     };
-    change.batch.put(queued.row(Queued::TO_MOVE), owner.encode());
+    change.batch.put(queued.row(RowKind::ToMove), owner.encode());
 }
 
 /// Gives a version a storage class; `None`: `STANDARD`.

@@ -17,13 +17,13 @@ use crate::api::LostKeys;
 use crate::core::Core;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::records::manifest::{Body, Manifest, Part};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::times;
 
 /// Serves [`crate::net::message::Request::ListLostBodies`].
 pub(crate) async fn list_lost_bodies(core: &Rc<Core>, group: GroupId, from: Option<Bytes>) -> Answer {
     let (lead, began) = (core.lead(group)?, core.env.now());
-    let mut versions = Versions::of_partition(&lead.view, from.unwrap_or(Bytes::from_static(b"v")));
+    let mut versions = Versions::of_partition(&lead.view, from.unwrap_or(RowKind::Version.start()));
     let (mut page, mut packs) = (LostKeys::default(), BTreeMap::new());
     while let Some(Walked { row, record, is_current }) =
         versions.next().await.map_err(|error| core.index_refusal(group, &error))?

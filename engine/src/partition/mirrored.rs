@@ -11,7 +11,7 @@ use crate::api::RemoteId;
 use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::records::manifest::decode_number;
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 use std::rc::Rc;
@@ -33,10 +33,8 @@ pub(crate) async fn next_changed_bucket(
     group: GroupId,
     after: Option<BucketId>,
 ) -> Result<Option<BucketId>, Refusal> {
-    let mut rest = rows::of_kind(b'F');
-    after
-        .into_iter()
-        .for_each(|bucket| rest.start = rows::starting_with(rows::bucket_start(b'F', bucket)).end);
+    let mut rest = RowKind::ToMirror.all();
+    after.into_iter().for_each(|bucket| rest.start = RowKind::ToMirror.in_bucket(bucket).end);
     let (first, _) = read_page(core, &core.lead(group)?, group, rest, 1).await?;
     Ok(first.first().and_then(|(row, _)| rows::parse_bucket(row)))
 }
@@ -48,7 +46,7 @@ pub(crate) async fn changed_keys(
     bucket: BucketId,
     from: Option<Bytes>,
 ) -> Result<(Vec<ChangedKey>, Option<Bytes>), Refusal> {
-    let (lead, all) = (core.lead(group)?, rows::starting_with(rows::bucket_start(b'F', bucket)));
+    let (lead, all) = (core.lead(group)?, RowKind::ToMirror.in_bucket(bucket));
     let (page, next) = read_page(core, &lead, group, from.unwrap_or(all.start)..all.end, PAGE_ROWS).await?;
     let mut keys: Vec<ChangedKey> = Vec::new();
     for (row, remote) in page {

@@ -15,7 +15,7 @@ use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::Refusal;
 use crate::records::manifest::{BadRecord, ChunkOwner, Lending, Manifest, ManifestSummary, Part, PartRecord};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_meta::{ViewError, ViewScan};
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use bytes::Bytes;
@@ -164,18 +164,14 @@ pub(super) async fn stored_parts(
 const PAGE_ROWS_MAX: usize = 4096;
 const PAGE_PARTS_MAX: usize = 128;
 
-const UPLOADS: &[u8] = b"u";
-const VERSIONS: &[u8] = b"v";
-pub(super) const KEPT: &[u8] = b"z";
-
 /// The start of a scan of a partition.
 pub(crate) fn first_page() -> Bytes {
-    Bytes::from_static(UPLOADS)
+    RowKind::Upload.start()
 }
 
 /// Whether a scan can continue from this row.
 pub(super) fn is_page_start(row: &[u8]) -> bool {
-    [UPLOADS, VERSIONS, KEPT].iter().any(|kind| row.starts_with(kind))
+    matches!(RowKind::of(row), Some(RowKind::Upload | RowKind::Version | RowKind::KeptBody))
 }
 
 /// What a scan does when a record is damaged.
@@ -234,9 +230,9 @@ pub(super) async fn page(
     wanted: impl Fn(&Part) -> bool,
     on_damage: OnDamage,
 ) -> Result<Page, Refusal> {
-    match from.first() {
-        Some(b'u') => uploads_page(core, lead, group, from, wanted, on_damage).await,
-        Some(b'v') => {
+    match RowKind::of(&from) {
+        Some(RowKind::Upload) => uploads_page(core, lead, group, from, wanted, on_damage).await,
+        Some(RowKind::Version) => {
             let mut versions = Versions::of_partition(&lead.view, from);
             let next = async || {
                 versions.next().await.map(|next| {
@@ -245,9 +241,9 @@ pub(super) async fn page(
             };
             let key = |row: &[u8]| rows::parse_version(row).map(|(key, _)| key);
             let page = versions_page(core, group, next, key, wanted, on_damage).await?;
-            Ok(Page { next: page.next.or(Some(Bytes::from_static(KEPT))), ..page })
+            Ok(Page { next: page.next.or(Some(RowKind::KeptBody.start())), ..page })
         }
-        Some(b'z') => {
+        Some(RowKind::KeptBody) => {
             let end = rows::all_kept().end;
             let mut kept = lead.view.scan(Bound::Included(from), Bound::Excluded(end));
             let next = async || kept.next().await;
@@ -268,8 +264,7 @@ async fn uploads_page(
 ) -> Result<Page, Refusal> {
     let mut page = Page::default();
     let (start, start_number) = rows::parse_within_upload(&from).unwrap_or((from, 0));
-    let mut scan =
-        lead.view.scan(Bound::Included(start.clone()), Bound::Excluded(Bytes::from_static(VERSIONS)));
+    let mut scan = lead.view.scan(Bound::Included(start.clone()), Bound::Excluded(RowKind::Upload.end()));
     for rows in 0.. {
         let Some((row, _)) = next_row(core, group, &mut scan).await? else { break };
         if rows == PAGE_ROWS_MAX || page.parts.len() >= PAGE_PARTS_MAX {
@@ -301,7 +296,7 @@ async fn uploads_page(
         }
         core.env.yield_if_needed().await;
     }
-    Ok(Page { next: Some(Bytes::from_static(VERSIONS)), ..page })
+    Ok(Page { next: Some(RowKind::Version.start()), ..page })
 }
 
 /// The parts of the versions that `next` returns, each with its row. `key`: the S3 key in such a row.
@@ -366,16 +361,14 @@ pub(super) struct Walked {
 impl Versions {
     /// Over the versions of one bucket, starting at the row `start`.
     pub(super) fn of_bucket(view: &View, bucket: BucketId, start: Bytes) -> Versions {
-        let end = |kind| {
-            rows::after_prefix(&rows::bucket_start(kind, bucket)).map_or(Bound::Unbounded, Bound::Excluded)
-        };
-        Versions::new(view, start, end(b'o'), end(b'v'))
+        let end = |kind: RowKind| Bound::Excluded(kind.in_bucket(bucket).end);
+        Versions::new(view, start, end(RowKind::Object), end(RowKind::Version))
     }
 
     /// Over the whole partition, starting at the row `start`.
     pub(super) fn of_partition(view: &View, start: Bytes) -> Versions {
-        let end = |kind: &'static [u8]| Bound::Excluded(Bytes::from_static(kind));
-        Versions::new(view, start, end(b"p"), end(b"w"))
+        let end = |kind: RowKind| Bound::Excluded(kind.end());
+        Versions::new(view, start, end(RowKind::Object), end(RowKind::Version))
     }
 
     fn new(view: &View, start: Bytes, current_end: Bound<Bytes>, others_end: Bound<Bytes>) -> Versions {

@@ -17,7 +17,7 @@ use crate::core::groups::advance_members;
 use crate::map::DiskIndex;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::records::manifest::BucketState;
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::times;
 
 /// Serves [`crate::net::message::Request::ListReplica`].
@@ -32,7 +32,7 @@ pub(crate) async fn list_replica(
     if view.applied().index == 0 {
         return Err(Refusal::NotLeader);
     }
-    let mut versions = Versions::of_partition(&view, from.unwrap_or(Bytes::from_static(b"v")));
+    let mut versions = Versions::of_partition(&view, from.unwrap_or(RowKind::Version.start()));
     let mut page = LostKeys::default();
     while let Some(Walked { row, .. }) =
         versions.next().await.map_err(|error| core.index_refusal(group, &error))?

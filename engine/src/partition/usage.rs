@@ -14,7 +14,7 @@ use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace};
 use crate::net::message::Refusal;
 use crate::records::manifest::{Manifest, ManifestSummary, PackedAt};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::verified::WrongUsage;
 use crate::times;
 use buckets_index::WriteBatch;
@@ -81,8 +81,11 @@ async fn correct_next(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
 /// The packs whose records are damaged.
 async fn damaged_packs(core: &Core, lead: &Lead, group: GroupId) -> Result<Vec<ObjectId>, Refusal> {
     let failed = |error| core.index_refusal(group, &error);
-    let mut walk =
-        Versions::of_bucket(&lead.view, BucketId::PACKS, rows::bucket_start(b'v', BucketId::PACKS));
+    let mut walk = Versions::of_bucket(
+        &lead.view,
+        BucketId::PACKS,
+        rows::bucket_start(RowKind::Version, BucketId::PACKS),
+    );
     let mut packs = Vec::new();
     while packs.len() < DAMAGED_PACKS_MAX
         && let Some(Walked { row, record, .. }) = walk.next().await.map_err(failed)?
@@ -108,7 +111,7 @@ pub(super) async fn compare_with_count(
 ) -> Result<Option<WrongUsage>, Refusal> {
     let failed = |error| core.index_refusal(group, &error);
     // Both see the same snapshot, because nothing is awaited in between.
-    let mut walk = Versions::of_bucket(&lead.view, bucket, rows::bucket_start(b'v', bucket));
+    let mut walk = Versions::of_bucket(&lead.view, bucket, rows::bucket_start(RowKind::Version, bucket));
     let row = rows::usage(bucket);
     let mut stored = lead.view.scan(Bound::Included(row.clone()), Bound::Included(row));
     let mut counted = Usage::default();

@@ -16,7 +16,7 @@ use crate::core::{Core, View};
 use crate::net::message::{Answer, ReadFrom, Refusal, Reply, RootOp};
 use crate::records::root_state::records::{self, UsageSample};
 use crate::records::root_state::{Change, RootQuery, RootState, RootUpdate};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId};
 use buckets_ring::plan::Change as TopologyChange;
@@ -251,11 +251,11 @@ pub(crate) async fn load_root_without_majority(core: &Rc<Core>) -> Result<(), Re
 }
 
 async fn load(core: &Rc<Core>, view: &View, version: u64) -> Result<RootState, Refusal> {
-    let (mut scan, is_partial) = view.scan_shown(Bytes::from_static(&[rows::ROOT_BUCKET]));
+    let (mut scan, is_partial) = view.scan_shown(RowKind::RootBucket.start());
     let mut changes: Vec<Change> = Vec::new();
     while let Some((row, record)) =
         scan.next().await.map_err(|error| core.index_refusal(GroupId::ROOT, &error))?
-        && row.first().is_some_and(|kind| *kind <= rows::ROOT_IDENTITY)
+        && row < RowKind::RootIdentity.end()
     {
         changes.push((row, Some(record)));
     }

@@ -18,7 +18,7 @@ use crate::partition::rewrite::deduplication;
 use crate::partition::scan::{Row, read_page, read_row, read_rows};
 use crate::partition::version::Key;
 use crate::records::manifest::{ChunkOwner, Manifest, ManifestSummary};
-use crate::records::rows::{self, BucketScan};
+use crate::records::rows::{self, BucketScan, RowKind};
 use crate::times;
 use buckets_index::WriteBatch;
 use buckets_meta::parse_sums;
@@ -42,7 +42,7 @@ pub(crate) fn tidy_shared_bodies(core: &Rc<Core>) {
 }
 
 async fn scan_buckets(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
-    let (lead, Range { start, end }) = (core.lead(group)?, rows::of_kind(b'M'));
+    let (lead, Range { start, end }) = (core.lead(group)?, RowKind::BucketScan.all());
     for (row, value) in read_rows(core, &lead, group, Bound::Included(start), &end, PAGE_ROWS).await? {
         let Some((scan, bucket)) = BucketScan::parse(&row) else { continue };
         let mut next = Some(value);
@@ -72,15 +72,15 @@ async fn scan_page(
     let latch = lock_state().await;
     let settings = state_of(core, &lead.view, group, bucket).await?.settings;
     drop(latch);
-    let is_position =
-        |from: &[u8]| scan.kinds().iter().any(|kind| from.starts_with(&rows::bucket_start(*kind, bucket)));
-    let whole = if value.get(NUMBER_BYTES..).is_some_and(is_position) {
-        value.clone()
-    } else {
-        scan.start(bucket, 0)
+    let kind_at =
+        |from: &[u8]| scan.kinds().iter().find(|kind| from.starts_with(&rows::bucket_start(**kind, bucket)));
+    // A damaged position starts the scan again.
+    let (kind, whole) = match value.get(NUMBER_BYTES..).and_then(kind_at) {
+        Some(kind) => (*kind, value.clone()),
+        None => (scan.kinds()[0], scan.start(bucket, 0)),
     };
     let (number, from) = (whole.slice(..NUMBER_BYTES), whole.slice(NUMBER_BYTES..));
-    let (kind, end) = (from[0], rows::starting_with(rows::bucket_start(from[0], bucket)).end);
+    let end = kind.in_bucket(bucket).end;
     let (page, next) = read_page(core, lead, group, from..end, PAGE_ROWS).await?;
     let next_kind = scan.kinds().iter().find(|later| **later > kind);
     let next = next.or_else(|| next_kind.map(|kind| rows::bucket_start(*kind, bucket)));

@@ -35,7 +35,7 @@ use crate::core::workers::Next;
 use crate::net::message::Refusal;
 use crate::records::lifecycle_rules::{Lifecycle, Subject};
 use crate::records::manifest::{Manifest, UploadRecord};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use crate::times;
 use buckets_index::WriteBatch;
@@ -634,11 +634,11 @@ async fn next_keys(
     versioning: Versioning,
     from: Bytes,
 ) -> Result<(Vec<String>, Option<Bytes>), Refusal> {
-    let versions = rows::bucket_start(b'v', bucket);
+    let versions = rows::bucket_start(RowKind::Version, bucket);
     let mut keys: Vec<String> = Vec::new();
     let mut add = |key: &[u8]| keys.extend(str::from_utf8(key).map(str::to_owned));
     if from < versions {
-        let end = rows::after_prefix(&rows::bucket_start(b'u', bucket)).unwrap_or_default();
+        let end = RowKind::Upload.in_bucket(bucket).end;
         let found = read_rows(core, lead, group, Bound::Included(from), &end, ROUND_ROWS_MAX).await?;
         let found: Vec<_> = found.iter().filter_map(|(row, _)| rows::parse_upload(row)).collect();
         found.iter().for_each(|(key, _)| add(key));
@@ -649,7 +649,7 @@ async fn next_keys(
     if versioning == Versioning::Off {
         // There are only current objects, and their records need not be decoded.
         let start = Bound::Excluded(rows::object_at(&from));
-        let end = rows::after_prefix(&rows::bucket_start(b'o', bucket)).unwrap_or_default();
+        let end = RowKind::Object.in_bucket(bucket).end;
         let found = read_rows(core, lead, group, start, &end, ROUND_ROWS_MAX).await?;
         let found: Vec<_> = found.iter().filter_map(|(row, _)| rows::parse_object(row)).collect();
         found.iter().for_each(|key| add(key));

@@ -8,7 +8,7 @@ use crate::net::message::{PartitionOp, Refusal, Reply};
 use crate::partition::borrowing;
 use crate::partition::scan::{read_page, read_record, read_row};
 use crate::records::manifest::{ChunkOwner, Loan};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use crate::times;
 use buckets_index::WriteBatch;
@@ -23,7 +23,7 @@ pub(super) const WORK: &str = "check new references";
 
 /// Asks for the new loans of a partition that are old enough.
 pub(super) async fn ask_borrowers(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
-    let (lead, Range { start, end }) = (core.lead(group)?, rows::of_kind(b'P'));
+    let (lead, Range { start, end }) = (core.lead(group)?, RowKind::NewLoan.all());
     // A wrong clock only makes a slow copy fail.
     let is_old =
         |unix_ms: u64| core.wall_unix_ms().abs_diff(unix_ms) >= times::LOAN_ASKED_AFTER.as_millis() as u64;

@@ -21,7 +21,7 @@ use crate::partition::ops::rename::release_all_kept;
 use crate::partition::scan::{decoded, forget, is_damage, next_row, read_rows};
 use crate::partition::upload_clock::upload_clock_ms;
 use crate::records::manifest::{decode_number, encode_number};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, UploadId};
@@ -132,10 +132,10 @@ pub(in crate::partition) async fn clean_up_removed_buckets(
                     set_settings(core, group, bucket, u64::MAX, BucketSettings::default()).await?;
                 }
                 release_all_kept(core, group, bucket).await?;
-                while has_rows(core, &lead, group, b'G', bucket).await? {
+                while has_rows(core, &lead, group, RowKind::Whiteout, bucket).await? {
                     forget(core, group, rows::starting_with(rows::covered(bucket, b"")), |_| true).await?;
                 }
-                let uploads = rows::bucket_start(b'u', bucket);
+                let uploads = rows::bucket_start(RowKind::Upload, bucket);
                 let end = rows::after_prefix(&uploads).unwrap_or_default();
                 let abort = async |row: Bytes, _| {
                     let (_, key, upload) = parsed(&row)?;

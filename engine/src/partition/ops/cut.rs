@@ -9,7 +9,7 @@ use crate::partition::latch;
 use crate::partition::scan::{next_row, read_rows};
 use crate::partition::version::Key;
 use crate::records::manifest::Body;
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_meta::parse_sums;
 use buckets_ring::id::{BucketId, GroupId};
 use std::collections::BTreeMap;
@@ -75,7 +75,7 @@ pub(in crate::partition) async fn sums(
 ) -> Answer {
     let view = core.read_view(group, from).await?;
     let sharing = state_of(core, &view, group, bucket).await?.settings.sharing.unwrap_or_default();
-    let Range { start, end } = rows::starting_with(rows::bucket_start(b'R', bucket));
+    let Range { start, end } = RowKind::Sums.in_bucket(bucket);
     let mut scan = view.scan(Bound::Included(start), Bound::Excluded(end));
     let mut of_epochs: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
     while let Some((row, value)) = next_row(core, group, &mut scan).await? {

@@ -10,7 +10,7 @@ use crate::net::message::{Answer, LayerRows, ReadFrom, Refusal, Reply};
 use crate::partition::bucket::{bucket_exists, state_of};
 use crate::partition::scan::{decoded, next_row};
 use crate::records::manifest::{Manifest, ManifestSummary, decode_number};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_meta::ViewScan;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
@@ -32,12 +32,12 @@ pub(in crate::partition) async fn run(
         Some(Bound::Excluded(row)) => [key_of(&row), vec![0]].concat(),
         Some(Bound::Unbounded) | None => return Ok(Reply::Listed { entries: Vec::new(), more: false }),
     };
-    let (kinds, epoch): (&[u8], _) = match shown {
-        LayerRows::Snapshot(epoch) => (b"oO", epoch),
-        LayerRows::Covered(epoch) => (b"G", epoch),
+    let (kinds, epoch): (&[RowKind], _) = match shown {
+        LayerRows::Snapshot(epoch) => (&[RowKind::Object, RowKind::Preserved], epoch),
+        LayerRows::Covered(epoch) => (&[RowKind::Whiteout], epoch),
     };
     // They see the same snapshot, because nothing is awaited in between.
-    let open = |kind: &u8| {
+    let open = |kind: &RowKind| {
         let end = rows::starting_with(row_from(*kind, bucket, request.prefix.as_bytes())).end;
         let scan = view.scan(Bound::Included(row_from(*kind, bucket, &first)), Bound::Excluded(end));
         Rows { kind: *kind, scan, next: None }
@@ -58,7 +58,7 @@ pub(in crate::partition) async fn run(
             break false;
         };
         let since = match kind {
-            b'G' => decoded(decode_number("covered key", &record))?,
+            RowKind::Whiteout => decoded(decode_number("covered key", &record))?,
             _ => decoded(ManifestSummary::decode(&record))?.epoch,
         };
         let Some(key) = String::from_utf8(key).ok().filter(|_| since < epoch && epoch <= until) else {
@@ -74,7 +74,7 @@ pub(in crate::partition) async fn run(
             continue;
         }
         // Of a covered key, only the key counts.
-        let record = if kind == b'G' {
+        let record = if kind == RowKind::Whiteout {
             Manifest::delete_marker(ObjectId::from_bytes([0; 16]), 0).encode()
         } else {
             record
@@ -109,17 +109,17 @@ pub(in crate::partition) async fn run(
 }
 
 /// The first row of a kind for this key and later ones. The rows of all keys that begin like it begin like this row.
-fn row_from(kind: u8, bucket: BucketId, key: &[u8]) -> Bytes {
+fn row_from(kind: RowKind, bucket: BucketId, key: &[u8]) -> Bytes {
     match kind {
-        b'o' => rows::object(bucket, key),
-        b'O' => rows::preserved_from(bucket, key),
+        RowKind::Object => rows::object(bucket, key),
+        RowKind::Preserved => rows::preserved_from(bucket, key),
         _ => rows::covered(bucket, key),
     }
 }
 
 /// The rows of one kind.
 struct Rows {
-    kind: u8,
+    kind: RowKind,
     scan: ViewScan,
     next: Option<Row>,
 }
@@ -141,7 +141,7 @@ impl Rows {
             && let Some((row, record)) = next_row(core, group, &mut self.scan).await?
         {
             let parsed = match self.kind {
-                b'O' => rows::parse_preserved(&row),
+                RowKind::Preserved => rows::parse_preserved(&row),
                 _ => rows::parse_object(&row).map(|key| (key.to_vec(), u64::MAX)),
             };
             self.next = parsed.map(|(key, until)| Row { key, until, record });

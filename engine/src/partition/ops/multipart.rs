@@ -29,7 +29,7 @@ use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{
     Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, Sharing, UploadRecord,
 };
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
 use std::ops::Bound;
@@ -416,7 +416,7 @@ pub(in crate::partition) async fn list_uploads(
         }
         None => Bound::Included(prefix_row.clone()),
     };
-    let end = rows::after_prefix(&rows::bucket_start(b'u', bucket)).map_or(Bound::Unbounded, Bound::Excluded);
+    let end = Bound::Excluded(RowKind::Upload.in_bucket(bucket).end);
     let mut scan = view.scan(start, end);
     let mut page = UploadsPage { uploads: Vec::new(), prefixes: Vec::new(), next: None };
     while let Some((row, record)) = next_row(core, group, &mut scan).await? {

@@ -28,7 +28,7 @@ use crate::partition::version::{FoundVersion, Key, NewVersion, check_condition, 
 use crate::partition::{abandoned_parts, latch, moves, next_check, references};
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{Body, ChunkOwner, Lending, Manifest, RenameRecord};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::times;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -317,7 +317,7 @@ pub(in crate::partition) async fn release_all_kept(
     bucket: BucketId,
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
-    let first = rows::bucket_start(b'z', bucket);
+    let first = rows::bucket_start(RowKind::KeptBody, bucket);
     let end = rows::after_prefix(&first).unwrap_or_default();
     let mut start = Bound::Included(first);
     loop {

@@ -16,14 +16,11 @@ use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
 use crate::partition::scan::read_page;
 use crate::records::manifest::{ChunkOwner, Part, Placement};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_ring::id::{GroupId, ObjectId};
 use buckets_ring::topology::PLACES_MAX;
 use bytes::Bytes;
 use std::rc::Rc;
-
-const GARBAGE: &[u8] = b"g";
-const REPAIRS: &[u8] = b"r";
 
 /// The part's chunk that belongs on the disk.
 pub(in crate::partition) fn chunk_on(core: &Core, part: &Part, disk: DiskIndex) -> Option<u8> {
@@ -119,13 +116,13 @@ pub(in crate::partition) async fn find_needed(
     };
     let is_wanted =
         |part: &Part| (objects.0..=objects.1).contains(&part.object) && !chunks_of(part).is_empty();
-    let (needed, next): (Vec<ChunkId>, _) = match from.first() {
-        Some(b'g') => {
+    let (needed, next): (Vec<ChunkId>, _) = match RowKind::of(&from) {
+        Some(RowKind::Garbage) => {
             let (parts, next) = garbage::page(core, &lead, group, from, OnDamage::Fail).await?;
             let needed = parts.iter().filter(|part| is_wanted(part)).flat_map(chunks_of).collect();
-            (needed, Some(next.unwrap_or(Bytes::from_static(REPAIRS))))
+            (needed, Some(next.unwrap_or(RowKind::Repair.start())))
         }
-        Some(b'r') => {
+        Some(RowKind::Repair) => {
             let start = from.max(rows::repair(objects.0));
             let end = Bytes::from([&rows::repair(objects.1)[..], &[0]].concat());
             let (found, next) = read_page(core, &lead, group, start..end, core.limits.page_rows_max).await?;
@@ -136,7 +133,7 @@ pub(in crate::partition) async fn find_needed(
             let Page { parts, next, .. } =
                 references::page(core, &lead, group, from, is_wanted, OnDamage::Fail).await?;
             let needed = parts.iter().flat_map(|(_, part)| chunks_of(part)).collect();
-            (needed, Some(next.unwrap_or(Bytes::from_static(GARBAGE))))
+            (needed, Some(next.unwrap_or(RowKind::Garbage.start())))
         }
     };
     check_rest()?;

@@ -33,7 +33,7 @@ use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_
 use crate::partition::version::Key;
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
 use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
@@ -47,8 +47,6 @@ const PAGE_PARTS_MAX: usize = 512;
 
 /// A part in a remote store counts as this many, because the store takes longer to answer than a disk.
 const REMOTE_PART_WEIGHT: usize = 8;
-
-const GARBAGE: &[u8] = b"g";
 
 /// Verifies one page.
 pub(in crate::partition) async fn verify(
@@ -65,14 +63,14 @@ pub(in crate::partition) async fn verify(
         verify.usage_of_uploads().await?;
     }
     let VerifyFrom { row, counted } = from.unwrap_or_else(|| VerifyFrom::row(first_page()));
-    match row.first() {
-        Some(b'u') => verify.uploads(row).await?,
-        Some(b'v') => verify.versions(row, counted).await?,
-        Some(b'z') => verify.kept(row).await?,
-        Some(b'H') => verify.loans(row).await?,
-        Some(b'O') => verify.preserved(row).await?,
-        Some(b'g') => verify.garbage(row).await?,
-        Some(&replicas::PAGES) => {
+    match RowKind::of(&row) {
+        Some(RowKind::Upload) => verify.uploads(row).await?,
+        Some(RowKind::Version) => verify.versions(row, counted).await?,
+        Some(RowKind::KeptBody) => verify.kept(row).await?,
+        Some(RowKind::Loan) => verify.loans(row).await?,
+        Some(RowKind::Preserved) => verify.preserved(row).await?,
+        Some(RowKind::Garbage) => verify.garbage(row).await?,
+        None if row.starts_with(&[replicas::PAGES]) => {
             replicas::compare(core, &verify.lead, group, &row, &mut verify.page).await?
         }
         _ => return Err(ObjectError::Internal("a verification starts in no known rows".into()).into()),
@@ -112,9 +110,8 @@ impl Verify<'_> {
     /// Compares what the buckets have in uploads in progress with their parts, in one snapshot.
     async fn usage_of_uploads(&mut self) -> Result<(), Refusal> {
         let (core, group, view) = (self.core, self.group, &self.lead.view);
-        let scan = |start, end| view.scan(Bound::Included(Bytes::from_static(start)), Bound::Excluded(end));
-        let (mut parts, mut usages) =
-            (scan(b"p", Bytes::from_static(b"q")), scan(b"q", rows::after_usages()));
+        let scan = |kind: RowKind| view.scan(Bound::Included(kind.start()), Bound::Excluded(kind.end()));
+        let (mut parts, mut usages) = (scan(RowKind::UploadPart), scan(RowKind::Usage));
         // For each bucket: what is stored, and what is counted.
         let mut bytes: BTreeMap<BucketId, (u64, u64)> = BTreeMap::new();
         let began = core.env.now();
@@ -153,7 +150,7 @@ impl Verify<'_> {
         let first = rows::parse_bucket(&from);
         // Both see the same snapshot, because nothing is awaited in between.
         let mut walk = Versions::of_partition(&view, from);
-        let usages_start = first.map_or(Bytes::from_static(b"q"), rows::usage);
+        let usages_start = first.map_or(RowKind::Usage.start(), rows::usage);
         let mut usages = view.scan(Bound::Included(usages_start), Bound::Excluded(rows::after_usages()));
 
         let mut counted: BTreeMap<BucketId, Usage> = first.map(|first| (first, before)).into_iter().collect();
@@ -196,7 +193,7 @@ impl Verify<'_> {
         let of_end = end.and_then(|end| counted.remove(&end)).unwrap_or_default();
         self.page.next = Some(match next {
             Some(row) => VerifyFrom { row, counted: of_end },
-            None => VerifyFrom::row(Bytes::from_static(references::KEPT)),
+            None => VerifyFrom::row(RowKind::KeptBody.start()),
         });
         let mut stored: BTreeMap<BucketId, Usage> = BTreeMap::new();
         while let Some((row, value)) = usages.next().await.map_err(failed)?
@@ -229,8 +226,8 @@ impl Verify<'_> {
     async fn kept(&mut self, from: Bytes) -> Result<(), Refusal> {
         let (_, next) = self.parts(from).await?;
         let has_loans = self.core.map.topology().level >= LEVEL_OF_SHARING;
-        self.page.next =
-            Some(VerifyFrom::row(next.unwrap_or(Bytes::from_static(if has_loans { b"H" } else { GARBAGE }))));
+        let then = if has_loans { RowKind::Loan } else { RowKind::Garbage };
+        self.page.next = Some(VerifyFrom::row(next.unwrap_or(then.start())));
         Ok(())
     }
 
@@ -488,8 +485,10 @@ pub(crate) fn damaged_records(core: &Core) -> Vec<(BucketId, String)> {
     let rows = core.partitions.damaged_records.reported(&core.led_groups(), core.env.now());
     let describe = |row: &Bytes| {
         let DamagedRecord { bucket, what } = damaged_record(row)?;
-        let why = match row.first() {
-            Some(b'Z') => "the record of its rename is damaged, so it can only be read, replaced or deleted",
+        let why = match RowKind::of(row) {
+            Some(RowKind::BeingRenamed) => {
+                "the record of its rename is damaged, so it can only be read, replaced or deleted"
+            }
             _ => "its record is damaged, and moves between disks cannot end until it is deleted",
         };
         Some((bucket, format!("{what}: {why}")))
@@ -499,13 +498,15 @@ pub(crate) fn damaged_records(core: &Core) -> Vec<(BucketId, String)> {
 
 /// Names the record in this row, which cannot be decoded.
 fn damaged_record(row: &[u8]) -> Option<DamagedRecord> {
-    let what = match row.first() {
-        Some(b'p') => {
+    let what = match RowKind::of(row) {
+        Some(RowKind::UploadPart) => {
             let upload = UploadId::from_bytes(row.get(17..33)?.try_into().ok()?);
             format!("part {} of upload {upload}", rows::parse_part(row)?)
         }
-        Some(b'Z') => String::from_utf8_lossy(rows::parse_object(row)?).escape_debug().to_string(),
-        Some(b'z') => {
+        Some(RowKind::BeingRenamed) => {
+            String::from_utf8_lossy(rows::parse_object(row)?).escape_debug().to_string()
+        }
+        Some(RowKind::KeptBody) => {
             format!("{}, which was renamed", String::from_utf8_lossy(&rows::parse_kept(row)?).escape_debug())
         }
         _ => String::from_utf8_lossy(&rows::parse_version(row)?.0).escape_debug().to_string(),

@@ -20,7 +20,7 @@ use crate::partition::scan::{decoded, read_page};
 use crate::partition::version::Key;
 use crate::partition::{borrowing, retain_reads};
 use crate::records::manifest::{ChunkOwner, Manifest, Part, SHARED_PARTS};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use crate::times;
 use blake2::Digest;
@@ -67,7 +67,7 @@ fn candidates<'a>(core: &Core, version: &'a Manifest) -> impl Iterator<Item = &'
 }
 
 async fn deduplicate_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
-    let Range { start, end } = rows::of_kind(b'D');
+    let Range { start, end } = RowKind::ToDeduplicate.all();
     let mut next = Some(start);
     // Waiting for a disk is no failure.
     while let Some(from) = next.filter(|_| check_disks(core, group).is_ok()) {

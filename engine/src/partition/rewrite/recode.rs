@@ -23,7 +23,7 @@ use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
 use crate::partition::scan::{decoded, next_row};
 use crate::records::manifest::{ChunkOwner, GarbageRecord, Part};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use crate::stats::report::work;
 use crate::times;
@@ -31,7 +31,6 @@ use buckets_env::Instant;
 use buckets_meta::parse_sums;
 use buckets_ring::id::GroupId;
 use buckets_ring::topology::RecodePhase;
-use bytes::Bytes;
 use futures::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -286,7 +285,7 @@ async fn has_garbage(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
 /// The length of all versions in a partition.
 async fn stored_bytes(core: &Rc<Core>, group: GroupId) -> Result<u64, Refusal> {
     let Lead { view, .. } = core.lead(group)?;
-    let start = Bound::Included(Bytes::from_static(b"q"));
+    let start = Bound::Included(RowKind::Usage.start());
     let mut scan = view.scan(start, Bound::Excluded(rows::after_usages()));
     let mut bytes = 0;
     while let Some((_, sums)) = next_row(core, group, &mut scan).await? {

@@ -19,7 +19,7 @@ use crate::net::message::Refusal;
 use crate::partition::classes::Place;
 use crate::partition::scan::{Row, read_page};
 use crate::records::format_level::LEVEL_OF_SHARING;
-use crate::records::rows::{self, Queued};
+use crate::records::rows::{Queued, RowKind};
 use crate::stats::report::work;
 use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
@@ -79,8 +79,8 @@ pub(crate) fn relocate_bodies(core: &Rc<Core>) {
 /// The queues of a partition with rows that are due.
 async fn due_queues(core: &Core, group: GroupId) -> Result<Vec<Option<RemoteId>>, Refusal> {
     let (lead, mut due) = (core.lead(group)?, Vec::new());
-    for kind in [Queued::TO_MOVE, Queued::TO_ERASE] {
-        let mut rest = rows::of_kind(kind);
+    for kind in [RowKind::ToMove, RowKind::ToErase] {
+        let mut rest = kind.all();
         while let Some((row, _)) = read_page(core, &lead, group, rest.clone(), 1).await?.0.pop()
             && let Some(first) = Queued::parse(&row)
         {
@@ -108,7 +108,7 @@ async fn work_on(core: &Rc<Core>, queue: Option<RemoteId>) -> bool {
     let is_draining = remote.as_ref().is_some_and(|remote| remote.record.is_draining);
     // Restored objects wait in the queue for their return to the tier. They lose its class now.
     let due_unix_ms = if is_draining { u64::MAX } else { core.wall_unix_ms() };
-    let rows = Queued::due(Queued::TO_MOVE, queue, due_unix_ms);
+    let rows = Queued::due(RowKind::ToMove, queue, due_unix_ms);
     let mut next: BTreeMap<GroupId, Bytes> =
         core.led_groups().into_iter().map(|group| (group, rows.start.clone())).collect();
     let mut failures = Vec::new();
@@ -126,7 +126,7 @@ async fn work_on(core: &Rc<Core>, queue: Option<RemoteId>) -> bool {
                     read_page(core, &lead, group, from.clone()..rows.end.clone(), PAGE_ROWS).await?;
                 next.extend(after.map(|after| (group, after)));
                 // Restores do not wait for the end of a long round.
-                let urgent = Queued::due(Queued::TO_MOVE, queue, 0);
+                let urgent = Queued::due(RowKind::ToMove, queue, 0);
                 if from >= urgent.end {
                     page.extend(read_page(core, &lead, group, urgent, PAGE_ROWS).await?.0);
                 }

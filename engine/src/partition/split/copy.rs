@@ -11,7 +11,7 @@ use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use futures::future::join;
 
-use super::sorting::{Half, Sorter};
+use super::router::{Half, RowRouter};
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -19,6 +19,7 @@ use crate::core::pace::{Class, Pace};
 use crate::core::splits::{Splitting, Stage};
 use crate::net::message::{PartitionOp, Refusal};
 use crate::partition::scan::{next_row, read_row};
+use crate::records::rows::RowKind;
 use crate::times;
 
 /// The copy has caught up if no more rows than these have changed: requests will wait while they are sent.
@@ -39,7 +40,7 @@ pub(super) struct Copier<'a> {
     splitting: &'a Splitting,
     /// The lower one first.
     halves: [GroupId; 2],
-    sorter: Sorter<'a>,
+    router: RowRouter<'a>,
     /// The number of the last request to the halves.
     sent: u64,
 }
@@ -53,15 +54,15 @@ impl<'a> Copier<'a> {
         splitting: &'a Splitting,
         halves: [GroupId; 2],
     ) -> Result<Copier<'a>, Refusal> {
-        let sorter = Sorter::new(core, halves[1].as_partition().unwrap_or_default());
-        let mut copier = Copier { core, group, lead, splitting, halves, sorter, sent: 0 };
+        let router = RowRouter::new(core, halves[1].as_partition().unwrap_or_default());
+        let mut copier = Copier { core, group, lead, splitting, halves, router, sent: 0 };
         copier.check_halves().await?;
         // What has changed until now will be read anyway.
         splitting.changed(|changed| changed.clear());
-        let mut from = Some(Bytes::from_static(b"u"));
+        let mut from = Some(RowKind::Upload.start());
         while let Some(start) = from {
-            let (uploads, next) = copier.read_page(start, Bound::Excluded(Bytes::from_static(b"v"))).await?;
-            uploads.iter().for_each(|(row, _)| copier.sorter.note_upload(row));
+            let (uploads, next) = copier.read_page(start, Bound::Excluded(RowKind::Upload.end())).await?;
+            uploads.iter().for_each(|(row, _)| copier.router.note_upload(row));
             from = next;
         }
         Ok(copier)
@@ -113,7 +114,7 @@ impl<'a> Copier<'a> {
                 let Some(row) = splitting.changed(|changed| changed.pop_first()).ok_or_else(too_many)? else {
                     break;
                 };
-                self.sorter.note_upload(&row);
+                self.router.note_upload(&row);
                 let value = read_row(core, &self.lead.view, self.group, &row).await?;
                 bytes += row.len() + value.as_ref().map_or(0, Bytes::len);
                 rows.push((row, value));
@@ -138,10 +139,10 @@ impl<'a> Copier<'a> {
         Ok((rows, None))
     }
 
-    /// The sorter has to know an upload before its parts.
+    /// The router has to know an upload before its parts.
     fn note_new_uploads(&mut self) {
-        let (sorter, uploads) = (&mut self.sorter, Bytes::from_static(b"u")..Bytes::from_static(b"v"));
-        self.splitting.changed(|changed| changed.range(uploads).for_each(|row| sorter.note_upload(row)));
+        let (router, uploads) = (&mut self.router, RowKind::Upload.all());
+        self.splitting.changed(|changed| changed.range(uploads).for_each(|row| router.note_upload(row)));
     }
 
     /// Sends each row to the halves that get it.
@@ -149,11 +150,11 @@ impl<'a> Copier<'a> {
         self.note_new_uploads();
         let (mut lower, mut upper) = (Rows::new(), Rows::new());
         for (row, value) in rows {
-            match self.sorter.half_of(&row, value.as_deref()) {
+            match self.router.half_of(&row, value.as_deref()) {
                 Half::Neither => {}
                 Half::Lower => lower.push((row, value)),
                 Half::Upper => {
-                    let value = value.map(|value| self.sorter.for_upper(&row, value));
+                    let value = value.map(|value| self.router.for_upper(&row, value));
                     upper.push((row, value));
                 }
                 Half::Both => {

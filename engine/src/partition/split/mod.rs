@@ -7,10 +7,10 @@
 //! - A closed group is opened again only after the root group has recorded that the attempt cannot be finished any more.
 //! - An attempt belongs to one term of the leader. The next leader begins another one.
 //!
-//! No chunk moves: both halves have the places of the partition. [`sorting`] says which half gets which row.
+//! No chunk moves: both halves have the places of the partition. [`router`] says which half gets which row.
 
 mod copy;
-mod sorting;
+mod router;
 pub(super) mod take;
 
 use std::ops::Bound;
@@ -28,7 +28,7 @@ use crate::core::{Core, Next};
 use crate::net::message::Refusal;
 use crate::partition::scan::next_row;
 use crate::partition::usage::stored_usage;
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::times;
 use copy::{Copier, has_ended};
 
@@ -162,7 +162,7 @@ async fn split_if_large(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> 
         return Ok(());
     }
     let mut scan =
-        lead.view.scan(Bound::Included(Bytes::from_static(b"q")), Bound::Excluded(rows::after_usages()));
+        lead.view.scan(Bound::Included(RowKind::Usage.start()), Bound::Excluded(rows::after_usages()));
     let mut versions = 0u64;
     while let Some((_, sums)) = next_row(core, group, &mut scan).await? {
         let usage = stored_usage(&sums);

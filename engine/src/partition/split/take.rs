@@ -2,23 +2,23 @@
 //!
 //! What must hold:
 //! - The requests are applied once each, in the order of their numbers.
-//! - The usage of buckets and the rows `R` and `w` follow from the other rows, and change in the same batch as these.
+//! - The rows with sums, and those that find a version by its id, follow from the other rows, and change in the same batch as these.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use buckets_index::WriteBatch;
 use buckets_meta::{Sums, parse_sums};
-use buckets_ring::id::{BucketId, GroupId};
+use buckets_ring::id::GroupId;
 use bytes::Bytes;
 
-use crate::api::{ObjectError, RemoteId};
+use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::advance_members;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::scan::{read_record, read_row};
-use crate::records::manifest::{Manifest, ManifestSummary, Part, PartRecord, decode_number, encode_number};
-use crate::records::rows::{self, Queued};
+use crate::records::manifest::{ManifestSummary, decode_number, encode_number};
+use crate::records::rows::{self, RowKind};
 
 /// Serves [`crate::net::message::PartitionOp::TakeRows`].
 pub(in crate::partition) async fn take_rows(
@@ -44,28 +44,19 @@ pub(in crate::partition) async fn take_rows(
     let (mut batch, mut all_sums) = (WriteBatch::new(), BTreeMap::<Bytes, Sums>::new());
     // A request may have a row twice.
     for (row, value) in BTreeMap::from_iter(taken) {
-        if let (Some(kind @ (b'o' | b'v' | b'p' | b'z' | b'O' | b'E' | b'F')), Some(bucket)) =
-            (row.first().copied(), rows::parse_bucket(&row))
-        {
+        let kind = RowKind::of(&row);
+        if let Some(counted) = kind.and_then(RowKind::counted) {
             let before = read_row(core, &lead.view, group, &row).await?;
             for (record, sign) in [(&before, -1), (&value, 1)] {
-                for (sums_row, counted) in record.iter().flat_map(|record| sums_of(&row, bucket, record)) {
-                    for (sum, counted) in all_sums.entry(sums_row).or_default().iter_mut().zip(counted) {
-                        *sum = sum.wrapping_add_signed(sign * counted as i64);
+                for (sums_row, added) in record.iter().flat_map(|record| rows::sums_of(counted, &row, record))
+                {
+                    for (sum, added) in all_sums.entry(sums_row).or_default().iter_mut().zip(added) {
+                        *sum = sum.wrapping_add_signed(sign * added as i64);
                     }
                 }
             }
-            let version = |value: &Option<Bytes>| {
-                ManifestSummary::decode(value.as_ref().filter(|_| kind == b'v')?).ok()
-            };
-            let key = rows::parse_version(&row).map(|(key, _)| key).unwrap_or_default();
-            if let Some(old) = version(&before) {
-                rows::orders_of(bucket, &key, old.object, old.order).for_each(|row| batch.delete(row));
-            }
-            if let Some(new) = version(&value) {
-                for row in rows::orders_of(bucket, &key, new.object, new.order) {
-                    batch.put(row, encode_number(new.order));
-                }
+            if kind == Some(RowKind::Version) {
+                index_version(&mut batch, &row, before.as_deref(), value.as_deref());
             }
         }
         match value {
@@ -86,34 +77,17 @@ pub(in crate::partition) async fn take_rows(
     Ok(Reply::Done)
 }
 
-/// What a record counts in rows with sums. One that is damaged counts no bytes: its bucket is counted again when it is deleted.
-fn sums_of(row: &[u8], bucket: BucketId, record: &[u8]) -> impl Iterator<Item = (Bytes, Sums)> + use<> {
-    let mut of_remote = None;
-    let (size, borrowed, kept) = match row[0] {
-        b'E' | b'F' => Ok(Default::default()),
-        b'p' => PartRecord::decode(record)
-            .map(|PartRecord { part, .. }| (part.body_len(), part.borrowed_len(), 0)),
-        _ => Manifest::decode(record).map(|manifest| {
-            let remote = RemoteId::of_bucket(bucket).zip(manifest.remote());
-            of_remote =
-                remote.map(|(remote, body)| (rows::remote_sums(remote), [1, body.stored_len(), 0, 0]));
-            (manifest.size, manifest.parts().iter().map(Part::borrowed_len).sum(), manifest.kept_bytes())
-        }),
+/// Changes the rows [`RowKind::VersionOrder`] along with the row of a noncurrent version.
+fn index_version(batch: &mut WriteBatch, row: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) {
+    let Some(bucket) = rows::parse_bucket(row) else { return };
+    let key = rows::parse_version(row).map(|(key, _)| key).unwrap_or_default();
+    let decode = |record| ManifestSummary::decode(record).ok();
+    if let Some(old) = before.and_then(decode) {
+        rows::orders_of(bucket, &key, old.object, old.order).for_each(|row| batch.delete(row));
     }
-    .unwrap_or_default();
-    let own = match row[0] {
-        b'o' => Some((rows::usage(bucket), [1, 0, size, 0])),
-        b'v' => Some((rows::usage(bucket), [0, 1, size, 0])),
-        b'p' => Some((rows::usage(bucket), [0, 0, 0, size])),
-        b'O' => rows::parse_preserved(row)
-            .map(|(_, until)| (rows::preserved_sums(bucket, until), [1, size, 0, 0])),
-        b'E' => Queued::parse(row)
-            .and_then(|queued| queued.queue)
-            .map(|remote| (rows::remote_sums(remote), [1, 0, 0, 0])),
-        b'F' => decode_number("mirrored change", record)
-            .ok()
-            .map(|remote| (rows::mirror_sums(RemoteId(remote)), [1, 0, 0, 0])),
-        _ => of_remote,
-    };
-    own.into_iter().chain((borrowed > 0 || kept > 0).then(|| (rows::shared_sums(), [borrowed, kept, 0, 0])))
+    if let Some(new) = after.and_then(decode) {
+        for row in rows::orders_of(bucket, &key, new.object, new.order) {
+            batch.put(row, encode_number(new.order));
+        }
+    }
 }

@@ -11,7 +11,7 @@ use crate::partition::bucket::OpenBucket;
 use crate::partition::change::{Change, row_bytes};
 use crate::partition::classes;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, RemoteBody, encode_number};
-use crate::records::rows::{self, Queued};
+use crate::records::rows::{self, Queued, RowKind};
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
 
@@ -26,7 +26,7 @@ impl Key<'_> {
         change.add_sums(rows::remote_sums(remote), [-i64::from(!is_erased), -(body.stored_len() as i64)]);
         if is_erased {
             let queued = Queued { queue: Some(remote), due_unix_ms: 0, id: kept.object };
-            change.batch.put(queued.row(Queued::TO_ERASE), encode_number(body.tier_bytes()));
+            change.batch.put(queued.row(RowKind::ToErase), encode_number(body.tier_bytes()));
         }
     }
 

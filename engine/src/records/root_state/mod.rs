@@ -7,7 +7,7 @@
 pub(crate) mod records;
 
 use crate::api::{IDENTITIES_MAX, IdentityRecords, JobRecords};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_ring::id::BucketId;
 use buckets_ring::topology::TopologyJson;
 use bytes::Bytes;
@@ -197,10 +197,10 @@ impl RootState {
     pub(crate) fn rows(&self, from: &[u8]) -> impl Iterator<Item = (Bytes, Bytes)> + '_ {
         // Names are UTF-8.
         let name = std::str::from_utf8(from.get(1..).unwrap_or_default()).unwrap_or_default().to_owned();
-        let (from_bucket, from_job, from_identity) = match from.first() {
-            Some(&rows::ROOT_IDENTITY) => (None, None, name),
-            Some(&(rows::ROOT_KEY | rows::ROOT_TOPOLOGY)) => (None, None, String::new()),
-            Some(&rows::ROOT_JOB) => (None, Some(name), String::new()),
+        let (from_bucket, from_job, from_identity) = match RowKind::of(from) {
+            Some(RowKind::RootIdentity) => (None, None, name),
+            Some(RowKind::RootKey | RowKind::RootTopology) => (None, None, String::new()),
+            Some(RowKind::RootJob) => (None, Some(name), String::new()),
             _ => (Some(name), Some(String::new()), String::new()),
         };
         let buckets = from_bucket
@@ -225,43 +225,42 @@ impl RootState {
     }
 
     fn record(&self, row: &[u8]) -> Option<Bytes> {
-        let (kind, name) = row.split_first()?;
-        let name = std::str::from_utf8(name).unwrap_or_default();
-        match *kind {
-            rows::ROOT_BUCKET => self.buckets.get(name).map(|record| encode_bucket(record)),
-            rows::ROOT_JOB => self.jobs.get(name).cloned(),
-            rows::ROOT_KEY => self.sealed_key.clone(),
-            rows::ROOT_TOPOLOGY => self.topology_rows.get(row).cloned(),
-            rows::ROOT_IDENTITY => self.identities.get(name).cloned(),
+        let name = std::str::from_utf8(row.get(1..)?).unwrap_or_default();
+        match RowKind::of(row)? {
+            RowKind::RootBucket => self.buckets.get(name).map(|record| encode_bucket(record)),
+            RowKind::RootJob => self.jobs.get(name).cloned(),
+            RowKind::RootKey => self.sealed_key.clone(),
+            RowKind::RootTopology => self.topology_rows.get(row).cloned(),
+            RowKind::RootIdentity => self.identities.get(name).cloned(),
             _ => None,
         }
     }
 
     fn set(&mut self, changes: &[Change]) {
         for (row, record) in changes {
-            let Some((kind, name)) = row.split_first() else { continue };
-            let name = String::from_utf8_lossy(name).into_owned();
-            match (*kind, record) {
-                (rows::ROOT_KEY, sealed) => self.sealed_key = sealed.clone(),
-                (rows::ROOT_TOPOLOGY, Some(record)) => {
+            let Some(kind) = RowKind::of(row) else { continue };
+            let name = String::from_utf8_lossy(&row[1..]).into_owned();
+            match (kind, record) {
+                (RowKind::RootKey, sealed) => self.sealed_key = sealed.clone(),
+                (RowKind::RootTopology, Some(record)) => {
                     self.topology_rows.insert_mut(row.clone(), record.clone())
                 }
-                (rows::ROOT_JOB, None) => {
+                (RowKind::RootJob, None) => {
                     Arc::make_mut(&mut self.jobs).remove_mut(&name);
                 }
-                (rows::ROOT_JOB, Some(record)) => {
+                (RowKind::RootJob, Some(record)) => {
                     Arc::make_mut(&mut self.jobs).insert_mut(name, record.clone());
                 }
-                (rows::ROOT_BUCKET, None) => {
+                (RowKind::RootBucket, None) => {
                     self.buckets.remove_mut(&name);
                 }
-                (rows::ROOT_BUCKET, Some(record)) => match decode_bucket(&name, record) {
+                (RowKind::RootBucket, Some(record)) => match decode_bucket(&name, record) {
                     Ok(record) => self.buckets.insert_mut(name, Arc::new(record)),
                     Err(error) => {
                         tracing::error!(bucket = name, %error, "this version cannot read the bucket's record")
                     }
                 },
-                (rows::ROOT_IDENTITY, record) => {
+                (RowKind::RootIdentity, record) => {
                     let length = |record: Option<&Bytes>| record.map_or(0, Bytes::len);
                     self.identity_bytes += length(record.as_ref());
                     self.identity_bytes -= length(self.identities.get(&name));
@@ -274,7 +273,7 @@ impl RootState {
                 _ => {}
             }
         }
-        if changes.iter().any(|(row, _)| row.first() == Some(&rows::ROOT_TOPOLOGY)) {
+        if changes.iter().any(|(row, _)| RowKind::of(row) == Some(RowKind::RootTopology)) {
             let [rows, read] = [&self.topology_rows, &self.read_topology_rows]
                 .map(|rows| rows.values().map(|record| &record[..]).collect::<Vec<&[u8]>>());
             let topology = match &self.topology {

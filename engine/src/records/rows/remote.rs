@@ -1,6 +1,6 @@
 //! Keys of the rows of storage classes and remote stores.
 
-use super::{escaped_row, preserved_sums, version_order};
+use super::{RowKind, escaped_row, preserved_sums, version_order};
 use crate::api::{MIGRATED_ORDERS, RemoteId};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ pub(crate) fn within_key(bucket: BucketId, key: &[u8], version: ObjectId) -> Obj
     ObjectId::from_bytes((within(bucket, version).0.as_u128() ^ xxh3_128(key)).to_be_bytes())
 }
 
-/// A row `C` or `E`: something that is due at a time. Each remote store has a queue of its own, so that none waits for another.
+/// A row [`RowKind::ToMove`] or [`RowKind::ToErase`]: something that is due at a time. Each remote store has a queue of its own, so that none waits for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Queued {
     /// `None`: it concerns only disks.
@@ -27,14 +27,10 @@ pub(crate) struct Queued {
 }
 
 impl Queued {
-    /// A record whose body may be in the wrong place.
-    pub(crate) const TO_MOVE: u8 = b'C';
-    /// A body whose pieces have to be deleted from its tier.
-    pub(crate) const TO_ERASE: u8 = b'E';
-
-    pub(crate) fn row(self, kind: u8) -> Bytes {
+    pub(crate) fn row(self, kind: RowKind) -> Bytes {
         let queue = self.queue.map_or(0, |remote| remote.0).to_be_bytes();
-        Bytes::from([&[kind][..], &queue, &self.due_unix_ms.to_be_bytes(), self.id.as_bytes()].concat())
+        debug_assert!(matches!(kind, RowKind::ToMove | RowKind::ToErase));
+        kind.row(&[&queue, &self.due_unix_ms.to_be_bytes(), self.id.as_bytes()])
     }
 
     pub(crate) fn parse(row: &[u8]) -> Option<Queued> {
@@ -49,7 +45,7 @@ impl Queued {
     }
 
     /// The rows of a queue that are due at a time.
-    pub(crate) fn due(kind: u8, queue: Option<RemoteId>, unix_ms: u64) -> Range<Bytes> {
+    pub(crate) fn due(kind: RowKind, queue: Option<RemoteId>, unix_ms: u64) -> Range<Bytes> {
         let at = |due_unix_ms| Queued { queue, due_unix_ms, id: ObjectId::from_bytes([0; 16]) }.row(kind);
         at(0)..at(unix_ms.saturating_add(1))
     }
@@ -57,7 +53,7 @@ impl Queued {
 
 /// A change of a key that has to be mirrored to the server that its bucket is migrated from.
 pub(crate) fn to_mirror(bucket: BucketId, key: &[u8], change: ObjectId) -> Bytes {
-    escaped_row(b'F', bucket, key, change.as_bytes())
+    escaped_row(RowKind::ToMirror, bucket, key, change.as_bytes())
 }
 
 /// The number of the records and the rows `E` of a remote store, and the length of the bodies in these records.

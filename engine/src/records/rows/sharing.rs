@@ -1,35 +1,26 @@
 //! Keys of the rows of loans, snapshots, forks and deduplication.
 
-use super::{after_prefix, bucket_start, escaped_row, of_part, parse_bucket, parse_kept, parse_version, row};
+use super::{
+    RowKind, bucket_start, escaped_row, of_part, parse_bucket, parse_kept, parse_version, row, starting_with,
+};
 use crate::records::manifest::{ChunkOwner, SHARED_PARTS};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
 
-/// All rows that begin like this.
-pub(crate) fn starting_with(start: Bytes) -> Range<Bytes> {
-    let end = after_prefix(&start).unwrap_or_default();
-    start..end
-}
-
-/// All rows of a kind.
-pub(crate) fn of_kind(kind: u8) -> Range<Bytes> {
-    starting_with(Bytes::from(vec![kind]))
-}
-
 /// What is kept of the versions of a key.
 pub(crate) fn kept_of(bucket: BucketId, key: &[u8]) -> Range<Bytes> {
-    starting_with(escaped_row(b'z', bucket, key, &[]))
+    starting_with(escaped_row(RowKind::KeptBody, bucket, key, &[]))
 }
 
 /// A loan of the body of a version.
 pub(crate) fn loan(bucket: BucketId, key: &[u8], version: ObjectId, loan: ObjectId) -> Bytes {
-    escaped_row(b'H', bucket, key, [*version.as_bytes(), *loan.as_bytes()].as_flattened())
+    escaped_row(RowKind::Loan, bucket, key, [*version.as_bytes(), *loan.as_bytes()].as_flattened())
 }
 
 /// All its loans.
 pub(crate) fn loans_of(bucket: BucketId, key: &[u8], version: ObjectId) -> Range<Bytes> {
-    starting_with(escaped_row(b'H', bucket, key, version.as_bytes()))
+    starting_with(escaped_row(RowKind::Loan, bucket, key, version.as_bytes()))
 }
 
 /// The lender and the id of a loan.
@@ -42,7 +33,7 @@ pub(crate) fn parse_loan(row: &[u8]) -> Option<(ChunkOwner, ObjectId)> {
 
 /// A loan whose borrower has to be asked for it.
 pub(crate) fn new_loan(unix_ms: u64, loan: ObjectId) -> Bytes {
-    Bytes::from([&b"P"[..], &unix_ms.to_be_bytes(), loan.as_bytes()].concat())
+    RowKind::NewLoan.row(&[&unix_ms.to_be_bytes(), loan.as_bytes()])
 }
 
 /// The time and the loan of such a row.
@@ -53,12 +44,12 @@ pub(crate) fn parse_new_loan(row: &[u8]) -> Option<(u64, ObjectId)> {
 
 /// What snapshots see of the version that was replaced in the epoch `until`.
 pub(crate) fn preserved(bucket: BucketId, key: &[u8], until: u64) -> Bytes {
-    escaped_row(b'O', bucket, key, &until.to_be_bytes())
+    escaped_row(RowKind::Preserved, bucket, key, &until.to_be_bytes())
 }
 
 /// The start of such rows of all keys from this one on.
 pub(crate) fn preserved_from(bucket: BucketId, key: &[u8]) -> Bytes {
-    let whole = escaped_row(b'O', bucket, key, &[]);
+    let whole = escaped_row(RowKind::Preserved, bucket, key, &[]);
     whole.slice(..whole.len() - 2)
 }
 
@@ -69,12 +60,12 @@ pub(crate) fn parse_preserved(row: &[u8]) -> Option<(Vec<u8>, u64)> {
 
 /// A fork, or a bucket that is being migrated, does not show the object that its source has with this key.
 pub(crate) fn covered(bucket: BucketId, key: &[u8]) -> Bytes {
-    row(b'G', bucket, &[key])
+    row(RowKind::Whiteout, bucket, &[key])
 }
 
 /// A version that may have parts to deduplicate.
 pub(crate) fn to_deduplicate(version: ObjectId) -> Bytes {
-    of_part(b'D', version)
+    of_part(RowKind::ToDeduplicate, version)
 }
 
 /// Why the rows of a bucket have to be looked at.
@@ -92,18 +83,18 @@ pub(crate) enum BucketScan {
 
 impl BucketScan {
     /// The kinds of the rows that it reads, in order.
-    pub(crate) fn kinds(self) -> &'static [u8] {
+    pub(crate) fn kinds(self) -> &'static [RowKind] {
         match self {
-            BucketScan::Preserved => b"O",
-            BucketScan::Duplicates => b"ovz",
-            BucketScan::Covered => b"G",
-            BucketScan::Removals => b"I",
+            BucketScan::Preserved => &[RowKind::Preserved],
+            BucketScan::Duplicates => &[RowKind::Object, RowKind::Version, RowKind::KeptBody],
+            BucketScan::Covered => &[RowKind::Whiteout],
+            BucketScan::Removals => &[RowKind::Removal],
         }
     }
 
     /// The row that asks for it.
     pub(crate) fn row(self, bucket: BucketId) -> Bytes {
-        row(b'M', bucket, &[&self.kinds()[..1]])
+        row(RowKind::BucketScan, bucket, &[&[self.kinds()[0].byte()]])
     }
 
     /// The value of that row at the start. `number`: that of the settings that ask for it.
@@ -121,7 +112,7 @@ impl BucketScan {
 
 /// The number and the length of the objects that are preserved with this epoch.
 pub(crate) fn preserved_sums(bucket: BucketId, until: u64) -> Bytes {
-    row(b'R', bucket, &[&until.to_be_bytes()])
+    row(RowKind::Sums, bucket, &[&until.to_be_bytes()])
 }
 
 /// The borrowed and the kept bytes of the partition.

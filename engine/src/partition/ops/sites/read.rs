@@ -9,7 +9,7 @@ use crate::partition::events::start_of;
 use crate::partition::scan::{decoded, next_row, visit_rows};
 use crate::partition::version::Key;
 use crate::records::manifest::Manifest;
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -71,15 +71,15 @@ pub(super) async fn entry(key: Key<'_>, place: u64) -> Answer {
 pub(super) async fn digest_keys(after: Key<'_>, until: Option<&str>, max: usize) -> Answer {
     let Key { core, group, view, bucket, key } = after;
     let (mut digests, mut last) = (BTreeMap::<Vec<u8>, u64>::new(), None::<Vec<u8>>);
-    for kind in [b'o', b'v'] {
+    for kind in [RowKind::Object, RowKind::Version] {
         let row_of = |key: &str| -> Bytes {
-            if kind == b'o' {
+            if kind == RowKind::Object {
                 rows::object(bucket, key.as_bytes())
             } else {
                 rows::after_versions(bucket, key.as_bytes())
             }
         };
-        let all = rows::starting_with(rows::bucket_start(kind, bucket));
+        let all = kind.in_bucket(bucket);
         let end = until.map_or(Bound::Excluded(all.end), |until| Bound::Included(row_of(until)));
         let (mut scan, mut keys, mut previous) = (view.scan(Bound::Excluded(row_of(key)), end), 0, None);
         while let Some((row, record)) = next_row(core, group, &mut scan).await? {

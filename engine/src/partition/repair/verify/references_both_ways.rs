@@ -1,14 +1,14 @@
 //! Verifies that each borrowed body has its loans and its chunks, and that each loan has its borrower.
 
 use super::readable::{ReadCheck, Unreadable};
-use super::{GARBAGE, Verify, damaged_record};
+use super::{Verify, damaged_record};
 use crate::net::message::Refusal;
 use crate::partition::lifecycle::old_loans::{ASKED_AT_ONCE, end_if_unused};
 use crate::partition::references::Found;
 use crate::partition::scan::{read_page, read_row};
 use crate::partition::version::Key;
 use crate::records::manifest::{Body, ChunkOwner, ExpectedLender, Loan, Manifest};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::verified::{DamagedRecord, VerifyFrom};
 use crate::times;
 use buckets_ring::id::ObjectId;
@@ -51,11 +51,11 @@ impl Verify<'_> {
     /// Asks the borrowers of one page of loans, and ends those that have none.
     pub(super) async fn loans(&mut self, from: Bytes) -> Result<(), Refusal> {
         let (core, group, lead) = (self.core, self.group, &self.lead);
-        let (page, next) = read_page(core, lead, group, from..rows::of_kind(b'H').end, PAGE_ROWS).await?;
+        let (page, next) = read_page(core, lead, group, from..RowKind::Loan.end(), PAGE_ROWS).await?;
         let is_pending =
             |id: ObjectId, new: &[(Bytes, Bytes)]| new.iter().any(|(row, _)| row.ends_with(id.as_bytes()));
         let (new, more) =
-            read_page(core, lead, group, rows::of_kind(b'P'), core.limits.long_page_rows_max).await?;
+            read_page(core, lead, group, RowKind::NewLoan.all(), core.limits.long_page_rows_max).await?;
         let is_writing = more.is_some();
         let asked = stream::iter(page).map(async |(row, record)| {
             let (lender, id) = rows::parse_loan(&row)?;
@@ -74,7 +74,7 @@ impl Verify<'_> {
         let damaged: Vec<_> = asked.buffer_unordered(ASKED_AT_ONCE).collect().await;
         let named = damaged.into_iter().flatten().map(|(bucket, what)| DamagedRecord { bucket, what });
         self.page.damaged_records.extend(named);
-        self.page.next = Some(VerifyFrom::row(next.unwrap_or(Bytes::from_static(b"O"))));
+        self.page.next = Some(VerifyFrom::row(next.unwrap_or(RowKind::Preserved.start())));
         Ok(())
     }
 
@@ -84,7 +84,7 @@ impl Verify<'_> {
         let check = ReadCheck::new(core);
         let began = core.env.now();
         let (page, mut next) =
-            read_page(core, &self.lead, group, from..rows::of_kind(b'O').end, PAGE_ROWS).await?;
+            read_page(core, &self.lead, group, from..RowKind::Preserved.end(), PAGE_ROWS).await?;
         for (at, (row, record)) in page.into_iter().enumerate() {
             // Remote stores may be slow, and the page must end before its request times out.
             if at > 0 && core.env.now().since(began) >= times::VERIFY_SERVICE_TIMEOUT {
@@ -111,7 +111,7 @@ impl Verify<'_> {
                 self.page.bad_parts.push(unreadable.of_object(bucket, what));
             }
         }
-        self.page.next = Some(VerifyFrom::row(next.unwrap_or(Bytes::from_static(GARBAGE))));
+        self.page.next = Some(VerifyFrom::row(next.unwrap_or(RowKind::Garbage.start())));
         Ok(())
     }
 }

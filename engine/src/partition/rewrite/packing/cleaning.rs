@@ -23,7 +23,7 @@ use crate::partition::rewrite::read;
 use crate::partition::scan::{decoded, is_damage, read_rows};
 use crate::partition::version::{FoundVersion, Key};
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part, decode_number};
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
@@ -247,7 +247,7 @@ impl Packer<'_> {
     pub(super) async fn may_be_needed(&self, pack: ObjectId) -> Result<bool, Refusal> {
         let (core, group) = (self.core, self.group);
         let failed = |error| core.index_refusal(group, &error);
-        let mut versions = Versions::of_partition(&self.lead.view, Bytes::from_static(b"v"));
+        let mut versions = Versions::of_partition(&self.lead.view, RowKind::Version.start());
         let Range { start, end } = rows::all_kept();
         let mut kept = self.lead.view.scan(Bound::Included(start), Bound::Excluded(end));
         while let Some((row, record)) = match versions.next().await.map_err(failed)? {

@@ -9,7 +9,7 @@ use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::scan::read_page;
 use crate::records::manifest::{PIECE_BYTES, decode_number, piece_key};
-use crate::records::rows::{self, Queued};
+use crate::records::rows::{self, Queued, RowKind};
 use buckets_index::WriteBatch;
 use buckets_ring::id::GroupId;
 use futures::{StreamExt, stream};
@@ -25,7 +25,7 @@ const DELETED_AT_ONCE: usize = 32;
 pub(super) async fn erase_due(core: &Rc<Core>, group: GroupId, tier: RemoteId) -> Result<(), Refusal> {
     let is_abandoned = core.known_remotes().stores.get(&tier).is_some_and(|tier| tier.record.is_abandoned);
     let due_unix_ms = if is_abandoned { u64::MAX } else { core.wall_unix_ms() };
-    let (lead, due) = (core.lead(group)?, Queued::due(Queued::TO_ERASE, Some(tier), due_unix_ms));
+    let (lead, due) = (core.lead(group)?, Queued::due(RowKind::ToErase, Some(tier), due_unix_ms));
     if read_page(core, &lead, group, due.clone(), 1).await?.0.is_empty() {
         return Ok(());
     }
@@ -80,6 +80,6 @@ pub(super) async fn erase(
 
 /// Removes a row `E` that is there.
 pub(super) fn forget(change: &mut Change, queued: Queued) {
-    change.batch.delete(queued.row(Queued::TO_ERASE));
+    change.batch.delete(queued.row(RowKind::ToErase));
     queued.queue.into_iter().for_each(|tier| change.add_sums(rows::remote_sums(tier), [-1, 0]));
 }

@@ -14,7 +14,7 @@ use crate::partition::rewrite::commit_copies;
 use crate::partition::scan::{Row, read_page};
 use crate::partition::version::{Home, Key};
 use crate::records::manifest::{Body, ChunkOwner, Lending, Loan, Manifest, Part, RemoteForm};
-use crate::records::rows::{self, Queued};
+use crate::records::rows::{self, Queued, RowKind};
 use buckets_ring::id::{GroupId, ObjectId};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -230,7 +230,7 @@ async fn borrow_kept(
 
 /// Asks all that borrow from a tier through this partition to leave it. Those that were asked before get no second row.
 pub(super) async fn ask_all_to_leave(core: &Rc<Core>, group: GroupId, tier: RemoteId) -> Result<(), Refusal> {
-    let loans = rows::starting_with(rows::bucket_start(b'H', tier.bucket()));
+    let loans = RowKind::Loan.in_bucket(tier.bucket());
     tell_borrowers(core, &core.lead(group)?, group, loans, (Some(tier), 0)).await
 }
 

@@ -27,7 +27,7 @@ use crate::records::manifest::{
     ChunkOwner, Manifest, PIECE_BYTES, Part, RemoteForm, encode_number, piece_key,
 };
 use crate::records::packages;
-use crate::records::rows::{self, Queued};
+use crate::records::rows::{self, Queued, RowKind};
 use crate::stats::counters::count;
 use buckets_ring::id::{GroupId, ObjectId};
 use futures::future::OptionFuture;
@@ -150,7 +150,7 @@ async fn move_pieces(
     let due_unix_ms = core.wall_unix_ms() + core.options.day_ms / ERASED_AFTER_DAY_PARTS;
     let intent = Queued { queue: Some(tier), due_unix_ms, id: lender.version };
     let mut change = Change::default();
-    change.batch.put(intent.row(Queued::TO_ERASE), encode_number(bytes));
+    change.batch.put(intent.row(RowKind::ToErase), encode_number(bytes));
     change.add_sums(rows::remote_sums(tier), [1, 0]);
     change.commit(core, group, term).await?;
 

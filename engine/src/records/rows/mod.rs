@@ -2,98 +2,48 @@
 //!
 //! What must hold: within a kind and a bucket, rows are in the byte order of their S3 keys, so that a listing is a
 //! range scan; the first byte is the kind; all rows of an object are in one partition.
-//!
-//! ```text
-//! 'o' bucket(16) key                       -> Manifest            current objects
-//! 'v' bucket(16) escaped(key) !order(8,BE) -> Manifest            all other versions, newest first
-//! 'w' object(16)                           -> order               the order of a version in row 'v'
-//! 'n' bucket(16) key                       -> order               the order of the version `null` in row 'v'
-//! 'i' bucket(16) escaped(key) !order(8,BE) -> object(16) body     bodies to be packed; without body if it has chunks
-//! 'A' object(16)                           -> ChunkOwner          this version may have parts to join or to widen
-//! 'u' bucket(16) escaped(key) upload(16)   -> UploadRecord        uploads in progress
-//! 'p' bucket(16) upload(16) number(2, BE)  -> PartRecord          their parts
-//! 'g' object(16)                           -> GarbageRecord       chunks to remove
-//! 'r' object(16)                           -> RepairRecord        missing or damaged chunks
-//! 'x' object(16)                           -> Unix ms             abandoned: no record may refer to this part or version any more
-//! 'y' pack(16) object(16)                   -> bytes               this version, and maybe others, have no body in this pack any more
-//! 's' bucket(16)                           -> BucketState         its settings, and whether it is being removed
-//! 'd' bucket(16)                           -> nothing, or time    sealed; when its removal was noticed
-//! 'e' clock(8, BE) upload(16)              -> row 'u'             uploads in progress, by age
-//! 'f' upload(16) bucket(16) key            -> Manifest            recently completed uploads, to answer a repeated request
-//! 'a' Unix ms(8, BE) bucket(16) key        -> nothing             when to check the key for expired versions and uploads
-//! 'l' bucket(16)                           -> row                 its lifecycle rules have changed: the next key to check
-//! 'm'                                      -> generation          the leader must know this topology or a newer one
-//! 'c'                                      -> Unix ms             lock clock: determines when locks and objects expire
-//! 't'                                      -> clock, ms           upload clock: determines the age of uploads
-//! 'L'                                      -> Unix ms, row        the last long search for lost chunks: its start, where it continues
-//! 'q' bucket(16)                           -> sums                objects, noncurrent versions, bytes, bytes of uploads (8 each)
-//! 'Q' bucket(16) key                       -> nothing             its damaged record was deleted: the usage must be counted again
-//! 'j' term(8, BE) number(8, BE)            -> ids, JSON           an event whose targets are not known yet
-//! 'h' target 0 number(16, BE)              -> hash(8), JSON       a notification to send to a target; the hash is that of its key
-//! 'k' bucket(16) feed(8, BE) number(16, BE) -> JSON               an entry of the bucket's change feed
-//! 'z' bucket(16) escaped(key) object(16)   -> Manifest            the body of a removed version, kept for a renamed object or for loans
-//! 'H' bucket(16) escaped(key) object(16) loan(16) -> Loan         somebody else refers to the body of this version
-//! 'P' Unix ms(8, BE) loan(16)              -> ChunkOwner          the lender of a new loan, whose borrower may never have been written
-//! 'O' bucket(16) escaped(key) epoch(8, BE) -> Manifest            what snapshots see of a version that was replaced in this epoch
-//! 'G' bucket(16) key                       -> epoch               since then, this fork does not show the object of its source
-//! 'D' object(16)                           -> ChunkOwner          this version may have parts to deduplicate
-//! 'M' bucket(16) kind(1)                   -> number(8) row       the bucket's rows have to be looked at: where that continues
-//! 'R' bucket(16) epoch(8, BE)              -> sums                its rows 'O' and their bytes; for shared parts: borrowed and kept bytes
-//! 'C' remote(8, BE) Unix ms(8, BE) id(16) -> ChunkOwner           then the body of this record may have to move to its storage class
-//! 'E' remote(8, BE) Unix ms(8, BE) object(16) -> bytes            then the pieces of this body have to be deleted from the tier
-//! 'F' bucket(16) escaped(key) id(16)       -> remote              this key has changed, and has to be mirrored to its former server
-//! 'I' bucket(16) escaped(key) !order(8,BE) -> RemovedVersion      this version was removed, and no other site may bring it back
-//! 'Y' id(16) bucket(16) key                -> RenameRecord        an object was renamed to this key
-//! 'X' Unix ms(8, BE) id(16) bucket(16) key -> nothing             when that was
-//! 'Z' bucket(16) key                       -> RenameRecord        the current object is being renamed
-//! 'S'                                      -> nothing             the group is closed: its halves may have taken over
-//! 'N'                                      -> number              of the last rows that this half has got from the group that split
-//! 'b' bucket(16) document(1)               -> text                root group
-//! 'B' name                                 -> bucket record       root group
-//! 'J' id                                   -> job record          root group
-//! 'K'                                      -> the deployment's key, encrypted; root group
-//! 'T'                                      -> the topology, or the first of its rows; root group
-//! 'T' number(2, BE)                        -> its other rows; root group
-//! 'U' name                                 -> identity record     root group
-//! 'V' Unix ms(8, BE)                       -> UsageSample         what buckets held then; root group
-//! 'W' name                                 -> Unix ms             when the identity record was last used; root group
-//! ```
+//! `kind.rs` lists the kinds.
 
+mod kind;
 mod remote;
 mod sharing;
+mod sums;
 
+pub(crate) use kind::{Counted, KeyInRow, KeyInValue, RowKind, Split};
 pub(crate) use remote::*;
 pub(crate) use sharing::*;
+pub(crate) use sums::sums_of;
 
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
 
 /// The kind of [`root_bucket`].
-pub const ROOT_BUCKET: u8 = b'B';
+pub const ROOT_BUCKET: u8 = RowKind::RootBucket.byte();
 /// The kind of [`root_job`].
-pub const ROOT_JOB: u8 = b'J';
+pub const ROOT_JOB: u8 = RowKind::RootJob.byte();
 /// The kind of [`root_key`].
-pub const ROOT_KEY: u8 = b'K';
+pub const ROOT_KEY: u8 = RowKind::RootKey.byte();
 /// The kind of [`root_topology`].
-pub const ROOT_TOPOLOGY: u8 = b'T';
+pub const ROOT_TOPOLOGY: u8 = RowKind::RootTopology.byte();
 /// The kind of [`root_identity`]. The kinds from the first to this one are contiguous.
-pub const ROOT_IDENTITY: u8 = b'U';
+pub const ROOT_IDENTITY: u8 = RowKind::RootIdentity.byte();
 
 /// Whether every node has a copy of this row of the root group.
 pub fn is_on_every_node(row: &[u8]) -> bool {
-    matches!(row.first(), Some(&(ROOT_BUCKET | ROOT_JOB | ROOT_KEY | ROOT_TOPOLOGY | ROOT_IDENTITY)))
+    use RowKind::{RootBucket, RootIdentity, RootJob, RootKey, RootTopology};
+    matches!(RowKind::of(row), Some(RootBucket | RootJob | RootKey | RootTopology | RootIdentity))
 }
 
 /// The current object of a key.
 pub fn object(bucket: BucketId, key: &[u8]) -> Bytes {
-    row(b'o', bucket, &[key])
+    row(RowKind::Object, bucket, &[key])
 }
 
 /// Whether this is the row of a pack or [`mark_of_move`]. A batch that changes one only moves bodies or chunks: what clients see stays the
 /// same.
 pub fn is_of_move(row: &[u8]) -> bool {
-    row.starts_with(&bucket_start(b'o', BucketId::PACKS))
+    RowKind::of(row) == Some(RowKind::Object) && parse_bucket(row) == Some(BucketId::PACKS)
 }
 
 /// Never stored. Batches delete it that only move chunks of objects: see [`is_of_move`].
@@ -103,28 +53,28 @@ pub fn mark_of_move() -> Bytes {
 
 /// The inline body of a version.
 pub fn inline_body(bucket: BucketId, key: &[u8], order: u64) -> Bytes {
-    escaped_row(b'i', bucket, key, &(!order).to_be_bytes())
+    escaped_row(RowKind::SmallBody, bucket, key, &(!order).to_be_bytes())
 }
 
 /// A noncurrent version.
 pub fn version(bucket: BucketId, key: &[u8], order: u64) -> Bytes {
-    escaped_row(b'v', bucket, key, &(!order).to_be_bytes())
+    escaped_row(RowKind::Version, bucket, key, &(!order).to_be_bytes())
 }
 
 /// What is remembered of a removed version, by its [`crate::api::RemovedVersion::place`].
 pub(crate) fn removal(bucket: BucketId, key: &[u8], place: u64) -> Bytes {
-    escaped_row(b'I', bucket, key, &(!place).to_be_bytes())
+    escaped_row(RowKind::Removal, bucket, key, &(!place).to_be_bytes())
 }
 
 /// The start of the versions of all keys with this prefix.
 pub fn versions_from(bucket: BucketId, prefix: &[u8]) -> Bytes {
-    let whole = escaped_row(b'v', bucket, prefix, &[]);
+    let whole = escaped_row(RowKind::Version, bucket, prefix, &[]);
     whole.slice(..whole.len() - 2)
 }
 
 /// The end of the versions of a key.
 pub fn after_versions(bucket: BucketId, key: &[u8]) -> Bytes {
-    escaped_row(b'v', bucket, key, &[0xff; 9])
+    escaped_row(RowKind::Version, bucket, key, &[0xff; 9])
 }
 
 /// Key and order of a version's row.
@@ -138,7 +88,7 @@ pub fn parse_version(row: &[u8]) -> Option<(Vec<u8>, u64)> {
 pub fn version_of_object(row: &[u8], order: u64) -> Bytes {
     let (bucket, key) = row.split_at(row.len().min(17));
     let mut out = BytesMut::with_capacity(row.len() + 10);
-    out.put_u8(b'v');
+    out.put_u8(RowKind::Version.byte());
     out.put_slice(&bucket[1..]);
     put_escaped(&mut out, key);
     out.put_u64(!order);
@@ -150,7 +100,7 @@ pub fn version_of_object(row: &[u8], order: u64) -> Bytes {
 pub fn object_at(row: &[u8]) -> Bytes {
     let (bucket, rest) = row.split_at(row.len().min(17));
     let mut out = BytesMut::with_capacity(row.len());
-    out.put_u8(b'o');
+    out.put_u8(RowKind::Object.byte());
     out.put_slice(bucket.get(1..).unwrap_or_default());
     let mut bytes = rest.iter();
     while let Some(byte) = bytes.next() {
@@ -165,27 +115,27 @@ pub fn object_at(row: &[u8]) -> Bytes {
 
 /// The order of a noncurrent version.
 pub fn version_order(object: ObjectId) -> Bytes {
-    of_part(b'w', object)
+    of_part(RowKind::VersionOrder, object)
 }
 
 /// Which noncurrent version is `null`.
 pub fn null_version(bucket: BucketId, key: &[u8]) -> Bytes {
-    row(b'n', bucket, &[key])
+    row(RowKind::NullVersion, bucket, &[key])
 }
 
 /// An upload in progress.
 pub fn upload(bucket: BucketId, key: &[u8], upload: UploadId) -> Bytes {
-    escaped_row(b'u', bucket, key, upload.as_bytes())
+    escaped_row(RowKind::Upload, bucket, key, upload.as_bytes())
 }
 
 /// The end of the uploads to a key.
 pub fn after_uploads(bucket: BucketId, key: &[u8]) -> Bytes {
-    escaped_row(b'u', bucket, key, &[0xff; 17])
+    escaped_row(RowKind::Upload, bucket, key, &[0xff; 17])
 }
 
 /// The start of the uploads to all keys with this prefix.
 pub fn uploads_from(bucket: BucketId, prefix: &[u8]) -> Bytes {
-    let whole = escaped_row(b'u', bucket, prefix, &[]);
+    let whole = escaped_row(RowKind::Upload, bucket, prefix, &[]);
     whole.slice(..whole.len() - 2)
 }
 
@@ -210,7 +160,7 @@ pub fn parse_within_upload(position: &[u8]) -> Option<(Bytes, u16)> {
 
 /// A part of an upload.
 pub fn part(bucket: BucketId, upload: UploadId, number: u16) -> Bytes {
-    row(b'p', bucket, &[upload.as_bytes(), &number.to_be_bytes()])
+    row(RowKind::UploadPart, bucket, &[upload.as_bytes(), &number.to_be_bytes()])
 }
 
 /// The part number of a part's row.
@@ -220,32 +170,32 @@ pub fn parse_part(row: &[u8]) -> Option<u16> {
 
 /// Chunks to remove.
 pub fn garbage(object: ObjectId) -> Bytes {
-    of_part(b'g', object)
+    of_part(RowKind::Garbage, object)
 }
 
 /// Chunks to rebuild.
 pub fn repair(object: ObjectId) -> Bytes {
-    of_part(b'r', object)
+    of_part(RowKind::Repair, object)
 }
 
 /// An abandoned part.
 pub fn abandoned(object: ObjectId) -> Bytes {
-    of_part(b'x', object)
+    of_part(RowKind::Abandoned, object)
 }
 
 /// A version that may have small parts to join.
 pub fn to_join(version: ObjectId) -> Bytes {
-    of_part(b'A', version)
+    of_part(RowKind::ToJoin, version)
 }
 
 /// All such rows.
 pub fn all_to_join() -> Range<Bytes> {
-    Bytes::from_static(b"A")..Bytes::from_static(b"B")
+    RowKind::ToJoin.all()
 }
 
 /// The body of a removed version that others still need: the version that it was renamed to, or loans.
 pub fn kept(bucket: BucketId, key: &[u8], version: ObjectId) -> Bytes {
-    escaped_row(b'z', bucket, key, version.as_bytes())
+    escaped_row(RowKind::KeptBody, bucket, key, version.as_bytes())
 }
 
 /// The key of such a row.
@@ -256,22 +206,22 @@ pub fn parse_kept(row: &[u8]) -> Option<Vec<u8>> {
 
 /// All such rows.
 pub fn all_kept() -> Range<Bytes> {
-    Bytes::from_static(b"z")..Bytes::from_static(b"{")
+    RowKind::KeptBody.all()
 }
 
 /// The current object of a key is being renamed.
 pub fn being_renamed(bucket: BucketId, key: &[u8]) -> Bytes {
-    row(b'Z', bucket, &[key])
+    row(RowKind::BeingRenamed, bucket, &[key])
 }
 
 /// All such rows.
 pub fn all_being_renamed() -> Range<Bytes> {
-    Bytes::from_static(b"Z")..Bytes::from_static(b"[")
+    RowKind::BeingRenamed.all()
 }
 
 /// An object was renamed to this key.
 pub fn renamed(id: [u8; 16], bucket: BucketId, key: &[u8]) -> Bytes {
-    Bytes::from([&b"Y"[..], &id, bucket.as_bytes(), key].concat())
+    RowKind::Renamed.row(&[&id, bucket.as_bytes(), key])
 }
 
 /// The bucket of such a row.
@@ -281,22 +231,22 @@ pub fn parse_renamed(row: &[u8]) -> Option<BucketId> {
 
 /// When an object was renamed, from its row [`renamed`].
 pub fn renamed_at(unix_ms: u64, renamed: &[u8]) -> Bytes {
-    Bytes::from([&b"X"[..], &unix_ms.to_be_bytes(), &renamed[1..]].concat())
+    RowKind::RenamedAt.row(&[&unix_ms.to_be_bytes(), &renamed[1..]])
 }
 
 /// The row [`renamed`] of such a row.
 pub fn parse_renamed_at(row: &[u8]) -> Option<Bytes> {
-    row.get(9..).map(|rest| Bytes::from([b"Y", rest].concat()))
+    row.get(9..).map(|rest| RowKind::Renamed.row(&[rest]))
 }
 
 /// Such rows from before this time, the oldest first.
 pub fn renamed_before(unix_ms: u64) -> Range<Bytes> {
-    Bytes::from_static(b"X")..renamed_at(unix_ms, b"Y")
+    RowKind::RenamedAt.start()..renamed_at(unix_ms, &RowKind::Renamed.start())
 }
 
 /// Bodies in a pack are not needed any more. `version`: one of those that had them.
 pub fn released(pack: ObjectId, version: ObjectId) -> Bytes {
-    Bytes::from([&b"y"[..], pack.as_bytes(), version.as_bytes()].concat())
+    RowKind::Released.row(&[pack.as_bytes(), version.as_bytes()])
 }
 
 /// The pack of such a row.
@@ -306,27 +256,27 @@ pub fn parse_released(row: &[u8]) -> Option<ObjectId> {
 
 /// All such rows.
 pub fn all_released() -> Range<Bytes> {
-    Bytes::from_static(b"y")..Bytes::from_static(b"z")
+    RowKind::Released.all()
 }
 
 /// All bodies that are to be packed.
 pub fn all_small_bodies() -> Range<Bytes> {
-    Bytes::from_static(b"i")..Bytes::from_static(b"j")
+    RowKind::SmallBody.all()
 }
 
 /// All rows of abandoned parts.
 pub fn all_abandoned() -> Range<Bytes> {
-    Bytes::from_static(b"x")..Bytes::from_static(b"y")
+    RowKind::Abandoned.all()
 }
 
 /// All rows of chunks to remove.
 pub fn all_garbage() -> Range<Bytes> {
-    Bytes::from_static(b"g")..Bytes::from_static(b"h")
+    RowKind::Garbage.all()
 }
 
 /// All rows of missing or damaged chunks.
 pub fn all_repairs() -> Range<Bytes> {
-    Bytes::from_static(b"r")..Bytes::from_static(b"s")
+    RowKind::Repair.all()
 }
 
 /// The part's id in a row of these kinds.
@@ -334,62 +284,50 @@ pub fn parse_part_of(row: &[u8]) -> Option<ObjectId> {
     row.get(1..).and_then(|id| id.try_into().ok()).map(ObjectId::from_bytes)
 }
 
-fn of_part(kind: u8, object: ObjectId) -> Bytes {
-    let mut out = BytesMut::with_capacity(17);
-    out.put_u8(kind);
-    out.put_slice(object.as_bytes());
-    out.freeze()
+fn of_part(kind: RowKind, object: ObjectId) -> Bytes {
+    kind.row(&[object.as_bytes()])
 }
 
 /// The state of a bucket in the partition.
 pub fn bucket_state(bucket: BucketId) -> Bytes {
-    row(b's', bucket, &[])
+    row(RowKind::BucketState, bucket, &[])
 }
 
 /// The bucket whose state is in this row.
 pub fn parse_bucket_state(row: &[u8]) -> Option<BucketId> {
-    if row.first() == Some(&b's') { parse_bucket(row) } else { None }
+    if RowKind::of(row) == Some(RowKind::BucketState) { parse_bucket(row) } else { None }
 }
 
 /// An upload in progress, sorted by the partition's upload clock when it was created, in milliseconds.
 pub fn upload_by_age(begun_clock_ms: u64, upload: UploadId) -> Bytes {
-    let mut out = BytesMut::with_capacity(25);
-    out.put_u8(b'e');
-    out.put_u64(begun_clock_ms);
-    out.put_slice(upload.as_bytes());
-    out.freeze()
+    RowKind::UploadByAge.row(&[&begun_clock_ms.to_be_bytes(), upload.as_bytes()])
 }
 
 /// All uploads in progress, oldest first.
 pub fn all_uploads_by_age() -> Range<Bytes> {
-    Bytes::from_static(b"e")..Bytes::from_static(b"f")
+    RowKind::UploadByAge.all()
 }
 
 /// A recently completed upload.
 pub fn completed(upload: UploadId, bucket: BucketId, key: &[u8]) -> Bytes {
-    Bytes::from([&b"f"[..], upload.as_bytes(), bucket.as_bytes(), key].concat())
+    RowKind::CompletedUpload.row(&[upload.as_bytes(), bucket.as_bytes(), key])
 }
 
 /// All such rows of uploads created before a point in time.
 pub fn completed_that_began_before(unix_ms: u64) -> Range<Bytes> {
     // The first 48 bits of an id are its time of creation.
     let end = UploadId::new(unix_ms, [0; 16]);
-    Bytes::from_static(b"f")..Bytes::from([&b"f"[..], &end.as_bytes()[..6]].concat())
+    RowKind::CompletedUpload.start()..RowKind::CompletedUpload.row(&[&end.as_bytes()[..6]])
 }
 
 /// All such rows of uploads created since a point in time.
 pub fn completed_that_began_since(unix_ms: u64) -> Range<Bytes> {
-    completed_that_began_before(unix_ms).end..Bytes::from_static(b"g")
+    completed_that_began_before(unix_ms).end..RowKind::CompletedUpload.end()
 }
 
 /// When to check a key for expired versions.
 pub fn expiry_check(unix_ms: u64, bucket: BucketId, key: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(25 + key.len());
-    out.put_u8(b'a');
-    out.put_u64(unix_ms);
-    out.put_slice(bucket.as_bytes());
-    out.put_slice(key);
-    out.freeze()
+    RowKind::ExpiryCheck.row(&[&unix_ms.to_be_bytes(), bucket.as_bytes(), key])
 }
 
 /// When the key of such a row is due, in Unix milliseconds.
@@ -405,23 +343,23 @@ pub fn parse_expiry_check(row: &[u8]) -> Option<(BucketId, &[u8])> {
 
 /// All such rows before a point in time, the earliest first.
 pub fn expiry_checks_before(unix_ms: u64) -> Range<Bytes> {
-    let from = |unix_ms: u64| Bytes::from([&b"a"[..], &unix_ms.to_be_bytes()].concat());
+    let from = |unix_ms: u64| RowKind::ExpiryCheck.row(&[&unix_ms.to_be_bytes()]);
     from(0)..from(unix_ms)
 }
 
 /// The lifecycle rules of a bucket have changed, and all its keys have to be checked.
 pub fn rules_changed(bucket: BucketId) -> Bytes {
-    row(b'l', bucket, &[])
+    row(RowKind::RulesChanged, bucket, &[])
 }
 
 /// All such rows.
 pub fn all_rules_changed() -> Range<Bytes> {
-    Bytes::from_static(b"l")..Bytes::from_static(b"m")
+    RowKind::RulesChanged.all()
 }
 
 /// An event.
 pub fn event(number: u128) -> Bytes {
-    Bytes::from([&b"j"[..], &number.to_be_bytes()].concat())
+    RowKind::Event.row(&[&number.to_be_bytes()])
 }
 
 /// The number of an event's row.
@@ -431,12 +369,12 @@ pub fn parse_event(row: &[u8]) -> Option<u128> {
 
 /// All events, the first ones first.
 pub fn all_events() -> Range<Bytes> {
-    Bytes::from_static(b"j")..Bytes::from_static(b"k")
+    RowKind::Event.all()
 }
 
 /// A notification for a target. The numbers ascend.
 pub fn notification(target: &str, number: u128) -> Bytes {
-    Bytes::from([&b"h"[..], target.as_bytes(), &[0], &number.to_be_bytes()].concat())
+    RowKind::Notification.row(&[target.as_bytes(), &[0], &number.to_be_bytes()])
 }
 
 /// The target in such a row.
@@ -447,18 +385,17 @@ pub fn parse_notification(row: &[u8]) -> Option<&str> {
 
 /// All notifications for a target, the first ones first.
 pub fn notifications(target: &str) -> Range<Bytes> {
-    let start = [&b"h"[..], target.as_bytes()].concat();
-    Bytes::from([&start[..], &[0]].concat())..Bytes::from([&start[..], &[1]].concat())
+    starting_with(RowKind::Notification.row(&[target.as_bytes(), &[0]]))
 }
 
 /// The notifications for all targets.
 pub fn all_notifications() -> Range<Bytes> {
-    Bytes::from_static(b"h")..Bytes::from_static(b"i")
+    RowKind::Notification.all()
 }
 
 /// An entry of a bucket's change feed.
 pub fn change((bucket, feed): (BucketId, u64), number: u128) -> Bytes {
-    row(b'k', bucket, &[&feed.to_be_bytes(), &number.to_be_bytes()])
+    row(RowKind::FeedEntry, bucket, &[&feed.to_be_bytes(), &number.to_be_bytes()])
 }
 
 /// The number of a change feed's entry.
@@ -468,57 +405,57 @@ pub fn parse_change(row: &[u8]) -> Option<u128> {
 
 /// The change feeds of all buckets.
 pub fn all_changes() -> Range<Bytes> {
-    Bytes::from_static(b"k")..Bytes::from_static(b"l")
+    RowKind::FeedEntry.all()
 }
 
 /// The end of a bucket's change feeds.
 pub fn after_changes(bucket: BucketId) -> Bytes {
-    row(b'k', bucket, &[&[0xff; 25]])
+    row(RowKind::FeedEntry, bucket, &[&[0xff; 25]])
 }
 
 /// The usage of a bucket in the partition.
 pub fn usage(bucket: BucketId) -> Bytes {
-    row(b'q', bucket, &[])
+    row(RowKind::Usage, bucket, &[])
 }
 
 /// The end of all such rows.
 pub fn after_usages() -> Bytes {
-    Bytes::from_static(b"r")
+    RowKind::Usage.end()
 }
 
 /// The damaged record of this key was deleted, and its size is still in the usage.
 pub fn deleted_damage(bucket: BucketId, key: &[u8]) -> Bytes {
-    row(b'Q', bucket, &[key])
+    row(RowKind::DeletedDamage, bucket, &[key])
 }
 
 /// All such rows.
 pub fn all_deleted_damage() -> Range<Bytes> {
-    Bytes::from_static(b"Q")..Bytes::from_static(b"R")
+    RowKind::DeletedDamage.all()
 }
 
 /// The partition's lock clock.
 pub fn lock_clock() -> Bytes {
-    Bytes::from_static(b"c")
+    RowKind::LockClock.start()
 }
 
 /// The partition's upload clock.
 pub fn upload_clock() -> Bytes {
-    Bytes::from_static(b"t")
+    RowKind::UploadClock.start()
 }
 
 /// How far the last long search for lost chunks is.
 pub fn lost_chunks_search() -> Bytes {
-    Bytes::from_static(b"L")
+    RowKind::LostChunksSearch.start()
 }
 
 /// A sealed bucket. The value is empty until its removal was noticed, and then the time of that.
 pub fn sealed_bucket(bucket: BucketId) -> Bytes {
-    row(b'd', bucket, &[])
+    row(RowKind::SealedBucket, bucket, &[])
 }
 
 /// All such rows.
 pub fn all_sealed_buckets() -> Range<Bytes> {
-    Bytes::from_static(b"d")..Bytes::from_static(b"e")
+    RowKind::SealedBucket.all()
 }
 
 /// The bucket in a row that has one.
@@ -527,8 +464,8 @@ pub fn parse_bucket(row: &[u8]) -> Option<BucketId> {
 }
 
 /// The prefix of all rows of a kind and bucket.
-pub fn bucket_start(kind: u8, bucket: BucketId) -> Bytes {
-    row(kind, bucket, &[])
+pub fn bucket_start(kind: impl Into<u8>, bucket: BucketId) -> Bytes {
+    Bytes::from([&[kind.into()][..], bucket.as_bytes()].concat())
 }
 
 /// The S3 key of an object's row.
@@ -538,47 +475,43 @@ pub fn parse_object(row: &[u8]) -> Option<&[u8]> {
 
 /// The deployment's key, in the root group.
 pub fn root_key() -> Bytes {
-    Bytes::from_static(&[ROOT_KEY])
+    RowKind::RootKey.start()
 }
 
 /// The topology, in the root group.
 pub fn root_topology() -> Bytes {
-    Bytes::from_static(&[ROOT_TOPOLOGY])
+    RowKind::RootTopology.start()
 }
 
 /// The row with this index among those of the topology. The first one is [`root_topology`].
 pub fn root_topology_row(index: usize) -> Bytes {
     match index {
         0 => root_topology(),
-        _ => Bytes::from([&[ROOT_TOPOLOGY][..], &(index as u16).to_be_bytes()].concat()),
+        _ => RowKind::RootTopology.row(&[&(index as u16).to_be_bytes()]),
     }
 }
 
 /// The group takes no requests, because its halves may have taken over.
 pub fn closed() -> Bytes {
-    Bytes::from_static(b"S")
+    RowKind::Closed.start()
 }
 
 /// How far a half is filled with the rows of the group that splits.
 pub fn taken_rows() -> Bytes {
-    Bytes::from_static(b"N")
+    RowKind::TakenRows.start()
 }
 
 /// The bucket and the S3 key in a row; `None` for kinds that have no key, and for damaged rows.
 pub fn parse_key(row: &[u8]) -> Option<(BucketId, Vec<u8>)> {
-    let plain_after = |skipped: usize| {
-        let (bucket, key) = row.get(skipped..)?.split_first_chunk::<16>()?;
-        Some((BucketId::from_bytes(*bucket), key.to_vec()))
-    };
-    match row.first()? {
-        b'o' | b'n' | b'Q' | b'Z' | b'G' => plain_after(1),
-        b'a' => plain_after(9),
-        b'f' | b'Y' => plain_after(17),
-        b'X' => plain_after(25),
-        b'v' | b'i' | b'O' | b'I' => Some((parse_bucket(row)?, parse_version(row)?.0)),
-        b'H' => Some((parse_bucket(row)?, parse_kept(row.get(..row.len().checked_sub(16)?)?)?)),
-        b'u' | b'z' | b'F' => Some((parse_bucket(row)?, parse_kept(row)?)),
-        _ => None,
+    let Split::ByKey(position) = RowKind::of(row)?.split() else { return None };
+    match position {
+        KeyInRow::Plain { after } => {
+            let (bucket, key) = row.get(1 + after..)?.split_first_chunk::<16>()?;
+            Some((BucketId::from_bytes(*bucket), key.to_vec()))
+        }
+        KeyInRow::Escaped { before } => {
+            Some((parse_bucket(row)?, unescape(row.get(17..row.len().checked_sub(before)?)?)?))
+        }
     }
 }
 
@@ -589,46 +522,49 @@ pub fn parse_upload_of_part(row: &[u8]) -> Option<UploadId> {
 
 /// The generation of the topology that the partition's leader must know.
 pub fn known_generation() -> Bytes {
-    Bytes::from_static(b"m")
+    RowKind::KnownGeneration.start()
 }
 
 /// A bucket, in the root group.
 pub fn root_bucket(name: &str) -> Bytes {
-    root(ROOT_BUCKET, name)
+    root(RowKind::RootBucket, name)
 }
 
 /// A job, in the root group.
 pub fn root_job(id: &str) -> Bytes {
-    root(ROOT_JOB, id)
+    root(RowKind::RootJob, id)
 }
 
 /// An identity record, in the root group.
 pub fn root_identity(name: &str) -> Bytes {
-    root(ROOT_IDENTITY, name)
+    root(RowKind::RootIdentity, name)
 }
 
 /// What buckets held at a time, in the root group.
 pub fn root_usage(unix_ms: u64) -> Bytes {
-    let mut out = BytesMut::with_capacity(9);
-    out.put_u8(b'V');
-    out.put_u64(unix_ms);
-    out.freeze()
+    RowKind::RootUsage.row(&[&unix_ms.to_be_bytes()])
 }
 
 /// The time of [`root_usage`].
 pub fn parse_root_usage(row: &[u8]) -> Option<u64> {
     let (kind, unix_ms) = row.split_first()?;
-    (*kind == b'V').then_some(u64::from_be_bytes(unix_ms.try_into().ok()?))
+    (*kind == RowKind::RootUsage.byte()).then_some(u64::from_be_bytes(unix_ms.try_into().ok()?))
 }
 
 /// When an identity record was last used, in the root group.
 pub fn root_last_use(name: &str) -> Bytes {
-    root(b'W', name)
+    root(RowKind::RootLastUse, name)
 }
 
 /// A document of a bucket, in the root group.
 pub fn bucket_document(bucket: BucketId, document: u8) -> Bytes {
-    row(b'b', bucket, &[&[document]])
+    row(RowKind::RootDocument, bucket, &[&[document]])
+}
+
+/// All rows that begin like this.
+pub(crate) fn starting_with(start: Bytes) -> Range<Bytes> {
+    let end = after_prefix(&start).unwrap_or_default();
+    start..end
 }
 
 /// The smallest key after all keys with this prefix; `None` if there is none.
@@ -639,26 +575,23 @@ pub fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
     Some(Bytes::from(end))
 }
 
-fn root(kind: u8, name: &str) -> Bytes {
-    let mut out = BytesMut::with_capacity(1 + name.len());
-    out.put_u8(kind);
-    out.put_slice(name.as_bytes());
-    out.freeze()
+fn root(kind: RowKind, name: &str) -> Bytes {
+    kind.row(&[name.as_bytes()])
 }
 
-fn row(kind: u8, bucket: BucketId, parts: &[&[u8]]) -> Bytes {
+fn row(kind: RowKind, bucket: BucketId, parts: &[&[u8]]) -> Bytes {
     let len = 17 + parts.iter().map(|part| part.len()).sum::<usize>();
     let mut out = BytesMut::with_capacity(len);
-    out.put_u8(kind);
+    out.put_u8(kind.byte());
     out.put_slice(bucket.as_bytes());
     parts.iter().for_each(|part| out.put_slice(part));
     out.freeze()
 }
 
 /// A row in which `end` follows the escaped key.
-fn escaped_row(kind: u8, bucket: BucketId, key: &[u8], end: &[u8]) -> Bytes {
+fn escaped_row(kind: RowKind, bucket: BucketId, key: &[u8], end: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(17 + key.len() + 2 + end.len());
-    out.put_u8(kind);
+    out.put_u8(kind.byte());
     out.put_slice(bucket.as_bytes());
     put_escaped(&mut out, key);
     out.put_slice(end);
@@ -732,6 +665,37 @@ mod tests {
             assert_eq!(object_at(&versions_from(bucket, key)), object(bucket, key));
         }
         assert!(rows.is_sorted());
+    }
+
+    #[test]
+    fn every_row_that_splits_by_its_key_has_that_key() {
+        let (bucket, key, id) = (BucketId::from_random([1; 16]), &b"a\0b"[..], ObjectId::from_bytes([0; 16]));
+        let upload_id = UploadId::from_bytes([0; 16]);
+        let rows = [
+            object(bucket, key),
+            null_version(bucket, key),
+            deleted_damage(bucket, key),
+            being_renamed(bucket, key),
+            covered(bucket, key),
+            expiry_check(5, bucket, key),
+            completed(upload_id, bucket, key),
+            renamed([0; 16], bucket, key),
+            renamed_at(5, &renamed([0; 16], bucket, key)),
+            version(bucket, key, 5),
+            inline_body(bucket, key, 5),
+            preserved(bucket, key, 5),
+            removal(bucket, key, 5),
+            upload(bucket, key, upload_id),
+            kept(bucket, key, id),
+            to_mirror(bucket, key, id),
+            loan(bucket, key, id, id),
+        ];
+        for kind in (0..=u8::MAX).filter_map(|byte| RowKind::of(&[byte])) {
+            let found = rows.iter().find(|row| RowKind::of(row) == Some(kind)).and_then(|row| parse_key(row));
+            let expected = matches!(kind.split(), Split::ByKey(_)).then(|| (bucket, key.to_vec()));
+            assert_eq!(found, expected, "{kind:?}");
+            assert_eq!(parse_key(&kind.start()), None);
+        }
     }
 
     #[test]

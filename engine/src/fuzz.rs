@@ -43,7 +43,6 @@ pub fn manifests(data: &[u8]) {
 /// Valid records as seeds for mutations.
 pub fn manifest_seeds() -> Vec<Vec<u8>> {
     let part = |number: u16| Part {
-        borrowed: None,
         object: ObjectId::from_random([number as u8; 16]),
         number,
         size: 35_000_000,
@@ -81,7 +80,7 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
             value: vec![1, 2, 3, 4, 5, 6, 7, 8],
         }),
         part_checksums: (0..16).collect(),
-        body: Body::Chunked(vec![part(1), part(2)]),
+        body: Body::of_parts(vec![part(1).into(), part(2).into()]),
         former_part: FormerPart::default(),
         sharing: Default::default(),
     };
@@ -102,7 +101,7 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
         initiator: "i".into(),
     };
     let etag = ETag { digest: [9; 16], kind: ETagKind::Crc64Nvme };
-    let record = PartRecord { etag, modified_unix_ms: 6, checksum: None, part: part(3) };
+    let record = PartRecord { etag, modified_unix_ms: 6, checksum: None, part: part(3).into() };
     let owner = ChunkOwner {
         bucket: BucketId::from_random([1; 16]),
         key: "a/b".into(),
@@ -110,7 +109,7 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
         upload: Some((UploadId::from_random([2; 16]), 77)),
     };
     let garbage = GarbageRecord {
-        parts: vec![part(4), part(5)],
+        parts: vec![part(4).into(), part(5).into()],
         version: Some(owner.version),
         kept: Some(owner.clone()),
     };

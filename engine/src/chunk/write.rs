@@ -158,7 +158,7 @@ fn too_few() -> ObjectError {
 
 /// Removes the chunks of a part that nothing refers to. Those on lost disks are removed when these return ([`crate::disks::unreferenced_chunks`]).
 pub(crate) async fn drop_part(core: &Rc<Core>, part: &Part) -> Vec<Answer> {
-    let places = part.placement.disks.iter().enumerate().filter(|_| part.borrowed.is_none());
+    let places = part.placement.disks.iter().enumerate();
     // During a move, two disks may have the chunk.
     let chunks = places.flat_map(|(number, place)| {
         let place = core.map.place(part.placement.partition, *place);
@@ -624,7 +624,6 @@ impl<'a> PartWriter<'a> {
             uncompressed_len: None,
             joined_sizes: Vec::new(),
             placement,
-            borrowed: None,
         }
     }
 

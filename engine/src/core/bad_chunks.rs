@@ -19,7 +19,7 @@ impl Core {
     /// Tells the disks that a manifest refers to these chunks, in the background. This also detects a chunk that was
     /// lost since it was written: its disk may have been emptied, and its rebuild queued, before there was a manifest to find.
     pub(crate) fn confirm_chunks(self: &Rc<Self>, part: &Part, owner: &ChunkOwner) {
-        for (number, slot) in part.placement.disks.iter().enumerate().filter(|_| part.borrowed.is_none()) {
+        for (number, slot) in part.placement.disks.iter().enumerate() {
             let Placement { partition, generation, missing, .. } = part.placement;
             let Some(disk) = self.map.disk_with(partition, *slot, generation) else { continue };
             let chunk = ChunkId { object: part.object, number: number as u8 };

@@ -12,7 +12,7 @@
 //! the manifests that were read. Those that are read often soon get in. Of many millions, most would be evicted before their next read.
 
 use crate::api::EncryptionScheme;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, SealedKey};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, SealedKey};
 use crate::records::rows::RowKind;
 use crate::times;
 use buckets_env::{Instant, prefetch};
@@ -246,16 +246,12 @@ fn cost(row: &Bytes, manifest: &Manifest) -> usize {
         Body::Remote(body) => size_of_val(&**body) + size_of_val(&body.extents[..]) + 2 * ALLOCATION_BYTES,
         Body::Renamed(kept) => size_of::<ChunkOwner>() + kept.key.len() + 2 * ALLOCATION_BYTES,
         Body::Chunked(parts) => {
-            let part = |part: &Part| {
-                let lists = part.placement.disks.len() + size_of_val(part.joined_sizes.as_slice());
-                let borrowed = part.borrowed.as_deref().map_or(0, |borrowed| {
-                    size_of_val(borrowed)
-                        + text(&borrowed.lender.key)
-                        + size_of_val(borrowed.shown_sizes.as_slice())
-                });
-                size_of::<Part>() + lists + borrowed + ALLOCATION_BYTES
+            let lists = |part: &BodyPart| match part {
+                BodyPart::Own(part) => part.placement.disks.len() + size_of_val(part.joined_sizes.as_slice()),
+                BodyPart::Borrowed(part) => text(&part.lender.key) + size_of_val(part.shown_sizes.as_slice()),
+                BodyPart::Gap(_) => 0,
             };
-            parts.iter().map(part).sum()
+            parts.all.iter().map(|part| size_of::<BodyPart>() + lists(part) + ALLOCATION_BYTES).sum()
         }
     };
     let parts = parts + manifest.part_checksums.len() + size_of_val(manifest.sharing.part_etags.as_slice());

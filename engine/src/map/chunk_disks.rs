@@ -277,7 +277,7 @@ impl NodeMap {
         let Some((coding, first)) = of_partition.layout.get().code(Code::Present) else { return false };
         let has_present_code =
             placement.disks.first().is_some_and(|place| (first..first + coding.n()).contains(place));
-        *size > 0 && has_present_code && placement.k < data_chunks_for(*size, coding.k(), coding.m())
+        has_present_code && placement.k < data_chunks_for(*size, coding.k(), coding.m())
     }
 
     /// The oldest generation in which new parts may be placed: the disks of earlier ones may have been emptied since.

@@ -12,7 +12,7 @@ use crate::api::{
 use crate::digest::BodyDigest;
 use crate::net::message::{PartitionOp, Refusal, Reply};
 use crate::records::format_level::LEVEL_OF_SHARING;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord};
+use crate::records::manifest::{Body, BodyPart, Borrowed, ChunkOwner, Manifest, PartRecord};
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, ObjectId};
 
@@ -151,7 +151,7 @@ impl Store {
             etag: key.map_or(digested.etag, |key| key.etag(digested.etag)),
             modified_unix_ms: core.wall_unix_ms(),
             checksum: digested.stored.or(Some(digested.checksum)),
-            part: part.clone(),
+            part: part.clone().into(),
         };
         let part = part.clone();
         let op = PartitionOp::Append {
@@ -186,11 +186,9 @@ impl Store {
 fn takes_parts(found: &Found) -> bool {
     // A longer body of a former server becomes several parts, which only works while its ETag counts none.
     let is_one_piece = found.manifest.etag.parts() > 0 || found.manifest.size <= 5 << 30;
-    let is_copy = |part: &Part| {
-        part.borrowed.as_ref().is_some_and(|borrowed| !borrowed.lender.is_single_part())
-            && !(part.remote().is_some() && is_one_piece)
-    };
-    matches!(&found.manifest.body, Body::Chunked(parts) if !matches!(&parts[..], [only] if is_copy(only)))
+    let is_copy =
+        |part: &Borrowed| !(part.lender.is_single_part() || part.remote().is_some() && is_one_piece);
+    matches!(&found.manifest.body, Body::Chunked(parts) if !matches!(&parts.all[..], [BodyPart::Borrowed(only)] if is_copy(only)))
         && found.kept_for.is_none()
         && found.inherited_as.is_none()
 }

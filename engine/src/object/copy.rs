@@ -11,7 +11,7 @@ use crate::api::{
 use crate::partition::borrowing::{borrow, borrow_all};
 use crate::partition::classes::Place;
 use crate::records::format_level::LEVEL_OF_SHARING;
-use crate::records::manifest::{ChunkOwner, Manifest, Part, PartRecord, SealedKey};
+use crate::records::manifest::{BodyPart, Borrowed, ChunkOwner, Manifest, PartRecord, SealedKey};
 use crate::stats::counters::count;
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
@@ -95,7 +95,7 @@ impl Store {
             self.core.known_remotes().stores.get(&remote).is_some_and(|remote| remote.record.is_tier)
         };
         bytes > self.core.limits.rename_copied_bytes_max
-            && source.parts().iter().filter_map(Part::remote).all(is_tier)
+            && source.parts().iter().filter_map(BodyPart::remote).all(is_tier)
             && !source.parts().is_empty()
             && self.core.map.topology().level >= LEVEL_OF_SHARING
     }
@@ -143,8 +143,11 @@ impl Store {
                             copy.sharing.sealed_for = copy.encryption.as_ref().map(|_| (bucket, version));
                         }
                     }
-                    let stored =
-                        copy.parts().first().cloned().map_or(Stored::Inline(Bytes::new()), Stored::Chunked);
+                    let stored = copy
+                        .borrowed_parts()
+                        .next()
+                        .cloned()
+                        .map_or(Stored::Inline(Bytes::new()), Stored::Borrowed);
                     let outcome = self.commit_version(request, &owner, copy, &stored).await?;
                     count(&core.counters.bytes_copied_by_reference, size);
                     return Ok(outcome);
@@ -216,9 +219,9 @@ impl Store {
             etag,
             modified_unix_ms,
             checksum: checksum.clone(),
-            part: Part { number, ..part.clone() },
+            part: Borrowed { number, ..part.clone() }.into(),
         };
-        commit_part(core, request, &owner, record, &Stored::Chunked(part)).await?;
+        commit_part(core, request, &owner, record, &Stored::Borrowed(part)).await?;
         count(&core.counters.bytes_copied_by_reference, size);
         Ok(Some(PartInfo { number, size, etag: etag.text(), modified_unix_ms, checksum }))
     }
@@ -231,7 +234,7 @@ fn has_fitting_etag(known: ETag, wanted: ETagDigest) -> bool {
 
 /// Of a borrowed part, that is not known.
 fn may_be_compressed(source: &Manifest) -> bool {
-    source.parts().iter().any(|part| part.uncompressed_len.is_some())
+    source.parts().iter().any(|part| part.own().is_none_or(|part| part.uncompressed_len.is_some()))
 }
 
 /// The number, the ETag and the checksum of a range, if it was uploaded as one object or part, and these are known.

@@ -18,7 +18,7 @@ use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
 use crate::partition;
 use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, find_kept, find_pack, too_many_lenders};
 use crate::partition::retain_reads::{self, Reading};
-use crate::records::manifest::{Body, ChunkOwner, ExpectedLender, Manifest, PackedAt, SealedKey};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, ExpectedLender, Manifest, PackedAt, SealedKey};
 use crate::stats::counters::count;
 use buckets_env::panics::never_contain;
 use buckets_ring::id::{BucketId, ObjectId};
@@ -189,10 +189,10 @@ async fn locate_chunks(
         *small = Some(SmallBody::Packed(pack));
     }
     let packed = match &small {
-        Some(SmallBody::Packed(pack)) => pack.parts(),
-        _ => &[],
+        Some(SmallBody::Packed(pack)) => pack.only_part(),
+        _ => None,
     };
-    let newest = manifest.parts().iter().chain(packed).map(|part| part.placement.generation).max();
+    let newest = manifest.own_parts().chain(packed).map(|part| part.placement.generation).max();
     if newest.is_some_and(|generation| u64::from(generation) > core.map.generation()) {
         // This node does not know the disks yet that have the newest part.
         Box::pin(core.refresh_root()).await?;
@@ -370,11 +370,21 @@ impl Source {
             }
             Source::Chunked { manifest, owner, _reading } => {
                 for (range, part) in manifest.parts_in(range) {
-                    let Some(borrowed) = &part.borrowed else {
-                        queue.push_back(Segment::Part(Located::Chunks(part.clone(), owner.clone()), range));
-                        continue;
+                    let borrowed = match part {
+                        BodyPart::Own(part) => {
+                            queue.push_back(Segment::Part(
+                                Located::Chunks(part.clone(), owner.clone()),
+                                range,
+                            ));
+                            continue;
+                        }
+                        BodyPart::Gap(_) => {
+                            queue.push_back(Segment::Gap);
+                            continue;
+                        }
+                        BodyPart::Borrowed(borrowed) => borrowed,
                     };
-                    let range = borrowed.offset + range.start..borrowed.offset + range.end;
+                    let range = borrowed.in_lender(range);
                     match queue.back_mut() {
                         // The lender is asked once for both.
                         Some(Segment::Borrowed { lender, range: before, .. })
@@ -384,7 +394,7 @@ impl Source {
                         }
                         _ => queue.push_back(Segment::Borrowed {
                             lender: Box::new(borrowed.lender.clone()),
-                            expected: ExpectedLender::of_part(&manifest, part),
+                            expected: ExpectedLender::of_part(&manifest, borrowed),
                             range,
                             depth,
                         }),
@@ -464,6 +474,8 @@ enum Segment {
         range: Range<u64>,
     },
     Part(Located, Range<u64>),
+    /// The lender has freed these bytes, because the reader took too long.
+    Gap,
     Other(LocalBoxStream<'static, Result<BodyBlock, ObjectError>>),
     Borrowed {
         lender: Box<ChunkOwner>,
@@ -601,7 +613,7 @@ impl BodyStream {
                     return Ok(Some(BodyBlock::Inline(body)));
                 }
                 Some(Segment::Packed { manifest, pack, stored, range }) => {
-                    let [part] = pack.parts() else {
+                    let Some(part) = pack.only_part() else {
                         return Err(ObjectError::Internal("a pack does not have one part".into()));
                     };
                     if stored.end > part.size {
@@ -632,9 +644,7 @@ impl BodyStream {
                         return Ok(Some(block));
                     }
                 }
-                Some(Segment::Part(Located::Chunks(part, _), _)) if part.is_gap() => {
-                    return Err(not_found_in_time());
-                }
+                Some(Segment::Gap) => return Err(not_found_in_time()),
                 Some(Segment::Part(part, range)) => {
                     let has_begun = std::mem::replace(&mut self.has_begun, true);
                     let (core, key, extent) = (&self.core, self.key.as_ref(), part.extent());

@@ -15,7 +15,7 @@ use crate::digest::{BodyDigest, Digested};
 use crate::net::message::{PartitionOp, Refusal, Reply};
 use crate::partition::borrowing::new_loan;
 use crate::records::manifest::{
-    Body, ChunkOwner, FormerPart, Manifest, Part, PartRecord, Sharing, UploadRecord,
+    Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Gap, Manifest, Part, PartRecord, Sharing, UploadRecord,
 };
 use crate::records::packages;
 use crate::stats::counters::count;
@@ -87,10 +87,7 @@ impl Store {
             encryption: sealed_key,
             checksum: Some(digested.checksum),
             part_checksums: Vec::new(),
-            body: match &stored {
-                Stored::Inline(_) => Body::Inline,
-                Stored::Chunked(part) => Body::Chunked(vec![part.clone()]),
-            },
+            body: stored.part().map_or(Body::Inline, Body::of_part),
             former_part: FormerPart::default(),
             sharing: Sharing::default(),
         };
@@ -210,10 +207,10 @@ impl Store {
         if let Some(home) = &home {
             stored = Box::pin(leave_at(core, home, stored, &owner)).await?;
         }
-        let part = match &stored {
-            Stored::Chunked(part) => Part { number: request.number, ..part.clone() },
-            Stored::Inline(_) => Part::gap(object, request.number, 0),
-        };
+        let part = stored
+            .part()
+            .unwrap_or(BodyPart::Gap(Gap { object, number: 0, len: 0 }))
+            .with_number(request.number);
         let etag = key.map_or(etag, |key| key.etag(etag));
         let record = PartRecord {
             etag,
@@ -259,7 +256,7 @@ pub(super) async fn commit_part(
     record: PartRecord,
     stored: &Stored,
 ) -> Result<(), Refusal> {
-    let (object, record) = (record.part.object, Box::new(record));
+    let (object, record) = (record.part.id(), Box::new(record));
     let op = PartitionOp::PutPart {
         bucket: owner.bucket,
         key: request.key.clone(),
@@ -281,14 +278,14 @@ pub(super) async fn leave_at(
 ) -> Result<Stored, ObjectError> {
     let Stored::Chunked(part) = &stored else { return Ok(stored) };
     let (id, loan, borrowed) = new_loan(core, home, 0..part.body_len(), borrower);
-    let manifest = Box::new(Manifest::of_shared_part(home.version, part.clone(), None));
+    let manifest = Box::new(Manifest::of_shared_part(home.version, part.clone().into(), None));
     let op = PartitionOp::LendNew { lender: home.clone(), manifest, id, loan };
     let answer = match commit(core, op, &stored, home).await {
         // Its leader was lost meanwhile. The next one knows whether it has the part.
         Err(Refusal::Unknown) => find_part(core, part.object, home, &stored).await,
         answer => answer.map(drop),
     };
-    Ok(answer.map(|()| Stored::Chunked(borrowed))?)
+    Ok(answer.map(|()| Stored::Borrowed(borrowed))?)
 }
 
 /// Succeeds if a part of an upload was committed although its leader was lost before it answered. The request is not repeated: another one may
@@ -314,8 +311,21 @@ async fn find_part(
 pub(super) enum Stored {
     /// The value of the row with the inline body: the object's id, then the body.
     Inline(Bytes),
-    /// Written to the disks, or borrowed.
+    /// Written to the disks.
     Chunked(Part),
+    /// Another record has it, and has recorded the loan.
+    Borrowed(Borrowed),
+}
+
+impl Stored {
+    /// What a record names in its place. `None` for an inline body.
+    pub(super) fn part(&self) -> Option<BodyPart> {
+        match self {
+            Stored::Inline(_) => None,
+            Stored::Chunked(part) => Some(part.clone().into()),
+            Stored::Borrowed(part) => Some(part.clone().into()),
+        }
+    }
 }
 
 /// Stores the body of an object, or of a part.

@@ -129,7 +129,7 @@ impl Store {
         let has_snapshots =
             self.look_at_bucket(&request.bucket, |bucket| bucket.settings.epoch() > 0) == Some(true);
         // A lender that moves tells its borrowers. What is kept for a renamed object does not know the new key.
-        let mut lenders = manifest.parts().iter().filter_map(|part| Some(&part.borrowed.as_ref()?.lender));
+        let mut lenders = manifest.borrowed_parts().map(|part| &part.lender);
         let lender_may_move = lenders.any(|lender| !lender.is_single_part());
         let must_borrow = has_snapshots || manifest.sharing.epoch > 0 || lender_may_move;
         let borrowed = match copied.is_none() && must_borrow {
@@ -149,8 +149,7 @@ impl Store {
         };
         let body = match (&copied, borrowed, &manifest.body) {
             (_, Some(borrowed), _) => borrowed.body,
-            (Some(Stored::Inline(_)), ..) => Body::Inline,
-            (Some(Stored::Chunked(part)), ..) => Body::Chunked(vec![part.clone()]),
+            (Some(copied), ..) => copied.part().map_or(Body::Inline, Body::of_part),
             (None, None, Body::Renamed(kept)) => Body::Renamed(kept.clone()),
             (None, None, _) => Body::Renamed(Box::new(from)),
         };

@@ -10,7 +10,7 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
-use crate::records::manifest::{ChunkOwner, GarbageRecord, Part, decode_number, encode_number};
+use crate::records::manifest::{BodyPart, ChunkOwner, GarbageRecord, decode_number, encode_number};
 use crate::records::rows;
 use buckets_index::WriteBatch;
 use buckets_ring::id::{GroupId, ObjectId};
@@ -33,7 +33,7 @@ pub(super) async fn abandon_if_unreferenced(
         return Ok(Reply::Bool(true));
     }
     // A borrowed part that is garbage may still have readers. Its loan ends after them.
-    let is_borrowed = |part: &Part| part.object == object && part.borrowed.is_some();
+    let is_borrowed = |part: &BodyPart| part.borrowed().is_some_and(|part| part.loan == object);
     for row in [owner.version, object].map(rows::garbage) {
         let garbage =
             read_row(core, &lead.view, group, &row).await?.and_then(|row| GarbageRecord::decode(&row).ok());
@@ -66,10 +66,10 @@ pub(super) async fn check_not_abandoned(
     core: &Rc<Core>,
     group: GroupId,
     lead: &Lead,
-    parts: &[Part],
+    parts: &[BodyPart],
 ) -> Result<(), Refusal> {
     for part in parts {
-        check_id_not_abandoned(core, group, lead, part.object).await?;
+        check_id_not_abandoned(core, group, lead, part.id()).await?;
     }
     Ok(())
 }

@@ -8,7 +8,9 @@
 use crate::api::{ObjectError, RemoteId};
 use crate::core::Core;
 use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
-use crate::records::manifest::{Body, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, Sharing};
+use crate::records::manifest::{
+    Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, Sharing,
+};
 use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use futures::{StreamExt, stream};
@@ -65,15 +67,15 @@ pub(crate) async fn borrow(
     (mut lender, mut manifest): (ChunkOwner, Arc<Manifest>),
     mut range: Range<u64>,
     borrower: &ChunkOwner,
-) -> Result<Option<Part>, Refusal> {
+) -> Result<Option<Borrowed>, Refusal> {
     for _ in 0..LENDERS_MAX {
         let first = manifest.parts_in(range.clone()).next();
         let only = first.filter(|(within, _)| within.end - within.start == range.end - range.start);
         match (&manifest.body, only) {
             (Body::Renamed(kept), _) => lender = (**kept).clone(),
-            (_, Some((within, Part { borrowed: Some(borrowed), .. }))) => {
+            (_, Some((within, BodyPart::Borrowed(borrowed)))) => {
                 lender = borrowed.lender.clone();
-                range = borrowed.offset + within.start..borrowed.offset + within.end;
+                range = borrowed.in_lender(within);
             }
             _ => return borrow_from(core, lender, range, borrower).await,
         }
@@ -91,7 +93,7 @@ async fn borrow_from(
     lender: ChunkOwner,
     range: Range<u64>,
     borrower: &ChunkOwner,
-) -> Result<Option<Part>, Refusal> {
+) -> Result<Option<Borrowed>, Refusal> {
     let (id, loan, part) = new_loan(core, &lender, range, borrower);
     match ask(core, PartitionOp::Lend { lender, id, loan }).await {
         Ok(_) => Ok(Some(part)),
@@ -106,10 +108,16 @@ pub(crate) fn new_loan(
     lender: &ChunkOwner,
     range: Range<u64>,
     borrower: &ChunkOwner,
-) -> (ObjectId, Loan, Part) {
+) -> (ObjectId, Loan, Borrowed) {
     let id = ObjectId::from_random(core.env.random_id());
-    let borrowed = Borrowed { lender: lender.clone(), offset: range.start, shown_sizes: Vec::new() };
-    let part = Part::borrowing(id, 0, range.end - range.start, borrowed);
+    let part = Borrowed {
+        loan: id,
+        number: 0,
+        len: range.end - range.start,
+        lender: lender.clone(),
+        offset: range.start,
+        shown_sizes: Vec::new(),
+    };
     (id, Loan { range, borrower: Some(borrower.clone()) }, part)
 }
 
@@ -143,18 +151,19 @@ pub(crate) async fn borrow_all(
         return Ok(None);
     };
     part.number = u16::from(!shown.is_empty());
-    if let Some(borrowed) = part.borrowed.as_mut().filter(|_| shown.len() > 1) {
-        borrowed.shown_sizes = shown.iter().map(|part| part.size).collect();
+    if shown.len() > 1 {
+        part.shown_sizes = shown.iter().map(|part| part.size).collect();
     }
     let checksums: Option<Vec<_>> = shown.into_iter().map(|part| part.checksum).collect();
-    (copy.part_checksums, copy.body) = (checksums.unwrap_or_default().concat(), Body::Chunked(vec![part]));
+    (copy.part_checksums, copy.body) = (checksums.unwrap_or_default().concat(), Body::of_part(part));
     Ok(Some(copy))
 }
 
-/// The borrowed ones of these parts, in groups that one request to their lender names.
-fn by_lender<'a>(parts: impl Iterator<Item = &'a Part>) -> Vec<(&'a ChunkOwner, Vec<&'a Part>)> {
-    let mut of_lenders: BTreeMap<ObjectId, Vec<(&ChunkOwner, Vec<&Part>)>> = BTreeMap::new();
-    for (lender, part) in parts.filter_map(|part| Some((&part.borrowed.as_ref()?.lender, part))) {
+/// These parts, in groups that one request to their lender names.
+fn by_lender<'a>(parts: impl Iterator<Item = &'a Borrowed>) -> Vec<(&'a ChunkOwner, Vec<&'a Borrowed>)> {
+    let mut of_lenders: BTreeMap<ObjectId, Vec<(&ChunkOwner, Vec<&Borrowed>)>> = BTreeMap::new();
+    for part in parts {
+        let lender = &part.lender;
         let groups = of_lenders.entry(lender.version).or_default();
         match groups.last_mut().filter(|(last, parts)| *last == lender && parts.len() < LOANS_AT_ONCE) {
             Some((_, parts)) => parts.push(part),
@@ -168,20 +177,21 @@ fn by_lender<'a>(parts: impl Iterator<Item = &'a Part>) -> Vec<(&'a ChunkOwner, 
 pub(super) type Silent = RefCell<BTreeSet<GroupId>>;
 
 /// Ends the loans of the borrowed ones of these parts. Returns whether all have ended.
-pub(super) async fn give_back(core: &Rc<Core>, parts: &[Part], silent: &Silent) -> bool {
-    let ended = stream::iter(by_lender(parts.iter())).map(async |(lender, parts)| {
-        let group = core.map.group_for(lender.bucket, &lender.key);
-        if silent.borrow().contains(&group) {
-            return false;
-        }
-        let end = PartitionOp::EndLoans {
-            lender: lender.clone(),
-            ids: parts.iter().map(|part| part.object).collect(),
-        };
-        let answer = core.env.timeout(times::QUESTION_TIMEOUT, ask(core, end)).await;
-        silent.borrow_mut().extend(answer.is_none().then_some(group));
-        matches!(answer, Some(Ok(_)))
-    });
+pub(super) async fn give_back(core: &Rc<Core>, parts: &[BodyPart], silent: &Silent) -> bool {
+    let ended =
+        stream::iter(by_lender(parts.iter().filter_map(BodyPart::borrowed))).map(async |(lender, parts)| {
+            let group = core.map.group_for(lender.bucket, &lender.key);
+            if silent.borrow().contains(&group) {
+                return false;
+            }
+            let end = PartitionOp::EndLoans {
+                lender: lender.clone(),
+                ids: parts.iter().map(|part| part.loan).collect(),
+            };
+            let answer = core.env.timeout(times::QUESTION_TIMEOUT, ask(core, end)).await;
+            silent.borrow_mut().extend(answer.is_none().then_some(group));
+            matches!(answer, Some(Ok(_)))
+        });
     ended.buffer_unordered(LENDERS_AT_ONCE).fold(true, async |all, has_ended| all && has_ended).await
 }
 
@@ -191,7 +201,7 @@ pub(super) struct Behind {
     /// The parts with chunks.
     pub(super) stored: Vec<Part>,
     /// The borrowed parts on the way, each with the record of its lender.
-    pub(super) borrowed: Vec<(Part, Arc<Manifest>)>,
+    pub(super) borrowed: Vec<(Borrowed, Arc<Manifest>)>,
 }
 
 /// Follows a body that other records have to its chunks. `None` if a loan, a record or a range is missing on the way.
@@ -205,9 +215,13 @@ pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option
                 Body::Renamed(kept) => find_kept(core, &kept).await?,
                 Body::Packed(at) => find_pack(core, at.pack).await?,
                 Body::Chunked(parts) => {
-                    let (own, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| part.size > 0);
-                    behind.stored.extend(own);
-                    borrowed.extend(others);
+                    for part in parts.all {
+                        match part {
+                            BodyPart::Own(part) => behind.stored.push(part),
+                            BodyPart::Borrowed(part) => borrowed.push(part),
+                            BodyPart::Gap(_) => {}
+                        }
+                    }
                     continue;
                 }
                 Body::Inline | Body::Remote(_) | Body::Deleted => continue,
@@ -233,22 +247,19 @@ pub(super) async fn chunks_behind(core: &Rc<Core>, body: &Body) -> Result<Option
 async fn lent_body(
     core: &Rc<Core>,
     lender: &ChunkOwner,
-    parts: &[&Part],
+    parts: &[&Borrowed],
 ) -> Result<Option<(Arc<Manifest>, Body)>, Refusal> {
     let get =
-        PartitionOp::GetLent { lender: lender.clone(), ids: parts.iter().map(|part| part.object).collect() };
+        PartitionOp::GetLent { lender: lender.clone(), ids: parts.iter().map(|part| part.loan).collect() };
     let Some((manifest, _)) = find(core, get).await? else { return Ok(None) };
-    let range = |part: &&Part| {
-        part.borrowed.as_ref().map(|borrowed| borrowed.offset..borrowed.offset + part.body_len())
-    };
-    let ranges: Vec<Range<u64>> = parts.iter().filter_map(range).collect();
+    let ranges: Vec<Range<u64>> = parts.iter().map(|part| part.range()).collect();
     let is_needed =
         |place: &Range<u64>| ranges.iter().any(|range| range.start < place.end && place.start < range.end);
-    let needed: Vec<Part> =
+    let needed: Vec<BodyPart> =
         manifest.placed_parts().filter(|(place, _)| is_needed(place)).map(|(_, part)| part.clone()).collect();
-    if ranges.iter().any(|range| range.end > manifest.size) || needed.iter().any(Part::is_gap) {
+    if ranges.iter().any(|range| range.end > manifest.size) || needed.iter().any(BodyPart::is_gap) {
         return Ok(None);
     }
-    let body = if needed.is_empty() { manifest.body.clone() } else { Body::Chunked(needed) };
+    let body = if needed.is_empty() { manifest.body.clone() } else { Body::of_parts(needed) };
     Ok(Some((manifest, body)))
 }

@@ -11,8 +11,8 @@ use crate::core::Core;
 use crate::core::event_queue::EventWork;
 use crate::net::message::Refusal;
 use crate::records::manifest::{
-    Body, ChunkOwner, GarbageRecord, Lending, Manifest, PackedAt, Part, Placement, RepairRecord, RepairWork,
-    encode_number,
+    Body, BodyPart, ChunkOwner, GarbageRecord, Lending, Manifest, PackedAt, Part, Placement, RepairRecord,
+    RepairWork, encode_number,
 };
 use crate::records::rows;
 use crate::stats::counters::count;
@@ -101,8 +101,8 @@ impl Change {
     }
 
     /// Counts the borrowed ones among parts that come (1) or go (-1).
-    fn count_borrowed(&mut self, parts: &[Part], sign: i64) {
-        let bytes: u64 = parts.iter().map(Part::borrowed_len).sum();
+    fn count_borrowed(&mut self, parts: &[BodyPart], sign: i64) {
+        let bytes: u64 = parts.iter().map(BodyPart::borrowed_len).sum();
         if bytes > 0 {
             self.add_sums(rows::shared_sums(), [sign * bytes as i64, 0]);
         }
@@ -145,7 +145,7 @@ impl Change {
     }
 
     /// Adds chunks to remove, in one row for all parts of a version.
-    pub(super) fn add_garbage(&mut self, object: ObjectId, parts: &[Part]) {
+    pub(super) fn add_garbage(&mut self, object: ObjectId, parts: &[BodyPart]) {
         if !parts.is_empty() {
             self.put_garbage(object, &GarbageRecord { parts: parts.to_vec(), version: None, kept: None });
         }
@@ -166,7 +166,7 @@ impl Change {
                 self.add_former_body(version);
             }
             // A fork may have inherited the same id under several keys.
-            Body::Chunked(parts) if version.is_null && parts.len() == 1 && parts[0].borrowed.is_some() => {
+            Body::Chunked(parts) if version.is_null && matches!(parts.all[..], [BodyPart::Borrowed(_)]) => {
                 self.add_former_body(version);
             }
             _ => self.add_garbage(version.object, version.parts()),
@@ -175,10 +175,10 @@ impl Change {
 
     /// Adds all parts of a record whose id may get a garbage row later. The row is named after a part, which becomes garbage only once.
     pub(super) fn add_former_body(&mut self, record: &Manifest) {
-        let parts: Vec<Part> = record.parts().iter().filter(|part| !part.is_gap()).cloned().collect();
+        let parts: Vec<BodyPart> = record.parts().iter().filter(|part| !part.is_gap()).cloned().collect();
         let Some(first) = parts.first() else { return };
         // Inverted, because a part may have the id of its version.
-        let row = ObjectId::from_bytes(first.object.as_bytes().map(|byte| !byte));
+        let row = ObjectId::from_bytes(first.id().as_bytes().map(|byte| !byte));
         self.add_unneeded_parts(row, record.object, parts);
     }
 
@@ -190,22 +190,22 @@ impl Change {
 
     /// Adds the chunks of parts that were replaced in a version which stays. `row` is a new id: when the version is
     /// removed, its own row gets the other parts. The batch must not change anything else that clients see.
-    pub(super) fn add_replaced_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<Part>) {
+    pub(super) fn add_replaced_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<BodyPart>) {
         self.batch.delete(rows::mark_of_move());
         self.add_unneeded_parts(row, version, parts);
     }
 
     /// The same in any batch.
-    pub(super) fn add_unneeded_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<Part>) {
+    pub(super) fn add_unneeded_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<BodyPart>) {
         /// The rows of more might not fit a batch.
         const OWN_ROWS_MAX: usize = 256;
         let record = |parts| GarbageRecord { parts, version: Some(version), kept: None };
         let (mut others, mut own_rows) = (Vec::new(), 0);
         for part in parts {
             // There its lender finds it, and does not end the loan while it may be read.
-            if part.borrowed.is_some() && own_rows < OWN_ROWS_MAX {
+            if part.borrowed().is_some() && own_rows < OWN_ROWS_MAX {
                 own_rows += 1;
-                self.put_garbage(part.object, &record(vec![part]));
+                self.put_garbage(part.id(), &record(vec![part]));
             } else {
                 others.push(part);
             }
@@ -224,9 +224,9 @@ impl Change {
     }
 
     /// Adds new parts that a record of the batch refers to.
-    pub(super) fn add_parts(&mut self, parts: &[Part], owner: impl Fn() -> ChunkOwner) {
+    pub(super) fn add_parts(&mut self, parts: &[BodyPart], owner: impl Fn() -> ChunkOwner) {
         self.count_borrowed(parts, 1);
-        let parts = parts.iter().filter(|part| part.size > 0);
+        let parts = parts.iter().filter_map(BodyPart::own);
         self.new_parts.extend(parts.map(|part| (part.clone(), owner())));
     }
 

@@ -13,7 +13,7 @@ use crate::api::{
 };
 use crate::chunk::homes::has_set;
 use crate::core::Core;
-use crate::records::manifest::{ChunkOwner, Manifest, Part, SHARED_PARTS};
+use crate::records::manifest::{BodyPart, ChunkOwner, Manifest, SHARED_PARTS};
 use crate::records::rows::{self, Queued, RowKind};
 use buckets_ring::id::BucketId;
 use buckets_ring::topology::partition_of_class_part;
@@ -70,8 +70,7 @@ pub(crate) fn hide_removed_class(core: &Core, headers: &mut ObjectHeaders) {
 
 /// Whether a record borrows bytes that may be in a tier or on a set with a class.
 fn may_borrow_from_class(core: &Core, version: &Manifest) -> bool {
-    let mut borrowed = version.parts().iter().filter_map(|part| part.borrowed.as_ref());
-    borrowed.any(|borrowed| borrowed.lender.bucket != SHARED_PARTS)
+    version.borrowed_parts().any(|borrowed| borrowed.lender.bucket != SHARED_PARTS)
         && (!core.map.topology().groups.keyless.is_empty()
             || core.known_remotes().stores.values().any(|remote| remote.record.is_tier))
 }
@@ -104,14 +103,14 @@ pub(super) fn schedule(
     version: &Manifest,
     owner: impl FnOnce() -> ChunkOwner,
 ) {
-    let (class, remote) = (class_of(version), version.parts().iter().find_map(Part::remote));
+    let (class, remote) = (class_of(version), version.parts().iter().find_map(BodyPart::remote));
     let may_be_elsewhere = remote.is_some() || may_borrow_from_class(core, version);
     if class.is_none() && !may_be_elsewhere {
         return;
     }
     let is_there = |place: &Place| {
-        let has_part = |part: &Part| {
-            part.borrowed.as_ref().is_some_and(|borrowed| Place::of_chunks(core, &borrowed.lender) == *place)
+        let has_part = |part: &BodyPart| {
+            part.borrowed().is_some_and(|borrowed| Place::of_chunks(core, &borrowed.lender) == *place)
         };
         !version.parts().is_empty() && version.parts().iter().all(has_part)
     };

@@ -16,7 +16,7 @@ use super::version::Key;
 use crate::api::LostKeys;
 use crate::core::Core;
 use crate::net::message::{Answer, Refusal, Reply};
-use crate::records::manifest::{Body, Manifest, Part};
+use crate::records::manifest::{Body, BodyPart, Manifest};
 use crate::records::rows::{self, RowKind};
 use crate::times;
 
@@ -60,10 +60,10 @@ fn may_be_lost(core: &Core, bucket: BucketId, key: &str) -> bool {
 }
 
 /// Whether a part of an upload was borrowed from a partition that was given up since.
-pub(super) async fn is_part_lost(core: &Rc<Core>, part: &Part) -> Result<bool, Refusal> {
-    match &part.borrowed {
+pub(super) async fn is_part_lost(core: &Rc<Core>, part: &BodyPart) -> Result<bool, Refusal> {
+    match part.borrowed() {
         Some(borrowed) if may_be_lost(core, borrowed.lender.bucket, &borrowed.lender.key) => {
-            Ok(Box::pin(chunks_behind(core, &Body::Chunked(vec![part.clone()]))).await?.is_none())
+            Ok(Box::pin(chunks_behind(core, &Body::of_part(part.clone()))).await?.is_none())
         }
         _ => Ok(false),
     }
@@ -81,7 +81,7 @@ async fn is_lost(
     };
     match body {
         Body::Renamed(_) => is_missing().await,
-        Body::Chunked(parts) if parts.iter().any(|part| part.borrowed.is_some()) => is_missing().await,
+        Body::Chunked(parts) if parts.all.iter().any(|part| part.borrowed().is_some()) => is_missing().await,
         Body::Packed(at) if packs.contains_key(&at.pack) => Ok(packs[&at.pack]),
         Body::Packed(at) if may_be_lost(core, BucketId::PACKS, &at.pack.to_string()) => {
             let is_lost = find_pack(core, at.pack).await?.is_none();

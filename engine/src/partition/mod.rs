@@ -40,6 +40,7 @@ use crate::core::latches::KeyLatch;
 use crate::core::splits::Stage;
 use crate::map::DiskIndex;
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::records::manifest::BodyPart;
 use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
@@ -92,6 +93,7 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
             // They may have been placed before a split. Both halves had the same places then.
             op.new_parts()
                 .iter_mut()
+                .filter_map(BodyPart::own_mut)
                 .for_each(|part| part.placement.partition = group.as_partition().unwrap_or_default());
             let answer = Box::pin(async {
                 ops::inherit::before_write(core, group, &op).await?;

@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::map::DiskIndex;
 use crate::net::message::{Answer, ChunkId, Refusal, Reply, Request};
-use crate::records::manifest::{GarbageRecord, Part, decode_number, encode_number};
+use crate::records::manifest::{BodyPart, GarbageRecord, Part, decode_number, encode_number};
 use crate::records::rows;
 use buckets_env::Instant;
 use buckets_index::WriteBatch;
@@ -71,9 +71,9 @@ pub(super) async fn check_new_parts(
     core: &Rc<Core>,
     lead: &Lead,
     group: GroupId,
-    parts: &[Part],
+    parts: &[BodyPart],
 ) -> Result<(), Refusal> {
-    let mut parts = parts.iter().filter(|part| part.size > 0).peekable();
+    let mut parts = parts.iter().filter_map(BodyPart::own).peekable();
     if parts.peek().is_none() {
         return Ok(());
     }
@@ -176,7 +176,7 @@ async fn check_garbage(
     for object in objects {
         let row = rows::garbage(object);
         let garbage = read_record(core, &lead.view, group, &row, GarbageRecord::decode).await?;
-        let parts = garbage.iter().flat_map(|garbage| garbage.parts.iter());
+        let parts = garbage.iter().flat_map(|garbage| garbage.parts.iter().filter_map(BodyPart::own));
         moved.extend(parts.filter_map(&moved_chunk).map(|chunk| (object, chunk)));
     }
     let sizes = chunk_sizes(core, disk, moved.iter().map(|(_, chunk)| *chunk).collect()).await?;

@@ -14,7 +14,9 @@ use crate::api::ObjectError;
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::Refusal;
-use crate::records::manifest::{BadRecord, ChunkOwner, Lending, Manifest, ManifestSummary, Part, PartRecord};
+use crate::records::manifest::{
+    BadRecord, BodyPart, ChunkOwner, Lending, Manifest, ManifestSummary, Part, PartRecord,
+};
 use crate::records::rows::{self, RowKind};
 use buckets_meta::{ViewError, ViewScan};
 use buckets_ring::id::{BucketId, GroupId, ObjectId, UploadId};
@@ -31,7 +33,7 @@ pub(super) enum Found {
 }
 
 impl Found {
-    pub(super) fn part(&self) -> &Part {
+    pub(super) fn part(&self) -> &BodyPart {
         match self {
             Found::OfUpload(record) => &record.part,
             Found::OfVersion(version, at) => &version.manifest.parts()[*at],
@@ -56,7 +58,7 @@ impl Found {
         }
     }
 
-    pub(super) fn part_mut(&mut self) -> &mut Part {
+    pub(super) fn part_mut(&mut self) -> &mut BodyPart {
         match self {
             Found::OfUpload(record) => &mut record.part,
             Found::OfVersion(version, at) => &mut version.manifest.parts_mut()[*at],
@@ -65,16 +67,19 @@ impl Found {
     }
 
     /// Replaces the placement of a part by that of a copy, or the part by a borrowed one. Returns what the part was, or `None` if the record does not have it.
-    pub(super) fn replace_part(&mut self, object: ObjectId, copy: &Part) -> Option<Part> {
+    pub(super) fn replace_part(&mut self, object: ObjectId, copy: &BodyPart) -> Option<BodyPart> {
         let parts = match self {
             Found::OfUpload(record) => std::slice::from_mut(&mut record.part),
             Found::OfVersion(version, _) => version.manifest.parts_mut(),
             Found::Kept(kept, _) => kept.parts_mut(),
         };
-        let part = parts.iter_mut().find(|part| part.object == object)?;
-        let replaced = match copy.borrowed {
-            Some(_) => Part { number: part.number, ..copy.clone() },
-            None => Part { object: copy.object, placement: copy.placement.clone(), ..part.clone() },
+        let part = parts.iter_mut().find(|part| part.id() == object)?;
+        let replaced = match (&*part, copy) {
+            (BodyPart::Own(part), BodyPart::Own(copy)) => {
+                debug_assert_eq!(part.size, copy.size, "a copy has the bytes as they are stored");
+                Part { object: copy.object, placement: copy.placement.clone(), ..part.clone() }.into()
+            }
+            _ => copy.clone().with_number(part.number()),
         };
         Some(std::mem::replace(part, replaced))
     }
@@ -121,12 +126,12 @@ pub(super) async fn find(
     if let Some((upload, number)) = owner.upload {
         let row = rows::part(owner.bucket, upload, number);
         let record = read_record(core, view, group, &row, PartRecord::decode).await?;
-        if let Some(record) = record.filter(|record| record.part.object == object) {
+        if let Some(record) = record.filter(|record| record.part.id() == object) {
             return Ok(Some(Found::OfUpload(record)));
         }
     }
     let key = Key { core, group, view, bucket: owner.bucket, key: &owner.key };
-    let position = |version: &Manifest| version.parts().iter().position(|part| part.object == object);
+    let position = |version: &Manifest| version.parts().iter().position(|part| part.id() == object);
     let no_version = match key.version_of_write(owner.version).await {
         Ok(Some(version)) => match position(&version.manifest) {
             Some(at) => return Ok(Some(Found::OfVersion(Box::new(version), at))),
@@ -138,6 +143,18 @@ pub(super) async fn find(
     };
     let Some(kept) = key.kept(owner.version).await? else { return no_version };
     Ok(position(&kept).map(|at| Found::Kept(Box::new(kept), at)))
+}
+
+/// As [`find`], for a part with chunks. Returns that part, too.
+pub(super) async fn find_with_chunks(
+    core: &Rc<Core>,
+    view: &View,
+    group: GroupId,
+    owner: &ChunkOwner,
+    object: ObjectId,
+) -> Result<Option<(Found, Part)>, Refusal> {
+    let found = find(core, view, group, owner, object).await?;
+    Ok(found.and_then(|found| found.part().own().cloned().map(|part| (found, part))))
 }
 
 /// All parts of an upload, ascending; at most 10,000.
@@ -286,11 +303,13 @@ async fn uploads_page(
                 let Some(record) = on_damage.check(core, group, &part_row, record, &mut page.damaged)? else {
                     continue;
                 };
-                if record.part.size > 0 && wanted(&record.part) {
+                if let BodyPart::Own(part) = record.part
+                    && wanted(&part)
+                {
                     let version = ObjectId::of_upload(upload);
                     let owner =
                         ChunkOwner { bucket, key: key.clone(), version, upload: Some((upload, number)) };
-                    page.parts.push((owner, record.part));
+                    page.parts.push((owner, part));
                 }
             }
         }
@@ -322,7 +341,7 @@ async fn versions_page(
         page.bytes += manifest.size;
         let key = key(&row).and_then(|key| String::from_utf8(key).ok());
         let (Some(bucket), Some(key)) = (rows::parse_bucket(&row), key) else { continue };
-        for part in manifest.parts().iter().filter(|part| part.size > 0 && wanted(part)) {
+        for part in manifest.own_parts().filter(|part| wanted(part)) {
             let owner = ChunkOwner { bucket, key: key.clone(), version: manifest.object, upload: None };
             page.parts.push((owner, part.clone()));
         }

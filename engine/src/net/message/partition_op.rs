@@ -6,8 +6,8 @@ use crate::api::{
     ListUploadsRequest, LockChange, RemoteId, RemoteVersion, Requester, VersionId, WriteCondition,
 };
 use crate::map::DiskIndex;
+use crate::records::manifest::{BodyPart, Loan, SHARED_PARTS};
 use crate::records::manifest::{ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord};
-use crate::records::manifest::{Loan, Part, SHARED_PARTS};
 use crate::stats::verified::VerifyFrom;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::Bytes;
@@ -394,7 +394,7 @@ impl PartitionOp {
     }
 
     /// The parts that its sender has written.
-    pub(crate) fn new_parts(&mut self) -> &mut [Part] {
+    pub(crate) fn new_parts(&mut self) -> &mut [BodyPart] {
         match self {
             PartitionOp::Put { manifest, .. }
             | PartitionOp::PutRenamed { manifest, .. }

@@ -1,7 +1,7 @@
 //! What the leader of a partition is asked for by the work between sites.
 
 use crate::api::RemovedVersion;
-use crate::records::manifest::{Manifest, Part, PartRecord, UploadRecord};
+use crate::records::manifest::{BodyPart, Manifest, PartRecord, UploadRecord};
 use buckets_ring::id::UploadId;
 use bytes::Bytes;
 
@@ -51,7 +51,7 @@ impl SiteOp {
         }
     }
 
-    pub(super) fn new_parts(&mut self) -> &mut [Part] {
+    pub(super) fn new_parts(&mut self) -> &mut [BodyPart] {
         match self {
             SiteOp::Merge { manifest, .. } => manifest.parts_mut(),
             SiteOp::GatherPart { part, .. } => std::slice::from_mut(&mut part.part),

@@ -99,14 +99,13 @@ fn part() -> Part {
         encrypted_as: Some(OBJECT),
         uncompressed_len: Some(99_999),
         joined_sizes: Vec::new(),
-        borrowed: None,
         placement,
     }
 }
 
 fn part_record() -> PartRecord {
     let etag = ETag { digest: [1; 16], kind: ETagKind::Md5 };
-    PartRecord { etag, modified_unix_ms: 2, checksum: None, part: part() }
+    PartRecord { etag, modified_unix_ms: 2, checksum: None, part: part().into() }
 }
 
 fn manifest() -> Manifest {
@@ -123,7 +122,7 @@ fn manifest() -> Manifest {
         encryption: Some(SealedKey { scheme: EncryptionScheme::S3, sealed: vec![1; 68] }),
         checksum: Some(checksum(ChecksumKind::Composite)),
         part_checksums: vec![1, 2, 3, 4],
-        body: Body::Chunked(vec![part()]),
+        body: Body::of_part(part()),
         former_part: FormerPart::default(),
         sharing: Default::default(),
     }

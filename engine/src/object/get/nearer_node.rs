@@ -24,11 +24,11 @@ impl ObjectReader {
             let Source::Chunked { manifest, .. } = source else { return None };
             let (within, first) = manifest.parts_in(range.clone()).next()?;
             let Some(borrowed) =
-                first.borrowed.clone().filter(|_| within.end - within.start == range.end - range.start)
+                first.borrowed().cloned().filter(|_| within.end - within.start == range.end - range.start)
             else {
                 return self.nearer_node_of(source, &range);
             };
-            range = borrowed.offset + within.start..borrowed.offset + within.end;
+            range = borrowed.in_lender(within);
             lent = Some(Source::of_lender(&self.core, &borrowed.lender, &range, None).await.ok()?);
         }
         None
@@ -44,9 +44,7 @@ impl ObjectReader {
             let end = start + part.body_len();
             let wanted = range.end.min(end).saturating_sub(range.start.max(start));
             start = end;
-            if wanted == 0 {
-                continue;
-            }
+            let Some(part) = part.own().filter(|_| wanted > 0) else { continue };
             // Nodes send each other the bytes as they are stored, which may be compressed.
             let stored = u128::from(wanted) * u128::from(part.size) / u128::from(part.body_len());
             let of_chunk = (stored as u64).div_ceil(part.placement.k.max(1).into());

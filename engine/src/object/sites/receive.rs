@@ -16,7 +16,7 @@ use crate::object::put::{BodyWriter, Stored, commit, is_compressed, leave_at};
 use crate::object::store::Store;
 use crate::partition::borrowing::find_kept;
 use crate::partition::classes::Place;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, SealedKey, UploadRecord};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord, SealedKey, UploadRecord};
 use crate::stats::counters::count;
 use buckets_ring::id::{ObjectId, UploadId};
 
@@ -72,12 +72,11 @@ impl Receiver<'_> {
         let (data_key, sealed) = self.new_key(version, &owner).await?.unzip();
         let stored = self.write(version, &manifest, &owner, data_key.as_ref(), body).await?;
         let mut inline = None;
-        match &stored {
-            Stored::Inline(row) => inline = Some(row.clone()).filter(|_| manifest.size > 0),
-            Stored::Chunked(part) => {
-                manifest.body =
-                    Body::Chunked(vec![Part { number: manifest.etag.parts().min(1), ..part.clone() }]);
-            }
+        if let Stored::Inline(row) = &stored {
+            inline = Some(row.clone()).filter(|_| manifest.size > 0);
+        }
+        if let Some(part) = stored.part() {
+            manifest.body = Body::of_part(part.with_number(manifest.etag.parts().min(1)));
         }
         if sealed.is_some() {
             manifest.sharing.part_etags.clear();
@@ -112,7 +111,7 @@ impl Receiver<'_> {
         .unzip();
         let owner = ChunkOwner { upload: Some((upload, number)), ..of_version };
         let stored = self.write(part, &manifest, &owner, data_key.as_ref(), body).await?;
-        let Stored::Chunked(written) = &stored else { return Err(unexpected()) };
+        let Some(written) = stored.part() else { return Err(unexpected()) };
         let now = core.wall_unix_ms();
         let record = Box::new(UploadRecord {
             initiated_unix_ms: now,
@@ -123,7 +122,7 @@ impl Receiver<'_> {
             checksum: None,
             initiator: String::new(),
         });
-        let written = Part { number, ..written.clone() };
+        let written = written.with_number(number);
         let part = Box::new(PartRecord {
             etag: manifest.etag,
             modified_unix_ms: now,

@@ -16,7 +16,7 @@ use crate::partition::borrowing::{self, Silent};
 use crate::partition::ops::multipart::forget_completed;
 use crate::partition::references::OnDamage;
 use crate::partition::scan::{Walk, decoded, next_row, parts_in, read_row};
-use crate::records::manifest::{GarbageRecord, Part};
+use crate::records::manifest::{BodyPart, GarbageRecord, Part};
 use crate::records::rows;
 use crate::stats::counters::count;
 use crate::times;
@@ -116,7 +116,7 @@ pub(in crate::partition) async fn page(
         rows_read += 1;
         match GarbageRecord::decode(&record) {
             Err(_) if on_damage == OnDamage::Skip => {}
-            garbage => parts.extend(decoded(garbage)?.parts),
+            garbage => parts.extend(decoded(garbage)?.parts.into_iter().filter_map(BodyPart::into_own)),
         }
         core.env.yield_if_needed().await;
     }
@@ -193,7 +193,7 @@ async fn free_row(
 /// Returns true if all chunks are removed. A disk that is out of service keeps its chunks, so the row stays.
 async fn free_chunks(core: &Rc<Core>, garbage: &GarbageRecord, silent: &Silent) -> bool {
     let mut all_freed = borrowing::give_back(core, &garbage.parts, silent).await;
-    for part in &garbage.parts {
+    for part in garbage.parts.iter().filter_map(BodyPart::own) {
         if u64::from(part.placement.generation) > core.map.generation() {
             // This node's topology is older than the placement.
             return false;

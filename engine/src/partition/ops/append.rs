@@ -16,7 +16,7 @@ use crate::partition::rewrite::joining;
 use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::lifecycle_rules::Written;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, Part, PartRecord, Sharing};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PartRecord, Parts, Sharing};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::rc::Rc;
@@ -42,7 +42,7 @@ pub(in crate::partition) async fn append(
     let key = Key { core, group, view: &lead.view, bucket, key };
     let current = key.current().await?.ok_or(ObjectError::NoSuchKey)?;
     // A repeated request that was already executed. If its part was joined since, it fails below, and its writer reports an unknown outcome.
-    match current.parts().iter().rposition(|part| part.object == record.part.object) {
+    match current.parts().iter().rposition(|part| part.id() == record.part.id()) {
         Some(index) if index + 1 == current.parts().len() => {
             return Ok(Reply::Completed(Box::new(PutOutcome::of(&current))));
         }
@@ -103,13 +103,13 @@ fn longer(
     before: Manifest,
     PartRecord { etag, modified_unix_ms, checksum, part }: PartRecord,
 ) -> Result<Manifest, ObjectError> {
-    let Body::Chunked(mut parts) = before.body else {
+    let Body::Chunked(Parts { all: mut parts }) = before.body else {
         let why = "the body has moved to a pack since the append began; retry the append";
         return Err(ObjectError::Unavailable(why.into()));
     };
     // The part of a body that was uploaded as a whole has no number.
-    parts.iter_mut().filter(|part| part.number == 0).for_each(|part| part.number = 1);
-    let number = parts.last().map_or(1, |last| last.number + last.shown_count());
+    parts.iter_mut().filter(|part| part.number() == 0).for_each(|part| part.set_number(1));
+    let number = parts.last().map_or(1, |last| last.number() + last.shown_count());
     if number > PARTS_MAX {
         return Err(ObjectError::TooManyParts);
     }
@@ -122,17 +122,17 @@ fn longer(
     let checksum =
         algorithm.and_then(|algorithm| multipart_checksum(algorithm, ChecksumKind::FullObject, &digests));
     let size = before.size + part.body_len();
-    parts.push(Part { number, ..part });
+    parts.push(part.with_number(number));
     Ok(Manifest {
         size,
         etag: ETag {
             digest: multipart_md5([before.etag.digest, etag.digest].iter()),
-            kind: ETagKind::Parts(parts.iter().map(Part::shown_count).sum()),
+            kind: ETagKind::Parts(parts.iter().map(BodyPart::shown_count).sum()),
         },
         modified_unix_ms: modified_unix_ms.max(before.modified_unix_ms),
         checksum,
         part_checksums: Vec::new(),
-        body: Body::Chunked(parts),
+        body: Body::of_parts(parts),
         sharing: Sharing { part_etags: Vec::new(), ..before.sharing },
         ..before
     })
@@ -141,7 +141,7 @@ fn longer(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::manifest::Placement;
+    use crate::records::manifest::{Part, Placement};
 
     #[test]
     fn an_object_has_at_most_ten_thousand_parts() {
@@ -165,20 +165,19 @@ mod tests {
                 encrypted_as: None,
                 uncompressed_len: None,
                 joined_sizes: Vec::new(),
-                borrowed: None,
                 placement,
             }
         };
         let added = || {
             let etag = ETag { digest: [0; 16], kind: ETagKind::Md5 };
-            PartRecord { etag, modified_unix_ms: 0, checksum: None, part: part(0) }
+            PartRecord { etag, modified_unix_ms: 0, checksum: None, part: part(0).into() }
         };
-        let body = Body::Chunked((1..PARTS_MAX).map(part).collect());
+        let body = Body::of_parts((1..PARTS_MAX).map(part).map(BodyPart::Own).collect());
         let longest = longer(Manifest { body, ..Manifest::delete_marker(object, 0) }, added()).unwrap();
         assert_eq!(longest.etag.parts(), PARTS_MAX);
         assert_eq!(longer(longest.clone(), added()), Err(ObjectError::TooManyParts));
         let joined = Part { size: PARTS_MAX.into(), joined_sizes: vec![1; PARTS_MAX.into()], ..part(1) };
-        let joined = Manifest { body: Body::Chunked(vec![joined]), ..longest };
+        let joined = Manifest { body: Body::of_part(joined), ..longest };
         assert_eq!(longer(joined, added()), Err(ObjectError::TooManyParts));
     }
 }

@@ -27,7 +27,7 @@ use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{
-    Body, ChunkOwner, FormerPart, Manifest, ManifestSummary, Part, PartRecord, Sharing, UploadRecord,
+    Body, BodyPart, ChunkOwner, FormerPart, Manifest, ManifestSummary, PartRecord, Sharing, UploadRecord,
 };
 use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
@@ -111,9 +111,9 @@ pub(super) async fn add_part(
     record: &PartRecord,
     mut change: Change,
 ) -> Answer {
-    let row = rows::part(bucket, upload, record.part.number);
+    let row = rows::part(bucket, upload, record.part.number());
     let replaced = read_record(core, &lead.view, group, &row, PartRecord::decode).await?;
-    if replaced.as_ref().is_some_and(|r| r.part.object == record.part.object) {
+    if replaced.as_ref().is_some_and(|r| r.part.id() == record.part.id()) {
         return Ok(Reply::Done);
     }
     abandoned_parts::check_not_abandoned(core, group, lead, std::slice::from_ref(&record.part)).await?;
@@ -122,10 +122,10 @@ pub(super) async fn add_part(
     change.usage(bucket).upload_bytes += record.part.body_len() as i64;
     if let Some(replaced) = replaced {
         change.usage(bucket).upload_bytes -= replaced.part.body_len() as i64;
-        change.add_garbage(replaced.part.object, std::slice::from_ref(&replaced.part));
+        change.add_garbage(replaced.part.id(), std::slice::from_ref(&replaced.part));
     }
     let version = ObjectId::of_upload(upload);
-    let upload = Some((upload, record.part.number));
+    let upload = Some((upload, record.part.number()));
     let owner = || ChunkOwner { bucket, key: key.to_owned(), version, upload };
     change.add_parts(std::slice::from_ref(&record.part), owner);
     change.commit(core, group, lead.term).await?;
@@ -162,7 +162,7 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     let chosen = choose(&parts, &stored, record.checksum)?;
     for PartRecord { part, .. } in &chosen {
         if is_part_lost(core, part).await? {
-            return Err(ObjectError::InvalidPart { number: part.number }.into());
+            return Err(ObjectError::InvalidPart { number: part.number() }.into());
         }
     }
 
@@ -171,7 +171,7 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
         return Err(ObjectError::TooLarge.into());
     }
     // SDKs download parts 1 to N of an object, whatever numbers its client chose.
-    let numbered = chosen.iter().zip(1..).map(|(p, number)| Part { number, ..p.part.clone() });
+    let numbered = chosen.iter().zip(1..).map(|(p, number)| p.part.clone().with_number(number));
     let mut manifest = Manifest {
         object,
         order: 0,
@@ -185,7 +185,7 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
         encryption: record.encryption,
         checksum: whole_checksum(record.checksum, &chosen, checksum)?,
         part_checksums: Vec::new(),
-        body: Body::Chunked(numbered.filter(|part| !part.is_gap()).collect()),
+        body: Body::of_parts(numbered.filter(|part| !part.is_gap()).collect()),
         former_part: FormerPart::default(),
         sharing: Sharing::default(),
     };
@@ -201,7 +201,7 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     let mut change = Change::requested_by(requester);
     lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
     let owner = || ChunkOwner::of_version(bucket, &key, object);
-    if manifest.parts().iter().any(|part| core.map.is_too_narrow(part)) {
+    if manifest.own_parts().any(|part| core.map.is_too_narrow(part)) {
         change.batch.put(rows::to_join(object), owner().encode());
     }
     deduplication::schedule(core, &mut change, &open.settings, &manifest, owner);
@@ -218,10 +218,10 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     change.batch.delete(upload_row);
     change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
     for part in &stored {
-        change.batch.delete(rows::part(bucket, upload, part.part.number));
+        change.batch.delete(rows::part(bucket, upload, part.part.number()));
         change.usage(bucket).upload_bytes -= part.part.body_len() as i64;
-        if chosen.binary_search_by_key(&part.part.number, |chosen| chosen.part.number).is_err() {
-            change.add_garbage(part.part.object, std::slice::from_ref(&part.part));
+        if chosen.binary_search_by_key(&part.part.number(), |chosen| chosen.part.number()).is_err() {
+            change.add_garbage(part.part.id(), std::slice::from_ref(&part.part));
         }
     }
     change.commit(core, group, lead.term).await?;
@@ -229,8 +229,8 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
 }
 
 /// Fails if the names of the objects that parts were copied from would not fit the manifest.
-fn check_lenders(parts: &[Part]) -> Result<(), ObjectError> {
-    let lenders = parts.iter().filter_map(|part| Some(&part.borrowed.as_ref()?.lender));
+fn check_lenders(parts: &[BodyPart]) -> Result<(), ObjectError> {
+    let lenders = parts.iter().filter_map(|part| Some(&part.borrowed()?.lender));
     let mut lenders: Vec<&ChunkOwner> = lenders.filter(|lender| !lender.is_single_part()).collect();
     lenders.dedup();
     match lenders.iter().map(|lender| lender.encode().len()).sum::<usize>() <= LENDERS_BYTES_MAX {
@@ -304,7 +304,7 @@ fn answered(manifest: &Manifest) -> Manifest {
         encryption: manifest.encryption.clone(),
         checksum: manifest.checksum.clone(),
         part_checksums: Vec::new(),
-        body: Body::Chunked(Vec::new()),
+        body: Body::of_parts(Vec::new()),
         former_part: FormerPart::default(),
         sharing: Sharing::default(),
     }
@@ -360,9 +360,9 @@ pub(in crate::partition) async fn remove(
     change.batch.delete(upload_row);
     change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
     for part in &stored {
-        change.batch.delete(rows::part(bucket, upload, part.part.number));
+        change.batch.delete(rows::part(bucket, upload, part.part.number()));
         change.usage(bucket).upload_bytes -= part.part.body_len() as i64;
-        change.add_garbage(part.part.object, std::slice::from_ref(&part.part));
+        change.add_garbage(part.part.id(), std::slice::from_ref(&part.part));
     }
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Done)
@@ -383,12 +383,12 @@ pub(in crate::partition) async fn list_parts(
     let stored = stored_parts(core, group, &view, bucket, upload).await?;
     // Read last: if it is there, the upload had not been completed when its parts were read.
     let record = upload_record(core, group, &view, bucket, key, upload).await?;
-    let mut following = stored.into_iter().filter(|p| p.part.number > after);
+    let mut following = stored.into_iter().filter(|p| p.part.number() > after);
     let parts: Vec<PartInfo> = following
         .by_ref()
         .take(max)
         .map(|p| PartInfo {
-            number: p.part.number,
+            number: p.part.number(),
             size: p.part.body_len(),
             etag: p.etag.text(),
             modified_unix_ms: p.modified_unix_ms,
@@ -482,7 +482,7 @@ fn choose(
     let mut chosen = Vec::with_capacity(list.len());
     for named in list {
         let invalid = || ObjectError::InvalidPart { number: named.number };
-        let at = stored.binary_search_by_key(&named.number, |p| p.part.number).map_err(|_| invalid())?;
+        let at = stored.binary_search_by_key(&named.number, |p| p.part.number()).map_err(|_| invalid())?;
         let part = &stored[at];
         let same_etag = named.etag.eq_ignore_ascii_case(&part.etag.text());
         let same_checksum =
@@ -503,7 +503,7 @@ fn choose(
     let all_but_last = &chosen[..chosen.len() - 1];
     match all_but_last.iter().find(|p| p.part.body_len() < PART_BYTES_MIN) {
         Some(small) => Err(ObjectError::PartTooSmall {
-            number: small.part.number,
+            number: small.part.number(),
             size: small.part.body_len(),
             minimum: PART_BYTES_MIN,
         }),

@@ -263,10 +263,8 @@ async fn add(
             let sizes: Vec<u64> =
                 record.remote().iter().flat_map(|body| &body.extents).map(|extent| extent.size).collect();
             part.number = u16::from(manifest.etag.parts() > 0);
-            if let Some(borrowed) =
-                part.borrowed.as_mut().filter(|_| manifest.etag.parts() > 0 && sizes.len() > 1)
-            {
-                borrowed.shown_sizes = sizes;
+            if manifest.etag.parts() > 0 && sizes.len() > 1 {
+                part.shown_sizes = sizes;
             }
             record.object = lender.version;
             Key { bucket: lender.bucket, key: &lender.key, ..own }.lend_new(
@@ -274,7 +272,7 @@ async fn add(
                 &record,
                 &[(id, loan)],
             );
-            manifest.body = Body::Chunked(vec![part]);
+            manifest.body = Body::of_part(part);
             change.add_parts(manifest.parts(), || owner.clone());
         }
         if manifest.lock.retention.is_some() {

@@ -6,7 +6,7 @@ use crate::net::message::{Answer, Reply};
 use crate::partition::change::Change;
 use crate::partition::version::Key;
 use crate::partition::{classes, latch};
-use crate::records::manifest::{ChunkOwner, Part};
+use crate::records::manifest::{BodyPart, ChunkOwner};
 use crate::records::rows;
 use buckets_ring::id::GroupId;
 use std::rc::Rc;
@@ -38,7 +38,7 @@ pub(in crate::partition) async fn keep_warm(
     version.manifest.sharing.warm_until_unix_ms = until_unix_ms;
     let mut change = Change::default();
     key.rewrite(&mut change, &version);
-    match version.manifest.parts().iter().find_map(Part::remote) {
+    match version.manifest.parts().iter().find_map(BodyPart::remote) {
         // Before all transitions.
         Some(remote) => classes::enqueue(&mut change, owner, Some(remote), 0),
         None => key.schedule_move(&mut change, &version.manifest),

@@ -25,7 +25,7 @@ pub(super) mod verify;
 use super::change::{Change, bytes_of, repair_work};
 use super::holders::{are_all_holders, are_holders_there};
 use super::moves::check_generation;
-use super::references::{self, Found, find};
+use super::references::{self, Found, find, find_with_chunks};
 use super::scan::{read_page, read_repair};
 use super::version::Key;
 use crate::api::ObjectError;
@@ -70,11 +70,13 @@ pub(super) async fn report_bad_chunk(
     let _latches = references::lock(core, group, &owner).await;
     let _row_latch = core.partitions.latches.lock(group, rows::repair(object)).await;
     let lead = core.lead(group)?;
-    let Some(found) = find(core, &lead.view, group, &owner, object).await? else { return Ok(Reply::Done) };
+    let Some((_, part)) = find_with_chunks(core, &lead.view, group, &owner, object).await? else {
+        return Ok(Reply::Done);
+    };
     let before = read_repair(core, &lead, group, object).await?;
     let bad_chunks = before.as_ref().map_or(0, |record| record.bad_chunks) | chunks;
     let unrepairable = before.as_ref().map_or(0, |record| record.unrepairable);
-    let work = repair_work(core, found.part(), found.part().placement.missing | bad_chunks, true);
+    let work = repair_work(core, &part, part.placement.missing | bad_chunks, true);
     let record = RepairRecord { owner, bad_chunks, is_damaged: true, unrepairable, work };
     if before.as_ref() != Some(&record) {
         let mut batch = WriteBatch::new();
@@ -262,12 +264,11 @@ async fn repair(
     let lead = core.lead(group)?;
     let Some(record) = read_repair(core, &lead, group, object).await? else { return Ok(Outcome::Done) };
     let latches = references::lock(core, group, &record.owner).await;
-    let found = find(core, &lead.view, group, &record.owner, object).await?;
+    let found = find_with_chunks(core, &lead.view, group, &record.owner, object).await?;
     drop(latches);
-    let Some(found) = found else {
+    let Some((found, part)) = &found else {
         return Ok(outcome_of(record_written(core, group, object, &record.owner, &[]).await?));
     };
-    let part = found.part();
     let wanted = part.placement.missing | record.bad_chunks;
     let work = repair_work(core, part, wanted, record.is_damaged);
     core.partitions.repairs.set_work((group, object), work);
@@ -335,7 +336,7 @@ async fn repair(
             }
             reconstructed
         }
-        Err(refusal) => match repair_some(core, group, &found, &record.owner, lacking, refusal).await? {
+        Err(refusal) => match repair_some(core, group, found, part, &record.owner, lacking, refusal).await? {
             // Chunks that their disks already have are recorded first, or their moves would never end.
             none if none.is_empty() && written.is_empty() => return Ok(Outcome::Lost),
             some => some,
@@ -371,11 +372,11 @@ async fn repair_some(
     core: &Rc<Core>,
     group: GroupId,
     found: &Found,
+    part: &Part,
     owner: &ChunkOwner,
     mut lacking: Vec<(u8, DiskIndex)>,
     refusal: Refusal,
 ) -> Result<Vec<u8>, Refusal> {
-    let part = found.part();
     let Refusal::Object(ObjectError::Unavailable(why)) = &refusal else { return Err(refusal) };
     let is_back_or_lost = |disk: DiskIndex| {
         let mapped = core.map.disk(disk);
@@ -493,12 +494,12 @@ async fn record_written(
     let before = read_repair(core, &lead, group, object).await?;
     let mut change = Change::default();
     let (mut left, mut work) = (None, None);
-    if let Some(mut found) = find(core, &lead.view, group, owner, object).await? {
-        let placement = &found.part().placement;
+    if let Some((mut found, mut part)) = find_with_chunks(core, &lead.view, group, owner, object).await? {
+        let placement = &part.placement;
         // The place may have moved meanwhile, to a disk that does not have the chunk.
         let is_in_place = |(chunk, disk): &&(u8, DiskIndex)| place_of(core, placement, *chunk) == Some(*disk);
         let written = written.iter().filter(is_in_place).fold(0, |bits, (chunk, _)| bits | 1 << chunk);
-        let missing = &mut found.part_mut().placement.missing;
+        let missing = &mut part.placement.missing;
         let was_missing = *missing & written != 0;
         *missing &= !written;
         let missing = *missing;
@@ -506,7 +507,7 @@ async fn record_written(
         let bad_chunks = before.as_ref().map_or(0, |record| record.bad_chunks) & !written;
         left = Some(missing | bad_chunks);
         if left != Some(0) {
-            let left_to_do = repair_work(core, found.part(), missing | bad_chunks, is_damaged);
+            let left_to_do = repair_work(core, &part, missing | bad_chunks, is_damaged);
             // With what was written, the others may be repairable, too.
             let unrepairable = 0;
             let record =
@@ -515,6 +516,7 @@ async fn record_written(
             work = Some(left_to_do);
         }
         if was_missing {
+            *found.part_mut() = part.into();
             let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
             found.rewrite(&mut change, &key, owner);
         }

@@ -25,7 +25,7 @@ use std::rc::Rc;
 /// The part's chunk that belongs on the disk.
 pub(in crate::partition) fn chunk_on(core: &Core, part: &Part, disk: DiskIndex) -> Option<u8> {
     let is_there = |place: &u8| core.map.disk_at(part.placement.partition, *place) == Some(disk);
-    let chunk = part.placement.disks.iter().position(is_there).filter(|_| part.size > 0)?;
+    let chunk = part.placement.disks.iter().position(is_there)?;
     u8::try_from(chunk).ok()
 }
 
@@ -33,7 +33,7 @@ pub(in crate::partition) fn chunk_on(core: &Core, part: &Part, disk: DiskIndex) 
 pub(in crate::partition) fn chunk_kept_on(core: &Core, part: &Part, disk: DiskIndex) -> Option<u8> {
     let Placement { partition, generation, disks, .. } = &part.placement;
     let may_have = |place: &u8| core.map.may_have(disk, *partition, *place, *generation);
-    let chunk = disks.iter().position(may_have).filter(|_| part.size > 0)?;
+    let chunk = disks.iter().position(may_have)?;
     u8::try_from(chunk).ok()
 }
 

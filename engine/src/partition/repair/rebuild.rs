@@ -122,14 +122,14 @@ pub(in crate::partition) async fn are_repairs_pending(
             continue;
         };
         let _latches = references::lock(core, group, &record.owner).await;
-        let found = match references::find(core, &lead.view, group, &record.owner, object).await {
+        let found = match references::find_with_chunks(core, &lead.view, group, &record.owner, object).await {
             // Nobody can write its chunks.
             Err(refusal) if is_damage(&refusal) => continue,
             found => found?,
         };
-        if let Some(found) = found
-            && let Some(chunk) = chunk_on(core, found.part(), disk)
-            && ((record.bad_chunks | found.part().placement.missing) & !record.unrepairable) >> chunk & 1 == 1
+        if let Some((_, part)) = found
+            && let Some(chunk) = chunk_on(core, &part, disk)
+            && ((record.bad_chunks | part.placement.missing) & !record.unrepairable) >> chunk & 1 == 1
         {
             return Ok(Reply::Bool(true));
         }

@@ -32,7 +32,7 @@ use crate::partition::scan::{is_damage, next_row, read_repair};
 use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
 use crate::partition::version::Key;
 use crate::records::format_level::LEVEL_OF_SHARING;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
 use crate::records::rows::{self, RowKind};
 use crate::stats::verified::{BadPart, DamagedRecord, PlacedPart, Verified, VerifyFrom, WrongUsage};
 use crate::times;
@@ -179,10 +179,9 @@ impl Verify<'_> {
                 Body::Inline if manifest.size > 0 => inline.push((manifest.order, owner.clone())),
                 Body::Inline | Body::Chunked(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => {}
             }
-            let with_chunks = manifest.parts().iter().filter(|part| part.size > 0);
-            parts.extend(with_chunks.map(|part| (owner.clone(), part.clone())));
+            parts.extend(manifest.own_parts().map(|part| (owner.clone(), part.clone())));
             if let Some(dependent) = without_own_bytes(manifest) {
-                let weight = |part: &Part| if part.remote().is_some() { REMOTE_PART_WEIGHT } else { 1 };
+                let weight = |part: &BodyPart| if part.remote().is_some() { REMOTE_PART_WEIGHT } else { 1 };
                 lenders += dependent.parts().iter().map(weight).sum::<usize>().max(1);
                 borrowed.push((dependent, owner));
             }
@@ -320,8 +319,8 @@ impl Verify<'_> {
                 }
                 found => found?,
             };
-            match manifest.as_ref().map(Manifest::parts) {
-                Some([part]) => parts.push((pack, part.clone())),
+            match manifest.as_ref().and_then(Manifest::only_part) {
+                Some(part) => parts.push((pack, part.clone())),
                 _ => drop(unreadable.insert(pack, Shortage { needed: 1, present: 0, silent: 0 })),
             }
         }
@@ -397,18 +396,19 @@ impl Verify<'_> {
     async fn look_again(&mut self, suspects: Vec<(&ChunkOwner, ObjectId)>) -> Result<(), Refusal> {
         let (core, group) = (self.core, self.group);
         let lead = core.lead(group)?;
-        let mut left: Vec<(&ChunkOwner, Found, u32)> = Vec::new();
+        let mut left: Vec<(&ChunkOwner, Found, Part, u32)> = Vec::new();
         for (owner, object) in suspects {
             let _latches = references::lock(core, group, owner).await;
-            if let Some(found) = references::find(core, &lead.view, group, owner, object).await? {
+            if let Some((found, part)) =
+                references::find_with_chunks(core, &lead.view, group, owner, object).await?
+            {
                 let repair = read_repair(core, &lead, group, object).await?;
-                let queued = repair.map_or(0, |record| record.bad_chunks | found.part().placement.missing);
-                left.push((owner, found, queued));
+                let queued = repair.map_or(0, |record| record.bad_chunks | part.placement.missing);
+                left.push((owner, found, part, queued));
             }
         }
-        let chunks = self.find_intact(left.iter().map(|(_, found, _)| found.part())).await?;
-        for ((owner, found, queued), chunks) in left.iter().zip(chunks) {
-            let part = found.part();
+        let chunks = self.find_intact(left.iter().map(|(_, _, part, _)| part)).await?;
+        for ((owner, found, part, queued), chunks) in left.iter().zip(chunks) {
             let missing = chunks.lacking & !queued & !being_rebuilt(core, part);
             self.note(part, &chunks, missing);
             if missing == 0 && chunks.shortage(part).is_none() {
@@ -474,7 +474,7 @@ impl Verify<'_> {
 fn without_own_bytes(mut version: Manifest) -> Option<Manifest> {
     match &mut version.body {
         Body::Renamed(_) => return Some(version),
-        Body::Chunked(parts) => parts.retain(|part| part.borrowed.is_some()),
+        Body::Chunked(parts) => parts.all.retain(|part| part.borrowed().is_some()),
         own => *own = Body::Inline,
     }
     (version.encryption.is_some() || !version.parts().is_empty()).then_some(version)

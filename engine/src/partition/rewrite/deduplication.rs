@@ -19,7 +19,7 @@ use crate::partition::change::Change;
 use crate::partition::scan::{decoded, read_page};
 use crate::partition::version::Key;
 use crate::partition::{borrowing, retain_reads};
-use crate::records::manifest::{ChunkOwner, Manifest, Part, SHARED_PARTS};
+use crate::records::manifest::{BodyPart, Borrowed, ChunkOwner, Manifest, Part, SHARED_PARTS};
 use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use crate::times;
@@ -57,11 +57,11 @@ pub(in crate::partition) fn schedule(
 }
 
 /// The parts with chunks of their own, and those that were spread. Those that are borrowed from another object are stored once already.
-fn candidates<'a>(core: &Core, version: &'a Manifest) -> impl Iterator<Item = &'a Part> + use<'a> {
+fn candidates<'a>(core: &Core, version: &'a Manifest) -> impl Iterator<Item = &'a BodyPart> + use<'a> {
     let bytes_min = core.limits.rename_copied_bytes_max;
     version.parts().iter().filter(move |part| {
         let is_own =
-            part.borrowed.as_ref().map_or(part.size > 0, |borrowed| borrowed.lender.bucket == SHARED_PARTS);
+            part.borrowed().map_or(!part.is_gap(), |borrowed| borrowed.lender.bucket == SHARED_PARTS);
         is_own && version.encryption.is_none() && part.body_len() > bytes_min && part.shown_count() == 1
     })
 }
@@ -88,7 +88,7 @@ async fn deduplicate_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> 
     let (owner, lead) = (decoded(ChunkOwner::decode(record))?, core.lead(group)?);
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
     let home = key.home(owner.version).await?;
-    let mut left: Vec<Part> =
+    let mut left: Vec<BodyPart> =
         home.iter().flat_map(|home| candidates(core, home.manifest())).cloned().collect();
     let mut is_done = true;
     while !left.is_empty()
@@ -107,11 +107,11 @@ async fn deduplicate_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> 
             }
         }
         let pacer = Pacer::begin(core, Class::Maintenance(Pace::RECODE));
-        let share = async |run: &[Part]| {
-            let Some((_, stored)) = batch.iter().find(|(part, _)| part.object == run[0].object) else {
+        let share = async |run: &[BodyPart]| {
+            let Some((_, stored)) = batch.iter().find(|(part, _)| part.id() == run[0].id()) else {
                 unreachable!("the runs are those of the batch")
             };
-            Ok(shared_copy(core, account, stored, &owner, &pacer).await?)
+            Ok(shared_copy(core, account, stored, &owner, &pacer).await?.into())
         };
         let runs = batch.iter().map(|(part, _)| std::slice::from_ref(part));
         let used = rewrite_parts(core, group, &owner, runs, share).await;
@@ -131,13 +131,18 @@ async fn deduplicate_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> 
 type Stored = (Rc<ChunkOwner>, Part);
 
 /// Where the bytes of a part are. `None` if it is deduplicated already, or gone.
-async fn stored_part(core: &Rc<Core>, owner: &ChunkOwner, part: &Part) -> Result<Option<Stored>, Refusal> {
-    let Some(borrowed) = &part.borrowed else {
-        return Ok(part.joined_sizes.is_empty().then(|| (Rc::new(owner.clone()), part.clone())));
+async fn stored_part(
+    core: &Rc<Core>,
+    owner: &ChunkOwner,
+    part: &BodyPart,
+) -> Result<Option<Stored>, Refusal> {
+    let Some(borrowed) = part.borrowed() else {
+        let unjoined = part.own().filter(|part| part.joined_sizes.is_empty());
+        return Ok(unjoined.map(|part| (Rc::new(owner.clone()), part.clone())));
     };
     let lent = borrowing::find_kept(core, &borrowed.lender).await?;
     let spread = lent.filter(|lent| lent.digest().is_none() && lent.size == part.body_len());
-    Ok(spread.and_then(|spread| Some((Rc::new(borrowed.lender.clone()), spread.parts().first()?.clone()))))
+    Ok(spread.and_then(|spread| Some((Rc::new(borrowed.lender.clone()), spread.only_part()?.clone()))))
 }
 
 async fn digest_of(
@@ -166,7 +171,7 @@ async fn shared_copy(
     stored: &Stored,
     borrower: &ChunkOwner,
     pacer: &Pacer<'_>,
-) -> Result<Part, Refusal> {
+) -> Result<Borrowed, Refusal> {
     let digest = digest_of(core, account, stored).await?;
     let number = digest[..8].iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
     let (text, version) =
@@ -182,7 +187,7 @@ async fn shared_copy(
     };
     let lender = ChunkOwner { version: equal.object, ..lender };
     let later = |why: &str| Refusal::from(ObjectError::Unavailable(format!("an equal part {why}")));
-    let whole = equal.parts().first().filter(|part| part.placement.missing == 0);
+    let whole = equal.only_part().filter(|part| part.placement.missing == 0);
     let whole = (Rc::new(lender.clone()), whole.ok_or_else(|| later("is being repaired"))?.clone());
     if digest_of(core, account, &whole).await? != digest {
         return Err(later("has other bytes"));
@@ -201,7 +206,7 @@ async fn add_new(
     (lender, digest): (&ChunkOwner, &str),
     borrower: &ChunkOwner,
     pacer: &Pacer<'_>,
-) -> Result<Result<Part, Arc<Manifest>>, Refusal> {
+) -> Result<Result<Borrowed, Arc<Manifest>>, Refusal> {
     let group = core.map.group_for(lender.bucket, &lender.key);
     check_disks(core, group)?;
     core.check_reserve(lender.bucket, &lender.key)?;

@@ -22,7 +22,7 @@ use crate::partition::change::Change;
 use crate::partition::scan::{decoded, read_rows};
 use crate::partition::version::Key;
 use crate::partition::{references, retain_reads};
-use crate::records::manifest::{ChunkOwner, Part};
+use crate::records::manifest::{BodyPart, ChunkOwner, Extent, Part};
 use crate::records::rows;
 use crate::times;
 use buckets_ring::id::{GroupId, ObjectId};
@@ -54,7 +54,12 @@ pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
 }
 
 /// Adds the row by which a version is found, if some of its parts are to be joined.
-pub(in crate::partition) fn schedule(core: &Core, change: &mut Change, owner: &ChunkOwner, parts: &[Part]) {
+pub(in crate::partition) fn schedule(
+    core: &Core,
+    change: &mut Change,
+    owner: &ChunkOwner,
+    parts: &[BodyPart],
+) {
     if core.options.joins_parts && !runs(parts).is_empty() {
         change.batch.put(rows::to_join(owner.version), owner.encode());
     }
@@ -62,12 +67,12 @@ pub(in crate::partition) fn schedule(core: &Core, change: &mut Change, owner: &C
 
 /// The runs of adjacent parts that become one part each. Unless it is short, a part is only joined with what follows once that is more than half as
 /// long. So a byte is written again a logarithmic number of times while its object grows.
-fn runs(parts: &[Part]) -> Vec<Range<usize>> {
+fn runs(parts: &[BodyPart]) -> Vec<Range<usize>> {
     // Each with its size; `None` if it stays as it is.
     let mut runs: Vec<(Range<usize>, Option<u64>)> = Vec::new();
     for (at, part) in parts.iter().enumerate() {
-        let is_plain = part.encrypted_as.is_none() && part.uncompressed_len.is_none();
-        let (mut start, mut size) = (at, part.size);
+        let is_plain = part.own().is_some_and(|part| part.extent() == Extent::plain(part.size));
+        let (mut start, mut size) = (at, part.body_len());
         while is_plain
             && size < FULL_BYTES
             && let Some((before, Some(size_before))) = runs.last().cloned()
@@ -111,7 +116,7 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
         // An object may have thousands of runs.
         check_may_rewrite(core, group)?;
         let pacer = Pacer::begin(core, Class::Maintenance(Pace::PACK_OR_JOIN));
-        let write = async |run: &[Part]| write(core, &owner, run).await;
+        let write = async |run: &[BodyPart]| write(core, &owner, run).await;
         let joined = rewrite_parts(core, group, &owner, [&parts[run]], write).await;
         pacer.pause().await;
         match joined {
@@ -128,7 +133,7 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     let _latches = references::lock(core, group, &owner).await;
     let parts = parts_of(core, &lead, group, &owner).await?;
     let is_joined = !core.options.joins_parts || runs(&parts).is_empty();
-    if is_joined && !parts.iter().any(|part| core.map.is_too_narrow(part)) {
+    if is_joined && !parts.iter().filter_map(BodyPart::own).any(|part| core.map.is_too_narrow(part)) {
         let mut change = Change::default();
         change.batch.delete(rows::to_join(owner.version));
         change.commit(core, group, lead.term).await?;
@@ -137,14 +142,19 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
 }
 
 /// Writes those of these parts again that are too narrow. Leaves them while moves are paused, or a disk is slow or nearly full.
-async fn widen(core: &Rc<Core>, group: GroupId, owner: &ChunkOwner, parts: &[Part]) -> Result<(), Refusal> {
+async fn widen(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    parts: &[BodyPart],
+) -> Result<(), Refusal> {
     let may_widen = || {
         let disks = core.map.disks_for(group.as_partition().unwrap_or_default()).disks;
         !core.map.topology().throttle.paused
             && !disks.iter().any(|disk| core.map.disk(*disk).is_nearly_full())
             && core.latencies.writes.slow_among(&disks, core.env.now()).is_empty()
     };
-    for part in parts.iter().filter(|part| core.map.is_too_narrow(part)) {
+    for part in parts.iter().filter_map(BodyPart::own).filter(|part| core.map.is_too_narrow(part)) {
         while may_widen() && !core.map.may_write(core.env.now()) {
             core.env.sleep(times::POLL_FAST).await;
         }
@@ -166,7 +176,7 @@ async fn parts_of(
     lead: &Lead,
     group: GroupId,
     owner: &ChunkOwner,
-) -> Result<Vec<Part>, Refusal> {
+) -> Result<Vec<BodyPart>, Refusal> {
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
     let manifest = match key.version_of_write(owner.version).await? {
         Some(version) => Some(version.manifest),
@@ -176,12 +186,14 @@ async fn parts_of(
 }
 
 /// Reads all parts before it writes the new one: thousands take long, and chunks that wait too long for their record are removed as abandoned.
-async fn write(core: &Rc<Core>, owner: &Rc<ChunkOwner>, run: &[Part]) -> Result<Part, ObjectError> {
-    let size: u64 = run.iter().map(|part| part.size).sum();
+async fn write(core: &Rc<Core>, owner: &Rc<ChunkOwner>, run: &[BodyPart]) -> Result<BodyPart, ObjectError> {
+    let own: Vec<&Part> = run.iter().filter_map(BodyPart::own).collect();
+    assert_eq!(own.len(), run.len(), "only parts with chunks form a run");
+    let size: u64 = own.iter().map(|part| part.size).sum();
     let _memory = core.budgets.body_bytes.try_take(size as usize).ok_or(ObjectError::SlowDown)?;
     let _reading = retain_reads::begin(core, owner.bucket, &owner.key, owner.version);
     let mut body = Vec::with_capacity(size as usize);
-    for some in run.chunks(READS_AT_ONCE) {
+    for some in own.chunks(READS_AT_ONCE) {
         for bytes in join_all(some.iter().map(|part| read(core, part, 0..part.size, owner))).await {
             body.extend_from_slice(&bytes?);
         }
@@ -191,8 +203,8 @@ async fn write(core: &Rc<Core>, owner: &Rc<ChunkOwner>, run: &[Part]) -> Result<
     let part =
         write_part(core, object, owner, Some(size), &mut body.as_slice(), &mut BodyDigest::off()).await?;
     // Each is shorter than `FULL_BYTES`.
-    let joined_sizes = run.iter().flat_map(Part::shown_sizes).map(|size| size as u32).collect();
-    Ok(Part { number: run[0].number, joined_sizes, ..part })
+    let joined_sizes = run.iter().flat_map(BodyPart::shown_sizes).map(|size| size as u32).collect();
+    Ok(Part { number: run[0].number(), joined_sizes, ..part }.into())
 }
 
 #[cfg(test)]
@@ -212,16 +224,7 @@ mod tests {
             missing: 0,
         };
         let (object, joined_sizes) = (ObjectId::from_bytes([1; 16]), Vec::new());
-        Part {
-            object,
-            number: 1,
-            size,
-            encrypted_as: None,
-            uncompressed_len: None,
-            joined_sizes,
-            placement,
-            borrowed: None,
-        }
+        Part { object, number: 1, size, encrypted_as: None, uncompressed_len: None, joined_sizes, placement }
     }
 
     #[test]
@@ -230,7 +233,7 @@ mod tests {
         let compressed = Part { uncompressed_len: Some(20_000), ..part(100) };
         for stays in [part(FULL_BYTES), encrypted, compressed] {
             let parts = [part(100), part(100), stays.clone(), stays, part(100), part(100), part(100)];
-            assert_eq!(runs(&parts), [0..2, 4..7]);
+            assert_eq!(runs(&parts.map(BodyPart::Own)), [0..2, 4..7]);
         }
     }
 
@@ -241,13 +244,13 @@ mod tests {
         const ADDED: u64 = 32 << 10;
         let (mut parts, mut written) = (Vec::new(), 0);
         for appends in 1..=APPENDS {
-            parts.push(part(ADDED));
+            parts.push(BodyPart::Own(part(ADDED)));
             for run in runs(&parts).into_iter().rev() {
-                let size: u64 = parts[run.clone()].iter().map(|part| part.size).sum();
+                let size: u64 = parts[run.clone()].iter().map(BodyPart::body_len).sum();
                 assert!(size < 2 * FULL_BYTES);
                 written += size;
                 parts.drain(run.start + 1..run.end);
-                parts[run.start] = part(size);
+                parts[run.start] = part(size).into();
             }
             assert!(runs(&parts).is_empty());
             assert!(parts.len() as u64 <= 4 * (1 + appends * ADDED / FULL_BYTES), "{} parts", parts.len());

@@ -23,7 +23,7 @@ use crate::chunk::{PartStream, drop_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::{PartitionOp, Refusal, Reply};
-use crate::records::manifest::{Body, ChunkOwner, Manifest, Part};
+use crate::records::manifest::{Body, BodyPart, Borrowed, ChunkOwner, Manifest, Part, Parts};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::ops::Range;
 use std::rc::Rc;
@@ -58,20 +58,22 @@ pub(super) async fn read(
 }
 
 /// Replaces each run of adjacent parts of one record by the part that `write` makes of it. Returns the new parts that the record refers to.
-pub(super) async fn rewrite_parts<'a>(
+pub(super) async fn rewrite_parts<'a, P: Clone + Into<BodyPart> + 'a>(
     core: &Rc<Core>,
     group: GroupId,
     owner: &ChunkOwner,
-    runs: impl IntoIterator<Item = &'a [Part]>,
-    mut write: impl AsyncFnMut(&[Part]) -> Result<Part, ObjectError>,
-) -> Result<Vec<Part>, Refusal> {
+    runs: impl IntoIterator<Item = &'a [P]>,
+    mut write: impl AsyncFnMut(&[P]) -> Result<BodyPart, ObjectError>,
+) -> Result<Vec<BodyPart>, Refusal> {
     let (mut copied, mut copies) = (Vec::new(), Vec::new());
     let written = async {
         for run in runs {
+            let former: Vec<BodyPart> = run.iter().cloned().map(P::into).collect();
             // It may have been removed since the caller read the record.
-            if references::find(core, &core.lead(group)?.view, group, owner, run[0].object).await?.is_some() {
+            if references::find(core, &core.lead(group)?.view, group, owner, former[0].id()).await?.is_some()
+            {
                 copies.push(write(run).await?);
-                copied.push(run);
+                copied.push(former);
             }
         }
         Ok::<_, Refusal>(())
@@ -80,7 +82,7 @@ pub(super) async fn rewrite_parts<'a>(
         settle(core, owner, &copies, &[]).await;
         return Err(refusal);
     }
-    let Some(first) = copied.first().map(|run| run[0].object) else { return Ok(Vec::new()) };
+    let Some(first) = copied.first().map(|run| run[0].id()) else { return Ok(Vec::new()) };
     let refer = async |lead: &Lead, change: &mut Change| {
         let found = references::find(core, &lead.view, group, owner, first).await?;
         let Some(mut found) = found else { return Ok(Vec::new()) };
@@ -107,16 +109,16 @@ pub(super) async fn rewrite_parts<'a>(
 }
 
 /// Returns what the record had instead of the copy; `None` if it does not have the run any more.
-fn replace_run(found: &mut Found, run: &[Part], copy: &Part) -> Option<Vec<Part>> {
+fn replace_run(found: &mut Found, run: &[BodyPart], copy: &BodyPart) -> Option<Vec<BodyPart>> {
     let body = match (found, run) {
         // Only its id and its placement change.
-        (found, [part]) => return found.replace_part(part.object, copy).map(|former| vec![former]),
+        (found, [part]) => return found.replace_part(part.id(), copy).map(|former| vec![former]),
         // Several parts come from appends, which have removed the checksums of parts. So only the body changes.
         (Found::OfVersion(version, _), _) => &mut version.manifest.body,
         (Found::Kept(kept, _), _) => &mut kept.body,
         (Found::OfUpload(_), _) => return None,
     };
-    let Body::Chunked(parts) = body else { return None };
+    let Body::Chunked(Parts { all: parts }) = body else { return None };
     let at = parts.windows(run.len()).position(|there| there == run)?;
     Some(parts.splice(at..at + run.len(), [copy.clone()]).collect())
 }
@@ -128,15 +130,15 @@ pub(super) async fn commit_copies(
     core: &Rc<Core>,
     group: GroupId,
     owner: &ChunkOwner,
-    copies: &[Part],
+    copies: &[BodyPart],
     lock: impl Future,
-    refer: impl AsyncFnOnce(&Lead, &mut Change) -> Result<Vec<Part>, Refusal>,
-) -> Result<Vec<Part>, Refusal> {
+    refer: impl AsyncFnOnce(&Lead, &mut Change) -> Result<Vec<BodyPart>, Refusal>,
+) -> Result<Vec<BodyPart>, Refusal> {
     let commit = async {
         // The code may have changed since the write began.
         let planned = core.map.disks_for(group.as_partition().unwrap_or_default()).coding;
         let is_weaker = |copy: &Part| copy.placement.missing != 0 || copy.placement.m < planned.m();
-        if copies.iter().any(|copy| copy.borrowed.is_none() && is_weaker(copy)) {
+        if copies.iter().filter_map(BodyPart::own).any(is_weaker) {
             return Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into());
         }
         let _latches = lock.await;
@@ -169,9 +171,9 @@ pub(super) async fn leave_at(
     copy: Part,
     digest: Option<&str>,
     borrower: &ChunkOwner,
-) -> Result<Result<Part, Arc<Manifest>>, Refusal> {
+) -> Result<Result<Borrowed, Arc<Manifest>>, Refusal> {
     let (id, loan, borrowed) = borrowing::new_loan(core, lender, 0..copy.body_len(), borrower);
-    let manifest = Box::new(Manifest::of_shared_part(lender.version, copy.clone(), digest));
+    let manifest = Box::new(Manifest::of_shared_part(lender.version, copy.clone().into(), digest));
     let coding = core.map.disks_for_key(lender.bucket, &lender.key).coding;
     let answer = match copy.placement.missing == 0 && copy.placement.m >= coding.m() {
         true => {
@@ -189,9 +191,9 @@ pub(super) async fn leave_at(
 }
 
 /// Confirms the chunks of the copies that are used, and removes those of the others.
-async fn settle(core: &Rc<Core>, owner: &ChunkOwner, copies: &[Part], used: &[Part]) {
-    for copy in copies {
-        match used.iter().any(|used| used.object == copy.object) {
+async fn settle(core: &Rc<Core>, owner: &ChunkOwner, copies: &[BodyPart], used: &[BodyPart]) {
+    for copy in copies.iter().filter_map(BodyPart::own) {
+        match used.iter().any(|used| used.id() == copy.object) {
             true => core.confirm_chunks(copy, owner),
             false => drop(drop_part(core, copy).await),
         }

@@ -46,7 +46,6 @@ use futures::FutureExt;
 use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::rc::Rc;
-use std::slice;
 use std::time::Duration;
 
 /// If the rows of a pack's bodies take more than so many proposals, because manifests are long, it is written again with fewer, and the others stay where
@@ -263,8 +262,8 @@ impl<'a> Packer<'a> {
                 {
                     continue;
                 }
-                let body = match manifest.parts() {
-                    [part] => {
+                let body = match manifest.only_part() {
+                    Some(part) => {
                         let owner = ChunkOwner { bucket, key: key.clone(), version, upload: None };
                         read(core, part, 0..part.size, &Rc::new(owner)).await.map(Bytes::from)
                     }
@@ -350,10 +349,10 @@ impl<'a> Packer<'a> {
             (usage.objects, usage.bytes) = (1, size as i64);
             let manifest = Manifest::of_pack(pack, size, &part, core.env.unix_millis());
             change.batch.put(pack_row.clone(), manifest.encode());
-            Ok(vec![part.clone()])
+            Ok(vec![part.clone().into()])
         };
         let lock = self.lock(pack_row.clone(), &content.entries);
-        commit_copies(core, group, &owner, slice::from_ref(&part), lock, refer).await?;
+        commit_copies(core, group, &owner, &[part.clone().into()], lock, refer).await?;
         count(&core.counters.bodies_packed, bodies);
         Ok(bodies_max)
     }

@@ -22,7 +22,7 @@ use crate::net::message::{EndedPhase, Refusal, RootOp};
 use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
 use crate::partition::scan::{decoded, next_row};
-use crate::records::manifest::{ChunkOwner, GarbageRecord, Part};
+use crate::records::manifest::{BodyPart, ChunkOwner, GarbageRecord, Part};
 use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use crate::stats::report::work;
@@ -245,11 +245,11 @@ pub(super) async fn write_parts(
     core.map.write_limit.take(unwritten);
     let write = async |run: &[Part]| {
         let copy = copy_part(core, &run[0], [owner; 2], &[], Wanted::All, pacer).await;
-        copy.inspect(|copy| unwritten -= bytes_of(copy))
+        copy.inspect(|copy| unwritten -= bytes_of(copy)).map(BodyPart::Own)
     };
     let used = rewrite_parts(core, group, owner, parts.chunks(1), write).await;
     core.map.write_limit.give_back(unwritten);
-    count(&core.counters.bytes_recoded, used?.iter().map(|part| part.size).sum());
+    count(&core.counters.bytes_recoded, used?.iter().filter_map(BodyPart::own).map(|part| part.size).sum());
     Ok(())
 }
 
@@ -274,7 +274,7 @@ async fn has_garbage(core: &Rc<Core>, group: GroupId, code: FormerCode) -> Resul
     let mut scan = lead.view.scan(Bound::Included(garbage.start), Bound::Excluded(garbage.end));
     while let Some((_, record)) = next_row(core, group, &mut scan).await? {
         let record = decoded(GarbageRecord::decode(&record))?;
-        if record.parts.iter().any(|part| part.size > 0 && code.is_of(&part.placement)) {
+        if record.parts.iter().filter_map(BodyPart::own).any(|part| code.is_of(&part.placement)) {
             return Ok(true);
         }
         core.env.yield_if_needed().await;

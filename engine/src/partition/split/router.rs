@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::partition::events::{key_of_change, key_of_event, key_of_notification};
-use crate::records::manifest::{ChunkOwner, Manifest, Part, PartRecord, RepairRecord};
+use crate::records::manifest::{BodyPart, ChunkOwner, Manifest, PartRecord, RepairRecord};
 use crate::records::rows::{self, KeyInValue, RowKind, Split};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +110,11 @@ impl RowRouter<'_> {
 
     /// The value of a row as the upper half stores it. A damaged record stays as it is.
     pub(super) fn for_upper(&self, row: &[u8], value: Bytes) -> Bytes {
-        let assign = |part: &mut Part| part.placement.partition = self.upper;
+        let assign = |part: &mut BodyPart| {
+            if let BodyPart::Own(part) = part {
+                part.placement.partition = self.upper;
+            }
+        };
         let changed = match RowKind::of(row) {
             Some(RowKind::Object | RowKind::Version | RowKind::KeptBody) => {
                 let with_parts =

@@ -12,7 +12,7 @@ use crate::api::RemoteId;
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::scan::{is_damage, next_row};
-use crate::records::manifest::{Lending, Loan, Manifest, Part};
+use crate::records::manifest::{BodyPart, Gap, Lending, Loan, Manifest};
 use crate::records::rows;
 use buckets_ring::id::ObjectId;
 use std::ops::{Bound, Range};
@@ -208,11 +208,12 @@ impl Key<'_> {
         };
         self.note_sparse(change, &mut kept, &needed);
         let parts = kept.parts_mut().iter_mut().filter(|part| !part.is_gap()).zip(needed);
-        let to_gap = |part: &mut Part| {
-            let gap = Part::gap(ObjectId::from_bytes([0; 16]), part.number, part.body_len());
-            std::mem::replace(part, gap)
+        let to_gap = |part: &mut BodyPart| {
+            let gap =
+                Gap { object: ObjectId::from_bytes([0; 16]), number: part.number(), len: part.body_len() };
+            std::mem::replace(part, BodyPart::Gap(gap))
         };
-        let unneeded: Vec<Part> =
+        let unneeded: Vec<BodyPart> =
             parts.filter(|(_, is_needed)| !is_needed).map(|(part, _)| to_gap(part)).collect();
         if !unneeded.is_empty() {
             // There was one for each part that clients saw, and a gap counts as one.

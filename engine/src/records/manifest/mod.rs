@@ -3,15 +3,17 @@
 //! What must hold: a record starts with its format version, so that old records stay readable; a record is decoded only
 //! if every length in it is valid; encoding is deterministic, so that replicas that apply the same batch have the same bytes.
 
+mod part;
 mod remote;
 mod sharing;
 mod sites;
 mod v1;
 
+pub use part::{BodyPart, Borrowed, Gap, Part, Parts, Placement};
 pub use remote::{Extent, RemoteBody, RemoteForm};
 pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix};
-pub use sharing::{Borrowed, Lending, Loan, Sharing};
 pub(crate) use sharing::{ExpectedLender, SHARED_PARTS};
+pub use sharing::{Lending, Loan, Sharing};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
 
 use crate::api::{
@@ -115,13 +117,25 @@ pub enum Body {
     /// In a pack, together with other small bodies.
     Packed(PackedAt),
     /// In chunks: one part, or the parts of a multipart object in order.
-    Chunked(Vec<Part>),
+    Chunked(Parts),
     /// In the chunks of the version that was renamed to this one. The partition of that version's key keeps them.
     Renamed(Box<ChunkOwner>),
     /// In a remote store. Only records that others borrow from have such a body.
     Remote(Box<RemoteBody>),
     /// Nowhere: this version is a delete marker.
     Deleted,
+}
+
+impl Body {
+    /// A body that consists of these parts.
+    pub fn of_parts(all: Vec<BodyPart>) -> Body {
+        Body::Chunked(Parts { all })
+    }
+
+    /// A body that consists of one part.
+    pub fn of_part(part: impl Into<BodyPart>) -> Body {
+        Body::of_parts(vec![part.into()])
+    }
 }
 
 /// The position of a body in a pack.
@@ -131,85 +145,6 @@ pub struct PackedAt {
     pub pack: ObjectId,
     /// In bytes.
     pub offset: u32,
-}
-
-/// A part of a body, encoded as a sequence of stripes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
-    /// The id that its chunks are stored under.
-    pub object: ObjectId,
-    /// In an upload, the client's part number; in an object, the position of the part, from 1. 0 for a body that was not uploaded in parts.
-    pub number: u16,
-    /// Stored size in bytes.
-    pub size: u64,
-    /// If encrypted: the id that the part was first stored under, from which its key is derived.
-    pub encrypted_as: Option<ObjectId>,
-    /// If compressed: the length of the body before, in bytes. Compression comes before encryption.
-    pub uncompressed_len: Option<u64>,
-    /// If several parts were joined to this one: their sizes in bytes. Clients still see those parts, numbered from `number`. Such a part is neither
-    /// encrypted nor compressed.
-    pub joined_sizes: Vec<u32>,
-    /// The coding, and where the chunks are.
-    pub placement: Placement,
-    /// If another record has the bytes. Then it has no chunks: its size is 0, and its length is in `uncompressed_len`.
-    pub borrowed: Option<Box<Borrowed>>,
-}
-
-/// The coding of a part, and where its chunks are.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placement {
-    /// The partition whose disks have the chunks.
-    pub partition: u16,
-    /// The generation of the topology that determined the disks.
-    pub generation: u32,
-    /// Number of data chunks.
-    pub k: u8,
-    /// Number of parity chunks.
-    pub m: u8,
-    /// How many more data chunks a large part would have got. Reads and repairs do not depend on it.
-    pub narrowed_by: u8,
-    /// Size of a full block in bytes.
-    pub block_bytes: u32,
-    /// For each chunk, the number of its disk's place in the partition; `k + m` entries.
-    pub disks: Vec<u8>,
-    /// Bit `i`: chunk `i` was not written and has to be rebuilt.
-    pub missing: u32,
-}
-
-impl Placement {
-    /// The data chunks that a large part would have got. A narrow part has little padding, but more parity for each byte than a pack. So it is
-    /// worth packing if it would have much padding with this many.
-    fn full_k(&self) -> u64 {
-        u64::from(self.k) + u64::from(self.narrowed_by)
-    }
-}
-
-impl Part {
-    /// Size of the plain body in bytes.
-    pub fn body_len(&self) -> u64 {
-        self.extent().body_len()
-    }
-
-    /// The sizes of the parts that clients see in its place, in bytes.
-    pub(crate) fn shown_sizes(&self) -> impl Iterator<Item = u64> {
-        let borrowed = self.borrowed_sizes();
-        let own = (self.joined_sizes.is_empty() && borrowed.is_empty()).then(|| self.body_len());
-        self.joined_sizes.iter().map(|size| u64::from(*size)).chain(borrowed.iter().copied()).chain(own)
-    }
-
-    fn borrowed_sizes(&self) -> &[u64] {
-        self.borrowed.as_ref().map_or(&[], |borrowed| &borrowed.shown_sizes)
-    }
-
-    /// The number of these parts.
-    pub(crate) fn shown_count(&self) -> u16 {
-        (self.joined_sizes.len() + self.borrowed_sizes().len()).max(1) as u16
-    }
-
-    /// Size of what was encrypted in bytes: of the body, or of the compressed body.
-    pub fn decrypted_len(&self) -> u64 {
-        self.extent().decrypted_len()
-    }
 }
 
 impl Manifest {
@@ -236,7 +171,7 @@ impl Manifest {
 
     /// A pack of small bodies, of which `size` bytes are needed.
     pub(crate) fn of_pack(pack: ObjectId, size: u64, part: &Part, modified_unix_ms: u64) -> Manifest {
-        let body = Body::Chunked(vec![part.clone()]);
+        let body = Body::of_part(part.clone());
         Manifest { is_null: true, size, body, ..Manifest::delete_marker(pack, modified_unix_ms) }
     }
 
@@ -294,7 +229,7 @@ impl Manifest {
             Body::Renamed(_) | Body::Remote(_) | Body::Deleted => return Vec::new(),
             Body::Inline | Body::Packed(_) => true,
             // Copied from a pack.
-            Body::Chunked(parts) => matches!(parts[..], [Part { number: 0, .. }]),
+            Body::Chunked(parts) => matches!(&parts.all[..], [only] if only.number() == 0),
         };
         if is_packed {
             let checksum = self.only_part_checksum().map(<[u8]>::to_vec);
@@ -306,7 +241,7 @@ impl Manifest {
         for part in self.parts() {
             for (at, size) in part.shown_sizes().enumerate() {
                 let checksum = checksums.next().map(<[u8]>::to_vec);
-                parts.push(StoredPart { number: part.number + at as u16, size, checksum });
+                parts.push(StoredPart { number: part.number() + at as u16, size, checksum });
             }
         }
         // A snapshot does not see what was appended later.
@@ -334,7 +269,7 @@ impl Manifest {
     /// If the body is compressed and not in several parts: its length after that and before encryption, in bytes.
     pub(crate) fn compressed_len(&self) -> Option<u64> {
         match self.parts() {
-            [part] => part.uncompressed_len.filter(|_| part.size > 0).map(|_| part.decrypted_len()),
+            [part] => part.own().and_then(|part| part.uncompressed_len.map(|_| part.decrypted_len())),
             _ => self.former_part.compressed_len.map(u64::from),
         }
     }
@@ -352,10 +287,9 @@ impl Manifest {
             Body::Inline => self.size > 0,
             Body::Chunked(parts) => {
                 matches!(
-                    &parts[..],
-                    [Part { size, joined_sizes, placement, .. }]
-                        if *size > 0
-                            && *size == self.small_len()
+                    &parts.all[..],
+                    [BodyPart::Own(Part { size, joined_sizes, placement, .. })]
+                        if *size == self.small_len()
                             && joined_sizes.is_empty()
                             && has_much_padding(size.div_ceil(placement.full_k()))
                             && self.size <= PACKED_BYTES_MAX
@@ -367,7 +301,7 @@ impl Manifest {
 
     /// Refers to a copy of the stored bytes in a pack. The body must be in a pack, or to be packed.
     pub(crate) fn move_to_pack(&mut self, to: PackedAt) {
-        if let [part] = self.parts() {
+        if let Some(part) = self.only_part() {
             let encrypted_as = part.encrypted_as.filter(|id| *id != self.object);
             let compressed_len = self.compressed_len().map(|len| len as u32);
             self.former_part = FormerPart { compressed_len, encrypted_as };
@@ -389,19 +323,34 @@ impl Manifest {
         Manifest { part_checksums: kept.part_checksums.clone(), body: kept.body.clone(), ..self.clone() }
     }
 
-    /// The chunked parts; empty for an inline or packed body, and for one whose chunks another version has left behind.
-    pub fn parts(&self) -> &[Part] {
+    /// All parts; empty for an inline or packed body, and for one whose chunks another version has left behind.
+    pub fn parts(&self) -> &[BodyPart] {
         match &self.body {
             Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => &[],
-            Body::Chunked(parts) => parts,
+            Body::Chunked(parts) => &parts.all,
         }
     }
 
-    /// The same to change them.
-    pub(crate) fn parts_mut(&mut self) -> &mut [Part] {
+    /// The parts with chunks.
+    pub(crate) fn own_parts(&self) -> impl Iterator<Item = &Part> {
+        self.parts().iter().filter_map(BodyPart::own)
+    }
+
+    /// The parts whose bytes other records have.
+    pub(crate) fn borrowed_parts(&self) -> impl Iterator<Item = &Borrowed> {
+        self.parts().iter().filter_map(BodyPart::borrowed)
+    }
+
+    /// The part with chunks, if that is the whole body. So it is for packs and for shared parts.
+    pub(crate) fn only_part(&self) -> Option<&Part> {
+        if let [BodyPart::Own(part)] = self.parts() { Some(part) } else { None }
+    }
+
+    /// All parts, to change them.
+    pub(crate) fn parts_mut(&mut self) -> &mut [BodyPart] {
         match &mut self.body {
             Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => &mut [],
-            Body::Chunked(parts) => parts,
+            Body::Chunked(parts) => &mut parts.all,
         }
     }
 
@@ -508,7 +457,7 @@ pub struct PartRecord {
     /// The checksum of the part.
     pub checksum: Option<Checksum>,
     /// Where the bytes are stored.
-    pub part: Part,
+    pub part: BodyPart,
 }
 
 impl PartRecord {
@@ -526,7 +475,7 @@ impl PartRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GarbageRecord {
     /// The parts to remove.
-    pub parts: Vec<Part>,
+    pub parts: Vec<BodyPart>,
     /// The version that still exists, with other parts. Its readers may need these. `None`: it has the id of the row.
     pub version: Option<ObjectId>,
     /// Or: the version whose chunks were kept for one that is removed.

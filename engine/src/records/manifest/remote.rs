@@ -1,7 +1,6 @@
 //! Bodies that are in a remote store. Their records belong to no key of a client: versions borrow from them.
 
-use super::{Body, Manifest, Part};
-use crate::api::RemoteId;
+use super::{Body, Manifest};
 use crate::records::packages::{self, STORED_PACKAGE_BYTES};
 use buckets_ring::id::{DeploymentId, ObjectId};
 use std::ops::Range;
@@ -50,14 +49,14 @@ impl std::fmt::Debug for RemoteForm {
     }
 }
 
-/// How the bytes of one part are stored, wherever that is. The fields are those of a [`Part`].
+/// How the bytes of one part are stored, wherever that is. The fields are those of a [`super::Part`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// See [`Part::size`].
+    /// See [`super::Part::size`].
     pub size: u64,
-    /// See [`Part::encrypted_as`].
+    /// See [`super::Part::encrypted_as`].
     pub encrypted_as: Option<ObjectId>,
-    /// See [`Part::uncompressed_len`].
+    /// See [`super::Part::uncompressed_len`].
     pub uncompressed_len: Option<u64>,
 }
 
@@ -67,25 +66,14 @@ impl Extent {
         Extent { size, encrypted_as: None, uncompressed_len: None }
     }
 
-    /// See [`Part::body_len`].
+    /// See [`super::Part::body_len`].
     pub(crate) fn body_len(&self) -> u64 {
         self.uncompressed_len.unwrap_or_else(|| self.decrypted_len())
     }
 
-    /// See [`Part::decrypted_len`].
+    /// See [`super::Part::decrypted_len`].
     pub(crate) fn decrypted_len(&self) -> u64 {
         if self.encrypted_as.is_some() { packages::body_len(self.size) } else { self.size }
-    }
-}
-
-impl Part {
-    pub(crate) fn extent(&self) -> Extent {
-        Extent { size: self.size, encrypted_as: self.encrypted_as, uncompressed_len: self.uncompressed_len }
-    }
-
-    /// The remote store that it borrows from directly.
-    pub(crate) fn remote(&self) -> Option<RemoteId> {
-        RemoteId::of_bucket(self.borrowed.as_ref()?.lender.bucket)
     }
 }
 

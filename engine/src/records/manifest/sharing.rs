@@ -1,7 +1,7 @@
 //! What records say about bytes that several of them share.
 
-use super::{BadRecord, ChunkOwner, Manifest, Part, Placement, decode_versioned, v1};
-use crate::api::{ChangeStamps, ETag, RemoteId};
+use super::{BadRecord, Body, BodyPart, Borrowed, ChunkOwner, Manifest, decode_versioned, v1};
+use crate::api::{ChangeStamps, ETag};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
@@ -45,17 +45,6 @@ pub enum Lending {
     OnlyLent,
 }
 
-/// Where the bytes of a part without chunks of its own are. The id of such a part is that of its [`Loan`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Borrowed {
-    /// The version that has them, or what is kept of it.
-    pub lender: ChunkOwner,
-    /// Where they begin in its body.
-    pub offset: u64,
-    /// If clients see several parts in its place: their sizes in bytes.
-    pub shown_sizes: Vec<u64>,
-}
-
 /// The reference of somebody else to a range of a body. It is stored with that body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loan {
@@ -81,14 +70,14 @@ impl ExpectedLender {
     }
 
     /// `None` unless the part borrows from a version. Other lenders have random ids, and no metadata.
-    pub(crate) fn of_part(borrower: &Manifest, part: &Part) -> Option<ExpectedLender> {
-        let Borrowed { lender, shown_sizes, .. } = part.borrowed.as_deref()?;
-        if lender.is_single_part() || RemoteId::of_bucket(lender.bucket).is_some() {
+    pub(crate) fn of_part(borrower: &Manifest, part: &Borrowed) -> Option<ExpectedLender> {
+        let Borrowed { lender, shown_sizes, len, .. } = part;
+        if lender.is_single_part() || part.remote().is_some() {
             return None;
         }
         let mut expected = ExpectedLender::of_whole(borrower);
         let may_be_copied_part = borrower.etag.parts() > 0 && shown_sizes.is_empty();
-        if may_be_copied_part || part.body_len() != borrower.size {
+        if may_be_copied_part || *len != borrower.size {
             expected.whole = None;
         }
         Some(expected)
@@ -140,52 +129,17 @@ impl ChunkOwner {
     }
 }
 
-impl Part {
-    /// A part without chunks: an empty one, or a gap in a kept body, where nobody needs the bytes any more.
-    pub(crate) fn gap(object: ObjectId, number: u16, len: u64) -> Part {
-        let placement = Placement {
-            partition: 0,
-            generation: 0,
-            k: 1,
-            m: 0,
-            narrowed_by: 0,
-            block_bytes: 4096,
-            disks: vec![0],
-            missing: 1,
-        };
-        Part {
-            object,
-            number,
-            size: 0,
-            encrypted_as: None,
-            uncompressed_len: Some(len).filter(|len| *len > 0),
-            joined_sizes: Vec::new(),
-            placement,
-            borrowed: None,
-        }
-    }
-
-    /// A part whose bytes another record has.
-    pub(crate) fn borrowing(loan: ObjectId, number: u16, len: u64, borrowed: Borrowed) -> Part {
-        Part { borrowed: Some(Box::new(borrowed)), ..Part::gap(loan, number, len) }
-    }
-
-    /// Whether it has no bytes, neither its own nor borrowed ones.
-    pub(crate) fn is_gap(&self) -> bool {
-        self.size == 0 && self.borrowed.is_none()
-    }
-
-    /// Its length if it is borrowed, otherwise 0.
-    pub(crate) fn borrowed_len(&self) -> u64 {
-        self.borrowed.as_ref().map_or(0, |_| self.body_len())
-    }
-}
-
 impl Manifest {
     /// The record of a part in [`SHARED_PARTS`]. `digest`: of its bytes, if others are to find it by that.
-    pub(crate) fn of_shared_part(version: ObjectId, part: Part, digest: Option<&str>) -> Manifest {
+    pub(crate) fn of_shared_part(version: ObjectId, part: BodyPart, digest: Option<&str>) -> Manifest {
         let headers = digest.iter().map(|digest| (DIGEST.to_owned(), (*digest).to_owned())).collect();
-        Manifest { headers, ..Manifest::of_pack(version, part.body_len(), &part, 0) }
+        Manifest {
+            is_null: true,
+            size: part.body_len(),
+            headers,
+            body: Body::of_part(part),
+            ..Manifest::delete_marker(version, 0)
+        }
     }
 
     /// See [`Manifest::of_shared_part`].
@@ -194,7 +148,7 @@ impl Manifest {
     }
 
     /// Its parts, each with its place in the plain body.
-    pub(crate) fn placed_parts(&self) -> impl Iterator<Item = (Range<u64>, &Part)> {
+    pub(crate) fn placed_parts(&self) -> impl Iterator<Item = (Range<u64>, &BodyPart)> {
         self.parts().iter().scan(0, |end, part| {
             let start = *end;
             *end += part.body_len();
@@ -203,7 +157,7 @@ impl Manifest {
     }
 
     /// The parts that have bytes of a range, each with the range within it.
-    pub(crate) fn parts_in(&self, range: Range<u64>) -> impl Iterator<Item = (Range<u64>, &Part)> {
+    pub(crate) fn parts_in(&self, range: Range<u64>) -> impl Iterator<Item = (Range<u64>, &BodyPart)> {
         self.placed_parts().filter_map(move |(place, part)| {
             let (from, to) = (range.start.max(place.start), range.end.min(place.end));
             (from < to).then(|| (from - place.start..to - place.start, part))
@@ -219,9 +173,9 @@ impl Manifest {
     pub(crate) fn kept_bytes(&self) -> u64 {
         match (self.sharing.lending, &self.body) {
             (Lending::None | Lending::Lent, _) => 0,
-            (Lending::OnlyLent, _) => self
-                .size
-                .saturating_sub(self.parts().iter().filter(|part| part.is_gap()).map(Part::body_len).sum()),
+            (Lending::OnlyLent, _) => self.size.saturating_sub(
+                self.parts().iter().filter(|part| part.is_gap()).map(BodyPart::body_len).sum(),
+            ),
         }
     }
 

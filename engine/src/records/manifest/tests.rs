@@ -27,7 +27,7 @@ fn example() -> Manifest {
             value: vec![1, 2, 3, 4, 5, 6, 7, 8],
         }),
         part_checksums: (0..16).collect(),
-        body: Body::Chunked(
+        body: Body::of_parts(
             (1..=2)
                 .map(|number| Part {
                     object: ObjectId::from_random([number as u8; 16]),
@@ -36,7 +36,6 @@ fn example() -> Manifest {
                     encrypted_as: (number == 2).then_some(ObjectId::from_random([9; 16])),
                     uncompressed_len: (number == 2).then_some(90_000_000),
                     joined_sizes: Vec::new(),
-                    borrowed: None,
                     placement: Placement {
                         partition: 3,
                         generation: 70_000,
@@ -48,11 +47,16 @@ fn example() -> Manifest {
                         missing: 0b100,
                     },
                 })
+                .map(BodyPart::Own)
                 .collect(),
         ),
         former_part: FormerPart::default(),
         sharing: Default::default(),
     }
+}
+
+fn example_part(at: usize) -> Part {
+    example().own_parts().nth(at).unwrap().clone()
 }
 
 #[test]
@@ -80,10 +84,9 @@ fn a_listing_reads_only_the_headers_that_it_shows() {
 /// SHA-512 of 10,000 parts, each encrypted and compressed, on 32 disks.
 #[test]
 fn the_largest_manifest_can_be_stored() {
-    let Body::Chunked(parts) = example().body else { panic!("a body in chunks") };
-    let Part { placement, .. } = &parts[1];
-    let placement = Placement { k: 16, m: 16, disks: (0..32).collect(), ..placement.clone() };
-    let part = |number| Part { number, placement: placement.clone(), ..parts[1].clone() };
+    let Part { placement, .. } = example_part(1);
+    let placement = Placement { k: 16, m: 16, disks: (0..32).collect(), ..placement };
+    let part = |number| BodyPart::Own(Part { number, placement: placement.clone(), ..example_part(1) });
     let whole = Manifest {
         checksum: Some(Checksum {
             algorithm: ChecksumAlgorithm::Sha512,
@@ -91,7 +94,7 @@ fn the_largest_manifest_can_be_stored() {
             value: vec![1; 64],
         }),
         part_checksums: vec![2; 64 * 10_000],
-        body: Body::Chunked((1..=10_000).map(part).collect()),
+        body: Body::of_parts((1..=10_000).map(part).collect()),
         ..example()
     };
     let encoded = whole.encode();
@@ -148,16 +151,17 @@ fn the_record_of_an_inline_body_that_moves_to_a_pack_stays_the_same_otherwise() 
 
 /// An upload in one part that is compressed and encrypted.
 fn small_upload(size: u64) -> Manifest {
-    let part = Part { size: 3016, uncompressed_len: Some(size), ..example().parts()[1].clone() };
+    let part = Part { size: 3016, uncompressed_len: Some(size), ..example_part(1) };
     let etag = ETag { kind: ETagKind::Parts(1), ..example().etag };
-    Manifest { size, etag, part_checksums: Vec::new(), body: Body::Chunked(vec![part]), ..example() }
+    Manifest { size, etag, part_checksums: Vec::new(), body: Body::of_part(part), ..example() }
 }
 
 #[test]
 fn a_body_keeps_its_compression_and_its_key_wherever_it_moves() {
     let mut manifest = small_upload(200_000);
     assert!(manifest.is_to_be_packed());
-    let former = FormerPart { compressed_len: Some(3000), encrypted_as: manifest.parts()[0].encrypted_as };
+    let former =
+        FormerPart { compressed_len: Some(3000), encrypted_as: manifest.only_part().unwrap().encrypted_as };
     let check = |manifest: &Manifest| {
         assert_eq!((manifest.former_part, manifest.small_len()), (former, 3016));
         assert_eq!(Manifest::decode(&manifest.encode()).as_ref(), Ok(manifest));
@@ -200,8 +204,8 @@ fn a_long_body_is_not_packed_however_well_it_is_compressed() {
 #[test]
 fn a_joined_part_is_shown_as_its_former_parts_and_is_not_packed() {
     let joined = |joined_sizes| {
-        let part = Part { size: 300, joined_sizes, ..example().parts()[0].clone() };
-        let body = Body::Chunked(vec![part]);
+        let part = Part { size: 300, joined_sizes, ..example_part(0) };
+        let body = Body::of_part(part);
         Manifest { size: 300, encryption: None, part_checksums: Vec::new(), body, ..example() }
     };
     let manifest = joined(vec![100, 200]);
@@ -227,10 +231,22 @@ fn every_truncation_and_extension_is_refused() {
 }
 
 #[test]
+fn a_gap_is_stored_as_a_part_of_size_zero_and_has_no_chunks() {
+    let gap = BodyPart::Gap(Gap { object: ObjectId::from_bytes([7; 16]), number: 2, len: 20 });
+    let garbage = GarbageRecord { parts: vec![gap], version: None, kept: None };
+    let part = [&[7; 16][..], &[2, 0], &[0; 8], &[2], &20u64.to_le_bytes()].concat();
+    let placement = |partition| [partition, 0, 0, 0, 0, 0, 1, 0, 0, 16, 0, 0, 1, 0, 0, 0, 0];
+    let record = |partition| [&[1, 1, 0], &part[..], &placement(partition), &[0]].concat();
+    assert_eq!(garbage.encode(), record(0));
+    // Older releases name the partition of the record.
+    assert_eq!(GarbageRecord::decode(&record(5)), Ok(garbage));
+}
+
+#[test]
 fn parts_with_impossible_lengths_are_refused() {
     let decoded = |change: fn(&mut Part)| {
         let mut manifest = example();
-        change(&mut manifest.parts_mut()[1]);
+        change(manifest.parts_mut()[1].own_mut().unwrap());
         Manifest::decode(&manifest.encode())
     };
     // The last encrypted package has a byte beside its tag.

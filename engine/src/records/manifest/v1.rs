@@ -6,9 +6,9 @@ mod sharing;
 pub(super) use sharing::{encode_loan, loan};
 
 use super::{
-    Body, BucketState, ChunkOwner, ETag, ETagKind, FormerPart, GarbageRecord, Manifest, ManifestSummary,
-    PackEntry, PackedAt, Part, PartRecord, Placement, RenameRecord, RepairRecord, RepairWork, SealedKey,
-    Sharing, UploadRecord,
+    Body, BodyPart, BucketState, ChunkOwner, ETag, ETagKind, FormerPart, Gap, GarbageRecord, Manifest,
+    ManifestSummary, PackEntry, PackedAt, Part, PartRecord, Placement, RenameRecord, RepairRecord,
+    RepairWork, SealedKey, Sharing, UploadRecord,
 };
 use crate::api::{
     BucketLock, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, DefaultEncryption,
@@ -39,6 +39,8 @@ const HAS_EPOCH: u8 = 1 << 5;
 const HAS_SHARING: u8 = 1 << 6;
 /// Flag of a manifest: it has [`Sharing::warm_until_unix_ms`].
 const IS_WARM: u8 = 1 << 7;
+/// Flag of a part: it has the length of its plain body.
+const HAS_PLAIN_LEN: u8 = 1 << 1;
 /// The flags of a borrowed part.
 const BORROWED: u8 = 1 << 4;
 
@@ -89,7 +91,7 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     out.put_slice(part_checksum.unwrap_or_default());
     match &manifest.body {
         Body::Chunked(parts) => {
-            put_parts(&mut out, parts);
+            put_parts(&mut out, &parts.all);
             // The length follows from the checksum algorithm and the number of parts.
             // Without them GetObjectAttributes says less, but the object can have all its parts.
             let fit = out.len() + 1 + manifest.part_checksums.len() <= buckets_index::VALUE_BYTES_MAX;
@@ -223,10 +225,13 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
             if fields.bool()? {
                 let algorithm =
                     checksum.as_ref().ok_or(BadField::Invalid("the checksums of parts"))?.algorithm;
-                let count: usize = parts.iter().map(|part| part.borrowed_sizes().len().max(1)).sum();
+                let count: usize = parts
+                    .iter()
+                    .map(|part| part.borrowed().map_or(1, |part| part.shown_sizes.len().max(1)))
+                    .sum();
                 part_checksums = fields.take(algorithm.value_bytes() * count)?.to_vec();
             }
-            Body::Chunked(parts)
+            Body::of_parts(parts)
         }
         BODY_DELETED => Body::Deleted,
         BODY_PACKED => {
@@ -611,27 +616,58 @@ pub(super) fn owner(fields: &mut Fields<'_>) -> Result<ChunkOwner, BadField> {
     Ok(ChunkOwner { bucket, key, version, upload })
 }
 
-fn put_parts(out: &mut BytesMut, parts: &[Part]) {
+fn put_parts(out: &mut BytesMut, parts: &[BodyPart]) {
     out.put_u16_le(u16::try_from(parts.len()).unwrap_or(u16::MAX));
     let mut last_lender = None;
     parts.iter().for_each(|part| put_part(out, part, &mut last_lender));
 }
 
-fn parts(fields: &mut Fields<'_>) -> Result<Vec<Part>, BadField> {
+fn parts(fields: &mut Fields<'_>) -> Result<Vec<BodyPart>, BadField> {
     let count = fields.u16()?;
     let mut last_lender = None;
     fields.items(count.into(), |fields| part(fields, &mut last_lender))
 }
 
 /// `last_lender`: the last one that an earlier part of the record names in full.
-fn put_part<'a>(out: &mut BytesMut, part: &'a Part, last_lender: &mut Option<&'a ChunkOwner>) {
-    out.put_slice(part.object.as_bytes());
-    out.put_u16_le(part.number);
-    if let Some(borrowed) = &part.borrowed {
-        out.put_u64_le(part.body_len());
-        out.put_u8(BORROWED);
-        return sharing::put_borrowed(out, borrowed, last_lender);
+fn put_part<'a>(out: &mut BytesMut, part: &'a BodyPart, last_lender: &mut Option<&'a ChunkOwner>) {
+    out.put_slice(part.id().as_bytes());
+    out.put_u16_le(part.number());
+    match part {
+        BodyPart::Own(part) => put_own_part(out, part),
+        BodyPart::Borrowed(part) => {
+            out.put_u64_le(part.len);
+            out.put_u8(BORROWED);
+            sharing::put_borrowed(out, part, last_lender);
+        }
+        BodyPart::Gap(gap) => put_gap(out, gap.len),
     }
+}
+
+/// A gap is stored like a part of size 0 with the code 1+0, whose chunk is missing. Readers ignore that placement.
+fn put_gap(out: &mut BytesMut, len: u64) {
+    out.put_u64_le(0);
+    out.put_u8(if len > 0 { HAS_PLAIN_LEN } else { 0 });
+    if len > 0 {
+        out.put_u64_le(len);
+    }
+    let disks = vec![0];
+    put_placement(
+        out,
+        &Placement {
+            partition: 0,
+            generation: 0,
+            k: 1,
+            m: 0,
+            narrowed_by: 0,
+            block_bytes: 4096,
+            disks,
+            missing: 1,
+        },
+    );
+}
+
+fn put_own_part(out: &mut BytesMut, part: &Part) {
+    debug_assert!(part.size > 0, "it would be read as a gap");
     out.put_u64_le(part.size);
     let placement = &part.placement;
     let is_narrow = placement.narrowed_by > 0;
@@ -644,9 +680,13 @@ fn put_part<'a>(out: &mut BytesMut, part: &'a Part, last_lender: &mut Option<&'a
         out.put_u8(placement.narrowed_by);
     }
     if is_joined {
-        out.put_u16_le(part.shown_count());
+        out.put_u16_le(part.joined_sizes.len() as u16);
         part.joined_sizes.iter().for_each(|size| out.put_u32_le(*size));
     }
+    put_placement(out, placement);
+}
+
+fn put_placement(out: &mut BytesMut, placement: &Placement) {
     out.put_u16_le(placement.partition);
     out.put_u32_le(placement.generation);
     out.put_u8(placement.k);
@@ -657,24 +697,19 @@ fn put_part<'a>(out: &mut BytesMut, part: &'a Part, last_lender: &mut Option<&'a
     out.put_slice(&placement.disks);
 }
 
-fn part(fields: &mut Fields<'_>, last_lender: &mut Option<ChunkOwner>) -> Result<Part, BadField> {
+fn part(fields: &mut Fields<'_>, last_lender: &mut Option<ChunkOwner>) -> Result<BodyPart, BadField> {
     let object = ObjectId::from_bytes(fields.array()?);
     let number = fields.u16()?;
     let size = fields.u64()?;
     let flags = fields.u8()?;
     if flags == BORROWED {
-        return Ok(Part::borrowing(
-            object,
-            number,
-            size,
-            sharing::borrowed(fields, (number, size), last_lender)?,
-        ));
+        return sharing::borrowed(fields, object, number, size, last_lender).map(BodyPart::Borrowed);
     }
     if flags > 15 {
         return Err(BadField::Invalid("the flags of a part"));
     }
     let encrypted_as = if flags & 1 != 0 { Some(ObjectId::from_bytes(fields.array()?)) } else { None };
-    let uncompressed_len = if flags & 2 != 0 { Some(fields.u64()?) } else { None };
+    let uncompressed_len = if flags & HAS_PLAIN_LEN != 0 { Some(fields.u64()?) } else { None };
     let is_narrow = flags & 4 != 0;
     let narrowed_by = if is_narrow { fields.u8()? } else { 0 };
     let mut joined_sizes = Vec::new();
@@ -700,7 +735,10 @@ fn part(fields: &mut Fields<'_>, last_lender: &mut Option<ChunkOwner>) -> Result
     if encrypted_as.is_some() && !packages::is_stored_len(size) {
         return Err(BadField::Invalid("the size of an encrypted part"));
     }
-    Ok(Part {
+    if size == 0 {
+        return Ok(BodyPart::Gap(Gap { object, number, len: uncompressed_len.unwrap_or(0) }));
+    }
+    Ok(BodyPart::Own(Part {
         object,
         number,
         size,
@@ -708,8 +746,7 @@ fn part(fields: &mut Fields<'_>, last_lender: &mut Option<ChunkOwner>) -> Result
         uncompressed_len,
         joined_sizes,
         placement: Placement { partition, generation, k, m, narrowed_by, block_bytes, disks, missing },
-        borrowed: None,
-    })
+    }))
 }
 
 fn put_headers(out: &mut BytesMut, headers: &ObjectHeaders) {

@@ -5,7 +5,7 @@ use super::{
     usage,
 };
 use crate::api::RemoteId;
-use crate::records::manifest::{Manifest, Part, PartRecord, decode_number};
+use crate::records::manifest::{BodyPart, Manifest, PartRecord, decode_number};
 use buckets_meta::Sums;
 use bytes::Bytes;
 
@@ -27,7 +27,7 @@ fn own_and_shared(counted: Counted, row: &[u8], record: &[u8]) -> Option<(Option
     let version = || {
         let manifest = Manifest::decode(record).ok();
         let shared = manifest.as_ref().map_or(Sums::default(), |manifest| {
-            [manifest.parts().iter().map(Part::borrowed_len).sum(), manifest.kept_bytes(), 0, 0]
+            [manifest.parts().iter().map(BodyPart::borrowed_len).sum(), manifest.kept_bytes(), 0, 0]
         });
         (manifest.as_ref().map_or(0, |manifest| manifest.size), shared, manifest)
     };

@@ -6,9 +6,7 @@ use crate::api::{
     RemoteVersion, SettingsChange, SharingChange, WriteCondition,
 };
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Request, RootOp};
-use crate::records::manifest::{
-    Body, Borrowed, ChunkOwner, Extent, Loan, Manifest, Part, RemoteForm, Sharing,
-};
+use crate::records::manifest::{Body, Borrowed, ChunkOwner, Extent, Loan, Manifest, RemoteForm, Sharing};
 use crate::records::packages;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::{BucketId, GroupId};
@@ -34,12 +32,14 @@ fn manifests() -> [Manifest; 3] {
     let warm = Manifest {
         size: 30,
         part_checksums: Vec::new(),
-        body: Body::Chunked(vec![Part::borrowing(
-            OBJECT,
-            1,
-            30,
-            Borrowed { lender, offset: 9, shown_sizes: Vec::new() },
-        )]),
+        body: Body::of_part(Borrowed {
+            loan: OBJECT,
+            number: 1,
+            len: 30,
+            lender,
+            offset: 9,
+            shown_sizes: Vec::new(),
+        }),
         sharing: Sharing { warm_until_unix_ms: 1 << 40, ..Sharing::default() },
         ..manifest()
     };

@@ -6,7 +6,9 @@ use crate::api::{
     SharingChange, Snapshot, SnapshotKind, SnapshotSchedule,
 };
 use crate::net::message::{Answer, LayerRows, PartitionOp, ReadFrom, Refusal, Reply, Request, RootOp};
-use crate::records::manifest::{Body, Borrowed, ChunkOwner, Lending, Loan, Manifest, Part, Sharing};
+use crate::records::manifest::{
+    Body, BodyPart, Borrowed, ChunkOwner, Gap, Lending, Loan, Manifest, Part, Sharing,
+};
 use buckets_ring::id::GroupId;
 use std::sync::Arc;
 
@@ -31,20 +33,20 @@ fn settings() -> BucketSettings {
 /// With a part of its own, a gap, and each way to name a lender.
 fn borrowing() -> Manifest {
     let borrowed = |number, lender, shown_sizes| {
-        Part::borrowing(OBJECT, number, 30, Borrowed { lender, offset: 9, shown_sizes })
+        Borrowed { loan: OBJECT, number, len: 30, lender, offset: 9, shown_sizes }.into()
     };
     let parts = vec![
-        Part { number: 1, ..part() },
-        Part::gap(OBJECT, 2, 20),
+        Part { number: 1, ..part() }.into(),
+        BodyPart::Gap(Gap { object: OBJECT, number: 2, len: 20 }),
         borrowed(3, owner(), Vec::new()),
         borrowed(4, owner(), vec![10, 20]),
         borrowed(6, ChunkOwner::of_shared_part(1 << 60, OBJECT), Vec::new()),
     ];
     let plain = manifest();
     Manifest {
-        size: parts.iter().map(Part::body_len).sum(),
+        size: parts.iter().map(BodyPart::body_len).sum(),
         part_checksums: Vec::new(),
-        body: Body::Chunked(parts),
+        body: Body::of_parts(parts),
         sharing: Sharing {
             epoch: 5,
             lending: Lending::OnlyLent,

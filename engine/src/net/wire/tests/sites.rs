@@ -6,7 +6,7 @@ use crate::api::{
     RemovedVersion, SettingsChange, SharingChange, SiteBacklog, WriteCondition,
 };
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Reply, Request, RootOp, SiteOp};
-use crate::records::manifest::{Manifest, Part, PartRecord, Sharing, UploadRecord};
+use crate::records::manifest::{BodyPart, Gap, Manifest, PartRecord, Sharing, UploadRecord};
 use buckets_ring::id::{GroupId, UploadId};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) fn requests() -> Vec<Request> {
         etag: manifest().etag,
         modified_unix_ms: 3,
         checksum: None,
-        part: Part::gap(OBJECT, 1, 0),
+        part: BodyPart::Gap(Gap { object: OBJECT, number: 1, len: 0 }),
     });
     let changes = Some(Box::new(ChangeStamps { tags: 5, acl: 6, lock: LOCK }));
     let changed = Box::new(Manifest { sharing: Sharing { changes, ..Sharing::default() }, ..manifest() });

@@ -16,7 +16,7 @@ use crate::partition::upload_clock::upload_clock_ms;
 use crate::partition::version::Key;
 use crate::partition::{latch, next_check};
 use crate::records::lifecycle_rules::Written;
-use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord, UploadRecord};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PartRecord, UploadRecord};
 use crate::records::rows;
 use buckets_ring::id::{ObjectId, UploadId};
 use bytes::Bytes;
@@ -75,7 +75,7 @@ pub(super) async fn complete(
     let stored = stored_parts(core, group, view, bucket, upload).await?;
     let mut lacking = Vec::new();
     for (number, size) in (1_u16..).zip(sizes) {
-        let found = stored.binary_search_by_key(&number, |stored| stored.part.number).ok();
+        let found = stored.binary_search_by_key(&number, |stored| stored.part.number()).ok();
         match found.map(|at| &stored[at].part).filter(|part| part.body_len() == *size) {
             Some(part) if !is_part_lost(core, part).await? => {}
             _ => lacking.push(number),
@@ -86,18 +86,18 @@ pub(super) async fn complete(
     change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
     let mut parts = Vec::new();
     for PartRecord { part, .. } in stored {
-        change.batch.delete(rows::part(bucket, upload, part.number));
+        change.batch.delete(rows::part(bucket, upload, part.number()));
         change.usage(bucket).upload_bytes -= part.body_len() as i64;
-        match (1..=sizes.len()).contains(&part.number.into()) {
+        match (1..=sizes.len()).contains(&part.number().into()) {
             true => parts.push(part),
-            false => change.add_garbage(part.object, std::slice::from_ref(&part)),
+            false => change.add_garbage(part.id(), std::slice::from_ref(&part)),
         }
     }
-    if parts.iter().any(|part| core.map.is_too_narrow(part)) {
+    if parts.iter().filter_map(BodyPart::own).any(|part| core.map.is_too_narrow(part)) {
         let owner = ChunkOwner::of_version(bucket, key.key, manifest.object);
         change.batch.put(rows::to_join(manifest.object), owner.encode());
     }
-    (manifest.body, manifest.encryption) = (Body::Chunked(parts), record.encryption);
+    (manifest.body, manifest.encryption) = (Body::of_parts(parts), record.encryption);
     if manifest.encryption.is_some() || manifest.encode().len() > WITH_ETAGS_BYTES_MAX {
         manifest.sharing.part_etags.clear();
     }

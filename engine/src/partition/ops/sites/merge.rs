@@ -22,7 +22,7 @@ use crate::partition::rewrite::deduplication;
 use crate::partition::version::{FoundVersion, Key, NewVersion, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::lifecycle_rules::Written;
-use crate::records::manifest::{ChunkOwner, Manifest};
+use crate::records::manifest::{BodyPart, ChunkOwner, Manifest};
 use crate::records::rows;
 use buckets_ring::id::UploadId;
 
@@ -78,7 +78,7 @@ pub(super) async fn version(
         change.tell_sites([from].into_iter(), &key.change_for_sites(SiteChangeKind::Removed(removed)));
     }
     if own.is_some() || is_outdated {
-        let chunks = |manifest: &Manifest| manifest.parts().first().map(|part| part.object);
+        let chunks = |manifest: &Manifest| manifest.parts().first().map(BodyPart::id);
         let has_other_chunks = chunks(&manifest)
             .is_some_and(|new| own.as_ref().is_none_or(|own| chunks(&own.manifest) != Some(new)));
         if let Some(own) = own {

@@ -13,7 +13,7 @@ use crate::partition::borrowing::{Behind, Silent, chunks_behind};
 use crate::partition::lifecycle::old_loans::ASKED_AT_ONCE;
 use crate::partition::scan::is_damage;
 use crate::records::manifest::{
-    Body, ChunkOwner, ExpectedLender, Manifest, PIECE_BYTES, Part, RemoteBody, RemoteForm, piece_key,
+    Body, Borrowed, ChunkOwner, ExpectedLender, Manifest, PIECE_BYTES, RemoteBody, RemoteForm, piece_key,
     piece_prefix,
 };
 use crate::records::packages;
@@ -107,7 +107,7 @@ impl ReadCheck<'_> {
         let (first, count) = match body {
             Body::Renamed(kept) => (Some(&**kept), 1),
             Body::Chunked(parts) => {
-                (parts.iter().find_map(|part| Some(&part.borrowed.as_ref()?.lender)), parts.len())
+                (parts.all.iter().find_map(|part| Some(&part.borrowed()?.lender)), parts.all.len())
             }
             _ => (None, 1),
         };
@@ -159,12 +159,11 @@ impl ReadCheck<'_> {
         &self,
         object: &Manifest,
         data_key: Option<&DataKey>,
-        part: &Part,
+        part: &Borrowed,
         lender: &Manifest,
     ) -> Result<(), Unreadable> {
-        let Some(borrowed) = &part.borrowed else { return Ok(()) };
         if let Some(expected) = ExpectedLender::of_part(object, part) {
-            let of_lender = self.data_key(&borrowed.lender, lender).await.ok().flatten();
+            let of_lender = self.data_key(&part.lender, lender).await.ok().flatten();
             let has_other_key = data_key.zip(of_lender).is_some_and(|(own, of_lender)| *own != of_lender);
             if has_other_key || !expected.matches(lender) {
                 return Err(Unreadable::replaced());
@@ -178,8 +177,7 @@ impl ReadCheck<'_> {
         if self.silent_stores.borrow().contains(&store) {
             return Err(failed(None));
         }
-        let asked =
-            self.remote_range(store, lender.object, body, borrowed.offset..borrowed.offset + part.body_len());
+        let asked = self.remote_range(store, lender.object, body, part.range());
         let Some(answer) = self.core.env.timeout(times::VERIFY_SERVICE_TIMEOUT, asked).await else {
             self.silent_stores.borrow_mut().insert(store);
             return Err(failed(None));

@@ -7,7 +7,7 @@ use crate::partition::lifecycle::old_loans::{ASKED_AT_ONCE, end_if_unused};
 use crate::partition::references::Found;
 use crate::partition::scan::{read_page, read_row};
 use crate::partition::version::Key;
-use crate::records::manifest::{Body, ChunkOwner, ExpectedLender, Loan, Manifest};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, ExpectedLender, Loan, Manifest};
 use crate::records::rows::{self, RowKind};
 use crate::stats::verified::{DamagedRecord, VerifyFrom};
 use crate::times;
@@ -35,8 +35,8 @@ impl Verify<'_> {
             let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
             // If it still has the same parts, it has needed them all the time.
             let is_same = |now: &Manifest| {
-                let ids: BTreeSet<ObjectId> = now.parts().iter().map(|part| part.object).collect();
-                seen.parts().iter().all(|part| ids.contains(&part.object))
+                let ids: BTreeSet<ObjectId> = now.parts().iter().map(BodyPart::id).collect();
+                seen.parts().iter().all(|part| ids.contains(&part.id()))
             };
             if let Some(version) =
                 key.version_of_write(owner.version).await?.filter(|now| is_same(&now.manifest))

@@ -112,7 +112,7 @@ impl Packer<'_> {
         if let Some(mut manifest) = key.current().await? {
             // If a row is damaged, the directory says what is needed.
             let needed = sum(released).map_or(0, |released| manifest.size.saturating_sub(released));
-            if needed * 2 < manifest.parts().iter().map(|part| part.size).sum::<u64>() {
+            if needed * 2 < manifest.own_parts().map(|part| part.size).sum::<u64>() {
                 return Ok(Some(needed));
             }
             change.usage(BucketId::PACKS).bytes += needed as i64 - manifest.size as i64;
@@ -133,7 +133,7 @@ impl Packer<'_> {
             manifest => manifest?,
         };
         let Some(manifest) = manifest else { return Ok(()) };
-        let [part] = manifest.parts() else {
+        let Some(part) = manifest.only_part() else {
             return Err(ObjectError::Internal("a pack does not have one part".into()).into());
         };
         let directory = match read_directory(core, part, &owner).await {

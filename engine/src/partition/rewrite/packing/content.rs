@@ -184,11 +184,10 @@ mod tests {
             encrypted_as: None,
             uncompressed_len,
             joined_sizes: Vec::new(),
-            borrowed: None,
             placement,
         };
         for (_, from) in &mut content.bodies {
-            *from = Body::Chunked(vec![part.clone()]);
+            *from = Body::of_part(part.clone());
         }
         assert!(is_worth(&content));
         content.bodies.truncate(19);

@@ -100,15 +100,15 @@ pub(in crate::partition) async fn leave_pack(
 ) -> Answer {
     // The owner makes the pauses.
     let mut packer = Packer::begin(core, group, Class::Repair)?.ok_or(Refusal::Overloaded)?;
-    let is_needed = match manifest.as_deref().map(Manifest::parts) {
+    let is_needed = match manifest.as_deref().map(Manifest::only_part) {
         None => packer.may_be_needed(pack).await?,
-        Some([part]) => {
+        Some(Some(part)) => {
             let owner = Rc::new(owner_of(pack));
             let has_any = packer.add_needed(&owner, part, read_directory(core, part, &owner).await?).await?;
             packer.write().await?;
             has_any
         }
-        Some(_) => return Err(ObjectError::Internal("a pack does not have one part".into()).into()),
+        Some(None) => return Err(ObjectError::Internal("a pack does not have one part".into()).into()),
     };
     core.confirm_leader(group, packer.lead.term).await?;
     Ok(Reply::Bool(is_needed))

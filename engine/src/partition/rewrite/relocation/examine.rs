@@ -13,7 +13,7 @@ use crate::partition::references;
 use crate::partition::rewrite::commit_copies;
 use crate::partition::scan::{Row, read_page};
 use crate::partition::version::{Home, Key};
-use crate::records::manifest::{Body, ChunkOwner, Lending, Loan, Manifest, Part, RemoteForm};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, Lending, Loan, Manifest, RemoteForm};
 use crate::records::rows::{self, Queued, RowKind};
 use buckets_ring::id::{GroupId, ObjectId};
 use bytes::Bytes;
@@ -33,7 +33,7 @@ pub(super) struct Misplaced {
     pub(super) manifest: Manifest,
     pub(super) target: Place,
     /// `None` stands for a body that is inline or in a pack.
-    pub(super) parts: Vec<Option<Part>>,
+    pub(super) parts: Vec<Option<BodyPart>>,
 }
 
 /// `None` if nothing is to move now.
@@ -95,7 +95,7 @@ async fn examine_upload(
     if let Some((upload, _)) = owner.upload {
         parts.extend(references::stored_parts(core, group, &lead.view, owner.bucket, upload).await?);
     }
-    let mut parts: Vec<Part> = parts.into_iter().map(|record| record.part).collect();
+    let mut parts: Vec<BodyPart> = parts.into_iter().map(|record| record.part).collect();
     parts.retain(|part| part.remote().is_some_and(|tier| is_draining(core, tier)));
     let Some(first) = parts.first() else {
         return replace_row(core, lead, group, &row.0, None).await.map(|()| None);
@@ -111,7 +111,7 @@ async fn misplaced_parts(
     owner: &ChunkOwner,
     manifest: &Manifest,
     wanted: Option<&Place>,
-) -> Result<Option<(Place, Vec<Option<Part>>)>, Refusal> {
+) -> Result<Option<(Place, Vec<Option<BodyPart>>)>, Refusal> {
     if matches!(manifest.body, Body::Inline | Body::Packed(_)) {
         let target = wanted.filter(|wanted| **wanted != Place::Standard);
         return Ok(target.map(|target| (target.clone(), vec![None])));

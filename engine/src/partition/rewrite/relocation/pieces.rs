@@ -15,7 +15,7 @@ use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, too_many_lenders}
 use crate::partition::change::Change;
 use crate::partition::references::{self, Found};
 use crate::partition::version::{Home, Key};
-use crate::records::manifest::{Body, ChunkOwner, Extent, FormerPart, Manifest, Part};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, Extent, FormerPart, Manifest, Parts};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -65,25 +65,30 @@ impl<'a> Pieces<'a> {
     }
 
     /// The piece of a part that begins at `offset` in it. `None` for the part: of the whole body, which is inline or in a pack.
-    pub(super) async fn at(&mut self, part: Option<&Part>, offset: u64) -> Result<Piece, Refusal> {
+    pub(super) async fn at(&mut self, part: Option<&BodyPart>, offset: u64) -> Result<Piece, Refusal> {
         let Some(part) = part else {
             let (manifest, small) = self.lender(0, self.owner).await?;
             let (source, extent) = self.small(&manifest, small).await?;
             return Ok(Piece { source, extent, replaces: Replaced::Small(manifest.body.clone()) });
         };
-        let replaces = Replaced::Part(part.object, part.body_len() - offset);
+        let replaces = Replaced::Part(part.id(), part.body_len() - offset);
         let (mut owner, mut part, mut range) = (self.owner.clone(), part.clone(), offset..part.body_len());
         for depth in 0..usize::from(LENDERS_MAX) {
-            let Some(borrowed) = part.borrowed.take() else {
-                let extent = Some(part.extent()).filter(|_| !part.is_gap()).ok_or_else(moved_on)?;
-                return trimmed(
-                    Source::Stored(Located::Chunks(part, Rc::new(owner)), 0),
-                    extent,
-                    range,
-                    replaces,
-                );
+            let borrowed = match part {
+                BodyPart::Own(part) => {
+                    let extent = part.extent();
+                    return trimmed(
+                        Source::Stored(Located::Chunks(part, Rc::new(owner)), 0),
+                        extent,
+                        range,
+                        replaces,
+                    );
+                }
+                BodyPart::Gap(_) => return Err(moved_on()),
+                BodyPart::Borrowed(borrowed) => borrowed,
             };
-            (owner, range) = (borrowed.lender, borrowed.offset + range.start..borrowed.offset + range.end);
+            range = borrowed.in_lender(range);
+            owner = borrowed.lender;
             let (manifest, small) = self.lender(depth, &owner).await?;
             if let Some((within, first)) =
                 RemotePart::all_in(&owner, &manifest, range.clone()).into_iter().next()
@@ -126,8 +131,7 @@ impl<'a> Pieces<'a> {
             _ => return Err(moved_on()),
         };
         let part = pack
-            .parts()
-            .first()
+            .only_part()
             .filter(|part| u64::from(offset) + extent.size <= part.size)
             .ok_or_else(moved_on)?;
         let owner = ChunkOwner::of_version(BucketId::PACKS, &pack.object.to_string(), pack.object);
@@ -195,8 +199,8 @@ pub(super) async fn replace(
     (lead, group): (&Lead, GroupId),
     change: &mut Change,
     owner: &ChunkOwner,
-    moved: impl IntoIterator<Item = (&Piece, &Part)>,
-) -> Result<Vec<Part>, Refusal> {
+    moved: impl IntoIterator<Item = (&Piece, &BodyPart)>,
+) -> Result<Vec<BodyPart>, Refusal> {
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
     if owner.upload.is_some() {
         return replace_in_upload(&key, change, owner, moved).await;
@@ -213,12 +217,12 @@ pub(super) async fn replace(
             Replaced::Small(body) if *body == manifest.body && new.body_len() == manifest.size => {
                 key.free_small_body(change, manifest);
                 (manifest.body, manifest.former_part, was_to_be_packed) =
-                    (Body::Chunked(vec![new.clone()]), FormerPart::default(), false);
+                    (Body::of_part(new.clone()), FormerPart::default(), false);
             }
             Replaced::Small(_) => continue,
             Replaced::Part(id, len) => {
                 let Some(at) =
-                    manifest.parts().iter().position(|part| (part.object, part.body_len()) == (*id, *len))
+                    manifest.parts().iter().position(|part| (part.id(), part.body_len()) == (*id, *len))
                 else {
                     continue;
                 };
@@ -248,8 +252,8 @@ async fn replace_in_upload(
     key: &Key<'_>,
     change: &mut Change,
     owner: &ChunkOwner,
-    moved: impl IntoIterator<Item = (&Piece, &Part)>,
-) -> Result<Vec<Part>, Refusal> {
+    moved: impl IntoIterator<Item = (&Piece, &BodyPart)>,
+) -> Result<Vec<BodyPart>, Refusal> {
     let Some((Piece { replaces: Replaced::Part(id, _), .. }, new)) = moved.into_iter().next() else {
         return Ok(Vec::new());
     };
@@ -261,16 +265,16 @@ async fn replace_in_upload(
     if found.part().body_len() != new.body_len() {
         return Err(ObjectError::Internal("a part of an upload borrows several stored ones".into()).into());
     }
-    let number = found.part().number;
-    let former = std::mem::replace(found.part_mut(), Part { number, ..new.clone() });
+    let number = found.part().number();
+    let former = std::mem::replace(found.part_mut(), new.clone().with_number(number));
     found.rewrite(change, key, owner);
     change.add_replaced_parts(ObjectId::from_random(key.core.env.random_id()), owner.version, vec![former]);
     Ok(vec![new.clone()])
 }
 
 /// Puts a part before the one at `at`, which gets shorter by as much. Returns that one if nothing is left of it.
-fn cut_front(manifest: &mut Manifest, at: usize, mut new: Part) -> Result<Option<Part>, ObjectError> {
-    let Body::Chunked(parts) = &mut manifest.body else { unreachable!("it has a part") };
+fn cut_front(manifest: &mut Manifest, at: usize, mut new: BodyPart) -> Result<Option<BodyPart>, ObjectError> {
+    let Body::Chunked(Parts { all: parts }) = &mut manifest.body else { unreachable!("it has a part") };
     let (old, len) = (&mut parts[at], new.body_len());
     let (mut front, mut end): (Vec<u64>, u64) = (old.shown_sizes().collect(), 0);
     let count = front.iter().position(|size| {
@@ -283,21 +287,24 @@ fn cut_front(manifest: &mut Manifest, at: usize, mut new: Part) -> Result<Option
     }
     let rest = front.split_off(count.map_or(0, |last| last + 1));
     let several = |sizes: Vec<u64>| if sizes.len() > 1 { sizes } else { Vec::new() };
-    new.number = old.number;
-    match &mut new.borrowed {
-        Some(borrowed) => borrowed.shown_sizes = several(front),
+    new.set_number(old.number());
+    match &mut new {
+        BodyPart::Borrowed(new) => new.shown_sizes = several(front),
         // Only the parts of appends are joined, which are short, and have no checksums.
-        None => new.joined_sizes = several(front).into_iter().map(|size| size as u32).collect(),
+        BodyPart::Own(new) => new.joined_sizes = several(front).into_iter().map(|size| size as u32).collect(),
+        BodyPart::Gap(_) => return Err(ObjectError::Internal("the copy of a piece has no bytes".into())),
     }
-    if count.is_none() || !new.joined_sizes.is_empty() {
+    if count.is_none() || new.own().is_some_and(|new| !new.joined_sizes.is_empty()) {
         manifest.part_checksums.clear();
     }
-    let left = old.body_len() - len;
-    let Some(borrowed) = old.borrowed.as_mut().filter(|_| left > 0) else {
-        return Ok(Some(std::mem::replace(old, new)));
+    let old = match old {
+        BodyPart::Borrowed(old) if old.len > len => old,
+        whole => return Ok(Some(std::mem::replace(whole, new))),
     };
-    (borrowed.offset, borrowed.shown_sizes) = (borrowed.offset + len, several(rest));
-    (old.uncompressed_len, old.number) = (Some(left), old.number + new.shown_count());
+    old.number += new.shown_count();
+    old.offset += len;
+    old.len -= len;
+    old.shown_sizes = several(rest);
     parts.insert(at, new);
     Ok(None)
 }

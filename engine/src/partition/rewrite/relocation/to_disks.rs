@@ -15,7 +15,7 @@ use crate::partition::change::Change;
 use crate::partition::classes::Place;
 use crate::partition::references;
 use crate::partition::rewrite::{check_disks, commit_copies, leave_at};
-use crate::records::manifest::{ChunkOwner, Extent, Manifest, Part, RemoteForm};
+use crate::records::manifest::{BodyPart, ChunkOwner, Extent, Manifest, Part, RemoteForm};
 use crate::records::packages;
 use crate::stats::counters::count;
 use crate::times;
@@ -31,11 +31,11 @@ const BATCH_PARTS_MAX: usize = 128;
 const SPREAD_BYTES: u64 = 128 << 20;
 
 pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced) -> Result<(), Refusal> {
-    let (mut pieces, mut written) = (Pieces::of(core, &body.owner), Vec::<(Piece, Part)>::new());
+    let (mut pieces, mut written) = (Pieces::of(core, &body.owner), Vec::<(Piece, BodyPart)>::new());
     let (mut moved, mut bytes, mut began) = (0, 0, core.env.now());
     for part in &body.parts {
         let mut offset = 0;
-        while offset < part.as_ref().map_or(body.manifest.size, Part::body_len) {
+        while offset < part.as_ref().map_or(body.manifest.size, BodyPart::body_len) {
             let piece = pieces.at(part.as_ref(), offset).await?;
             offset += piece.extent.body_len();
             bytes += piece.extent.size;
@@ -65,7 +65,7 @@ pub(super) async fn move_body(core: &Rc<Core>, group: GroupId, body: &Misplaced)
 /// The same for the parts of an unfinished upload, each of which has a record of its own.
 pub(super) async fn move_upload(core: &Rc<Core>, group: GroupId, body: &Misplaced) -> Result<(), Refusal> {
     for part in body.parts.iter().flatten() {
-        let upload = body.owner.upload.map(|(upload, _)| (upload, part.number));
+        let upload = body.owner.upload.map(|(upload, _)| (upload, part.number()));
         let of_part = Misplaced {
             row: body.row.clone(),
             owner: ChunkOwner { upload, ..body.owner.clone() },
@@ -83,9 +83,9 @@ async fn commit(
     core: &Rc<Core>,
     group: GroupId,
     body: &Misplaced,
-    written: Vec<(Piece, Part)>,
+    written: Vec<(Piece, BodyPart)>,
 ) -> Result<bool, Refusal> {
-    let (owner, copies): (_, Vec<Part>) =
+    let (owner, copies): (_, Vec<BodyPart>) =
         (&body.owner, written.iter().map(|(_, copy)| copy.clone()).collect());
     let refer = async |lead: &Lead, change: &mut Change| {
         pieces::replace(core, (lead, group), change, owner, written.iter().map(|(piece, copy)| (piece, copy)))
@@ -93,7 +93,7 @@ async fn commit(
     };
     let used =
         commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await?;
-    count(&core.counters.bytes_moved_to_disks, used.iter().map(Part::body_len).sum());
+    count(&core.counters.bytes_moved_to_disks, used.iter().map(BodyPart::body_len).sum());
     Ok(used.len() == copies.len())
 }
 
@@ -104,7 +104,7 @@ async fn write(
     body: &Misplaced,
     piece: &Piece,
     before: u64,
-) -> Result<Part, Refusal> {
+) -> Result<BodyPart, Refusal> {
     let (number, size) = (core.env.random_u64(), piece.extent.size);
     let home = match &body.target {
         Place::Class(class) => Some(homes::class_home(core, class, number).ok_or_else(|| {
@@ -177,7 +177,8 @@ async fn write(
     match &home {
         Some(home) => Ok(leave_at(core, home, copy, None, &body.owner)
             .await?
-            .unwrap_or_else(|_| unreachable!("it has no digest"))),
-        None => Ok(copy),
+            .unwrap_or_else(|_| unreachable!("it has no digest"))
+            .into()),
+        None => Ok(copy.into()),
     }
 }

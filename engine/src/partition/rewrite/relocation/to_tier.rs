@@ -24,7 +24,7 @@ use crate::partition::classes::{enqueue, lender_beside};
 use crate::partition::rewrite::commit_copies;
 use crate::partition::version::Key;
 use crate::records::manifest::{
-    ChunkOwner, Manifest, PIECE_BYTES, Part, RemoteForm, encode_number, piece_key,
+    BodyPart, ChunkOwner, Manifest, PIECE_BYTES, RemoteForm, encode_number, piece_key,
 };
 use crate::records::packages;
 use crate::records::rows::{self, Queued, RowKind};
@@ -111,7 +111,7 @@ async fn move_all(
         let mut pieces = Pieces::of(core, &body.owner);
         for part in &body.parts {
             let mut offset = 0;
-            while offset < part.as_ref().map_or(body.manifest.size, Part::body_len) {
+            while offset < part.as_ref().map_or(body.manifest.size, BodyPart::body_len) {
                 let piece = match pieces.at(part.as_ref(), offset).await {
                     // Its pack may be lost.
                     Err(Refusal::Object(error)) if bodies.len() > 1 => {
@@ -240,9 +240,12 @@ async fn refer_to(
     let loans: Vec<_> = moved
         .iter()
         .zip(places)
-        .map(|((owner, piece), (place, ..))| (*owner, piece, new_loan(core, lender, place, owner)))
+        .map(|((owner, piece), (place, ..))| {
+            let (id, loan, part) = new_loan(core, lender, place, owner);
+            (*owner, piece, (id, loan, BodyPart::from(part)))
+        })
         .collect();
-    let parts: Vec<Part> = loans.iter().map(|(.., (.., part))| part.clone()).collect();
+    let parts: Vec<BodyPart> = loans.iter().map(|(.., (.., part))| part.clone()).collect();
     let lock = async {
         let mut latches = Vec::new();
         // In ascending order, as always when several are held.
@@ -264,7 +267,7 @@ async fn refer_to(
             let new = of_owner.iter().map(|(_, piece, (.., part))| (*piece, part));
             used.extend(pieces::replace(core, (lead, group), change, of_owner[0].0, new).await?);
         }
-        let is_used = |id: &ObjectId| used.iter().any(|part| part.object == *id);
+        let is_used = |id: &ObjectId| used.iter().any(|part| part.id() == *id);
         let loans: Vec<_> = loans
             .iter()
             .filter(|(.., (id, ..))| is_used(id))
@@ -276,6 +279,6 @@ async fn refer_to(
         Ok(used)
     };
     let used = commit_copies(core, group, lender, &parts, lock, refer).await?;
-    count(&core.counters.bytes_moved_to_tiers, used.iter().map(Part::body_len).sum());
+    count(&core.counters.bytes_moved_to_tiers, used.iter().map(BodyPart::body_len).sum());
     Ok(!used.is_empty())
 }

@@ -59,7 +59,7 @@ pub(super) fn put_borrowed<'a>(
     borrowed: &'a Borrowed,
     last: &mut Option<&'a ChunkOwner>,
 ) {
-    let Borrowed { lender, offset, shown_sizes } = borrowed;
+    let Borrowed { lender, offset, shown_sizes, .. } = borrowed;
     let number = u64::from_str_radix(&lender.key, 16).ok().filter(|_| lender.is_single_part());
     match number.filter(|number| *lender == ChunkOwner::numbered(lender.bucket, *number, lender.version)) {
         Some(number) => {
@@ -78,10 +78,12 @@ pub(super) fn put_borrowed<'a>(
     shown_sizes.iter().for_each(|size| out.put_u64_le(*size));
 }
 
-/// `number` and `len`: those of the part.
+/// `loan`, `number` and `len` precede these fields.
 pub(super) fn borrowed(
     fields: &mut Fields<'_>,
-    (number, len): (u16, u64),
+    loan: ObjectId,
+    number: u16,
+    len: u64,
     last: &mut Option<ChunkOwner>,
 ) -> Result<Borrowed, BadField> {
     let invalid = || BadField::Invalid("a borrowed part");
@@ -103,7 +105,7 @@ pub(super) fn borrowed(
     if !fits || count > 0 && sum != Some(len) {
         return Err(invalid());
     }
-    Ok(Borrowed { lender, offset, shown_sizes })
+    Ok(Borrowed { loan, number, len, lender, offset, shown_sizes })
 }
 
 pub(in crate::records::manifest) fn encode_loan(loan: &Loan) -> Bytes {

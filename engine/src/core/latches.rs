@@ -70,6 +70,11 @@ impl Latches {
         KeyLatch { _guard: lock.lock().await, _entry: entry }
     }
 
+    /// Whether somebody holds this latch.
+    pub(crate) fn is_held(&self, group: GroupId, row: Bytes) -> bool {
+        self.state.borrow().keys.contains_key(&(group, row))
+    }
+
     pub(crate) fn open_bucket(&self, group: GroupId, bucket: BucketId) -> Option<OpenBucket> {
         let state = &mut *self.state.borrow_mut();
         let used = state.buckets.entry((group, bucket)).or_default();

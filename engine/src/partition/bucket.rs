@@ -29,34 +29,7 @@ pub(crate) struct OpenBucket {
     /// Minimum modification time of new versions, in Unix milliseconds. A clock that was set back must not let versions
     /// expire early.
     pub(super) least_unix_ms: u64,
-    /// A lifecycle rule writes, not a client.
-    pub(super) is_by_rule: bool,
-    /// This other site has made the change.
-    pub(super) from_site: Option<u8>,
     _guard: latches::OpenBucket,
-}
-
-impl OpenBucket {
-    /// The same for an object that was written earlier: it keeps its modification time.
-    pub(super) fn for_renamed(self) -> OpenBucket {
-        OpenBucket { least_unix_ms: 0, ..self }
-    }
-
-    /// The same for the object that a fork takes over from its source: it is the version `null`, and nobody is told.
-    pub(super) fn for_inherited(self) -> OpenBucket {
-        let settings = BucketSettings { versioning: Versioning::Off, notification: None, ..self.settings };
-        OpenBucket { settings, least_unix_ms: 0, ..self }
-    }
-
-    /// The same for a change that another site has made.
-    pub(super) fn for_site(self, site: u8) -> OpenBucket {
-        OpenBucket { from_site: Some(site), ..self }
-    }
-
-    /// The same for a write of a lifecycle rule.
-    pub(super) fn for_rule(self) -> OpenBucket {
-        OpenBucket { is_by_rule: true, ..self }
-    }
 }
 
 /// Begins a write. Removes a seal whose attempt has ended, which may have arrived late.
@@ -73,7 +46,7 @@ pub(crate) async fn open_bucket(
             true => lock_clock::least_unix_ms(core, lead, group).await?,
             false => 0,
         };
-        Ok(OpenBucket { settings, least_unix_ms, is_by_rule: false, from_site: None, _guard: guard })
+        Ok(OpenBucket { settings, least_unix_ms, _guard: guard })
     };
     let guard = begin_write(core, group, bucket).await?;
     let state = state_of(core, &lead.view, group, bucket).await?;

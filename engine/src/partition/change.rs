@@ -9,6 +9,7 @@ use crate::api::{
 };
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
+use crate::core::invariants::{expect_stored, require};
 use crate::net::message::Refusal;
 use crate::records::manifest::{
     Body, BodyPart, ChunkOwner, GarbageRecord, Lending, Manifest, PackedAt, Part, Placement, RepairRecord,
@@ -20,7 +21,7 @@ use buckets_index::WriteBatch;
 use buckets_meta::{SUMS, SumChange, parse_sums};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The most bytes that a byte of a text takes in JSON.
@@ -86,7 +87,7 @@ impl Change {
     /// The change of the bucket's usage. All rows of a change are of one bucket.
     pub(super) fn usage(&mut self, bucket: BucketId) -> &mut UsageChange {
         let (of, usage) = self.usage.get_or_insert_with(|| (bucket, UsageChange::default()));
-        assert!(*of == bucket);
+        assert!(*of == bucket, "all rows of a batch are of one bucket");
         usage
     }
 
@@ -247,6 +248,11 @@ impl Change {
             removes_damage,
             ..
         } = std::mem::replace(self, next);
+        // Only stored records can have the same id, and their deletion must not be refused.
+        core.enforce(
+            expect_stored("no garbage row of a batch overwrites another", are_distinct(&garbage)),
+            &group,
+        )?;
         for (pack, (version, bytes)) in released {
             batch.put(rows::released(pack, version), encode_number(bytes));
         }
@@ -300,7 +306,8 @@ impl Change {
         for (part, owner) in new_parts {
             check_placement(core, &part)?;
             // Repairs only write the chunks that a part has places for.
-            debug_assert!(core.map.has_all_parity(&part.placement), "{part:?} lacks parity chunks");
+            let has_parity = core.map.has_all_parity(&part.placement);
+            core.enforce(require("a new part has places for all parity chunks", has_parity), &part.object)?;
             // An upload schedules its parts when it is completed.
             if core.map.is_too_narrow(&part) && owner.upload.is_none() && owner.bucket != BucketId::PACKS {
                 batch.put(rows::to_join(owner.version), owner.encode());
@@ -334,6 +341,10 @@ impl Change {
         core.partitions.repairs.add(group, repairs);
         Ok(())
     }
+}
+
+fn are_distinct(ids: &[ObjectId]) -> bool {
+    ids.len() < 2 || ids.iter().collect::<BTreeSet<_>>().len() == ids.len()
 }
 
 async fn sum_change(

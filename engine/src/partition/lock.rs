@@ -1,7 +1,7 @@
 //! Object lock: prevents the removal of versions.
 //!
 //! What must hold:
-//! - Versions are permanently removed in one place ([`super::version::Key::remove`]), which checks their lock here. A
+//! - Versions are permanently removed in one place (`transition/decide.rs`: `remove`), which checks their lock here. A
 //!   bucket with object lock is always versioned, so no write replaces a version.
 //! - A retention ends only when the wall clock has reached its end, too: the lock clock may have started with a wrong time.
 

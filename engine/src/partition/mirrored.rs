@@ -1,18 +1,20 @@
 //! The changes that wait to be mirrored to the servers that buckets are migrated from.
 //!
-//! What must hold: a row `F` is removed only by whoever has read it before the object that it has mirrored. Later changes have rows of their own.
+//! What must hold:
+//! - Each change of the current object of a key adds a row `F` in its batch, while that bucket is mirrored.
+//! - Such a row is removed only by whoever has read it before the object that it has mirrored. Later changes have rows of their own.
 
 use super::bucket::open_bucket;
 use super::change::Change;
 use super::latch;
 use super::scan::read_page;
 use super::version::Key;
-use crate::api::RemoteId;
+use crate::api::{BucketSettings, Origin, RemoteId, Versioning};
 use crate::core::Core;
 use crate::net::message::Refusal;
-use crate::records::manifest::decode_number;
+use crate::records::manifest::{decode_number, encode_number};
 use crate::records::rows::{self, RowKind};
-use buckets_ring::id::{BucketId, GroupId};
+use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
 use std::rc::Rc;
 
@@ -25,6 +27,20 @@ pub(crate) struct ChangedKey {
     /// Each with the store that it was written for.
     rows: Vec<(Bytes, RemoteId)>,
     term: u64,
+}
+
+/// Adds to a batch that the current object of a key changes, so that it differs from that of the migration's source.
+pub(super) fn note_change(key: &Key<'_>, change: &mut Change, settings: &BucketSettings, source: Origin) {
+    let name = key.key.as_bytes();
+    // Such a write may not have taken over the key first.
+    if !source.has_all_keys && settings.versioning == Versioning::Off {
+        change.batch.put(rows::covered(key.bucket, name), encode_number(0));
+    }
+    if source.mirrors {
+        let row = rows::to_mirror(key.bucket, name, ObjectId::from_random(key.core.env.random_id()));
+        change.batch.put(row, encode_number(source.remote.0));
+        change.add_sums(rows::mirror_sums(source.remote), [1, 0]);
+    }
 }
 
 /// The first bucket after this one that has such rows in a partition.
@@ -72,7 +88,9 @@ pub(super) async fn mirror_again(
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let (lead, mut change) = (core.lead(group)?, Change::default());
     let open = open_bucket(core, &lead, group, bucket).await?;
-    Key { core, group, view: &lead.view, bucket, key }.note_for_origin(&mut change, &open);
+    if let Some(source) = open.settings.origin() {
+        note_change(&Key { core, group, view: &lead.view, bucket, key }, &mut change, &open.settings, source);
+    }
     if change.batch.is_empty() { Ok(()) } else { change.commit(core, group, lead.term).await }
 }
 

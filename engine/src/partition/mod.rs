@@ -4,7 +4,7 @@
 //! - A write is decided against the current version while the key's latch is held, on a leader that has applied
 //!   everything before its own term. The proposal is then an unconditional batch that every replica applies alike. If
 //!   the leader changes meanwhile, the proposal is refused or lost: it cannot be applied after a write of a newer leader.
-//! - A write that replaces a version names its garbage in the same batch.
+//! - All that follows from the change of a key, such as its garbage, is in the same batch: see [`transition`].
 //! - A result without a proposal (a failed condition, a delete of a missing key) is returned only after it is confirmed
 //!   that no other replica has led since the decision.
 
@@ -30,11 +30,12 @@ pub(crate) mod retain_reads;
 mod rewrite;
 mod scan;
 mod split;
+mod transition;
 mod upload_clock;
 mod usage;
 mod version;
 
-use crate::api::{ChangeableHeader, EventKind};
+use crate::api::ChangeableHeader;
 use crate::core::Core;
 use crate::core::latches::KeyLatch;
 use crate::core::splits::Stage;
@@ -72,8 +73,8 @@ pub(crate) use rewrite::recode::recode_parts;
 pub(crate) use rewrite::relocation::relocate_bodies;
 pub(crate) use split::split_partitions;
 use std::rc::Rc;
+use transition::NewVersion;
 pub(crate) use usage::correct_usages;
-use version::NewVersion;
 
 /// Executes an operation on the partition's leader; reads may be served from elsewhere, as `from` says.
 pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &ReadFrom) -> Answer {
@@ -132,8 +133,9 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         }
         PartitionOp::Put { bucket, key, manifest, inline, condition, created_by, requester } => {
             core.check_space(group)?;
-            let new = NewVersion { manifest: *manifest, inline, event: created_by.into() };
-            ops::put::put(core, group, bucket, &key, new, &condition, Change::requested_by(requester)).await
+            let new = NewVersion { manifest: *manifest, inline };
+            let change = Change::requested_by(requester);
+            ops::put::put(core, group, bucket, &key, new, created_by.into(), &condition, change).await
         }
         PartitionOp::BeginRename { bucket, rename } => {
             core.check_space(group)?;
@@ -141,7 +143,7 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         }
         PartitionOp::PutRenamed { bucket, rename, manifest, inline, condition } => {
             core.check_space(group)?;
-            let new = NewVersion { manifest: *manifest, inline, event: EventKind::Copy };
+            let new = NewVersion { manifest: *manifest, inline };
             Box::pin(ops::rename::put(core, group, bucket, &rename, new, &condition)).await
         }
         PartitionOp::EndRename { bucket, rename, has_happened } => {

@@ -1,12 +1,10 @@
-//! The versions of a key, and how a new one replaces the current one.
+//! Reads the versions of a key, and moves their bodies. [`super::transition`] adds, changes and removes them.
 //!
 //! What must hold:
 //! - The newest version is in row `o`, unless it is a delete marker. All others are in rows `v`, so that the cost of
 //!   listing current objects does not depend on the number of old versions.
-//! - Manifests are added and removed only here, in one batch with their body row, their garbage, and what they leave in a pack.
 //! - A version keeps its order, and so the row of its body, when it becomes current or noncurrent.
-//! - While other sites have the bucket, a new version gets a stamp as its order, and each change is told to them in its batch.
-//! - The versions of a key are changed only under its latch.
+//! - The records of a key are changed only under its latch.
 
 mod by_id;
 mod lending;
@@ -16,23 +14,18 @@ mod returning;
 mod sites;
 
 pub(super) use lending::Home;
-pub(super) use sites::Attribute;
 
 use super::bucket::OpenBucket;
-use super::change::{Change, row_bytes};
-use super::lock::check_removable;
+use super::change::Change;
 use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
-    Deleted, Deletion, EventDetails, EventKind, MIGRATED_ORDERS, ObjectError, SiteChangeKind, TAGGING,
-    UNKNOWN_ORDER, VersionId, Versioning, WriteCondition,
+    EventDetails, EventKind, MIGRATED_ORDERS, ObjectError, TAGGING, UNKNOWN_ORDER, VersionId, Versioning,
+    WriteCondition,
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
-use crate::health::wrong_clocks::AGREE_MS;
 use crate::net::message::Refusal;
-use crate::records::manifest::{
-    Body, Lending, Manifest, PackEntry, PackedAt, RenameRecord, Sharing, decode_number, encode_number,
-};
+use crate::records::manifest::{Body, Lending, Manifest, PackEntry, PackedAt, RenameRecord, decode_number};
 use crate::records::rows;
 use buckets_meta::ViewScan;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -41,14 +34,6 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;
-
-/// A new version that becomes the newest one.
-pub(super) struct NewVersion {
-    pub(super) manifest: Manifest,
-    /// The value of the row with the inline body, if there is one: the version's id, then the body.
-    pub(super) inline: Option<Bytes>,
-    pub(super) event: EventKind,
-}
 
 /// A key, with the rows to read it from.
 #[derive(Clone, Copy)]
@@ -66,6 +51,22 @@ pub(super) struct FoundVersion {
     pub(super) is_current: bool,
 }
 
+impl FoundVersion {
+    pub(super) fn current(manifest: Manifest) -> FoundVersion {
+        FoundVersion { manifest, is_current: true }
+    }
+
+    pub(super) fn if_current(&self) -> Option<&Manifest> {
+        self.is_current.then_some(&self.manifest)
+    }
+}
+
+impl std::fmt::Display for Key<'_> {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "key {} of bucket {}", self.key, self.bucket)
+    }
+}
+
 impl Key<'_> {
     async fn read(&self, row: &Bytes) -> Result<Option<Bytes>, Refusal> {
         read_row(self.core, self.view, self.group, row).await
@@ -75,23 +76,23 @@ impl Key<'_> {
         self.read(row).await?.map(|record| decoded(Manifest::decode(&record))).transpose()
     }
 
-    fn current_row(&self) -> Bytes {
+    pub(super) fn current_row(&self) -> Bytes {
         rows::object(self.bucket, self.key.as_bytes())
     }
 
-    fn noncurrent_row(&self, order: u64) -> Bytes {
+    pub(super) fn noncurrent_row(&self, order: u64) -> Bytes {
         rows::version(self.bucket, self.key.as_bytes(), order)
     }
 
-    fn body_row(&self, order: u64) -> Bytes {
+    pub(super) fn body_row(&self, order: u64) -> Bytes {
         rows::inline_body(self.bucket, self.key.as_bytes(), order)
     }
 
-    fn kept_row(&self, version: ObjectId) -> Bytes {
+    pub(super) fn kept_row(&self, version: ObjectId) -> Bytes {
         rows::kept(self.bucket, self.key.as_bytes(), version)
     }
 
-    fn null_row(&self) -> Bytes {
+    pub(super) fn null_row(&self) -> Bytes {
         rows::null_version(self.bucket, self.key.as_bytes())
     }
 
@@ -186,10 +187,19 @@ impl Key<'_> {
         Ok(record.is_some_and(|record| RenameRecord::decode(&record).is_err()))
     }
 
-    /// Whether the current object can be replaced or deleted although it is locked by a rename. It must not become a noncurrent version,
-    /// whose removal would free its chunks.
-    pub(super) async fn may_replace_locked(&self, open: &OpenBucket) -> Result<bool, Refusal> {
-        Ok(open.settings.versioning != Versioning::Enabled && Box::pin(self.is_rename_damaged()).await?)
+    /// Fails if the current object is being renamed, and so cannot be replaced or deleted. If that rename cannot end, it can: but it must not
+    /// become a noncurrent version, whose removal would free its chunks.
+    pub(super) async fn check_replaceable(
+        &self,
+        open: &OpenBucket,
+        current: Option<&Manifest>,
+    ) -> Result<(), Refusal> {
+        if !current.is_some_and(|current| current.is_being_renamed)
+            || open.settings.versioning != Versioning::Enabled && Box::pin(self.is_rename_damaged()).await?
+        {
+            return Ok(());
+        }
+        Err(Refusal::BeingRenamed)
     }
 
     /// Whether the inline body of a version is there: that of the write `object`, with this order.
@@ -201,250 +211,6 @@ impl Key<'_> {
     async fn read_order(&self, row: &Bytes) -> Result<Option<u64>, Refusal> {
         let record = self.read(row).await?;
         record.map(|record| decoded(decode_number("version order", &record))).transpose()
-    }
-
-    /// Makes `next` the newest version, or deletes the key if it is `None`. The current version becomes noncurrent,
-    /// unless the new one replaces it. Returns the new version or delete marker, if the bucket is versioned.
-    pub(super) async fn replace(
-        &self,
-        change: &mut Change,
-        open: &OpenBucket,
-        current: Option<&Manifest>,
-        next: Option<NewVersion>,
-    ) -> Result<Option<VersionId>, Refusal> {
-        if current.is_some_and(|current| current.is_being_renamed) {
-            if !self.may_replace_locked(open).await? {
-                return Err(Refusal::BeingRenamed);
-            }
-            change.batch.delete(rows::being_renamed(self.bucket, self.key.as_bytes()));
-            change.removes_damage = true;
-        }
-        self.note_for_origin(change, open);
-        let preserved = current.and_then(|current| self.preserve(change, open, current));
-        let current = preserved.as_deref().or(current);
-        let versioning = open.settings.versioning;
-        // The next version replaces the version `null`.
-        let is_null = versioning != Versioning::Enabled;
-        let stamp = match open.settings.sites() {
-            Some(sites) => Some(Box::pin(self.next_stamp(open, sites, current)).await?),
-            None => None,
-        };
-        let (order, written_before) = match current {
-            Some(replaced) if is_null && replaced.is_null => {
-                change.usage(self.bucket).bytes -= replaced.size as i64;
-                let is_kept = replaced.is_being_renamed && matches!(replaced.body, Body::Chunked(_));
-                if replaced.sharing.lending == Lending::Lent && !is_kept {
-                    Box::pin(self.keep_for_loans(change, replaced, preserved.is_some())).await?;
-                } else {
-                    match replaced.is_being_renamed {
-                        true => self.keep_chunks(change, replaced),
-                        false => change.add_garbage_of(replaced),
-                    }
-                    let is_overwritten = next.as_ref().is_some_and(|next| next.manifest.is_to_be_packed());
-                    if !is_overwritten || stamp.is_some() || !replaced.is_to_be_packed() {
-                        self.free_small_body(change, replaced);
-                    }
-                }
-                (replaced.order, replaced.modified_unix_ms)
-            }
-            current => {
-                let behind = |newest: &Manifest| {
-                    let is_migrated = MIGRATED_ORDERS.contains(&newest.order);
-                    (
-                        if is_migrated { MIGRATED_ORDERS.end } else { newest.order + 1 },
-                        newest.modified_unix_ms,
-                    )
-                };
-                let place = match current {
-                    Some(current) => {
-                        self.put_noncurrent(change, current);
-                        Some(behind(current))
-                    }
-                    None if versioning == Versioning::Off => None,
-                    None => self.newest_noncurrent(&BTreeSet::new()).await?.as_ref().map(behind),
-                };
-                if versioning == Versioning::Suspended
-                    && let Some(null) = self.version(VersionId::Null).await?
-                {
-                    self.delete_noncurrent(change, &null.manifest);
-                    self.free(change, &null.manifest, false).await?;
-                }
-                place.unwrap_or_default()
-            }
-        };
-        let order = stamp.unwrap_or(order);
-        let placed = |manifest: Manifest| {
-            let modified_unix_ms =
-                not_before(written_before, manifest.modified_unix_ms).max(open.least_unix_ms);
-            let sharing = Sharing {
-                epoch: open.settings.epoch(),
-                lending: Lending::None,
-                changes: None,
-                ..manifest.sharing
-            };
-            Manifest { order, is_null, modified_unix_ms, sharing, ..manifest }
-        };
-        change.usage(self.bucket).objects += i64::from(next.is_some()) - i64::from(current.is_some());
-        let version = match next {
-            Some(NewVersion { manifest, inline, event }) => {
-                let manifest = placed(manifest);
-                change.add_event(&open.settings, self.bucket, || {
-                    self.event(event, &manifest, manifest.shown_version(versioning))
-                });
-                change.usage(self.bucket).bytes += manifest.size as i64;
-                change.batch.put(self.current_row(), manifest.encode());
-                self.schedule_move(change, &manifest);
-                self.tell_sites(change, open, SiteChangeKind::Written { order, bytes: manifest.size });
-                if manifest.is_to_be_packed() {
-                    change.inline_bytes += inline.as_ref().map_or(0, |body| body.len() + row_bytes(self.key));
-                    let id = || Bytes::copy_from_slice(manifest.object.as_bytes());
-                    change.batch.put(self.body_row(order), inline.unwrap_or_else(id));
-                }
-                manifest.version()
-            }
-            None => {
-                if current.is_some() {
-                    change.batch.delete(self.current_row());
-                }
-                if versioning == Versioning::Off {
-                    if let Some(removed) = current {
-                        let kind = if open.is_by_rule { EventKind::Expired } else { EventKind::Removed };
-                        change.add_event(&open.settings, self.bucket, || self.removed(kind, removed, None));
-                    }
-                    // Also without an object: another site may have written one earlier.
-                    self.note_deleted(change, open, order);
-                    return Ok(None);
-                }
-                let object = match current.filter(|_| open.is_by_rule && stamp.is_some()) {
-                    Some(expired) => self.marker_of_rule(expired, order),
-                    // See `VersionId::is_marker_of_client`.
-                    None if change.is_of_client() => {
-                        ObjectId(uuid::Builder::from_custom_bytes(self.core.env.random_id()).into_uuid())
-                    }
-                    None => ObjectId::from_random(self.core.env.random_id()),
-                };
-                self.tell_sites(change, open, SiteChangeKind::Written { order, bytes: 0 });
-                let marker = placed(Manifest::delete_marker(object, self.core.wall_unix_ms()));
-                self.put_noncurrent(change, &marker);
-                let kind =
-                    if open.is_by_rule { EventKind::ExpiredWithMarker } else { EventKind::DeleteMarker };
-                change.add_event(&open.settings, self.bucket, || {
-                    self.removed(kind, &marker, Some(marker.version()))
-                });
-                marker.version()
-            }
-        };
-        Ok(Some(version).filter(|_| versioning != Versioning::Off))
-    }
-
-    /// Removes versions permanently, each if its condition holds, and returns the results in order. If the newest one
-    /// is removed, the next older one becomes the newest. If there are fewer results than versions, commit this change
-    /// and call again for the rest.
-    pub(super) async fn remove(
-        &self,
-        change: &mut Change,
-        lead: &Lead,
-        open: &OpenBucket,
-        removals: &[(VersionId, &Deletion)],
-    ) -> Result<Vec<Result<Deleted, ObjectError>>, Refusal> {
-        let versioning = open.settings.versioning;
-        let kind = if open.is_by_rule { EventKind::Expired } else { EventKind::Removed };
-        let mut gone = BTreeSet::new();
-        let mut is_current_gone = false;
-        let mut results = Vec::with_capacity(removals.len());
-        for (id, Deletion { condition, bypasses_governance, .. }) in removals {
-            if !results.is_empty() && change.bytes() >= self.core.limits.proposal_bytes {
-                break;
-            }
-            let found = self.version(*id).await?.filter(|found| !gone.contains(&found.manifest.order));
-            let manifest = found.as_ref().map(|found| &found.manifest);
-            let mut checked = check_deletion(condition, manifest).map_err(Refusal::from);
-            if let (Ok(()), Some(manifest)) = (&checked, manifest) {
-                checked =
-                    check_removable(self.core, lead, self.group, &manifest.lock, *bypasses_governance).await;
-            }
-            match checked {
-                Err(Refusal::Object(error)) => {
-                    results.push(Err(error));
-                    continue;
-                }
-                checked => checked?,
-            }
-            // It does not exist, so there is nothing to remove.
-            let Some(FoundVersion { manifest, is_current }) = found else {
-                results.push(Ok(Deleted::default()));
-                continue;
-            };
-            if open.settings.sites().is_some() {
-                Box::pin(self.note_removed(change, open, &manifest)).await?;
-            }
-            gone.insert(manifest.order);
-            is_current_gone |= is_current;
-            if !is_current {
-                self.delete_noncurrent(change, &manifest);
-            }
-            let preserved = is_current.then(|| self.preserve(change, open, &manifest)).flatten();
-            self.free(change, preserved.as_deref().unwrap_or(&manifest), preserved.is_some()).await?;
-            change.add_event(&open.settings, self.bucket, || {
-                self.removed(kind, &manifest, manifest.shown_version(versioning))
-            });
-            results.push(Ok(Deleted { marker: manifest.is_delete_marker().then_some(*id) }));
-        }
-        if gone.is_empty() || (!is_current_gone && self.current().await?.is_some()) {
-            return Ok(results);
-        }
-        let next = match versioning {
-            Versioning::Off => None,
-            _ => self.newest_noncurrent(&gone).await?.filter(|next| !next.is_delete_marker()),
-        };
-        change.usage(self.bucket).objects += i64::from(next.is_some()) - i64::from(is_current_gone);
-        if next.is_some() || is_current_gone {
-            self.note_for_origin(change, open);
-        }
-        match next {
-            Some(mut next) => {
-                self.delete_noncurrent(change, &next);
-                next.sharing.epoch = open.settings.epoch();
-                change.batch.put(self.current_row(), next.encode());
-            }
-            None if is_current_gone => change.batch.delete(self.current_row()),
-            None => {}
-        }
-        Ok(results)
-    }
-
-    /// Removes the current object, which has another key now. Its chunks are kept for the new version, unless that one has a copy.
-    pub(super) async fn remove_renamed(
-        &self,
-        change: &mut Change,
-        open: &OpenBucket,
-        renamed: &Manifest,
-        is_copied: bool,
-    ) -> Result<(), Refusal> {
-        if let Some(sites) = open.settings.sites() {
-            let stamp = Box::pin(self.next_stamp(open, sites, Some(renamed))).await?;
-            self.note_deleted(change, open, stamp);
-        }
-        let preserved = self.preserve(change, open, renamed);
-        let renamed = preserved.as_deref().unwrap_or(renamed);
-        change.batch.delete(self.current_row());
-        change.usage(self.bucket).objects -= 1;
-        change.add_event(&open.settings, self.bucket, || self.removed(EventKind::Removed, renamed, None));
-        if is_copied {
-            return self.free(change, renamed, preserved.is_some()).await;
-        }
-        change.usage(self.bucket).bytes -= renamed.size as i64;
-        self.free_small_body(change, renamed);
-        self.keep_chunks(change, renamed);
-        Ok(())
-    }
-
-    /// Keeps the chunks of a removed object for its new key.
-    fn keep_chunks(&self, change: &mut Change, renamed: &Manifest) {
-        if let Body::Chunked(_) = renamed.body {
-            let kept = Manifest { is_being_renamed: false, headers: Vec::new(), ..renamed.clone() };
-            change.batch.put(self.kept_row(renamed.object), kept.encode());
-        }
     }
 
     /// An event about a version that exists.
@@ -470,12 +236,8 @@ impl Key<'_> {
         }
     }
 
-    fn removed(&self, kind: EventKind, manifest: &Manifest, version: Option<VersionId>) -> EventDetails {
-        let event = self.event(kind, manifest, version);
-        EventDetails { size: 0, etag: String::new(), tagging: None, headers: Vec::new(), ..event }
-    }
-
-    /// Writes a version again after a change that does not affect its identity.
+    /// Writes the record of a version. Outside of a transition, that is only for what snapshots, sites and events need not know: where the body
+    /// is or belongs, whether it is lent or being renamed, and the status of its replication.
     pub(super) fn rewrite(&self, change: &mut Change, version: &FoundVersion) {
         let row = match version.is_current {
             true => self.current_row(),
@@ -485,42 +247,6 @@ impl Key<'_> {
             false => self.noncurrent_row(version.manifest.order),
         };
         change.batch.put(row, version.manifest.encode());
-    }
-
-    /// Adds a noncurrent version.
-    fn put_noncurrent(&self, change: &mut Change, version: &Manifest) {
-        let order = || encode_number(version.order);
-        change.usage(self.bucket).noncurrent_versions += 1;
-        change.batch.put(self.noncurrent_row(version.order), version.encode());
-        for row in rows::orders_of(self.bucket, self.key.as_bytes(), version.object, version.order) {
-            change.batch.put(row, order());
-        }
-        if version.is_null {
-            change.batch.put(self.null_row(), order());
-        }
-    }
-
-    /// Removes the rows that [`Key::put_noncurrent`] adds.
-    fn delete_noncurrent(&self, change: &mut Change, version: &Manifest) {
-        change.usage(self.bucket).noncurrent_versions -= 1;
-        change.batch.delete(self.noncurrent_row(version.order));
-        for row in rows::orders_of(self.bucket, self.key.as_bytes(), version.object, version.order) {
-            change.batch.delete(row);
-        }
-        if version.is_null {
-            change.batch.delete(self.null_row());
-        }
-    }
-
-    /// Adds the body of a removed version to the garbage, unless it is lent. `is_preserved`: this change lends it to snapshots.
-    async fn free(&self, change: &mut Change, version: &Manifest, is_preserved: bool) -> Result<(), Refusal> {
-        change.usage(self.bucket).bytes -= version.size as i64;
-        if version.sharing.lending == Lending::Lent {
-            return Box::pin(self.keep_for_loans(change, version, is_preserved)).await;
-        }
-        change.add_garbage_of(version);
-        self.free_small_body(change, version);
-        Ok(())
     }
 
     /// Removes the row of an inline body, or of one that is to be packed. Of a body in a pack, records that the pack need not keep it
@@ -633,16 +359,6 @@ pub(super) async fn current_objects(keys: &[Key<'_>], lead: &Lead) -> Result<Vec
         first.core.env.yield_if_needed().await;
     }
     Ok(current)
-}
-
-/// The modification time of a new version, if the writing node's clock showed `unix_ms`. It is not earlier than that of
-/// the previous version, which may come from a node whose clock is ahead. Two correct clocks differ by at most twice
-/// the limit; a previous time that is further ahead is wrong, and is ignored.
-fn not_before(written_before: u64, unix_ms: u64) -> u64 {
-    match written_before.saturating_sub(unix_ms) <= 2 * AGREE_MS.unsigned_abs() {
-        true => unix_ms.max(written_before),
-        false => unix_ms,
-    }
 }
 
 /// Fails if clients may not change this version now.

@@ -22,6 +22,7 @@ use super::events::may_wait_for_copy;
 use super::ops::multipart;
 use super::references::Versions;
 use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
+use super::transition::Actor;
 use super::version::{FoundVersion, Key, current_objects};
 use super::{lock, lock_clock};
 use crate::api::{
@@ -388,7 +389,7 @@ impl KeyCheck<'_> {
     async fn open(&self) -> Result<OpenBucket, Refusal> {
         let open = open_bucket(self.key.core, self.lead, self.key.group, self.key.bucket).await?;
         match open.settings.lifecycle == Some(self.id) {
-            true => Ok(open.for_rule()),
+            true => Ok(open),
             false => Err(ObjectError::OperationAborted.into()),
         }
     }
@@ -449,7 +450,8 @@ impl KeyCheck<'_> {
         let Some(current) = current else { return Ok(false) };
         match self.rules.expires(&subject(self.key.key, &current), self.key.core.options.day_ms) {
             Some((at, _)) if at <= self.now => {
-                self.key.replace(change, open, Some(&current), None).await?;
+                let transition = self.key.delete(open, Some(current), Actor::Rule).await?;
+                self.key.apply(change, self.lead, open, transition).await?;
                 return Ok(true);
             }
             Some((at, _)) => note(next, at),
@@ -570,7 +572,7 @@ impl KeyCheck<'_> {
         let removals: Vec<_> = due.iter().map(|id| (*id, &deletion)).collect();
         let mut rest = &removals[..];
         while !rest.is_empty() {
-            let removed = self.key.remove(change, self.lead, open, rest).await?;
+            let removed = self.key.remove(change, self.lead, open, rest, Actor::Rule).await?;
             self.commit(change).await?;
             rest = &rest[removed.len()..];
             let gone = removed.iter().filter(|removed| removed.is_ok()).count();

@@ -1,21 +1,19 @@
 //! Appends to objects.
 //!
 //! What must hold: an append only adds a part to the end of a manifest. The other parts stay where they are, so that readers of the shorter
-//! object are not disturbed. Small parts are joined later ([`joining`]).
+//! object are not disturbed. Small parts are joined later ([`crate::partition::rewrite::joining`]).
 
 use crate::api::{
-    Checksum, ChecksumKind, ETag, ETagKind, EventKind, ObjectError, PutOutcome, SiteChangeKind, Versioning,
-    WriteCondition,
+    Checksum, ChecksumKind, ETag, ETagKind, ObjectError, PutOutcome, Versioning, WriteCondition,
 };
 use crate::core::Core;
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::bucket::{check_encrypted, open_bucket};
 use crate::partition::change::Change;
-use crate::partition::rewrite::joining;
+use crate::partition::transition::{Cause, Transition};
 use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
-use crate::partition::{abandoned_parts, latch, moves, next_check};
-use crate::records::lifecycle_rules::Written;
+use crate::partition::{abandoned_parts, latch, moves};
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PartRecord, Parts, Sharing};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -62,40 +60,14 @@ pub(in crate::partition) async fn append(
     let parts = std::slice::from_ref(&record.part);
     abandoned_parts::check_not_abandoned(core, group, &lead, parts).await?;
     moves::check_new_parts(core, &lead, group, parts).await?;
-    let owner = ChunkOwner { bucket, key: key.key.to_owned(), version: object, upload: None };
-    change.add_parts(parts, || owner.clone());
-    let mut was_to_be_packed = current.is_to_be_packed();
-    let added = record.part.body_len();
-    let mut before = FoundVersion { manifest: current, is_current: true };
-    key.before_change(&mut change, &open, &mut before);
-    if let Some(sites) = open.settings.sites() {
-        key.stamp_anew(&mut change, &open, sites, &mut before.manifest).await?;
-        was_to_be_packed = false;
-        key.tell_sites(
-            &mut change,
-            &open,
-            SiteChangeKind::Written { order: before.manifest.order, bytes: offset + added },
-        );
-    }
-    let mut manifest = longer(before.manifest, record)?;
+    change.add_parts(parts, || ChunkOwner::of_version(bucket, key.key, object));
+    let mut manifest = longer(current.clone(), record)?;
     manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
-    key.update_small_body(&mut change, was_to_be_packed, &manifest);
-    joining::schedule(core, &mut change, &owner, manifest.parts());
-    change.usage(bucket).bytes += added as i64;
-    change.add_event(&open.settings, bucket, || key.event(EventKind::Put, &manifest, None));
-    let longer = FoundVersion { manifest, is_current: true };
-    key.rewrite(&mut change, &longer);
-    key.schedule_move(&mut change, &longer.manifest);
-    next_check::schedule(
-        &mut change.batch,
-        &key,
-        &lead,
-        &open.settings,
-        Written::Object { leaves_older: false },
-    )
-    .await?;
+    let outcome = PutOutcome::of(&manifest);
+    let transition = Transition::change(FoundVersion::current(current), manifest, Cause::Append);
+    key.apply(&mut change, &lead, &open, transition).await?;
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Completed(Box::new(PutOutcome::of(&longer.manifest))))
+    Ok(Reply::Completed(Box::new(outcome)))
 }
 
 /// The manifest with one more part. Its ETag is that of an upload in parts.

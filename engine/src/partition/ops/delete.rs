@@ -6,10 +6,9 @@ use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::bucket::{OpenBucket, open_bucket};
 use crate::partition::change::Change;
-use crate::partition::next_check;
 use crate::partition::scan::{is_damage, next_row};
-use crate::partition::version::{Key, check_condition, check_deletion};
-use crate::records::lifecycle_rules::Written;
+use crate::partition::transition::Actor;
+use crate::partition::version::{Key, check_condition};
 use crate::records::manifest::Manifest;
 use crate::records::rows;
 use crate::times;
@@ -68,6 +67,7 @@ async fn delete_in_pieces(
         return Err(Refusal::NotLeader);
     }
     let open = open_bucket(core, &lead, group, bucket).await?;
+    let actor = if change.is_of_client() { Actor::Client } else { Actor::Replication };
     let mut results = vec![Ok(Deleted::default()); deletions.len()];
     for (key, places) in of_key {
         let key = Key { core, group, view: &lead.view, bucket, key };
@@ -82,8 +82,7 @@ async fn delete_in_pieces(
                 change.commit(core, group, lead.term).await?;
                 has_begun.set(true);
             }
-            let piece = key.remove(&mut change, &lead, &open, &removals[removed..]).await?;
-            next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
+            let piece = key.remove(&mut change, &lead, &open, &removals[removed..], actor).await?;
             for result in piece {
                 results[named[removed]] = result;
                 removed += 1;
@@ -96,7 +95,8 @@ async fn delete_in_pieces(
                 change.commit(core, group, lead.term).await?;
                 has_begun.set(true);
             }
-            results[at] = delete_current(key, &mut change, &lead, &open, &deletions[at].condition).await?;
+            results[at] =
+                delete_current(key, &mut change, &lead, &open, &deletions[at].condition, actor).await?;
         }
         // The garbage of many keys may exceed the size of a log entry.
         if change.bytes() >= core.limits.proposal_bytes {
@@ -119,6 +119,7 @@ async fn delete_current(
     lead: &Lead,
     open: &OpenBucket,
     condition: &WriteCondition,
+    actor: Actor,
 ) -> Result<Result<Deleted, ObjectError>, Refusal> {
     let may_be_damaged =
         open.settings.versioning == Versioning::Off && matches!(condition, WriteCondition::Always);
@@ -138,19 +139,18 @@ async fn delete_current(
         }
         current => current?,
     };
-    let is_locked = current.as_ref().is_some_and(|current| current.is_being_renamed);
-    let check =
-        if is_locked && key.may_replace_locked(open).await? { check_condition } else { check_deletion };
-    if let Err(error) = check(condition, current.as_ref()) {
+    if let Err(error) = check_condition(condition, current.as_ref()) {
         return Ok(Err(error));
     }
     match key.check_newest(condition, current.as_ref()).await {
         Err(Refusal::Object(error)) => return Ok(Err(error)),
         checked => checked?,
     }
-    let marker = key.replace(change, open, current.as_ref(), None).await?;
-    if marker.is_some() {
-        next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::DeleteMarker).await?;
-    }
-    Ok(Ok(Deleted { marker }))
+    let transition = match key.delete(open, current, actor).await {
+        // That is the result for this key: the others need not wait for it.
+        Err(Refusal::BeingRenamed) => return Ok(Err(ObjectError::SlowDown)),
+        transition => transition?,
+    };
+    let marker = key.apply(change, lead, open, transition).await?;
+    Ok(Ok(Deleted { marker: marker.map(|marker| marker.version()) }))
 }

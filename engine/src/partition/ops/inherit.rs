@@ -6,16 +6,17 @@
 //! - The layers below never change, and the copy looks like what readers have seen there, also to conditions. So inheriting shows to nobody.
 
 use super::take_over::take_over;
-use crate::api::{EventKind, Layer, ObjectError, ObjectLock, REPLICATION_TO, Versioning, WriteCondition};
+use crate::api::{Layer, ObjectError, ObjectLock, REPLICATION_TO, Versioning, WriteCondition};
 use crate::core::Core;
 use crate::net::message::{PartitionOp, Refusal, Reply};
 use crate::partition::borrowing::{self, WithBody};
 use crate::partition::bucket::{open_bucket, state_of};
 use crate::partition::change::Change;
 use crate::partition::scan::is_damage;
-use crate::partition::version::{Key, NewVersion};
+use crate::partition::transition::{Cause, NewVersion, Transition};
+use crate::partition::version::Key;
 use crate::partition::{abandoned_parts, latch};
-use crate::records::manifest::{ChunkOwner, Manifest, encode_number};
+use crate::records::manifest::{ChunkOwner, Lending, Manifest, encode_number};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use futures::{StreamExt, stream};
@@ -157,7 +158,7 @@ async fn inherit(
     };
 
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
-    let open = open_bucket(core, &lead, group, bucket).await?.for_inherited();
+    let open = open_bucket(core, &lead, group, bucket).await?;
     if own.is_covered(u64::MAX).await? {
         return Ok(());
     }
@@ -168,8 +169,8 @@ async fn inherit(
     if let Some(manifest) = copy.filter(|_| !has_own) {
         abandoned_parts::check_not_abandoned(core, group, &lead, manifest.parts()).await?;
         change.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
-        let inherited = NewVersion { manifest, inline: None, event: EventKind::Copy };
-        own.replace(&mut change, &open, None, Some(inherited)).await?;
+        let transition = Transition::add(vec![NewVersion { manifest, inline: None }], true, Cause::CopyUp);
+        own.apply(&mut change, &lead, &open, transition).await?;
     }
     change.commit(core, group, lead.term).await
 }
@@ -185,6 +186,8 @@ async fn copy_of(
     let borrower = ChunkOwner::of_version(fork, key, inherited_id(fork, source.object));
     Ok(borrowing::borrow_all(core, (lender, source), &borrower).await?.map(|copy| {
         let mut manifest = as_inherited(copy, borrower.version);
+        manifest.sharing.lending = Lending::None;
+        manifest.sharing.changes = None;
         manifest.sharing.sealed_for = manifest.encryption.as_ref().map(|_| (sealed.bucket, sealed.version));
         manifest
     }))

@@ -5,10 +5,10 @@ use crate::core::Core;
 use crate::net::message::{Answer, Reply};
 use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
+use crate::partition::latch;
 use crate::partition::lock_clock::put_clock;
-use crate::partition::version::{Attribute, Key, deleted};
-use crate::partition::{latch, next_check};
-use crate::records::lifecycle_rules::Written;
+use crate::partition::transition::{Attribute, Cause, Transition};
+use crate::partition::version::{Key, deleted};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId};
 use std::rc::Rc;
@@ -29,14 +29,14 @@ pub(in crate::partition) async fn set_lock(
         return Err(ObjectError::NoObjectLock.into());
     }
     let key = Key { core, group, view: &lead.view, bucket, key };
-    let mut found = key.version_or_current(version).await?;
+    let found = key.version_or_current(version).await?;
     if found.manifest.is_delete_marker() {
         return Err(deleted(&found.manifest).into());
     }
     let mut change = Change::default();
     let now = put_clock(&mut change.batch, core, &lead, group).await?.min(core.wall_unix_ms());
-    key.before_change(&mut change, &open, &mut found);
-    let (was, lock) = (found.manifest.lock, &mut found.manifest.lock);
+    let mut manifest = found.manifest.clone();
+    let lock = &mut manifest.lock;
     let attribute = match wanted {
         LockChange::LegalHold(is_held) => {
             lock.legal_hold = Some(is_held);
@@ -50,9 +50,7 @@ pub(in crate::partition) async fn set_lock(
             Attribute::Retention
         }
     };
-    key.note_changed(&mut change, &open, (was, &mut found.manifest), attribute);
-    key.rewrite(&mut change, &found);
-    next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
+    key.apply(&mut change, &lead, &open, Transition::change(found, manifest, Cause::Edit(attribute))).await?;
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Done)
 }

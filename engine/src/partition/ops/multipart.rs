@@ -7,7 +7,7 @@
 use crate::api::{
     ACL, Checksum, ChecksumAlgorithm, ChecksumKind, CompletePart, ETag, ETagKind, EventKind,
     ListUploadsRequest, ObjectError, ObjectLock, PartInfo, PartsPage, PutOutcome, STORAGE_CLASS, UploadInfo,
-    UploadsPage, VersionId, Versioning,
+    UploadsPage, VersionId,
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
@@ -19,10 +19,10 @@ use crate::partition::lock::lock_new;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::lost_bodies::is_part_lost;
 use crate::partition::references::stored_parts;
-use crate::partition::rewrite::deduplication;
 use crate::partition::scan::{decoded, forget, next_row, read_record, read_row};
+use crate::partition::transition::{Cause, NewVersion};
 use crate::partition::upload_clock::upload_clock_ms;
-use crate::partition::version::{Key, NewVersion, check_condition};
+use crate::partition::version::{Key, check_condition};
 use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
@@ -204,13 +204,12 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
     if manifest.own_parts().any(|part| core.map.is_too_narrow(part)) {
         change.batch.put(rows::to_join(object), owner().encode());
     }
-    deduplication::schedule(core, &mut change, &open.settings, &manifest, owner);
     let mut outcome = PutOutcome::of(&manifest);
     let mut answered = answered(&manifest);
-    let next = Some(NewVersion { manifest, inline: None, event: EventKind::Complete });
-    outcome.version = versions.replace(&mut change, &open, current.as_ref(), next).await?;
-    let written = Written::Object { leaves_older: open.settings.versioning != Versioning::Off };
-    next_check::schedule(&mut change.batch, &versions, &lead, &open.settings, written).await?;
+    let new = NewVersion { manifest, inline: None };
+    let transition = versions.write(&open, current, new, Cause::Write(EventKind::Complete)).await?;
+    let written = versions.apply(&mut change, &lead, &open, transition).await?;
+    outcome.version = written.and_then(|written| written.shown_version(open.settings.versioning));
     if let Some(VersionId::Id { order, .. }) = outcome.version {
         (answered.order, answered.is_null) = (order, false);
     }

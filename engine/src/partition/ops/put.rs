@@ -1,25 +1,26 @@
 //! Writes a new version of an object: checks its condition against the current one, and replaces that in one batch.
 
-use crate::api::{EventKind, ObjectError, PutOutcome, Versioning, WriteCondition};
+use crate::api::{EventKind, ObjectError, PutOutcome, WriteCondition};
 use crate::core::Core;
 use crate::net::message::{Answer, Reply};
 use crate::partition::bucket::{check_encrypted, open_bucket};
 use crate::partition::change::Change;
-use crate::partition::rewrite::deduplication;
-use crate::partition::version::{Key, NewVersion, check_condition};
-use crate::partition::{abandoned_parts, latch, lock, moves, next_check};
-use crate::records::lifecycle_rules::Written;
+use crate::partition::transition::{Cause, NewVersion};
+use crate::partition::version::{Key, check_condition};
+use crate::partition::{abandoned_parts, latch, lock, moves};
 use crate::records::manifest::ChunkOwner;
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId};
 use std::rc::Rc;
 
+#[expect(clippy::too_many_arguments, reason = "the fields of one operation")]
 pub(in crate::partition) async fn put(
     core: &Rc<Core>,
     group: GroupId,
     bucket: BucketId,
     key: &str,
-    NewVersion { mut manifest, inline, event }: NewVersion,
+    NewVersion { mut manifest, inline }: NewVersion,
+    event: EventKind,
     condition: &WriteCondition,
     mut change: Change,
 ) -> Answer {
@@ -55,19 +56,16 @@ pub(in crate::partition) async fn put(
     }
     versions.check_newest(condition, current.as_ref()).await?;
     lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
-    let owner = || ChunkOwner { bucket, key: key.to_owned(), version: manifest.object, upload: None };
-    change.add_parts(manifest.parts(), owner);
-    deduplication::schedule(core, &mut change, &open.settings, &manifest, owner);
+    change.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
     let said_unix_ms = manifest.modified_unix_ms;
-    let next = Some(NewVersion { manifest, inline, event });
-    let version = versions.replace(&mut change, &open, current.as_ref(), next).await?;
-    let written = Written::Object { leaves_older: versioning != Versioning::Off };
-    next_check::schedule(&mut change.batch, &versions, &lead, &open.settings, written).await?;
+    let transition =
+        versions.write(&open, current, NewVersion { manifest, inline }, Cause::Write(event)).await?;
+    let stored = versions.apply(&mut change, &lead, &open, transition).await?;
     change.commit(core, group, lead.term).await?;
+    let version = stored.as_ref().and_then(|stored| stored.shown_version(versioning));
     // Clients are told the time of a copy.
     if event == EventKind::Copy
-        && let Ok(Some(stored)) = versions.current().await
-        && stored.modified_unix_ms != said_unix_ms
+        && let Some(stored) = stored.filter(|stored| stored.modified_unix_ms != said_unix_ms)
     {
         return Ok(Reply::Completed(Box::new(PutOutcome { version, ..PutOutcome::of(&stored) })));
     }

@@ -24,9 +24,9 @@ use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::scan::{is_damage, next_row, read_record, read_rows};
-use crate::partition::version::{FoundVersion, Key, NewVersion, check_condition, check_not_being_renamed};
-use crate::partition::{abandoned_parts, latch, moves, next_check, references};
-use crate::records::lifecycle_rules::Written;
+use crate::partition::transition::{Cause, NewVersion, Transition};
+use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
+use crate::partition::{abandoned_parts, latch, moves, references};
 use crate::records::manifest::{Body, ChunkOwner, Lending, Manifest, RenameRecord};
 use crate::records::rows::{self, RowKind};
 use crate::times;
@@ -119,18 +119,14 @@ pub(in crate::partition) async fn put(
     change.add_parts(new.manifest.parts(), owner);
     // Unless the key gets a later second, caches would keep the former content, and rules would remove it early. So this counts as a write.
     let own_unix_s = new.manifest.modified_unix_ms / 1000;
-    let open = if current.as_ref().is_some_and(|current| current.modified_unix_ms / 1000 >= own_unix_s) {
-        new.manifest.modified_unix_ms = core.wall_unix_ms();
-        open
-    } else {
-        open.for_renamed()
-    };
-    key.replace(&mut change, &open, current.as_ref(), Some(new)).await?;
+    if current.as_ref().is_some_and(|current| current.modified_unix_ms / 1000 >= own_unix_s) {
+        new.manifest.modified_unix_ms = core.wall_unix_ms().max(open.least_unix_ms);
+    }
+    let transition = key.write(&open, current, new, Cause::RenameTo).await?;
+    key.apply(&mut change, &lead, &open, transition).await?;
     let row = rows::renamed(rename.id, bucket, rename.to.as_bytes());
     change.batch.put(rows::renamed_at(core.wall_unix_ms(), &row), Bytes::new());
     change.batch.put(row, RenameRecord { requester: None, ..rename.clone() }.encode());
-    // Soon, because it may be old already.
-    next_check::schedule(&mut change.batch, &key, &lead, &open.settings, Written::Versions).await?;
     change.commit(core, group, lead.term).await?;
     Ok(Reply::Done)
 }
@@ -181,10 +177,12 @@ pub(in crate::partition) async fn end(
     let open = open_bucket(core, &lead, group, bucket).await?;
     let mut change = Change::requested_by(begun.requester);
     change.adds_all_events = true;
-    change.batch.delete(row.clone());
     match &done {
-        Some(done) => key.remove_renamed(&mut change, &open, &locked, done.is_copied).await?,
+        Some(done) => {
+            key.apply(&mut change, &lead, &open, Transition::rename_from(locked, done.is_copied)).await?;
+        }
         None => {
+            change.batch.delete(row.clone());
             let manifest = Manifest { is_being_renamed: false, ..locked };
             key.rewrite(&mut change, &FoundVersion { manifest, is_current: true });
         }

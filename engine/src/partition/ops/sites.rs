@@ -4,11 +4,12 @@ mod gather;
 mod merge;
 mod read;
 
-use crate::api::{EventKind, Requester};
+use crate::api::Requester;
 use crate::core::Core;
 use crate::net::message::{Answer, ReadFrom, SiteOp};
 use crate::partition::change::Change;
-use crate::partition::version::{Key, NewVersion};
+use crate::partition::transition::NewVersion;
+use crate::partition::version::Key;
 use buckets_ring::id::{BucketId, GroupId};
 use std::rc::Rc;
 
@@ -61,12 +62,8 @@ pub(in crate::partition) async fn serve(
         SiteOp::Merge { key, from, manifest, inline, parts } => {
             core.check_space(group)?;
             let lead = core.lead(group)?;
-            let event = match manifest.is_delete_marker() {
-                true => EventKind::DeleteMarker,
-                false => EventKind::Put,
-            };
             let key = Key { core, group, view: &lead.view, bucket, key: &key };
-            let new = NewVersion { manifest: *manifest, inline, event };
+            let new = NewVersion { manifest: *manifest, inline };
             merge::version(key, &lead, from, new, parts.as_deref(), of_site()).await
         }
         SiteOp::MergeRemoval { key, from, removed } => {

@@ -19,9 +19,9 @@ use crate::partition::borrowing::new_loan;
 use crate::partition::bucket::{open_bucket, state_of};
 use crate::partition::change::Change;
 use crate::partition::classes::{Place, lender_beside};
+use crate::partition::transition::{Cause, NewVersion, Transition};
 use crate::partition::version::Key;
-use crate::partition::{latch, lock_clock, next_check};
-use crate::records::lifecycle_rules::Written;
+use crate::partition::{latch, lock_clock};
 use crate::records::manifest::{Body, ChunkOwner, Extent, Manifest, RemoteForm, encode_number};
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
 use crate::records::rows;
@@ -248,10 +248,13 @@ async fn add(
     let has_own = own.current().await?.is_some()
         || newest.as_ref().is_some_and(|newest| !MIGRATED_ORDERS.contains(&newest.order));
     let first = if open.settings.versioning == Versioning::Off { 0 } else { MIGRATED_ORDERS.start };
-    let (mut order, count) = (newest.map_or(first, |newest| newest.order + 1), versions.len());
-    for (at, Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record }) in
-        versions.into_iter().enumerate().filter(|_| !has_own)
+    let mut order = newest.map_or(first, |newest| newest.order + 1);
+    let mut added = Vec::with_capacity(versions.len());
+    let mut has_newest = false;
+    for Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record } in
+        versions.into_iter().filter(|_| !has_own)
     {
+        has_newest = false;
         if own.indexed_version(usual).await?.is_some() || own.indexed_version(of_migration).await?.is_some() {
             continue;
         }
@@ -278,17 +281,14 @@ async fn add(
         if manifest.lock.retention.is_some() {
             lock_clock::put_clock(&mut change.batch, core, lead, group).await?;
         }
-        (manifest.order, manifest.sharing.epoch, order) = (order, open.settings.epoch(), order + 1);
-        own.add_migrated(
-            &mut change,
-            &manifest,
-            inline,
-            is_last && at + 1 == count && !manifest.is_delete_marker(),
-        );
+        manifest.order = order;
+        order += 1;
+        added.push(NewVersion { manifest, inline });
+        has_newest = is_last;
     }
+    own.apply(&mut change, lead, &open, Transition::add(added, has_newest, Cause::Migration)).await?;
     if is_last {
         change.batch.put(rows::covered(bucket, key.as_bytes()), encode_number(0));
-        next_check::schedule(&mut change.batch, &own, lead, &open.settings, Written::Versions).await?;
     }
     if !change.batch.is_empty() {
         change.commit(core, group, lead.term).await?;

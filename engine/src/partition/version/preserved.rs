@@ -1,74 +1,15 @@
-//! What snapshots see of a key, and whether a fork shows the object of its source.
-//!
-//! What must hold:
-//! - A current version that a snapshot sees gets a row `O` in the batch that replaces, removes or changes it. The row has its metadata,
-//!   and a loan keeps its body.
-//! - The epochs in which the rows `O` of a key and its current version were current do not overlap. So a snapshot sees one of them at most.
+//! Reads what snapshots see of a key, and whether a fork shows the object of its source. `transition/snapshots.rs` says what must hold.
 
-use super::{FoundVersion, Key};
+use super::Key;
 use crate::net::message::Refusal;
-use crate::partition::bucket::OpenBucket;
 use crate::partition::change::Change;
 use crate::partition::scan::{decoded, next_row};
-use crate::records::manifest::{Body, FormerPart, Lending, Loan, Manifest, decode_number};
+use crate::records::manifest::{Loan, Manifest, decode_number};
 use crate::records::rows;
 use bytes::Bytes;
 use std::ops::Bound;
 
 impl Key<'_> {
-    /// Preserves the current version if a snapshot sees it. Then it returns the version as it is from now on.
-    pub(super) fn preserve(
-        &self,
-        change: &mut Change,
-        open: &OpenBucket,
-        current: &Manifest,
-    ) -> Option<Box<Manifest>> {
-        let sharing = open.settings.sharing.as_deref()?;
-        // A delete marker stands for a damaged record here.
-        if current.is_delete_marker() || !sharing.sees(current.sharing.epoch, sharing.epoch) {
-            return None;
-        }
-        let (key, until) = (self.key.as_bytes(), sharing.epoch);
-        let mut seen = Manifest {
-            is_being_renamed: false,
-            part_checksums: Vec::new(),
-            body: Body::Inline,
-            former_part: FormerPart::default(),
-            ..current.clone()
-        };
-        seen.sharing.lending = Lending::None;
-        change.batch.put(rows::preserved(self.bucket, key, until), seen.encode());
-        change.add_sums(rows::preserved_sums(self.bucket, until), [1, current.size as i64]);
-        let mut next = Box::new(current.clone());
-        next.sharing.epoch = until;
-        if current.size > 0 {
-            let loan = Loan { range: 0..current.size, borrower: None };
-            change.batch.put(
-                rows::loan(self.bucket, key, current.object, Loan::id_of_snapshots(until)),
-                loan.encode(),
-            );
-            next.sharing.lending = Lending::Lent;
-        }
-        Some(next)
-    }
-
-    /// Call this before the metadata or the length of a version changes.
-    pub(in crate::partition) fn before_change(
-        &self,
-        change: &mut Change,
-        open: &OpenBucket,
-        version: &mut FoundVersion,
-    ) {
-        if version.is_current {
-            self.note_for_origin(change, open);
-        }
-        if version.is_current
-            && let Some(next) = self.preserve(change, open, &version.manifest)
-        {
-            version.manifest = *next;
-        }
-    }
-
     /// Removes a row `O`, and its loan.
     pub(in crate::partition) async fn forget_preserved(
         &self,

@@ -1,19 +1,15 @@
-//! Records of bodies in remote stores, and versions that come from the server that a bucket is migrated from.
+//! Records of bodies in remote stores.
 //!
 //! What must hold:
 //! - The sums of a remote store count each of its records and rows `E` in the batch that adds or removes it. So it holds nothing if they are 0.
 //! - The batch that removes the record of a body in a tier adds the row `E` by which its pieces are deleted.
-//! - Each change of the current object of a key adds a row `F` in its batch, while that bucket is mirrored.
 
 use super::Key;
-use crate::api::{RemoteId, Versioning};
-use crate::partition::bucket::OpenBucket;
-use crate::partition::change::{Change, row_bytes};
+use crate::api::RemoteId;
+use crate::partition::change::Change;
 use crate::partition::classes;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, RemoteBody, encode_number};
 use crate::records::rows::{self, Queued, RowKind};
-use buckets_ring::id::ObjectId;
-use bytes::Bytes;
 
 /// The borrowers of a sparse pack are asked to leave it after this part of a day: often the rest is deleted soon, too.
 const SPARSE_AFTER_DAY_PARTS: u64 = 24;
@@ -47,46 +43,6 @@ impl Key<'_> {
             let due = self.core.wall_unix_ms() + self.core.options.day_ms / SPARSE_AFTER_DAY_PARTS;
             classes::enqueue(change, &owner, RemoteId::of_bucket(self.bucket), due);
         }
-    }
-
-    /// Call this in each change of the current object.
-    pub(in crate::partition) fn note_for_origin(&self, change: &mut Change, open: &OpenBucket) {
-        let Some(origin) = open.settings.origin() else { return };
-        // Such a write may not have taken over the key first.
-        if !origin.has_all_keys && open.settings.versioning == Versioning::Off {
-            change.batch.put(rows::covered(self.bucket, self.key.as_bytes()), encode_number(0));
-        }
-        if origin.mirrors {
-            let row = rows::to_mirror(
-                self.bucket,
-                self.key.as_bytes(),
-                ObjectId::from_random(self.core.env.random_id()),
-            );
-            change.batch.put(row, encode_number(origin.remote.0));
-            change.add_sums(rows::mirror_sums(origin.remote), [1, 0]);
-        }
-    }
-
-    /// Adds a version as the former server has it. Nobody is told. `inline`: as in [`super::NewVersion`].
-    pub(in crate::partition) fn add_migrated(
-        &self,
-        change: &mut Change,
-        version: &Manifest,
-        inline: Option<Bytes>,
-        is_current: bool,
-    ) {
-        change.usage(self.bucket).bytes += version.size as i64;
-        if is_current {
-            change.usage(self.bucket).objects += 1;
-            change.batch.put(self.current_row(), version.encode());
-        } else {
-            self.put_noncurrent(change, version);
-        }
-        if let Some(inline) = inline {
-            change.inline_bytes += inline.len() + row_bytes(self.key);
-            change.batch.put(self.body_row(version.order), inline);
-        }
-        self.schedule_move(change, version);
     }
 
     /// See [`classes::schedule`].

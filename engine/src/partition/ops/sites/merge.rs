@@ -7,8 +7,8 @@
 
 use super::gather;
 use crate::api::{
-    ACL, Deletion, EventKind, NULL_REMOVAL, ObjectError, ObjectLock, RemovedVersion, SiteChangeKind, TAGGING,
-    VersionId, Versioning,
+    ACL, ChangeStamps, Deletion, NULL_REMOVAL, ObjectError, ObjectLock, RemovedVersion, SiteChangeKind,
+    TAGGING, VersionId, Versioning,
 };
 use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
@@ -18,10 +18,9 @@ use crate::partition::lock::check_removable;
 use crate::partition::lock_clock::put_clock;
 use crate::partition::ops::lock_change::may_change;
 use crate::partition::ops::multipart;
-use crate::partition::rewrite::deduplication;
-use crate::partition::version::{FoundVersion, Key, NewVersion, check_not_being_renamed};
-use crate::partition::{abandoned_parts, latch, moves, next_check};
-use crate::records::lifecycle_rules::Written;
+use crate::partition::transition::{Actor, Cause, NewVersion, Transition};
+use crate::partition::version::{Key, check_not_being_renamed};
+use crate::partition::{abandoned_parts, latch, moves};
 use crate::records::manifest::{BodyPart, ChunkOwner, Manifest};
 use crate::records::rows;
 use buckets_ring::id::UploadId;
@@ -30,16 +29,15 @@ fn not_yet(what: &str) -> Refusal {
     ObjectError::Unavailable(format!("the bucket does not have {what} here yet")).into()
 }
 
-async fn open_for(key: Key<'_>, lead: &Lead, from: u8) -> Result<OpenBucket, Refusal> {
+async fn open_for(key: Key<'_>, lead: &Lead) -> Result<OpenBucket, Refusal> {
     let open = open_bucket(key.core, lead, key.group, key.bucket).await?;
-    if open.settings.sites().is_none() { Err(not_yet("its sites")) } else { Ok(open.for_site(from)) }
+    if open.settings.sites().is_none() { Err(not_yet("its sites")) } else { Ok(open) }
 }
 
-async fn commit(key: Key<'_>, lead: &Lead, open: &OpenBucket, change: &mut Change) -> Result<(), Refusal> {
+async fn commit(key: Key<'_>, lead: &Lead, change: &mut Change) -> Result<(), Refusal> {
     if change.batch.is_empty() && !change.tells_sites() {
         return key.core.confirm_leader(key.group, lead.term).await;
     }
-    next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::Versions).await?;
     change.commit(key.core, key.group, lead.term).await
 }
 
@@ -48,7 +46,7 @@ pub(super) async fn version(
     key: Key<'_>,
     lead: &Lead,
     from: u8,
-    NewVersion { mut manifest, inline, event }: NewVersion,
+    NewVersion { mut manifest, inline }: NewVersion,
     parts: Option<&[u64]>,
     mut change: Change,
 ) -> Answer {
@@ -59,14 +57,13 @@ pub(super) async fn version(
         None => None,
     };
     let _latch = latch(core, group, rows::object(bucket, key.key.as_bytes())).await?;
-    let open = open_for(key, lead, from).await?;
+    let open = open_for(key, lead).await?;
     if open.settings.versioning == Versioning::Off && (!manifest.is_null || manifest.is_delete_marker()) {
         return Err(not_yet("versioning"));
     }
     if open.settings.lock.is_none() && manifest.lock != ObjectLock::default() {
         return Err(not_yet("object lock"));
     }
-    manifest.sharing.epoch = open.settings.epoch();
     let null = if manifest.is_null { key.version(VersionId::Null).await? } else { None };
     let removed = key.removal(if manifest.is_null { NULL_REMOVAL } else { manifest.order }).await?;
     let own = key.at_order(manifest.order).await?;
@@ -81,10 +78,12 @@ pub(super) async fn version(
         let chunks = |manifest: &Manifest| manifest.parts().first().map(BodyPart::id);
         let has_other_chunks = chunks(&manifest)
             .is_some_and(|new| own.as_ref().is_none_or(|own| chunks(&own.manifest) != Some(new)));
-        if let Some(own) = own {
-            update(key, lead, &open, own, &manifest, &mut change).await?;
+        if let Some(own) = own
+            && let Some(merged) = merged(key, lead, &own.manifest, &manifest, &mut change).await?
+        {
+            key.apply(&mut change, lead, &open, Transition::change(own, merged, Cause::Merge(from))).await?;
         }
-        commit(key, lead, &open, &mut change).await?;
+        commit(key, lead, &mut change).await?;
         if let Some(upload) = upload
             && gather::record(key, upload).await?.is_some()
         {
@@ -133,62 +132,48 @@ pub(super) async fn version(
     if manifest.lock.retention.is_some() {
         put_clock(&mut change.batch, core, lead, group).await?;
     }
-    deduplication::schedule(core, &mut change, &open.settings, &manifest, || owner.clone());
-    key.insert(&mut change, &open, (&manifest, inline), null).await?;
-    change.add_event(&open.settings, bucket, || {
-        key.event(event, &manifest, manifest.shown_version(open.settings.versioning))
-    });
-    commit(key, lead, &open, &mut change).await.map(|()| Reply::Done)
+    let transition = key.insert(&open, NewVersion { manifest, inline }, null, Cause::Merge(from)).await?;
+    key.apply(&mut change, lead, &open, transition).await?;
+    commit(key, lead, &mut change).await.map(|()| Reply::Done)
 }
 
-/// Takes over the later changes of a version that both sites have.
-async fn update(
+/// A version that both sites have, with the later changes of the other one. `None` if there are none.
+async fn merged(
     key: Key<'_>,
     lead: &Lead,
-    open: &OpenBucket,
-    mut own: FoundVersion,
+    own: &Manifest,
     other: &Manifest,
     change: &mut Change,
-) -> Result<(), Refusal> {
-    let are_markers = own.manifest.is_delete_marker() && other.is_delete_marker();
+) -> Result<Option<Manifest>, Refusal> {
+    let are_markers = own.is_delete_marker() && other.is_delete_marker();
     let identity =
         |of: &Manifest| (of.is_delete_marker(), of.version(), of.modified_unix_ms, of.etag, of.size);
-    let is_same = identity(&own.manifest) == identity(other);
-    if own.manifest.is_null != other.is_null || !(are_markers || is_same) {
+    if own.is_null != other.is_null || !(are_markers || identity(own) == identity(other)) {
         return Err(
             ObjectError::Unsupported("the key has another version with the same number here".into()).into()
         );
     }
+    // The lifecycle rules of both sites have written one.
     if are_markers {
         let rank = |marker: &Manifest| (marker.modified_unix_ms, marker.digest_for_sites());
-        if rank(other) > rank(&own.manifest) {
-            key.replace_marker(change, &own.manifest, other);
-        }
-        return Ok(());
+        return Ok((rank(other) > rank(own)).then(|| other.clone()));
     }
-    let (mine, theirs) = (own.manifest.sharing.stamps(), other.sharing.stamps());
-    let mut merged = mine;
-    (merged.tags, merged.acl, merged.lock) =
-        (mine.tags.max(theirs.tags), mine.acl.max(theirs.acl), mine.lock.with(&theirs.lock));
+    let mine = own.sharing.stamps();
+    let theirs = other.sharing.stamps();
+    let merged = ChangeStamps {
+        tags: mine.tags.max(theirs.tags),
+        acl: mine.acl.max(theirs.acl),
+        lock: mine.lock.with(&theirs.lock),
+    };
     if merged == mine {
-        return Ok(());
+        return Ok(None);
     }
-    check_not_being_renamed(&own.manifest)?;
-    key.before_change(change, open, &mut own);
-    let version = &mut own.manifest;
-    for (name, is_later, event) in [
-        (TAGGING, merged.tags != mine.tags, EventKind::Tagged),
-        (ACL, merged.acl != mine.acl, EventKind::Acl),
-    ] {
+    check_not_being_renamed(own)?;
+    let mut version = own.clone();
+    for (name, is_later) in [(TAGGING, merged.tags != mine.tags), (ACL, merged.acl != mine.acl)] {
         if is_later {
-            let value = other.headers.iter().find(|(known, _)| known == name).cloned();
-            let event =
-                if value.is_none() && event == EventKind::Tagged { EventKind::Untagged } else { event };
             version.headers.retain(|(known, _)| known != name);
-            version.headers.extend(value);
-            change.add_event(&open.settings, key.bucket, || {
-                key.event(event, version, version.shown_version(open.settings.versioning))
-            });
+            version.headers.extend(other.headers.iter().find(|(known, _)| known == name).cloned());
         }
     }
     if merged.lock.retention != mine.lock.retention {
@@ -202,9 +187,7 @@ async fn update(
         version.lock.legal_hold = other.lock.legal_hold;
     }
     version.sharing.changes = Some(Box::new(merged));
-    key.tell_sites(change, open, SiteChangeKind::Changed(version.order));
-    key.rewrite(change, &own);
-    Ok(())
+    Ok(Some(version))
 }
 
 /// Serves [`crate::net::message::SiteOp::MergeRemoval`].
@@ -216,7 +199,7 @@ pub(super) async fn removal(
     mut change: Change,
 ) -> Answer {
     let _latch = latch(key.core, key.group, rows::object(key.bucket, key.key.as_bytes())).await?;
-    let open = open_for(key, lead, from).await?;
+    let open = open_for(key, lead).await?;
     let known = key.removal(removed.place()).await?;
     let removed = known.map_or(removed, |known| known.with(removed));
     let own = match removed.is_null {
@@ -226,7 +209,7 @@ pub(super) async fn removal(
     if let Some(mut own) = own {
         let stamps = own.manifest.sharing.stamps().lock;
         if !removed.covers(own.manifest.order, &stamps) {
-            return commit(key, lead, &open, &mut change).await.map(|()| Reply::Done);
+            return commit(key, lead, &mut change).await.map(|()| Reply::Done);
         }
         // The end of the legal hold has not arrived. It is not sent any more.
         if own.manifest.lock.legal_hold == Some(true)
@@ -239,12 +222,13 @@ pub(super) async fn removal(
         }
         let deletion =
             Deletion { bypasses_governance: own.manifest.order == removed.order, ..Deletion::default() };
-        for result in key.remove(&mut change, lead, &open, &[(own.manifest.version(), &deletion)]).await? {
+        let removals = [(own.manifest.version(), &deletion)];
+        for result in key.remove(&mut change, lead, &open, &removals, Actor::Site(from)).await? {
             result?;
         }
     }
     if known != Some(removed) || !change.batch.is_empty() {
         key.put_removal(&mut change, &removed);
     }
-    commit(key, lead, &open, &mut change).await.map(|()| Reply::Done)
+    commit(key, lead, &mut change).await.map(|()| Reply::Done)
 }

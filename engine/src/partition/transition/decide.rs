@@ -1,0 +1,274 @@
+//! Decides which versions a key has after a write, a deletion or a removal. This is the versioning of S3, and knows no other feature.
+
+use super::{Actor, Cause, Step, Transition};
+use crate::api::{Deleted, Deletion, MIGRATED_ORDERS, ObjectError, VersionId, Versioning};
+use crate::core::groups::Lead;
+use crate::health::wrong_clocks::AGREE_MS;
+use crate::net::message::Refusal;
+use crate::partition::bucket::OpenBucket;
+use crate::partition::change::Change;
+use crate::partition::lock::check_removable;
+use crate::partition::version::{FoundVersion, Key, check_deletion, check_not_being_renamed};
+use crate::records::manifest::{Lending, Manifest};
+use buckets_ring::id::ObjectId;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+
+/// A version that the key does not have yet.
+pub(in crate::partition) struct NewVersion {
+    pub(in crate::partition) manifest: Manifest,
+    /// The value of the row with the inline body, if there is one: the version's id, then the body.
+    pub(in crate::partition) inline: Option<Bytes>,
+}
+
+impl Step {
+    /// Adds a version. The newest one becomes current, unless it is a delete marker.
+    pub(super) fn add(NewVersion { manifest, inline }: NewVersion, is_newest: bool) -> Step {
+        let is_current = is_newest && !manifest.is_delete_marker();
+        Step { before: None, after: Some(FoundVersion { manifest, is_current }), inline }
+    }
+
+    pub(super) fn remove(version: FoundVersion) -> Step {
+        Step { before: Some(version), after: None, inline: None }
+    }
+
+    /// Makes the current version noncurrent, or the other way round.
+    pub(super) fn toggle(version: FoundVersion) -> Step {
+        let after = FoundVersion { manifest: version.manifest.clone(), is_current: !version.is_current };
+        Step { before: Some(version), after: Some(after), inline: None }
+    }
+}
+
+impl Transition {
+    /// Changes a version, which stays current or noncurrent.
+    pub(in crate::partition) fn change(before: FoundVersion, after: Manifest, cause: Cause) -> Transition {
+        let after = FoundVersion { manifest: after, is_current: before.is_current };
+        Transition { steps: vec![Step { before: Some(before), after: Some(after), inline: None }], cause }
+    }
+
+    /// Adds versions as they are, the oldest first, to a key without a current one. `are_last`: no newer ones follow.
+    pub(in crate::partition) fn add(versions: Vec<NewVersion>, are_last: bool, cause: Cause) -> Transition {
+        let count = versions.len();
+        let steps =
+            versions.into_iter().zip(1..).map(|(new, number)| Step::add(new, are_last && number == count));
+        Transition { steps: steps.collect(), cause }
+    }
+
+    /// Removes the current object, which has another key now.
+    pub(in crate::partition) fn rename_from(renamed: Manifest, is_copied: bool) -> Transition {
+        Transition {
+            steps: vec![Step::remove(FoundVersion::current(renamed))],
+            cause: Cause::RenameFrom { is_copied },
+        }
+    }
+}
+
+/// Where a new version goes among the others.
+#[derive(Default)]
+struct Position {
+    order: u64,
+    /// The modification time of the version before it.
+    previous_unix_ms: u64,
+}
+
+impl Position {
+    fn after(newest: &Manifest) -> Position {
+        let is_migrated = MIGRATED_ORDERS.contains(&newest.order);
+        let order = if is_migrated { MIGRATED_ORDERS.end } else { newest.order + 1 };
+        Position { order, previous_unix_ms: newest.modified_unix_ms }
+    }
+
+    fn instead_of(replaced: &Manifest) -> Position {
+        Position { order: replaced.order, previous_unix_ms: replaced.modified_unix_ms }
+    }
+}
+
+impl Key<'_> {
+    /// Makes `new` the newest version. The current one becomes noncurrent, unless the new one replaces it as the version `null`.
+    pub(in crate::partition) async fn write(
+        &self,
+        open: &OpenBucket,
+        current: Option<Manifest>,
+        mut new: NewVersion,
+        cause: Cause,
+    ) -> Result<Transition, Refusal> {
+        self.check_replaceable(open, current.as_ref()).await?;
+        let versioning = open.settings.versioning;
+        let mut steps = Vec::with_capacity(1 + usize::from(current.is_some()));
+        let position = match current {
+            Some(replaced) if versioning != Versioning::Enabled && replaced.is_null => {
+                let position = Position::instead_of(&replaced);
+                steps.push(Step::remove(FoundVersion::current(replaced)));
+                position
+            }
+            None if versioning == Versioning::Off => Position::default(),
+            current => self.keep_older(versioning, current, &mut steps).await?,
+        };
+        let manifest = &mut new.manifest;
+        manifest.order = position.order;
+        manifest.is_null = versioning != Versioning::Enabled;
+        manifest.modified_unix_ms = not_before(position.previous_unix_ms, manifest.modified_unix_ms);
+        // A renamed object keeps its time.
+        if cause != Cause::RenameTo {
+            manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
+        }
+        // A copy has the metadata of its source, but not its history.
+        manifest.sharing.lending = Lending::None;
+        manifest.sharing.changes = None;
+        steps.push(Step::add(new, true));
+        Ok(Transition { steps, cause })
+    }
+
+    /// Makes room for a new version that does not replace the current one.
+    async fn keep_older(
+        &self,
+        versioning: Versioning,
+        current: Option<Manifest>,
+        steps: &mut Vec<Step>,
+    ) -> Result<Position, Refusal> {
+        let position = match &current {
+            Some(current) => Some(Position::after(current)),
+            None => self.newest_noncurrent(&BTreeSet::new()).await?.as_ref().map(Position::after),
+        };
+        steps.extend(current.map(FoundVersion::current).map(Step::toggle));
+        if versioning == Versioning::Suspended {
+            steps.extend(self.version(VersionId::Null).await?.map(Step::remove));
+        }
+        Ok(position.unwrap_or_default())
+    }
+
+    /// Deletes the key: removes its object, or writes a delete marker if the bucket is versioned.
+    pub(in crate::partition) async fn delete(
+        &self,
+        open: &OpenBucket,
+        current: Option<Manifest>,
+        actor: Actor,
+    ) -> Result<Transition, Refusal> {
+        let cause = Cause::Delete(actor);
+        if open.settings.versioning == Versioning::Off {
+            self.check_replaceable(open, current.as_ref()).await?;
+            let steps = current.map(FoundVersion::current).map(Step::remove).into_iter().collect();
+            return Ok(Transition { steps, cause });
+        }
+        let random = self.core.env.random_id();
+        let id = match actor {
+            // See `VersionId::is_marker_of_client`.
+            Actor::Client => ObjectId(uuid::Builder::from_custom_bytes(random).into_uuid()),
+            Actor::Replication | Actor::Rule | Actor::Site(_) => ObjectId::from_random(random),
+        };
+        let marker =
+            NewVersion { manifest: Manifest::delete_marker(id, self.core.wall_unix_ms()), inline: None };
+        Box::pin(self.write(open, current, marker, cause)).await
+    }
+
+    /// Adds a version at the position of its order. `replaced`: the older version `null`, if the new one is `null`, too.
+    pub(in crate::partition) async fn insert(
+        &self,
+        open: &OpenBucket,
+        new: NewVersion,
+        replaced: Option<FoundVersion>,
+        cause: Cause,
+    ) -> Result<Transition, Refusal> {
+        let current = self.current().await?;
+        current.iter().try_for_each(check_not_being_renamed)?;
+        let replaces_current = replaced.as_ref().is_some_and(|replaced| replaced.is_current);
+        let current = current.filter(|_| !replaces_current);
+        let newest = match &current {
+            Some(current) => Some(current.order),
+            None if open.settings.versioning == Versioning::Off => None,
+            None => {
+                let gone = replaced.iter().map(|replaced| replaced.manifest.order).collect();
+                self.newest_noncurrent(&gone).await?.map(|newest| newest.order)
+            }
+        };
+        let is_newest = Some(new.manifest.order) > newest;
+        if replaces_current && !is_newest {
+            return Err(ObjectError::Internal("the versions of a key are not in their order".into()).into());
+        }
+        let mut steps: Vec<Step> = replaced.map(Step::remove).into_iter().collect();
+        if is_newest {
+            steps.extend(current.map(FoundVersion::current).map(Step::toggle));
+        }
+        steps.push(Step::add(new, is_newest));
+        Ok(Transition { steps, cause })
+    }
+
+    /// Removes versions permanently, each if its condition holds, and returns the results in order. If the newest one is removed, the next
+    /// older one becomes the newest. If there are fewer results than versions, commit the batch and call again for the rest.
+    ///
+    /// Each version has a transition of its own, because only applying one shows how much of the batch it fills.
+    pub(in crate::partition) async fn remove(
+        &self,
+        change: &mut Change,
+        lead: &Lead,
+        open: &OpenBucket,
+        removals: &[(VersionId, &Deletion)],
+        actor: Actor,
+    ) -> Result<Vec<Result<Deleted, ObjectError>>, Refusal> {
+        let cause = Cause::Remove(actor);
+        let mut gone = BTreeSet::new();
+        let mut is_current_gone = false;
+        let mut steps = Vec::new();
+        let mut results = Vec::with_capacity(removals.len());
+        for (id, deletion) in removals {
+            if !steps.is_empty() {
+                self.apply(change, lead, open, Transition { steps: std::mem::take(&mut steps), cause })
+                    .await?;
+            }
+            if !results.is_empty() && change.bytes() >= self.core.limits.proposal_bytes {
+                break;
+            }
+            let found = self.version(*id).await?.filter(|found| !gone.contains(&found.manifest.order));
+            match self.check_removal(lead, found.as_ref(), deletion).await {
+                Ok(()) => {}
+                Err(Refusal::Object(error)) => {
+                    results.push(Err(error));
+                    continue;
+                }
+                Err(refusal) => return Err(refusal),
+            }
+            let is_marker = found.as_ref().is_some_and(|found| found.manifest.is_delete_marker());
+            results.push(Ok(Deleted { marker: is_marker.then_some(*id) }));
+            if let Some(found) = found {
+                gone.insert(found.manifest.order);
+                is_current_gone |= found.is_current;
+                steps.push(Step::remove(found));
+            }
+        }
+        let may_have_older = !gone.is_empty() && open.settings.versioning != Versioning::Off;
+        if may_have_older
+            && (is_current_gone || self.current().await?.is_none())
+            && let Some(newest) = self.newest_noncurrent(&gone).await?
+            && !newest.is_delete_marker()
+        {
+            steps.push(Step::toggle(FoundVersion { manifest: newest, is_current: false }));
+        }
+        if !steps.is_empty() {
+            self.apply(change, lead, open, Transition { steps, cause }).await?;
+        }
+        Ok(results)
+    }
+
+    /// Fails if the condition of a removal does not hold, or if the version is locked.
+    async fn check_removal(
+        &self,
+        lead: &Lead,
+        version: Option<&FoundVersion>,
+        deletion: &Deletion,
+    ) -> Result<(), Refusal> {
+        let version = version.map(|version| &version.manifest);
+        check_deletion(&deletion.condition, version)?;
+        let Some(version) = version else { return Ok(()) };
+        check_removable(self.core, lead, self.group, &version.lock, deletion.bypasses_governance).await
+    }
+}
+
+/// The modification time of a new version, if the writing node's clock showed `unix_ms`. It is not earlier than that of
+/// the previous version, which may come from a node whose clock is ahead. Two correct clocks differ by at most twice
+/// the limit; a previous time that is further ahead is wrong, and is ignored.
+fn not_before(previous_unix_ms: u64, unix_ms: u64) -> u64 {
+    match previous_unix_ms.saturating_sub(unix_ms) <= 2 * AGREE_MS.unsigned_abs() {
+        true => unix_ms.max(previous_unix_ms),
+        false => unix_ms,
+    }
+}

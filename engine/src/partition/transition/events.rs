@@ -1,0 +1,76 @@
+//! The events of a transition, for notifications, replication and the change feed.
+
+use super::{Actor, Attribute, Cause, Step, Transition};
+use crate::api::{BucketSettings, EventDetails, EventKind, TAGGING, Versioning};
+use crate::partition::change::Change;
+use crate::partition::version::Key;
+use crate::records::manifest::Manifest;
+
+pub(super) fn derive(key: &Key<'_>, change: &mut Change, settings: &BucketSettings, transition: &Transition) {
+    if settings.notification.is_none() {
+        return;
+    }
+    for step in &transition.steps {
+        let Some(version) = step.after.as_ref().or(step.before.as_ref()) else { continue };
+        let has_object = step.after.is_some() && !version.manifest.is_delete_marker();
+        let version = &version.manifest;
+        for kind in kinds(step, transition.cause, settings.versioning).into_iter().flatten() {
+            change.add_event(settings, key.bucket, || {
+                let event = key.event(kind, version, version.shown_version(settings.versioning));
+                match has_object {
+                    true => event,
+                    false => EventDetails {
+                        size: 0,
+                        etag: String::new(),
+                        tagging: None,
+                        headers: Vec::new(),
+                        ..event
+                    },
+                }
+            });
+        }
+    }
+}
+
+/// A version that is replaced, or that becomes current or noncurrent, has no event of its own.
+fn kinds(step: &Step, cause: Cause, versioning: Versioning) -> [Option<EventKind>; 2] {
+    let removal = |actor| if actor == Actor::Rule { EventKind::Expired } else { EventKind::Removed };
+    let kind = match (&step.before, &step.after) {
+        (None, Some(new)) => match cause {
+            Cause::Write(kind) => Some(kind),
+            Cause::RenameTo => Some(EventKind::Copy),
+            Cause::Delete(Actor::Rule) => Some(EventKind::ExpiredWithMarker),
+            Cause::Delete(_) => Some(EventKind::DeleteMarker),
+            Cause::Merge(_) if new.manifest.is_delete_marker() => Some(EventKind::DeleteMarker),
+            Cause::Merge(_) => Some(EventKind::Put),
+            _ => None,
+        },
+        (Some(_), None) => match cause {
+            Cause::Delete(actor) if versioning == Versioning::Off => Some(removal(actor)),
+            Cause::Remove(actor) => Some(removal(actor)),
+            Cause::RenameFrom { .. } => Some(EventKind::Removed),
+            _ => None,
+        },
+        (Some(before), Some(after)) => match cause {
+            Cause::Append => Some(EventKind::Put),
+            Cause::Edit(Attribute::Tags) => Some(tagging(&after.manifest)),
+            Cause::Edit(Attribute::Acl) => Some(EventKind::Acl),
+            Cause::Merge(_) => {
+                let former = before.manifest.sharing.stamps();
+                let merged = after.manifest.sharing.stamps();
+                let tags = (merged.tags != former.tags).then(|| tagging(&after.manifest));
+                return [tags, (merged.acl != former.acl).then_some(EventKind::Acl)];
+            }
+            _ => None,
+        },
+        (None, None) => None,
+    };
+    [kind, None]
+}
+
+fn tagging(version: &Manifest) -> EventKind {
+    match version.headers.iter().any(|(name, _)| name == TAGGING) {
+        true => EventKind::Tagged,
+        false => EventKind::Untagged,
+    }
+}

@@ -1,0 +1,55 @@
+//! Adds the rows by which background work finds a key: moves between classes, deduplication, joins and lifecycle rules.
+//!
+//! What must hold: nothing scans to find this work, so each row is in the batch of the transition that causes it.
+
+use super::{Actor, Cause, Transition};
+use crate::api::{BucketSettings, Versioning};
+use crate::core::groups::Lead;
+use crate::net::message::Refusal;
+use crate::partition::change::Change;
+use crate::partition::next_check;
+use crate::partition::rewrite::{deduplication, joining};
+use crate::partition::version::Key;
+use crate::records::lifecycle_rules::Written;
+use crate::records::manifest::ChunkOwner;
+
+pub(super) async fn derive(
+    key: &Key<'_>,
+    change: &mut Change,
+    lead: &Lead,
+    settings: &BucketSettings,
+    transition: &Transition,
+) -> Result<(), Refusal> {
+    for version in transition.written() {
+        key.schedule_move(change, version);
+        let owner = || ChunkOwner::of_version(key.bucket, key.key, version.object);
+        match transition.cause {
+            Cause::Write(_) | Cause::Merge(_) => {
+                deduplication::schedule(key.core, change, settings, version, owner)
+            }
+            Cause::Append => joining::schedule(key.core, change, &owner(), version.parts()),
+            // Their bodies are not new.
+            _ => {}
+        }
+    }
+    match for_lifecycle(transition.cause, settings.versioning) {
+        Some(written) => next_check::schedule(&mut change.batch, key, lead, settings, written).await,
+        None => Ok(()),
+    }
+}
+
+/// What lifecycle rules have to look at afterwards.
+fn for_lifecycle(cause: Cause, versioning: Versioning) -> Option<Written> {
+    let has_versions = versioning != Versioning::Off;
+    match cause {
+        // A rule schedules its own next check, and a copy-up is followed by the write that needs it.
+        Cause::Delete(Actor::Rule) | Cause::Remove(Actor::Rule) | Cause::CopyUp => None,
+        Cause::RenameFrom { .. } => None,
+        Cause::Write(_) | Cause::Append => Some(Written::Object { leaves_older: has_versions }),
+        Cause::Delete(_) => has_versions.then_some(Written::DeleteMarker),
+        // The versions may be old already, and rules can ask for tags and wait for locks.
+        Cause::Edit(_) | Cause::Remove(_) | Cause::RenameTo | Cause::Merge(_) | Cause::Migration => {
+            Some(Written::Versions)
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Keeps what snapshots see of a key before it changes (copy-on-write). [`crate::partition::version`] reads it.
+//!
+//! What must hold:
+//! - A current version that a snapshot sees gets a *preserved* row in the batch that replaces, removes or changes it. That row has its
+//!   metadata, and a loan keeps its body.
+//! - The epochs in which the preserved rows of a key and its current version were current do not overlap. So a snapshot sees one of them at most.
+
+use super::Transition;
+use crate::api::BucketSettings;
+use crate::partition::change::Change;
+use crate::partition::version::Key;
+use crate::records::manifest::{Body, FormerPart, Lending, Loan, Manifest};
+use crate::records::rows;
+
+/// Returns the current version as it is lent to snapshots, if they see it and the transition removes it.
+pub(super) fn derive(
+    key: &Key<'_>,
+    change: &mut Change,
+    settings: &BucketSettings,
+    transition: &mut Transition,
+) -> Option<Box<Manifest>> {
+    let epoch = settings.epoch();
+    let mut removed = None;
+    for step in &mut transition.steps {
+        match (&step.before, &mut step.after) {
+            (Some(before), after) if before.is_current && is_seen(settings, &before.manifest) => {
+                let next = match after {
+                    Some(after) => &mut after.manifest,
+                    None => removed.insert(Box::new(before.manifest.clone())),
+                };
+                preserve(key, change, &before.manifest, next, epoch);
+            }
+            (None, Some(new)) => new.manifest.sharing.epoch = epoch,
+            // No snapshot that exists has seen it as the current version.
+            (Some(before), Some(after)) if !before.is_current && after.is_current => {
+                after.manifest.sharing.epoch = epoch
+            }
+            _ => {}
+        }
+    }
+    removed
+}
+
+fn is_seen(settings: &BucketSettings, current: &Manifest) -> bool {
+    let Some(sharing) = settings.sharing.as_deref() else { return false };
+    // A delete marker stands for a damaged record here.
+    !current.is_delete_marker() && sharing.sees(current.sharing.epoch, sharing.epoch)
+}
+
+/// Keeps `current` for the snapshots before this epoch. `next` has its body from now on.
+fn preserve(key: &Key<'_>, change: &mut Change, current: &Manifest, next: &mut Manifest, epoch: u64) {
+    let name = key.key.as_bytes();
+    let mut seen = Manifest {
+        is_being_renamed: false,
+        part_checksums: Vec::new(),
+        body: Body::Inline,
+        former_part: FormerPart::default(),
+        ..current.clone()
+    };
+    seen.sharing.lending = Lending::None;
+    change.batch.put(rows::preserved(key.bucket, name, epoch), seen.encode());
+    change.add_sums(rows::preserved_sums(key.bucket, epoch), [1, current.size as i64]);
+    next.sharing.epoch = epoch;
+    if current.size > 0 {
+        let loan = Loan { range: 0..current.size, borrower: None };
+        change
+            .batch
+            .put(rows::loan(key.bucket, name, current.object, Loan::id_of_snapshots(epoch)), loan.encode());
+        next.sharing.lending = Lending::Lent;
+    }
+}

@@ -123,13 +123,26 @@ def error_of(node, *arguments):
     return done.stderr
 
 
+@contextlib.contextmanager
+def with_free_space(folders):
+    """Mounts an empty file system on each folder, if this user may."""
+    mount = ["mount", "-t", "tmpfs", "-o", "size=4g", "tmpfs"]
+    mounted = [folder for folder in folders if subprocess.run([*mount, folder], capture_output=True).returncode == 0]
+    try:
+        yield folders
+    finally:
+        for folder in mounted:
+            subprocess.run(["umount", "-l", folder], check=True)
+
+
 def test_a_set_takes_the_objects_of_its_class(remote):
-    with new_node("--lifecycle-day", "1s") as node:
+    # A set with a class takes nothing if less than a tenth of its disks is free, as is often true of the file system of the tests.
+    with new_node("--lifecycle-day", "1s") as node, with_free_space(new_disks(node, 3)) as disks:
         tier = Tier(node.start(), remote).add()
         s3, bucket = tier.s3, tier.bucket
         with refused(400, "InvalidStorageClass"):
             s3.put_object(Bucket=bucket, Key="direct", Body=b"", StorageClass="HDD")
-        add = ["set", "add", "--disks", node.pattern, *new_disks(node, 3), "--erasure", "2+1", "--class"]
+        add = ["set", "add", "--disks", node.pattern, *disks, "--erasure", "2+1", "--class"]
         assert "a tier has the storage class" in error_of(node, *add, tier.name)
         assert "capital letters" in error_of(node, *add, "hdd")
         assert "takes objects of the storage class HDD" in node.control(*add, "HDD", "--wait", check=True).stdout

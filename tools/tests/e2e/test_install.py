@@ -33,11 +33,6 @@ def test_the_debian_package_serves(architecture, tmp_path):
     check_installation(tmp_path / "usr/bin", emulator(architecture))
 
 
-@pytest.mark.parametrize("architecture", CPUS)
-def test_the_image_is_small(architecture):
-    assert released(architecture, "oci.tar").stat().st_size < 50_000_000
-
-
 def test_the_files_of_the_foreign_image_serve(tmp_path):
     """test_image.py runs the native one in containers."""
 

@@ -1,7 +1,7 @@
 """A rolling upgrade: nodes of the previous format level and of this build work together in one deployment, in any order of restarts.
 
-The older builds are made from the git history, unless BUCKETS_OLD_BINARIES (the previous level) and BUCKETS_FIRST_BINARIES (level 1) name
-folders with their bucketsd and bucketsctl.
+The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES (the last release), BUCKETS_OLD_BINARIES (the previous level)
+and BUCKETS_FIRST_BINARIES (level 1) name folders with their bucketsd and bucketsctl.
 """
 
 import os
@@ -13,6 +13,7 @@ import pytest
 
 import bucketsd
 import old_disks
+from bodies import MIB, body
 from bucketsd import BINARIES, REPOSITORY, TARGET, wait_until
 from clients import Clients
 from deployment import Deployment
@@ -21,6 +22,7 @@ from test_growing_in_steps import topology
 from test_old_disks import check_upgrade
 from test_splits import here, new_disks
 
+RELEASE_COMMIT = "204d5ea0"
 OLD_LEVEL, OLD_COMMIT = 5, "93c8e020"
 FIRST_LEVEL, FIRST_COMMIT = 1, "d18a0b8c"
 
@@ -133,6 +135,73 @@ def test_a_rolling_upgrade_and_the_way_back_fail_no_request(old_binaries, monkey
         exchange_secrets(last)
         clients.check()
         first.control("verify", check=True)
+
+
+def share_bodies(first, second, name):
+    """Copies, renames, appends, versions, a snapshot and a fork, through two nodes in turn. Returns what their buckets must show."""
+    one, other = first.client(), second.client()
+    fork, versioned = f"{name}-fork", f"{name}-versions"
+    large, small = body(2 * MIB, name), body(9000, name)
+    one.create_bucket(Bucket=name)
+    for key, data in {"draft": large, "changed": large, "deleted": small, "appended": small}.items():
+        one.put_object(Bucket=name, Key=key, Body=data)
+    other.rename_object(Bucket=name, Key="renamed", RenameSource="draft")
+    other.copy_object(Bucket=name, Key="copy", CopySource=f"{name}/changed")
+    before = {"renamed": large, "copy": large, "changed": large, "deleted": small, "appended": small}
+    first.control("snapshot", "create", name, "before", check=True)
+    second.control("bucket", "fork", name, fork, check=True)
+    for s3, bucket in ((other, name), (one, fork)):
+        s3.put_object(Bucket=bucket, Key="changed", Body=bucket.encode())
+        s3.delete_object(Bucket=bucket, Key="deleted")
+        s3.put_object(Bucket=bucket, Key="appended", Body=small, WriteOffsetBytes=len(small))
+        s3.put_object_tagging(Bucket=bucket, Key="copy", Tagging={"TagSet": [{"Key": "in", "Value": bucket}]})
+    after = {"renamed": large, "copy": large, "appended": 2 * small}
+
+    other.create_bucket(Bucket=versioned)
+    other.put_bucket_versioning(Bucket=versioned, VersioningConfiguration={"Status": "Enabled"})
+    one.put_object(Bucket=versioned, Key="key", Body=small)
+    for newer in (other.put_object(Bucket=versioned, Key="key", Body=large), one.delete_object(Bucket=versioned, Key="key")):
+        other.delete_object(Bucket=versioned, Key="key", VersionId=newer["VersionId"])
+    changed = {bucket: after | {"changed": bucket.encode()} for bucket in (name, fork)}
+    return changed | {f"{name}--snapshot-before": before, versioned: {"key": small}}
+
+
+@pytest.mark.seconds(3600)
+def test_the_last_release_and_this_build_share_bodies_and_fail_no_request(monkeypatch):
+    release = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+    with monkeypatch.context() as old:
+        old.setattr(bucketsd, "BINARIES", release)
+        deployment = Deployment()
+        deployment.format()
+    expected = {}
+
+    def check_buckets(node, buckets):
+        s3 = node.client()
+        for bucket, objects in buckets.items():
+            assert [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]] == sorted(objects), bucket
+            assert [key for key, data in objects.items() if s3.get_object(Bucket=bucket, Key=key)["Body"].read() != data] == [], bucket
+
+    def work_together(restarted):
+        following = deployment.nodes[(deployment.nodes.index(restarted) + 1) % len(deployment.nodes)]
+        buckets = share_bodies(restarted, following, f"shared{len(expected)}")
+        expected.update(buckets)
+        for node in deployment.nodes:
+            check_buckets(node, buckets)
+
+    with deployment:
+        deployment.start()
+        work_together(deployment.nodes[0])
+        # Without retries.
+        clients = Clients(deployment, tries=1)
+        try:
+            for binaries in (BINARIES, release, BINARIES):
+                restart_each(deployment, clients, binaries, work_together)
+                check_buckets(deployment.nodes[0], expected)
+        finally:
+            clients.stop()
+        clients.check()
+        assert not any(clients.failed.values()), clients.failed
+        deployment.nodes[0].control("verify", check=True)
 
 
 @pytest.mark.seconds(3600)

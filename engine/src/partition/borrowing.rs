@@ -2,7 +2,7 @@
 //!
 //! What must hold:
 //! - The lender records a loan before a record with the borrowed part is written. The loan ends when that part is freed as garbage.
-//!   If the record is never written, the lender finds that out ([`super::lifecycle::old_loans`]). So a crash can delay freeing, and lose nothing.
+//!   If the record is never written, the lender finds that out ([`super::cleanup::old_loans`]). So a crash can delay freeing, and lose nothing.
 //! - Bytes that are borrowed themselves are borrowed from their lender. So a chain of copies is no longer than one copy.
 
 use crate::api::{ObjectError, RemoteId};

@@ -13,6 +13,7 @@ pub(crate) mod borrowing;
 mod bucket;
 mod change;
 pub(crate) mod classes;
+mod cleanup;
 mod events;
 mod holders;
 mod lifecycle;
@@ -46,18 +47,18 @@ use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use change::Change;
+pub(crate) use cleanup::bucket_scans::tidy_shared_bodies;
+pub(crate) use cleanup::garbage::{collect_garbage, notice_stops, rescan_garbage};
+pub(crate) use cleanup::stale_uploads::expire_uploads;
 pub(crate) use events::{count_events, deliver_events, maintain_events, waiting_events};
-pub(crate) use lifecycle::bucket_scans::tidy_shared_bodies;
-pub(crate) use lifecycle::garbage::{collect_garbage, notice_stops, rescan_garbage};
-pub(crate) use lifecycle::stale_uploads::expire_uploads;
 pub(crate) use lifecycle::{apply_rules, measure_expirations};
 pub(crate) use lock_clock::maintain_lock_clocks;
 pub(crate) use lost_bodies::list_lost_bodies;
 pub(crate) use moves::{check_generation, have_writers_ended, record_generation};
 pub(crate) use ops::damaged_renames::is_always_copied;
+pub(crate) use ops::forks::{as_inherited, find_in_layers, inherited_id};
 pub(crate) use ops::get::get;
 use ops::header_change::set_header;
-pub(crate) use ops::inherit::{as_inherited, find_in_layers, inherited_id};
 pub(crate) use ops::list_together::list_together;
 pub(crate) use ops::rename::{end_renames, forget_renames, rescan_renames};
 pub(crate) use refound::{list_replica, open_refounded};
@@ -97,7 +98,7 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
                 .filter_map(BodyPart::own_mut)
                 .for_each(|part| part.placement.partition = group.as_partition().unwrap_or_default());
             let answer = Box::pin(async {
-                ops::inherit::before_write(core, group, &op).await?;
+                ops::overlay::before_write(core, group, &op).await?;
                 serve_other(core, group, op, from).await
             })
             .await;

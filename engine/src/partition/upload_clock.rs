@@ -1,4 +1,4 @@
-//! The clock that measures the age of uploads. See [`super::lifecycle::stale_uploads`] for how it advances.
+//! The clock that measures the age of uploads. See [`super::cleanup::stale_uploads`] for how it advances.
 
 use super::scan::read_record;
 use crate::core::Core;

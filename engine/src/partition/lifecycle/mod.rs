@@ -10,11 +10,7 @@
 //! - The time is the earlier of the partition's lock clock and the wall clock, or a wall clock that was steady for days: one that jumps
 //!   expires nothing.
 
-pub(super) mod bucket_scans;
-pub(super) mod garbage;
-pub(super) mod old_loans;
-pub(super) mod stale_uploads;
-mod transitions;
+mod class_changes;
 
 use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};
 use super::change::Change;

@@ -11,7 +11,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::map::DiskIndex;
 use crate::net::message::{Answer, ChunkId, Refusal, Reply};
-use crate::partition::lifecycle::garbage;
+use crate::partition::cleanup::garbage;
 use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
 use crate::partition::scan::read_page;

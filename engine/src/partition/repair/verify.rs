@@ -26,7 +26,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::{Answer, Refusal, Reply};
 use crate::partition::borrowing::find_pack;
-use crate::partition::lifecycle::garbage;
+use crate::partition::cleanup::garbage;
 use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked, position};
 use crate::partition::scan::{is_damage, next_row, read_repair};
 use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};

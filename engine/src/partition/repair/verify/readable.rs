@@ -10,7 +10,7 @@ use crate::chunk::{Shortage, find_chunks};
 use crate::core::Core;
 use crate::core::remotes::Remote;
 use crate::partition::borrowing::{Behind, Silent, chunks_behind};
-use crate::partition::lifecycle::old_loans::ASKED_AT_ONCE;
+use crate::partition::cleanup::old_loans::ASKED_AT_ONCE;
 use crate::partition::scan::is_damage;
 use crate::records::manifest::{
     Body, Borrowed, ChunkOwner, ExpectedLender, Manifest, PIECE_BYTES, RemoteBody, RemoteForm, piece_key,

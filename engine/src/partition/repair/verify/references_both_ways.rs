@@ -3,7 +3,7 @@
 use super::readable::{ReadCheck, Unreadable};
 use super::{Verify, damaged_record};
 use crate::net::message::Refusal;
-use crate::partition::lifecycle::old_loans::{ASKED_AT_ONCE, end_if_unused};
+use crate::partition::cleanup::old_loans::{ASKED_AT_ONCE, end_if_unused};
 use crate::partition::references::Found;
 use crate::partition::scan::{read_page, read_row};
 use crate::partition::version::Key;

@@ -1,16 +1,15 @@
 //! A fork shows the objects of the layers below it, until it writes to their keys.
 //!
 //! What must hold:
-//! - Before any write to a key that the layers below have, the fork *inherits* the object: one batch adds a copy by reference, and the row `G`,
-//!   which covers the key for good. So no operation but a read needs to know of forks.
-//! - The layers below never change, and the copy looks like what readers have seen there, also to conditions. So inheriting shows to nobody.
+//! - Before any write to a key that the layers below have, the fork *copies it up*: one batch adds a copy by reference, and a *whiteout*,
+//!   which hides the layers below for good. So no operation but a read needs to know of forks.
+//! - The layers below never change, and the copy looks like what readers have seen there, also to conditions. So a copy-up shows to nobody.
 
-use super::take_over::take_over;
-use crate::api::{Layer, ObjectError, ObjectLock, REPLICATION_TO, Versioning, WriteCondition};
+use crate::api::{Layer, ObjectError, ObjectLock, REPLICATION_TO};
 use crate::core::Core;
 use crate::net::message::{PartitionOp, Refusal, Reply};
 use crate::partition::borrowing::{self, WithBody};
-use crate::partition::bucket::{open_bucket, state_of};
+use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
 use crate::partition::scan::is_damage;
 use crate::partition::transition::{Cause, NewVersion, Transition};
@@ -19,13 +18,9 @@ use crate::partition::{abandoned_parts, latch};
 use crate::records::manifest::{ChunkOwner, Lending, Manifest, encode_number};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
-use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// Keys of one deletion that are inherited at the same time.
-const AT_ONCE: usize = 64;
 
 /// The object that the first of these layers shows, and the bucket that has it.
 pub(crate) async fn find_in_layers(
@@ -57,70 +52,9 @@ pub(crate) fn as_inherited(mut manifest: Manifest, object: ObjectId) -> Manifest
     Manifest { object, order: 0, is_null: true, lock: ObjectLock::default(), ..manifest }
 }
 
-/// Inherits the objects that an operation may change, if its bucket is a fork, or takes them over if it is being migrated.
-pub(in crate::partition) async fn before_write(
-    core: &Rc<Core>,
-    group: GroupId,
-    op: &PartitionOp,
-) -> Result<(), Refusal> {
-    let (bucket, key, deletions) = match op {
-        PartitionOp::Delete { bucket, deletions, .. } => (*bucket, None, &deletions[..]),
-        PartitionOp::Put { bucket, key, .. }
-        | PartitionOp::SetHeader { bucket, key, .. }
-        | PartitionOp::SetLock { bucket, key, .. }
-        | PartitionOp::Append { bucket, key, .. }
-        | PartitionOp::CompleteUpload { bucket, key, .. } => (*bucket, Some(key), &[][..]),
-        PartitionOp::BeginRename { bucket, rename } => (*bucket, Some(&rename.from), &[][..]),
-        PartitionOp::PutRenamed { bucket, rename, .. } => (*bucket, Some(&rename.to), &[][..]),
-        _ => return Ok(()),
-    };
-    let settings = state_of(core, &core.lead(group)?.view, group, bucket).await?.settings;
-    if settings.origin().is_some() && matches!(op, PartitionOp::BeginRename { .. }) {
-        return Err(ObjectError::not_while_migrated("renames").into());
-    }
-    let is_migrated = settings.origin_with_keys().is_some();
-    // A deletion has an event only if there was an object.
-    let needs_no_object = settings.versioning == Versioning::Off
-        && settings.notification.is_none()
-        && settings.feed.is_none()
-        && replaces_anything(op);
-    if settings.lower().is_empty() && (!is_migrated || needs_no_object) {
-        return Ok(());
-    }
-    let keys: BTreeSet<&String> =
-        key.into_iter().chain(deletions.iter().map(|deletion| &deletion.key)).collect();
-    let replaces = matches!(
-        op,
-        PartitionOp::Delete { .. } | PartitionOp::Put { .. } | PartitionOp::CompleteUpload { .. }
-    );
-    let inherited = stream::iter(keys).map(async |key| match is_migrated {
-        true => take_over(core, group, (bucket, key), Vec::new(), true).await.map(drop),
-        false => inherit(core, group, (bucket, key), settings.lower(), replaces).await,
-    });
-    // All run to their end: they hold latches.
-    let results: Vec<_> = Box::pin(inherited.buffer_unordered(AT_ONCE).collect()).await;
-    results.into_iter().collect::<Result<(), Refusal>>().map_err(|refusal| match refusal {
-        // The operation itself has not begun.
-        Refusal::Unknown => Refusal::NotLeader,
-        refusal => refusal,
-    })
-}
-
-/// Whether an operation does the same whatever its keys have, in a bucket without versions.
-fn replaces_anything(op: &PartitionOp) -> bool {
-    match op {
-        PartitionOp::Put { condition, .. } | PartitionOp::CompleteUpload { condition, .. } => {
-            *condition == WriteCondition::Always
-        }
-        PartitionOp::Delete { deletions, .. } => deletions
-            .iter()
-            .all(|deletion| deletion.condition == WriteCondition::Always && deletion.version.is_none()),
-        _ => false,
-    }
-}
-
-/// `replaces`: the write does not need the object, so it also goes ahead if that is lost.
-async fn inherit(
+/// Copies the object that the layers below show, unless the key has a whiteout. `replaces`: the write does not need the object, so it also
+/// goes ahead if that is lost.
+pub(super) async fn copy_up(
     core: &Rc<Core>,
     group: GroupId,
     (bucket, key): (BucketId, &str),

@@ -3,7 +3,8 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, Refusal, Reply, Request};
+use crate::net::message::results::{ChunkPage, SizesOfChunks};
+use crate::net::message::{Refusal, request};
 use crate::records::manifest::{Part, Placement};
 use buckets_disk::{ChunkId, ChunkReadError, ChunkShape, Disk};
 use buckets_stripe::StripeLayout;
@@ -25,10 +26,14 @@ pub(crate) async fn chunk_sizes(
 ) -> Result<Vec<Option<u64>>, Refusal> {
     let mut all = Vec::with_capacity(chunks.len());
     for some in chunks.chunks(CHUNKS_MAX) {
-        match core.ask_disk(disk, Request::ChunkSizes { disk, chunks: some.to_vec() }).await? {
-            Reply::ChunkSizes(sizes) if sizes.len() == some.len() => all.extend(sizes),
-            _ => return Err(ObjectError::Internal("unexpected reply to ChunkSizes".into()).into()),
+        let SizesOfChunks(sizes) =
+            core.ask_disk(disk, request::ChunkSizes { disk, chunks: some.to_vec() }).await?;
+        if sizes.len() != some.len() {
+            return Err(
+                ObjectError::Internal("a disk has not returned one size for each chunk".into()).into()
+            );
         }
+        all.extend(sizes);
     }
     Ok(all)
 }
@@ -141,8 +146,12 @@ async fn ask_disks(
     join_all(replies.collect::<Vec<_>>()).await.into_iter().flatten()
 }
 
-/// Serves [`Request::ChunkSizes`].
-pub(super) async fn sizes(core: &Core, disk: DiskIndex, wanted: Vec<ChunkId>) -> Answer {
+/// Serves [`crate::net::message::Request::ChunkSizes`].
+pub(super) async fn sizes(
+    core: &Core,
+    disk: DiskIndex,
+    wanted: Vec<ChunkId>,
+) -> Result<SizesOfChunks, Refusal> {
     let disk = core.own_disk(disk)?;
     let chunks = disk.chunks();
     let sizes = stream::iter(wanted).map(async |chunk| {
@@ -158,13 +167,13 @@ pub(super) async fn sizes(core: &Core, disk: DiskIndex, wanted: Vec<ChunkId>) ->
         }
     });
     let sizes: Vec<Result<_, Refusal>> = sizes.buffered(READS_AT_ONCE).collect().await;
-    Ok(Reply::ChunkSizes(sizes.into_iter().collect::<Result<_, _>>()?))
+    Ok(SizesOfChunks(sizes.into_iter().collect::<Result<_, _>>()?))
 }
 
-/// Serves [`Request::ListChunks`].
-pub(super) async fn list(core: &Core, disk: DiskIndex, after: Option<ChunkId>) -> Answer {
+/// Serves [`crate::net::message::Request::ListChunks`].
+pub(super) async fn list(core: &Core, disk: DiskIndex, after: Option<ChunkId>) -> Result<ChunkPage, Refusal> {
     let (chunks, next) = list_confirmed(&core.own_disk(disk)?, after, CHUNKS_MAX).await?;
-    Ok(Reply::Chunks { next, chunks })
+    Ok(ChunkPage { next, chunks })
 }
 
 /// Of the next `count` chunks of a disk, those that a record has referred to, in order. Also what to continue after; `None` at the end.

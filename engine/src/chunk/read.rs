@@ -7,14 +7,15 @@
 //! - Returned blocks were verified by the disk that read them, or reconstructed from such blocks.
 //! - While one window of stripes is sent, the next one is read; if few clients read, the next two.
 
-use super::shared::{self, SharedBlocks};
+use super::shared;
 use crate::api::{BodyBlock, ObjectError};
 use crate::body::block_reader::BlockStream;
 use crate::body::compression;
 use crate::core::Core;
 use crate::core::budget::Reservation;
 use crate::map::DiskIndex;
-use crate::net::message::{Block, ChunkId, Refusal, Reply, Request};
+use crate::net::message::results::SharedBlocks;
+use crate::net::message::{Block, ChunkId, Refusal, request};
 use crate::records::manifest::{ChunkOwner, Part};
 use crate::stats::counters::count;
 use crate::stats::timings::Wait;
@@ -533,11 +534,8 @@ impl PartReader {
             return shared::read(&self.core, disk, chunk, stripes.clone(), block_bytes).await;
         }
         let request =
-            Request::ChunkRead { disk, chunk, block: stripes.start, count: stripes.end - stripes.start };
-        match self.core.ask_disk(disk, request).await? {
-            Reply::Blocks(blocks) => Ok(SharedBlocks { blocks, were_shared: false }),
-            _ => Err(Refusal::ChunkDamaged),
-        }
+            request::ChunkRead { disk, chunk, block: stripes.start, count: stripes.end - stripes.start };
+        Ok(SharedBlocks { blocks: self.core.ask_disk(disk, request).await?, were_shared: false })
     }
 
     /// Whether the number and lengths of the blocks match the manifest.

@@ -11,7 +11,7 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::map::DiskIndex;
-use crate::net::message::{Block, ChunkId, Refusal, Reply, Request};
+use crate::net::message::{Block, ChunkId, Refusal, request};
 use crate::records::manifest::{Part, Placement};
 use buckets_env::{AlignedBuf, AlignedBytes};
 use bytes::Bytes;
@@ -68,7 +68,7 @@ pub(crate) async fn reconstruct(
                 let chunk = ChunkId { object: part.object, number: *chunk };
                 async move {
                     let block = block.ok_or(ObjectError::Internal("a block was not reconstructed".into()))?;
-                    let append = Request::ChunkAppend {
+                    let append = request::ChunkAppend {
                         disk,
                         chunk,
                         block: stripe,
@@ -118,15 +118,15 @@ pub(crate) async fn copy_chunk(
     for block in stripes.clone() {
         let window = block..block + 1;
         let _held = core.repair_memory(reader.bytes_of(&window)).await;
-        let read = Request::ChunkRead { disk: from, chunk, block, count: 1 };
-        let Ok(Reply::Blocks(mut blocks)) = core.ask_disk(from, read).await else { return Ok(false) };
+        let read = request::ChunkRead { disk: from, chunk, block, count: 1 };
+        let Ok(mut blocks) = core.ask_disk(from, read).await else { return Ok(false) };
         if !reader.fits(&window, &blocks) {
             return Ok(false);
         }
         let Some(Block { data, len }) = blocks.pop() else { return Ok(false) };
         Pacer::begin(core, Class::Repair).wait_to_write(len.into()).await;
         let finish = (block + 1 == stripes.end).then(|| owner.clone());
-        let append = Request::ChunkAppend { disk: to, chunk, block, len, data: for_disk(data), finish };
+        let append = request::ChunkAppend { disk: to, chunk, block, len, data: for_disk(data), finish };
         core.ask_disk(to, append).await?;
     }
     Ok(true)
@@ -149,8 +149,8 @@ pub(crate) async fn is_intact(
         start = window.end;
         let _held = core.repair_memory(reader.bytes_of(&window)).await;
         let count = window.end - window.start;
-        match core.ask_disk(disk, Request::ChunkRead { disk, chunk, block: window.start, count }).await {
-            Ok(Reply::Blocks(blocks)) if reader.fits(&window, &blocks) => {}
+        match core.ask_disk(disk, request::ChunkRead { disk, chunk, block: window.start, count }).await {
+            Ok(blocks) if reader.fits(&window, &blocks) => {}
             _ => return Ok(false),
         }
     }
@@ -196,17 +196,16 @@ async fn are_lost(
     let former = place.moving.and_then(|moving| moving.from);
     let chunk = ChunkId { object: part.object, number };
     for disk in [Some(place.disk), former].into_iter().flatten() {
-        let read = Request::ChunkRead { disk, chunk, block: window.start, count: window.end - window.start };
+        let read = request::ChunkRead { disk, chunk, block: window.start, count: window.end - window.start };
         let is_lost = match core.ask_disk(disk, read).await {
-            Ok(Reply::Blocks(blocks)) => !reader.fits(window, &blocks),
+            Ok(blocks) => !reader.fits(window, &blocks),
             Err(Refusal::ChunkMissing | Refusal::ChunkDamaged) => true,
             _ if !core.map.is_readable(disk) => core.map.is_given_up(disk),
             // A disk that is open but fails to read, perhaps even its chunk table, answers a question about no chunk.
             Err(Refusal::DiskFailed) => {
-                core.ask_disk(disk, Request::ChunkSizes { disk, chunks: Vec::new() }).await.map(|_| false)?
+                core.ask_disk(disk, request::ChunkSizes { disk, chunks: Vec::new() }).await.map(|_| false)?
             }
             Err(refusal) => return Err(refusal),
-            Ok(_) => false,
         };
         if !is_lost {
             return Ok(false);

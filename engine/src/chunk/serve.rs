@@ -1,32 +1,32 @@
 //! Serves reads and writes of chunks on this core's disks.
 
 use super::inventory;
-use super::shared::{self, SharedBlocks};
+use super::shared;
 use crate::core::Core;
-use crate::net::message::{Answer, Refusal, Reply, Request};
+use crate::net::message::{Answer, Refusal, Request, TypedRequest, answer, request};
 use crate::times;
 use buckets_disk::{ChunkReadError, ChunkWriteError};
 use std::rc::Rc;
 
 /// Serves a request for chunks on a disk of this core.
 pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
-    match request {
-        Request::ChunkAppend { disk, chunk, block, data, len, finish } => {
+    answer! { match request: Request in request {
+        ChunkAppend { disk, chunk, block, data, len, finish } => {
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
             let written = match (chunks.append(chunk, block, data, len).await, finish) {
                 (Ok(()), Some(owner)) => chunks.finish(chunk, block + 1, owner).await,
                 (written, _) => written,
             };
-            written.map(|()| Reply::Done).map_err(|error| write_refusal(&error))
-        }
-        Request::ChunkFinish { disk, chunk, blocks, owner } => {
+            written.map_err(|error| write_refusal(&error))
+        },
+        ChunkFinish { disk, chunk, blocks, owner } => {
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
             let finished = chunks.finish(chunk, blocks, owner).await;
-            finished.map(|()| Reply::Done).map_err(|error| write_refusal(&error))
-        }
-        Request::ChunkRead { disk, chunk, block, count } => {
+            finished.map_err(|error| write_refusal(&error))
+        },
+        ChunkRead { disk, chunk, block, count } => {
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
             let blocks = chunks.read(chunk, block, count).await.map_err(|error| match error {
@@ -34,15 +34,13 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
                 ChunkReadError::Damaged { .. } | ChunkReadError::TableDamaged { .. } => Refusal::ChunkDamaged,
                 ChunkReadError::Io { .. } => Refusal::DiskFailed,
             })?;
-            Ok(Reply::Blocks(blocks))
-        }
-        Request::ChunkReadShared { disk, chunk, block, count } => {
+            Ok(blocks)
+        },
+        ChunkReadShared { disk, chunk, block, count } => {
             let blocks = block..block.saturating_add(count);
-            let SharedBlocks { blocks, were_shared } =
-                Box::pin(shared::serve(core, disk, chunk, blocks)).await?;
-            Ok(Reply::SharedBlocks { blocks, were_shared })
-        }
-        Request::ChunkDropMoved { disk, chunk, partition, place, since } => {
+            Box::pin(shared::serve(core, disk, chunk, blocks)).await
+        },
+        ChunkDropMoved { disk, chunk, partition, place, since } => {
             let is_dropping = || core.map.is_dropping(disk, partition, place, since);
             if !is_dropping() {
                 return Err(Refusal::NotLeader);
@@ -52,40 +50,41 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
             chunks.abort(chunk);
             // The place may return while the chunk table is read, and a repair may then rely on the chunk.
             let deleted = chunks.delete_if(chunk, is_dropping).await;
-            deleted.map(|_| Reply::Done).map_err(|error| write_refusal(&error))
-        }
-        Request::ChunkDrop { disk, chunk } => {
+            deleted.map(drop).map_err(|error| write_refusal(&error))
+        },
+        ChunkDrop { disk, chunk } => {
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
             chunks.abort(chunk);
             let deleted = chunks.delete(chunk).await;
-            deleted.map(|_| Reply::Done).map_err(|error| write_refusal(&error))
-        }
-        Request::ChunkAbort { disk, chunk } => {
+            deleted.map(drop).map_err(|error| write_refusal(&error))
+        },
+        ChunkAbort { disk, chunk } => {
             core.own_disk(disk)?.chunks().abort(chunk);
-            Ok(Reply::Done)
-        }
-        Request::ChunkSizes { disk, chunks } => inventory::sizes(core, disk, chunks).await,
-        Request::ListChunks { disk, after } => inventory::list(core, disk, after).await,
-        Request::OldestPendingChunk { disk } => {
+            Ok(())
+        },
+        ChunkSizes { disk, chunks } => inventory::sizes(core, disk, chunks).await,
+        ListChunks { disk, after } => inventory::list(core, disk, after).await,
+        OldestPendingChunk { disk } => {
             let idle_max = core.options.disk_sizes.long_wait(times::WRITE_IDLE_MAX);
             let oldest = core.own_disk(disk)?.chunks().oldest_write(idle_max);
-            Ok(oldest.map_or(Reply::Done, |began| Reply::Age(core.env.now().since(began))))
-        }
-        Request::ChunkConfirm { disk, chunk } => {
+            Ok(oldest.map(|began| core.env.now().since(began)))
+        },
+        ChunkConfirm { disk, chunk } => {
             let disk = core.own_disk(disk)?;
             if disk.chunks().confirm(chunk).unwrap_or(false) {
-                return Ok(Reply::Done);
+                return request::ChunkConfirm::answer(Ok(()));
             }
             // An unconfirmed chunk only means another check after a restart.
             match disk.chunks().shape(chunk).await {
-                Ok(Some(_)) => Ok(Reply::Done),
+                Ok(Some(_)) => Ok(()),
                 Ok(None) => Err(Refusal::ChunkMissing),
                 Err(_) => Err(Refusal::ChunkDamaged),
             }
-        }
+        },
+    } else {
         _ => unreachable!("not a request for chunks"),
-    }
+    } }
 }
 
 fn write_refusal(error: &ChunkWriteError) -> Refusal {

@@ -9,7 +9,8 @@
 use crate::core::Core;
 use crate::core::reads_in_flight::ReadInFlight;
 use crate::map::DiskIndex;
-use crate::net::message::{Block, ChunkId, Refusal, Reply, Request};
+use crate::net::message::results::SharedBlocks;
+use crate::net::message::{Block, ChunkId, Refusal, request};
 use crate::stats::counters::count;
 use futures::future::join_all;
 use std::ops::Range;
@@ -20,13 +21,6 @@ const SHARED_REMOTE_BLOCK_BYTES_MIN: u32 = 64 << 10;
 
 /// More than any window has of a chunk.
 const BLOCKS_MAX: usize = 4096;
-
-/// Consecutive blocks of a chunk.
-pub(crate) struct SharedBlocks {
-    pub(crate) blocks: Vec<Block>,
-    /// All of them were cached, or were being read for somebody else.
-    pub(crate) were_shared: bool,
-}
 
 /// Reads blocks of a chunk whose first block has `block_bytes`.
 pub(super) async fn read(
@@ -46,10 +40,8 @@ pub(super) async fn read(
         return serve(core, disk, chunk, blocks).await;
     }
     let request =
-        Request::ChunkReadShared { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
-    let Reply::SharedBlocks { blocks: read, were_shared } = core.ask(reader, request).await? else {
-        return Err(Refusal::ChunkDamaged);
-    };
+        request::ChunkReadShared { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
+    let SharedBlocks { blocks: read, were_shared } = core.ask(reader, request).await?;
     if were_shared {
         cache(core, chunk, blocks, &read);
     }
@@ -64,7 +56,7 @@ enum Source {
     Own(ReadInFlight),
 }
 
-/// Serves [`Request::ChunkReadShared`].
+/// Serves [`crate::net::message::Request::ChunkReadShared`].
 pub(super) async fn serve(
     core: &Rc<Core>,
     disk: DiskIndex,
@@ -129,14 +121,13 @@ async fn read_from_disk(
     chunk: ChunkId,
     blocks: Range<u32>,
 ) -> Result<Vec<Block>, Refusal> {
-    let request = Request::ChunkRead { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
-    match core.ask_disk(disk, request).await? {
-        Reply::Blocks(read) if read.len() == blocks.len() => {
-            cache(&core, chunk, blocks, &read);
-            Ok(read)
-        }
-        _ => Err(Refusal::ChunkDamaged),
+    let request = request::ChunkRead { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
+    let read = core.ask_disk(disk, request).await?;
+    if read.len() != blocks.len() {
+        return Err(Refusal::ChunkDamaged);
     }
+    cache(&core, chunk, blocks, &read);
+    Ok(read)
 }
 
 fn cache(core: &Core, chunk: ChunkId, numbers: Range<u32>, blocks: &[Block]) {

@@ -26,7 +26,7 @@ use crate::core::budget::Reservation;
 use crate::core::pace::{Class, Pacer};
 use crate::digest::BodyDigest;
 use crate::map::{DiskIndex, NewPlacement};
-use crate::net::message::{Answer, ChunkId, Refusal, Request};
+use crate::net::message::{ChunkId, Refusal, Request, TypedRequest, request};
 use crate::records::manifest::{ChunkOwner, Part, Placement};
 use crate::stats::counters::count;
 use crate::stats::timings::Wait;
@@ -157,7 +157,7 @@ fn too_few() -> ObjectError {
 }
 
 /// Removes the chunks of a part that nothing refers to. Those on lost disks are removed when these return ([`crate::disks::unreferenced_chunks`]).
-pub(crate) async fn drop_part(core: &Rc<Core>, part: &Part) -> Vec<Answer> {
+pub(crate) async fn drop_part(core: &Rc<Core>, part: &Part) -> Vec<Result<(), Refusal>> {
     let places = part.placement.disks.iter().enumerate();
     // During a move, two disks may have the chunk.
     let chunks = places.flat_map(|(number, place)| {
@@ -168,8 +168,11 @@ pub(crate) async fn drop_part(core: &Rc<Core>, part: &Part) -> Vec<Answer> {
             |disk: &DiskIndex| !core.map.disk(*disk).is_lost() && !core.map.disk(*disk).is_removed();
         disks.into_iter().flatten().flatten().filter(is_there).map(move |disk| (disk, chunk))
     });
-    join_all(chunks.map(|(disk, chunk)| core.ask_disk(disk, Request::ChunkDrop { disk, chunk }))).await
+    join_all(chunks.map(|(disk, chunk)| core.ask_disk(disk, request::ChunkDrop { disk, chunk }))).await
 }
+
+/// The number of a chunk, and whether its disk has written it.
+type ChunkAnswer = (usize, Result<(), Refusal>);
 
 struct PartWriter<'a> {
     core: &'a Rc<Core>,
@@ -422,7 +425,7 @@ impl<'a> PartWriter<'a> {
         };
         let appends = self.disks.iter().enumerate().map(|(chunk, disk)| {
             let request = disk.get().map(|disk| {
-                let append = Request::ChunkAppend {
+                let append = request::ChunkAppend {
                     disk,
                     chunk: ChunkId { object: self.object, number: chunk as u8 },
                     block: number,
@@ -456,7 +459,7 @@ impl<'a> PartWriter<'a> {
             let chunk = ChunkId { object: self.object, number: number as u8 };
             let (core, owner, disk) = (self.core, self.owner.clone(), disk.get());
             disk.map(|disk| async move {
-                (number, timed(core, disk, Request::ChunkFinish { disk, chunk, blocks, owner }, true).await)
+                (number, timed(core, disk, request::ChunkFinish { disk, chunk, blocks, owner }, true).await)
             })
         });
         let answers = self.gather(finishes.flatten()).await;
@@ -464,10 +467,10 @@ impl<'a> PartWriter<'a> {
     }
 
     /// The replies of all disks, by chunk.
-    async fn gather<F: Future<Output = (usize, Answer)>>(
+    async fn gather<F: Future<Output = ChunkAnswer>>(
         &self,
         asks: impl Iterator<Item = F>,
-    ) -> Vec<(usize, Answer)> {
+    ) -> Vec<ChunkAnswer> {
         let env = &self.core.env;
         let start = env.now();
         let answers = self.gather_in_time(asks).await;
@@ -476,12 +479,12 @@ impl<'a> PartWriter<'a> {
     }
 
     /// Once enough have succeeded, late ones count as failed after a short time.
-    async fn gather_in_time<F: Future<Output = (usize, Answer)>>(
+    async fn gather_in_time<F: Future<Output = ChunkAnswer>>(
         &self,
         asks: impl Iterator<Item = F>,
-    ) -> Vec<(usize, Answer)> {
+    ) -> Vec<ChunkAnswer> {
         let mut asks: FuturesUnordered<F> = asks.collect();
-        let mut answers: Vec<(usize, Answer)> = Vec::with_capacity(asks.len());
+        let mut answers: Vec<ChunkAnswer> = Vec::with_capacity(asks.len());
         let mut written = 0;
         let awaited = match self.wanted {
             // With K chunks the part can be copied: a node that hangs may have M disks.
@@ -533,7 +536,7 @@ impl<'a> PartWriter<'a> {
             // Does nothing if the chunk was written again meanwhile.
             let (name, core) = (ChunkId { object: self.object, number: chunk as u8 }, core.clone());
             core.env.clone().spawn(async move {
-                let _ = core.ask_disk(disk, Request::ChunkAbort { disk, chunk: name }).await;
+                let _ = core.ask_disk(disk, request::ChunkAbort { disk, chunk: name }).await;
             });
             answers.push((chunk, Err(Refusal::Unknown)));
         }
@@ -541,19 +544,19 @@ impl<'a> PartWriter<'a> {
     }
 
     /// The chunks whose disks have not replied.
-    fn late(&self, answers: &[(usize, Answer)]) -> Vec<(usize, DiskIndex)> {
+    fn late(&self, answers: &[ChunkAnswer]) -> Vec<(usize, DiskIndex)> {
         let written_to = self.disks.iter().enumerate().filter_map(|(chunk, disk)| Some((chunk, disk.get()?)));
         written_to.filter(|(chunk, _)| answers.iter().all(|(answered, _)| answered != chunk)).collect()
     }
 
     /// Whether enough disks have written, and only the slow one that is tried again has not replied.
-    fn has_all_but_trial(&self, answers: &[(usize, Answer)]) -> bool {
+    fn has_all_but_trial(&self, answers: &[ChunkAnswer]) -> bool {
         let written = answers.iter().filter(|(_, answer)| answer.is_ok()).count();
         written >= self.quorum && self.late(answers).iter().all(|(_, disk)| Some(*disk) == self.on_trial)
     }
 
     /// Marks failed chunks as missing; fails if too few are left.
-    fn note(&self, answers: Vec<(usize, Answer)>) -> Result<(), ObjectError> {
+    fn note(&self, answers: Vec<ChunkAnswer>) -> Result<(), ObjectError> {
         let mut last = None;
         for (chunk, answer) in answers {
             if let Err(refusal) = answer {
@@ -630,7 +633,7 @@ impl<'a> PartWriter<'a> {
     async fn drop_chunks(&self) {
         let drops = self.disks.iter().enumerate().filter_map(|(chunk, disk)| {
             let chunk = ChunkId { object: self.object, number: chunk as u8 };
-            disk.get().map(|disk| self.core.ask_disk(disk, Request::ChunkDrop { disk, chunk }))
+            disk.get().map(|disk| self.core.ask_disk(disk, request::ChunkDrop { disk, chunk }))
         });
         join_all(drops).await;
     }
@@ -706,7 +709,12 @@ fn leave_out_slow(
 }
 
 /// Sends a write to a disk and records its latency. `is_averaged`: whether that counts for the disk's average.
-async fn timed(core: &Rc<Core>, disk: DiskIndex, request: Request, is_averaged: bool) -> Answer {
+async fn timed(
+    core: &Rc<Core>,
+    disk: DiskIndex,
+    request: impl TypedRequest<Message = Request, Result = ()>,
+    is_averaged: bool,
+) -> Result<(), Refusal> {
     let start = core.env.now();
     let under_way = core.latencies.writes.begin(disk, start);
     let answer = core.ask_disk(disk, request).await;

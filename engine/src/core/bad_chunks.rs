@@ -2,7 +2,7 @@
 
 use super::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{ChunkId, PartitionOp, Refusal, Request};
+use crate::net::message::{ChunkId, Refusal, partition_op, request};
 use crate::records::manifest::{ChunkOwner, Part, Placement};
 use crate::times;
 use buckets_ring::id::ObjectId;
@@ -27,7 +27,7 @@ impl Core {
             let (core, owner) = (self.clone(), owner.clone());
             self.env.spawn(async move {
                 for _ in 0..CONFIRM_ATTEMPTS {
-                    match core.ask_disk(disk, Request::ChunkConfirm { disk, chunk }).await {
+                    match core.ask_disk(disk, request::ChunkConfirm { disk, chunk }).await {
                         Err(Refusal::ChunkMissing) if is_expected => {
                             core.report_bad_chunk(&owner, chunk.object, chunk.number);
                             return;
@@ -55,7 +55,7 @@ impl Core {
         chunk: ChunkId,
         blocks: &Range<u32>,
     ) -> bool {
-        let read = Request::ChunkRead { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
+        let read = request::ChunkRead { disk, chunk, block: blocks.start, count: blocks.end - blocks.start };
         self.report(owner, chunk, Some((disk, read)))
     }
 
@@ -64,7 +64,7 @@ impl Core {
         self: &Rc<Self>,
         owner: &ChunkOwner,
         ChunkId { object, number }: ChunkId,
-        unread: Option<(DiskIndex, Request)>,
+        unread: Option<(DiskIndex, request::ChunkRead)>,
     ) -> bool {
         let mut reported_chunks = self.reported_chunks.borrow_mut();
         // Later readers or a scrub find what is bad.
@@ -82,7 +82,7 @@ impl Core {
         let (core, owner) = (self.clone(), owner.clone());
         self.env.spawn(async move {
             let group = core.map.group_for(owner.bucket, &owner.key);
-            let report = PartitionOp::ReportBadChunk { owner, object, chunks: 1 << number };
+            let report = partition_op::ReportBadChunk { owner, object, chunks: 1 << number };
             let is_bad = match unread {
                 None => true,
                 Some((disk, read)) => {

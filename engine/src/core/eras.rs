@@ -51,5 +51,5 @@ pub(crate) async fn next_era(core: &Rc<Core>, partition: u16, present: u64) -> R
     let era = core.map.topology().eras_of(partition).begun.max(present) + 1;
     let change = Change::BeginEra { partition, from: present, era };
     let begun = core.change_topology(change).await;
-    begun.map(|_| era).map_err(|refusal| refusal.to_string())
+    begun.map(|()| era).map_err(|refusal| refusal.to_string())
 }

@@ -37,6 +37,7 @@ pub(crate) mod reads_in_flight;
 pub(crate) mod recent_rate;
 pub(crate) mod remotes;
 pub(crate) mod repair_queue;
+mod requests;
 pub(crate) mod root_view;
 pub(crate) mod routing;
 pub(crate) mod rules;

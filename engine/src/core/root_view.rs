@@ -4,7 +4,8 @@ use super::Core;
 use super::identity_turns::IdentityTurns;
 use crate::api::{BucketDocument, ObjectError};
 use crate::map::{CoreId, NodeState};
-use crate::net::message::{Answer, Refusal, Reply, Request, RootOp};
+use crate::net::message::results::Document;
+use crate::net::message::{Refusal, TypedRequest, request, root_op};
 use crate::records::root_state::{CatchUp, RootQuery, RootState, RootUpdate};
 use crate::times;
 use arc_swap::ArcSwap;
@@ -69,13 +70,13 @@ impl Core {
     /// Sends a change of the root group's state to every node that is up. A node that does not reply in time fetches
     /// the change later.
     pub(crate) async fn publish_root_update(self: &Rc<Self>, update: RootUpdate) {
-        let request = Request::RootChanged(update);
+        let request = request::RootChanged(update).into_message();
         let up = self.map.other_nodes().filter(|node| self.map.node(*node).state() == NodeState::Up);
         let requests = up.map(|node| {
             let (core, request) = (self, &request);
             async move {
                 let to = CoreId { node, core: 0 };
-                if let Err(refusal) = core.nodes.ask(to, request, times::QUESTION_TIMEOUT).await {
+                if let Err(refusal) = core.nodes.send_request(to, request, times::QUESTION_TIMEOUT).await {
                     tracing::debug!(node = core.map.node(node).name, %refusal, "root state push failed, the node will fetch it");
                 }
             }
@@ -100,9 +101,8 @@ impl Core {
 
     async fn get_newer_root(self: &Rc<Self>) -> Result<(), ObjectError> {
         let ask = async |query: RootQuery| {
-            let request =
-                |without_majority| Request::Root(RootOp::GetNewer { query: query.clone(), without_majority });
-            self.find_leader(GroupId::ROOT, true, request).await
+            self.read_root(|without_majority| root_op::GetNewer { query: query.clone(), without_majority })
+                .await
         };
         Ok(catch_up(self, ask).await?)
     }
@@ -113,20 +113,17 @@ impl Core {
         id: BucketId,
         document: BucketDocument,
     ) -> Result<Option<Bytes>, ObjectError> {
-        let request = |without_majority| {
-            Request::Root(RootOp::GetDocument { name: name.to_owned(), id, document, without_majority })
-        };
-        match self.find_leader(GroupId::ROOT, true, request).await? {
-            Reply::Document(text) => Ok(text),
-            _ => Err(ObjectError::Internal("unexpected reply to GetDocument".into())),
-        }
+        let get =
+            |without_majority| root_op::GetDocument { name: name.to_owned(), id, document, without_majority };
+        let Document(text) = self.read_root(get).await?;
+        Ok(text)
     }
 
     /// Fetches the root group's state from the node of its leader.
     pub(super) async fn fetch_root(self: &Rc<Self>) {
         let leader = self.leaders.borrow().get(&GroupId::ROOT).map(|known| known.disk);
         let Some(disk) = leader else { return };
-        let ask = async |query| self.ask_owner(disk, Request::GetRoot(query)).await;
+        let ask = async |query| self.ask_owner(disk, request::GetRoot(query)).await;
         self.attempted("fetch changes of buckets and users", "", catch_up(self, ask).await);
     }
 
@@ -172,9 +169,12 @@ impl Core {
 }
 
 /// Updates this node's copy from a node that has a newer one.
-pub(crate) async fn catch_up(core: &Core, ask: impl AsyncFn(RootQuery) -> Answer) -> Result<(), Refusal> {
+pub(crate) async fn catch_up(
+    core: &Core,
+    ask: impl AsyncFn(RootQuery) -> Result<Option<Box<RootUpdate>>, Refusal>,
+) -> Result<(), Refusal> {
     let mut catch_up = CatchUp::new(&core.root.state.load());
-    while let Reply::Root(update) = ask(catch_up.query()).await? {
+    while let Some(update) = ask(catch_up.query()).await? {
         if catch_up.take(&update) {
             break;
         }

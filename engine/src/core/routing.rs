@@ -1,5 +1,5 @@
-//! Sends requests to the core that owns a disk or leads a group, on this node or another one. Most callers need
-//! [`Core::ask_disk`], [`Core::ask_group`] or [`Core::ask_root`].
+//! Sends messages to the core that owns a disk or leads a group, on this node or another one. Callers use [`super::requests`], which knows the
+//! type of each result.
 //!
 //! What must hold: a request that may change something is repeated only if it is certain that it was not executed.
 
@@ -7,8 +7,10 @@ use super::Core;
 use crate::api::{ObjectError, SharedUsage};
 use crate::map::Share;
 use crate::map::{CoreId, DiskIndex, Voters};
-use crate::net::message::Reply;
-use crate::net::message::{Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp};
+use crate::net::message::results::EpochSums;
+use crate::net::message::{
+    Answer, Leadership, PartitionOp, ReadFrom, Refusal, Request, RootOp, partition_op, root_op,
+};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::count;
@@ -31,15 +33,15 @@ const ATTEMPTS_PER_OTHER_VOTER: usize = 4;
 
 impl Core {
     /// Sends a request to a core of any node.
-    pub(crate) async fn ask_at(self: &Rc<Self>, to: CoreId, request: Request) -> Answer {
+    pub(super) async fn send_at(self: &Rc<Self>, to: CoreId, request: Request) -> Answer {
         match to.node == self.map.own {
-            true => self.ask(to.core, request).await,
-            false => self.nodes.ask(to, &request, times::REQUEST_TIMEOUT).await,
+            true => self.send(to.core, request).await,
+            false => self.nodes.send_request(to, &request, times::REQUEST_TIMEOUT).await,
         }
     }
 
     /// Sends a request to a core of this node, which may be this core.
-    pub(crate) async fn ask(self: &Rc<Self>, core: usize, request: Request) -> Answer {
+    pub(super) async fn send(self: &Rc<Self>, core: usize, request: Request) -> Answer {
         if core == self.number && request.must_complete() {
             // Runs to its end even if the caller goes away: the latch of a key must be held until the proposal made
             // under it is applied. Otherwise the next decision about the key would miss it.
@@ -72,7 +74,7 @@ impl Core {
     }
 
     /// Sends a request to the core that owns a disk.
-    pub(crate) async fn ask_disk(self: &Rc<Self>, disk: DiskIndex, request: Request) -> Answer {
+    pub(super) async fn send_to_disk(self: &Rc<Self>, disk: DiskIndex, request: Request) -> Answer {
         let takes = match request {
             Request::ChunkRead { .. } | Request::ChunkSizes { .. } | Request::ListChunks { .. } => {
                 self.map.is_readable(disk)
@@ -82,18 +84,18 @@ impl Core {
         if !takes {
             return Err(Refusal::DiskFailed);
         }
-        self.ask_owner(disk, request).await
+        self.send_to_owner(disk, request).await
     }
 
     /// Sends a request to the core that owns a disk, whatever the state of the disk.
-    pub(crate) async fn ask_owner(self: &Rc<Self>, disk: DiskIndex, request: Request) -> Answer {
+    pub(super) async fn send_to_owner(self: &Rc<Self>, disk: DiskIndex, request: Request) -> Answer {
         let to = self.map.core_of(disk).ok_or(Refusal::Unreachable)?;
-        self.ask_at(to, request).await
+        self.send_at(to, request).await
     }
 
     /// Sends a request to the leader of a partition. Reads are also served without a majority. If the group has split, a request for one
     /// key follows that key; others fail with [`Refusal::Split`].
-    pub(crate) async fn ask_group(self: &Rc<Self>, mut group: GroupId, op: PartitionOp) -> Answer {
+    pub(crate) async fn send_to_group(self: &Rc<Self>, mut group: GroupId, op: PartitionOp) -> Answer {
         if let Some((BucketId::CLASS_PARTS, key)) = op.key() {
             group = Box::pin(self.group_of_class_part(key)).await?;
         }
@@ -123,7 +125,7 @@ impl Core {
     }
 
     /// Reads what a write with an unknown outcome has left. Only with a majority, as for a write: what is read without one may get lost.
-    pub(crate) async fn read_with_majority(self: &Rc<Self>, group: GroupId, op: PartitionOp) -> Answer {
+    pub(super) async fn send_with_majority(self: &Rc<Self>, group: GroupId, op: PartitionOp) -> Answer {
         let request =
             |group, _| Request::Partition { group, op: op.clone(), from: ReadFrom::Leader(Vec::new()) };
         self.follow_key(group, &op, false, request).await
@@ -179,24 +181,16 @@ impl Core {
         Ok(self.map.group_of(find().ok_or_else(unknown)?))
     }
 
-    /// Sends a request to every partition that has keys.
-    pub(crate) async fn ask_all_partitions(self: &Rc<Self>, op: PartitionOp) -> Result<Vec<Reply>, Refusal> {
-        self.in_all_partitions(usize::MAX, async |share| self.ask_group(share.group, op.clone()).await).await
-    }
-
     /// The sums that a partition has for the snapshots of a bucket, or for shared bytes.
     pub(crate) async fn sums_in(
         self: &Rc<Self>,
         group: GroupId,
         bucket: BucketId,
-    ) -> Result<Vec<(u64, (u64, u64))>, Refusal> {
+    ) -> Result<Vec<EpochSums>, Refusal> {
         if self.map.topology().level < LEVEL_OF_SHARING {
             return Ok(Vec::new());
         }
-        match self.ask_group(group, PartitionOp::GetSums { bucket }).await? {
-            Reply::Sums(sums) => Ok(sums),
-            _ => Err(ObjectError::Internal("unexpected reply to GetSums".into()).into()),
-        }
+        self.ask_group(group, partition_op::GetSums { bucket }).await
     }
 
     /// What a partition borrows, and what it keeps for others.
@@ -231,7 +225,7 @@ impl Core {
     }
 
     /// Sends a request to the leader of the root group.
-    pub(crate) async fn ask_root(self: &Rc<Self>, op: RootOp) -> Answer {
+    pub(super) async fn send_to_root(self: &Rc<Self>, op: RootOp) -> Answer {
         let reply = self.find_leader(GroupId::ROOT, false, |_| Request::Root(op.clone())).await?;
         if self.map.disks_of(self.map.own).next().is_none() {
             // Other nodes send no updates to a gateway, so it has to fetch its own change.
@@ -241,13 +235,13 @@ impl Core {
     }
 
     /// Asks the root group to change the topology.
-    pub(crate) async fn change_topology(self: &Rc<Self>, change: Change) -> Answer {
-        self.ask_root(RootOp::ChangeTopology(Box::new(change))).await
+    pub(crate) async fn change_topology(self: &Rc<Self>, change: Change) -> Result<(), Refusal> {
+        self.ask_root(root_op::ChangeTopology(Box::new(change))).await
     }
 
     /// Sends a request to the leader of a group. Looks for the leader if it is not known, and tries again while there is none.
     /// `request` makes it for each attempt. Its argument is true for a read without a majority, which the voter with the newest log serves.
-    pub(crate) async fn find_leader(
+    pub(super) async fn find_leader(
         self: &Rc<Self>,
         group: GroupId,
         is_read: bool,
@@ -293,7 +287,7 @@ impl Core {
                 Some(disk) => {
                     leader = Some(disk);
                     let timeout = if is_read { Duration::ZERO } else { times::DEPOSED_LEADER_TIMEOUT };
-                    self.ask_leader(group, disk, request(false), timeout).await
+                    self.send_to_leader(group, disk, request(false), timeout).await
                 }
                 None => Err(Refusal::NotLeader),
             };
@@ -354,7 +348,7 @@ impl Core {
 
     /// Sends a request to a leader. If that one stops replying, the wait ends once the other voters have elected a new
     /// leader; the request may then have been executed. `timeout`: how long a deposed leader that still replies may take.
-    pub(crate) async fn ask_leader(
+    pub(super) async fn send_to_leader(
         self: &Rc<Self>,
         group: GroupId,
         disk: DiskIndex,
@@ -363,13 +357,13 @@ impl Core {
     ) -> Answer {
         let to = self.map.core_of(disk).ok_or(Refusal::Unreachable)?;
         match to.node == self.map.own {
-            true => self.ask(to.core, request).await,
+            true => self.send(to.core, request).await,
             // Boxed, so that requests on this node do not need its memory.
-            false => Box::pin(self.ask_other_node(group, disk, to, request, timeout)).await,
+            false => Box::pin(self.send_to_other_node(group, disk, to, request, timeout)).await,
         }
     }
 
-    async fn ask_other_node(
+    async fn send_to_other_node(
         self: &Rc<Self>,
         group: GroupId,
         disk: DiskIndex,
@@ -377,7 +371,7 @@ impl Core {
         request: Request,
         timeout: Duration,
     ) -> Answer {
-        let reply = pin!(self.nodes.ask(to, &request, times::REQUEST_TIMEOUT));
+        let reply = pin!(self.nodes.send_request(to, &request, times::REQUEST_TIMEOUT));
         let known = || self.leaders.borrow().get(&group).copied();
         let before = known();
         let timed_out = pin!(async {
@@ -410,7 +404,7 @@ impl Core {
             let mut at = disk;
             // The first voter may know one with a newer log.
             for _ in 0..2 {
-                match self.ask_owner(at, request(true)).await {
+                match self.send_to_owner(at, request(true)).await {
                     Err(Refusal::NewerLogOn(disk)) if self.map.uuid_of(disk).is_some() => at = disk,
                     Err(
                         refusal @ (Refusal::NotLeader

@@ -10,7 +10,8 @@ use crate::core::groups::preference;
 use crate::core::latches::KeyLatch;
 use crate::core::{Core, root_view};
 use crate::map::{DiskIndex, DiskState};
-use crate::net::message::{Answer, RefoundStep, Refusal, Reply, Request, RootRemains};
+use crate::net::message::results::TopologyFile;
+use crate::net::message::{Answer, RefoundStep, Refusal, RootRemains, TypedRequest, refound_step, request};
 use crate::records::rows::{self, RowKind};
 use buckets_disk::Disk;
 use buckets_meta::era;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 /// the numbers of changes of buckets, which partitions compare.
 const ENTRIES_PER_GENERATION: u64 = 1 << 20;
 
-/// Serves [`Request::RefoundRoot`].
+/// Serves [`crate::net::message::Request::RefoundRoot`].
 pub(crate) async fn serve(core: &Rc<Core>, index: DiskIndex, step: RefoundStep) -> Answer {
     let disk = core.own_disk(index)?;
     match step {
@@ -36,24 +37,26 @@ pub(crate) async fn serve(core: &Rc<Core>, index: DiskIndex, step: RefoundStep) 
         {
             Err(failed(&disk, &"it is being opened"))
         }
-        RefoundStep::Survey { lost } => Ok(Reply::RootRemains(remains(core, &disk, &lost).await)),
-        RefoundStep::GetTopology => Ok(Reply::Document(Some(core.map.topology().to_short_bytes().into()))),
+        RefoundStep::Survey { lost } => refound_step::Survey::answer(Ok(remains(core, &disk, &lost).await)),
+        RefoundStep::GetTopology => {
+            refound_step::GetTopology::answer(Ok(TopologyFile(core.map.topology().to_short_bytes().into())))
+        }
         RefoundStep::Save { newest } => {
-            root_view::catch_up(core, async |query| core.ask_owner(newest, Request::GetRoot(query)).await)
+            root_view::catch_up(core, async |query| core.ask_owner(newest, request::GetRoot(query)).await)
                 .await?;
             if let Some(topology) = root_copy::save_newest(core, &disk).await?.topology {
                 core.map.apply_topology(&topology);
             }
-            Ok(Reply::RootRemains(remains(core, &disk, &[]).await))
+            refound_step::Save::answer(Ok(remains(core, &disk, &[]).await))
         }
         RefoundStep::Fence { topology } => {
             let topology = Arc::new(TopologyJson::parse(&topology).map_err(|error| failed(&disk, &error))?);
             core.map.apply_topology(&topology);
             let now = topology_in_era(core, topology.groups.refounded.era)?;
             disk.write_topology(&now).await.map_err(|error| failed(&disk, &error))?;
-            Ok(Reply::Done)
+            refound_step::Fence::answer(Ok(()))
         }
-        RefoundStep::Found { era } => found(core, &disk, era).await.map(|()| Reply::Done),
+        RefoundStep::Found { era } => refound_step::Found::answer(found(core, &disk, era).await),
     }
 }
 

@@ -4,7 +4,8 @@
 
 use crate::core::Core;
 use crate::map::{DiskIndex, DiskState};
-use crate::net::message::{PartitionOp, Refusal, Reply, Request};
+use crate::net::message::results::PartUse;
+use crate::net::message::{Refusal, partition_op, request};
 use crate::records::manifest::ChunkOwner;
 use crate::stats::counters::count;
 use crate::times;
@@ -44,18 +45,18 @@ async fn decide(core: &Rc<Core>, disk: DiskIndex, found: &PendingChunk) -> bool 
     };
     let group = core.map.group_for(owner.bucket, &owner.key);
     let answer =
-        core.ask_group(group, PartitionOp::AbandonIfUnreferenced { owner, object: chunk.object }).await;
-    let verdict = match core.attempted("clean up after interrupted writes", group, answer) {
-        Some(Reply::Bool(true)) => Request::ChunkConfirm { disk, chunk },
-        Some(Reply::Bool(false)) => {
+        core.ask_group(group, partition_op::AbandonIfUnreferenced { owner, object: chunk.object }).await;
+    let done = match core.attempted("clean up after interrupted writes", group, answer) {
+        Some(PartUse::Referenced) => core.ask_disk(disk, request::ChunkConfirm { disk, chunk }).await,
+        Some(PartUse::Abandoned) => {
             count(&core.counters.unreferenced_chunks_removed, 1);
-            Request::ChunkDrop { disk, chunk }
+            core.ask_disk(disk, request::ChunkDrop { disk, chunk }).await
         }
-        _ => return false,
+        None => return false,
     };
-    let done = match core.ask_disk(disk, verdict).await {
+    let done = match done {
         // Its object was deleted meanwhile.
-        Err(Refusal::ChunkMissing) => Ok(Reply::Done),
+        Err(Refusal::ChunkMissing) => Ok(()),
         done => done,
     };
     core.attempted("confirm or remove the chunk of an interrupted write", core.map.disk_name(disk), done);

@@ -12,7 +12,8 @@
 use crate::core::Core;
 use crate::core::pace::Class;
 use crate::map::{DiskIndex, DiskState, PlaceMove};
-use crate::net::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
+use crate::net::message::results::PendingRepairs;
+use crate::net::message::{EndedPhase, Refusal, partition_op, root_op};
 use crate::partition::{self, PagedScan};
 use crate::stats::report::work;
 use crate::times;
@@ -221,7 +222,7 @@ fn note_unlisted(core: &Core, index: DiskIndex, places: usize) {
 /// Records finished phases in the root group. If that fails, they are found again.
 async fn end(core: &Rc<Core>, ended: Vec<EndedPhase>) {
     if !ended.is_empty() {
-        core.attempted("record the end of moves", "", core.ask_root(RootOp::EndPhases(ended)).await);
+        core.attempted("record the end of moves", "", core.ask_root(root_op::EndPhases(ended)).await);
     }
 }
 
@@ -251,7 +252,7 @@ async fn drop_moved(core: &Rc<Core>, index: DiskIndex, outgoing: &mut BTreeMap<(
         if core.env.now().since(*known_since) < times::MOVED_CHUNKS_KEPT {
             continue;
         }
-        let request = |from| PartitionOp::DropMovedChunks { disk: index, place: place.place, before, from };
+        let request = |from| partition_op::DropMovedChunks { disk: index, place: place.place, before, from };
         while let Some(Some(_)) = core.attempted(work::DROP_MOVED, group, scan.next_page(core, request).await)
         {
         }
@@ -292,7 +293,7 @@ async fn enqueue_repairs(
     disk: DiskIndex,
     before: Option<u32>,
 ) -> Result<(), Refusal> {
-    while scan.next_page(core, |from| PartitionOp::EnqueueRepairs { disk, before, from }).await?.is_some() {}
+    while scan.next_page(core, |from| partition_op::EnqueueRepairs { disk, before, from }).await?.is_some() {}
     Ok(())
 }
 
@@ -300,11 +301,11 @@ async fn enqueue_repairs(
 pub(crate) async fn are_repairs_pending(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> bool {
     let mut scan = PagedScan::of_repairs(group);
     loop {
-        let page = scan.next_page(core, |from| PartitionOp::RepairsPending { disk, from }).await;
+        let page = scan.next_page(core, |from| partition_op::RepairsPending { disk, from }).await;
         match core.attempted("find out whether a disk still lacks chunks", group, page) {
-            Some(Some(Reply::NextPage(_))) => {}
+            Some(Some(PendingRepairs::NoneBefore(_))) => {}
             Some(None) => return false,
-            _ => return true,
+            Some(Some(PendingRepairs::Found)) | None => return true,
         }
     }
 }

@@ -13,7 +13,8 @@ use crate::core::groups::{Lead, advance_members, preference};
 use crate::disks::topology_files::TopologyFiles;
 use crate::disks::{new_root, replacement};
 use crate::map::{DiskIndex, DiskState};
-use crate::net::message::{EndedPhase, PartitionOp, Refusal, Reply, RootOp};
+use crate::net::message::results::Membership;
+use crate::net::message::{EndedPhase, Refusal, partition_op, root_op};
 use crate::placement::recovery;
 use crate::{partition, times};
 use buckets_disk::Disk;
@@ -218,8 +219,8 @@ async fn update_replicas(core: &Rc<Core>, updates: &RefCell<Updates>, index: Dis
 /// Returns true once the replica is removed.
 async fn remove_replica(core: &Rc<Core>, index: DiskIndex, disk: &Disk, group: GroupId) -> bool {
     let is_needed = async || {
-        let answer = core.ask_group(group, PartitionOp::HasReplica { disk: index }).await;
-        !matches!(answer, Ok(Reply::Bool(false)))
+        let answer = core.ask_group(group, partition_op::HasReplica { disk: index }).await;
+        answer != Ok(Membership::Removed)
     };
     if is_needed().await {
         return false;
@@ -271,7 +272,7 @@ async fn update_members(core: &Rc<Core>) -> bool {
     for ended in [first, others].into_iter().filter(|ended| !ended.is_empty()) {
         is_done = false;
         let recorded =
-            core.env.timeout(times::MEMBERS_RECORD_TIMEOUT, core.ask_root(RootOp::EndPhases(ended))).await;
+            core.env.timeout(times::MEMBERS_RECORD_TIMEOUT, core.ask_root(root_op::EndPhases(ended))).await;
         core.attempted("record that groups have new voters", "", recorded.unwrap_or(Err(Refusal::Unknown)));
     }
     is_done

@@ -18,7 +18,8 @@ use crate::core::scrubs::{DiskScrub, END, Schedule, position_of};
 use crate::core::{Core, Next};
 use crate::disks::unreferenced_chunks::search_unreferenced;
 use crate::map::{DiskIndex, TokenBucket};
-use crate::net::message::{Answer, PartitionOp, Refusal, Reply, ScrubChange};
+use crate::net::message::results::OwnersPage;
+use crate::net::message::{Refusal, ScrubChange, partition_op};
 use crate::partition::PagedScan;
 use crate::stats::report::ScrubState;
 use crate::times;
@@ -77,12 +78,12 @@ fn note_errors(core: &Rc<Core>, index: DiskIndex, disk: Disk, scrub: Rc<DiskScru
 }
 
 /// Applies the request of an operator to a disk of this core, durably.
-pub(crate) async fn change(core: &Rc<Core>, index: DiskIndex, change: ScrubChange) -> Answer {
+pub(crate) async fn change(core: &Rc<Core>, index: DiskIndex, change: ScrubChange) -> Result<(), Refusal> {
     let disk = core.own_disk(index)?;
     let scrub = core.scrubs.borrow().get(&index).cloned().ok_or(Refusal::DiskFailed)?;
     scrub.change(change, core.env.unix_millis());
     store(core, &scrub, &disk).await;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 async fn store(core: &Core, scrub: &DiskScrub, disk: &Disk) {
@@ -467,9 +468,8 @@ async fn report_damage(
     // Chunks that wait to be moved away are written to their new disk.
     let stays = core.map.partitions_on(index).contains(&group);
     let mut scan = PagedScan::of_records(group, Class::Repair);
-    let request = |from| PartitionOp::FindOwners { disk: index, objects: ranges.to_vec(), from };
-    while let Some(reply) = scan.next_page(core, request).await? {
-        let Reply::Owners { owners, .. } = reply else { return Err(Refusal::Unknown) };
+    let request = |from| partition_op::FindOwners { disk: index, objects: ranges.to_vec(), from };
+    while let Some(OwnersPage { owners, .. }) = scan.next_page(core, request).await? {
         let chunks = owners
             .into_iter()
             .flat_map(|(owner, chunks)| chunks.into_iter().map(move |chunk| (owner.clone(), chunk)));
@@ -482,7 +482,7 @@ async fn report_damage(
                 Ok(Some(_)) | Err(Missing) => {}
             }
             let chunks = 1 << chunk.number;
-            core.ask_group(group, PartitionOp::ReportBadChunk { owner, object: chunk.object, chunks })
+            core.ask_group(group, partition_op::ReportBadChunk { owner, object: chunk.object, chunks })
                 .await?;
         }
     }

@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::core::pace::{Class, Pace};
 use crate::limits::Limits;
 use crate::map::DiskIndex;
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::PagedScan;
 use crate::stats::counters::count;
 use crate::times;
@@ -135,13 +135,12 @@ impl Section<'_> {
     async fn keep_unneeded(&self, chunks: &mut Vec<ChunkId>, groups: &[GroupId]) -> Result<(), Refusal> {
         let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else { return Ok(()) };
         let (disk, generation, objects) = (self.index, self.generation, (first.object, last.object));
-        let request = |from| PartitionOp::FindNeeded { disk, generation, objects, from };
+        let request = |from| partition_op::FindNeeded { disk, generation, objects, from };
         let mut is_needed = vec![false; chunks.len()];
         for group in groups {
             let mut scan = PagedScan::of_records(*group, Class::Maintenance(Pace::CHUNK_SEARCH));
-            while let Some(reply) = self.while_open(scan.next_page(self.core, request)).await?? {
-                let Reply::Needed { chunks: needed, .. } = reply else { return Err(Refusal::Unknown) };
-                for found in needed.iter().filter_map(|chunk| chunks.binary_search(chunk).ok()) {
+            while let Some(page) = self.while_open(scan.next_page(self.core, request)).await?? {
+                for found in page.chunks.iter().filter_map(|chunk| chunks.binary_search(chunk).ok()) {
                     is_needed[found] = true;
                 }
             }

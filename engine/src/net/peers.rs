@@ -12,7 +12,7 @@ use crate::api::ObjectError;
 use crate::health::slow_nodes::RoundTrips;
 use crate::health::wrong_clocks::Clocks;
 use crate::map::{CoreId, NodeIndex, NodeMap, NodeState};
-use crate::net::message::{Answer, Refusal, Request};
+use crate::net::message::{Answer, Refusal, Request, TypedRequest};
 use crate::net::wire::{self, Notice};
 use crate::stats::report::LinkStats;
 use crate::times;
@@ -218,8 +218,18 @@ impl Nodes {
         self.peers.borrow_mut().remove(&(CoreId { node, core: 0 }, Traffic::Control));
     }
 
-    /// Sends a request to a core of another node.
-    pub(crate) async fn ask(&self, to: CoreId, request: &Request, limit: Duration) -> Answer {
+    /// Sends a request to a core of another node, and returns its result.
+    pub(crate) async fn ask<Q: TypedRequest<Message = Request>>(
+        &self,
+        to: CoreId,
+        request: Q,
+        limit: Duration,
+    ) -> Result<Q::Result, Refusal> {
+        Q::result_of(self.send_request(to, &request.into_message(), limit).await)
+    }
+
+    /// As [`Self::ask`], for a request of any kind.
+    pub(crate) async fn send_request(&self, to: CoreId, request: &Request, limit: Duration) -> Answer {
         self.try_ask(to, request, limit).await.unwrap_or_else(|error| {
             Err(match error {
                 RequestError::Overloaded | RequestError::Declined => Refusal::Overloaded,

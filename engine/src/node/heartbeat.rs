@@ -13,7 +13,7 @@ use crate::health::slow_nodes::RoundTrips;
 use crate::health::wrong_clocks::{ClockVerdict, Clocks};
 use crate::map::{CoreId, DiskState, NodeIndex, NodeState};
 use crate::net::exchange::CoreMessage;
-use crate::net::message::{Answer, DiskHeartbeat, Heartbeat, Reply, Request};
+use crate::net::message::{Answer, DiskHeartbeat, Heartbeat, Request, TypedRequest, request};
 use crate::net::peers::NetworkSetup;
 use crate::net::wire::{self, Notice};
 use crate::times;
@@ -93,7 +93,8 @@ async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         Request::NodeReport => {
             let report = core.node_report().await?;
             // The asking node knows itself how fast it reaches the other disks.
-            Ok(Reply::NodeReport(Box::new(report.only_of(|disk| core.map.is_disk_of(disk, core.map.own)))))
+            let own = report.only_of(|disk| core.map.is_disk_of(disk, core.map.own));
+            request::NodeReport::answer(Ok(Box::new(own)))
         }
         request => (core.serve)(core, request).await,
     }
@@ -204,10 +205,10 @@ async fn send_heartbeat(core: &Rc<Core>, node: NodeIndex) {
     let (to, mapped) = (CoreId { node, core: 0 }, core.map.node(node));
     let sent = core.env.now();
     mapped.expect_answer(sent);
-    let answer = core.nodes.try_ask(to, &Request::Heartbeat, times::HEARTBEAT_TIMEOUT).await;
+    let answer = core.nodes.try_ask(to, &request::Heartbeat.into_message(), times::HEARTBEAT_TIMEOUT).await;
     let now = core.env.now();
-    match answer {
-        Ok(Ok(Reply::Heartbeat(heartbeat))) => {
+    match answer.map(request::Heartbeat::result_of) {
+        Ok(Ok(heartbeat)) => {
             mapped.set_answered();
             core.note_round_trips(|round_trips| {
                 round_trips.note_heartbeat(node, now.since(sent), heartbeat.median_round_trip)
@@ -235,8 +236,8 @@ async fn send_heartbeat(core: &Rc<Core>, node: NodeIndex) {
 async fn report_slow_node(core: &Core, node: NodeIndex) {
     let measured = core.nodes.round_trips.borrow().measured(node);
     let Some(took) = measured.filter(|took| *took > times::ROUND_TRIP_REPORTED_MIN) else { return };
-    let query = Request::ReportSlowNode { by: core.map.own, took };
-    if let Err(refusal) = core.nodes.ask(CoreId { node, core: 0 }, &query, times::HEARTBEAT_TIMEOUT).await {
+    let query = request::ReportSlowNode { by: core.map.own, took };
+    if let Err(refusal) = core.nodes.ask(CoreId { node, core: 0 }, query, times::HEARTBEAT_TIMEOUT).await {
         // An older version declines this request.
         tracing::debug!(node = core.map.node(node).name, %refusal, "cannot inform a node that it is slow");
     }
@@ -308,7 +309,7 @@ async fn catch_up_with(core: &Rc<Core>, node: NodeIndex, version: Option<u64>) {
         return;
     }
     let ask = async |query| {
-        core.nodes.ask(CoreId { node, core: 0 }, &Request::GetRoot(query), times::HEARTBEAT_TIMEOUT).await
+        core.nodes.ask(CoreId { node, core: 0 }, request::GetRoot(query), times::HEARTBEAT_TIMEOUT).await
     };
     core.attempted(
         "fetch changes of buckets and users",

@@ -3,7 +3,8 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::disks::{new_root, scrub};
-use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply, Request};
+use crate::net::message::results::{Document, KnownEra};
+use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Request, TypedRequest, answer, request};
 use crate::node::heartbeat;
 use crate::placement::recovery;
 use crate::status::{disk_speed, network_speed};
@@ -34,7 +35,68 @@ pub(crate) fn boxed(core: &Rc<Core>, request: Request) -> LocalBoxFuture<'_, Ans
 
 /// Serves a request for this core.
 pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
-    match request {
+    answer! { match request: Request in request {
+        KnowsLaterEra { disk, group, era } => {
+            let disk = core.own_disk(disk)?;
+            match core.host.era(group, Some(disk.uuid())) {
+                Some(known) if known > era => Ok(KnownEra::Later),
+                None if disk.existing_replica(group).is_some()
+                    && !core.host.has_replica(group, disk.uuid()) =>
+                {
+                    Err(Refusal::DiskFailed)
+                }
+                _ => Ok(KnownEra::NotLater),
+            }
+        },
+        List { groups, bucket, request } => {
+            Box::pin(partition::list_together(core, &groups, bucket, &request)).await
+        },
+        ListReplica { disk, group, from } => {
+            Box::pin(partition::list_replica(core, disk, group, from)).await
+        },
+        RootChanged(update) => {
+            let updated = core.root.state.load().updated(&update);
+            match updated {
+                Some(newer) => core.set_root(Arc::new(newer)),
+                None => Box::pin(core.refresh_root()).await?,
+            }
+            Ok(())
+        },
+        Heartbeat => Ok(Box::new(heartbeat::own_heartbeat(core))),
+        ReportSlowNode { by, took } => {
+            // Gateways have numbers, too, but are not in the topology.
+            if core.map.is_other_node(by) {
+                core.note_round_trips(|round_trips| round_trips.note_reported(by, took));
+            }
+            Ok(())
+        },
+        RecoverRoot { lost } => recovery::recover(core, GroupId::ROOT, &lost).await,
+        GetRoot(query) => {
+            let update = core.root.state.load().newer(&query);
+            Ok(update.map(Box::new))
+        },
+        NodeReport => Ok(Box::new(core.core_report().await)),
+        GetTrace(query) => {
+            let read = core.hooks.trace.borrow().clone();
+            Ok(read.map(|read| read(query)).unwrap_or_default())
+        },
+        ProfileCpu { number, duration } => match &*core.hooks.profile_cpu.borrow() {
+            Some(profile) => Ok(Document(profile(number, duration)?)),
+            None => Err(ObjectError::Unavailable("this node takes no CPU profiles".to_owned()).into()),
+        },
+        ChangeScrub { disk, change } => scrub::change(core, disk, change).await,
+        MeasureDisk { disk, bytes } => Box::pin(disk_speed::measure(core, disk, bytes)).await,
+        MeasureNetwork { duration } => Ok(Box::pin(network_speed::receive(core, duration)).await),
+        GetTestData { bytes } => Ok(network_speed::test_data(bytes)),
+        DigestRows { disk, group, rows, applied } => {
+            partition::digest_rows(core, disk, group, rows, applied).await
+        },
+        GetSlowCommits => Ok(core.partitions.slow_commits.newest(core.env.now())),
+        Drain(draining) => {
+            drain(core, draining);
+            Ok(())
+        },
+    } else {
         Request::ChunkAbort { .. }
         | Request::ChunkAppend { .. }
         | Request::ChunkConfirm { .. }
@@ -46,85 +108,17 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         | Request::ChunkSizes { .. }
         | Request::ListChunks { .. }
         | Request::OldestPendingChunk { .. } => chunk::serve::serve(core, request).await,
-        Request::KnowsLaterEra { disk, group, era } => {
-            let disk = core.own_disk(disk)?;
-            match core.host.era(group, Some(disk.uuid())) {
-                Some(known) => Ok(Reply::Bool(known > era)),
-                None if disk.existing_replica(group).is_some()
-                    && !core.host.has_replica(group, disk.uuid()) =>
-                {
-                    Err(Refusal::DiskFailed)
-                }
-                None => Ok(Reply::Bool(false)),
-            }
-        }
         Request::Partition { group, op, from } => serve_partition(core, group, op, from).await,
-        Request::List { groups, bucket, request } => {
-            Box::pin(partition::list_together(core, &groups, bucket, &request)).await
-        }
-        Request::ListReplica { disk, group, from } => {
-            Box::pin(partition::list_replica(core, disk, group, from)).await
-        }
         Request::ListLostBodies { group, from } => {
-            let answer = Box::pin(partition::list_lost_bodies(core, group, from)).await;
-            core.with_leader(group, answer)
+            let keys = Box::pin(partition::list_lost_bodies(core, group, from)).await;
+            core.with_leader(group, request::ListLostBodies::answer(keys))
         }
         Request::RefoundRoot { disk, step } => Box::pin(new_root::serve(core, disk, step)).await,
         Request::Root(op) => {
             let answer = Box::pin(root::serve(core, op)).await;
             core.with_leader(GroupId::ROOT, answer)
         }
-        Request::RootChanged(update) => {
-            let updated = core.root.state.load().updated(&update);
-            match updated {
-                Some(newer) => core.set_root(Arc::new(newer)),
-                None => Box::pin(core.refresh_root()).await?,
-            }
-            Ok(Reply::Done)
-        }
-        Request::Heartbeat => Ok(Reply::Heartbeat(Box::new(heartbeat::own_heartbeat(core)))),
-        Request::ReportSlowNode { by, took } => {
-            // Gateways have numbers, too, but are not in the topology.
-            if core.map.is_other_node(by) {
-                core.note_round_trips(|round_trips| round_trips.note_reported(by, took));
-            }
-            Ok(Reply::Done)
-        }
-        Request::RecoverRoot { lost } => {
-            recovery::recover(core, GroupId::ROOT, &lost).await.map(|()| Reply::Done)
-        }
-        Request::GetRoot(query) => {
-            let update = core.root.state.load().newer(&query);
-            Ok(update.map_or(Reply::Done, |update| Reply::Root(Box::new(update))))
-        }
-        Request::NodeReport => Ok(Reply::NodeReport(Box::new(core.core_report().await))),
-        Request::GetTrace(query) => {
-            let read = core.hooks.trace.borrow().clone();
-            Ok(Reply::Trace(read.map(|read| read(query)).unwrap_or_default()))
-        }
-        Request::ProfileCpu { number, duration } => match &*core.hooks.profile_cpu.borrow() {
-            Some(profile) => Ok(Reply::Document(profile(number, duration)?)),
-            None => Err(ObjectError::Unavailable("this node takes no CPU profiles".to_owned()).into()),
-        },
-        Request::ChangeScrub { disk, change } => scrub::change(core, disk, change).await,
-        Request::MeasureDisk { disk, bytes } => {
-            Box::pin(disk_speed::measure(core, disk, bytes)).await.map(Reply::DiskSpeed)
-        }
-        Request::MeasureNetwork { duration } => {
-            Ok(Reply::ReceivedPerSecond(Box::pin(network_speed::receive(core, duration)).await))
-        }
-        Request::GetTestData { bytes } => Ok(network_speed::test_data(bytes)),
-        Request::DigestRows { disk, group, rows, applied } => {
-            partition::digest_rows(core, disk, group, rows, applied).await
-        }
-        Request::GetSlowCommits => {
-            Ok(Reply::SlowCommits(core.partitions.slow_commits.newest(core.env.now())))
-        }
-        Request::Drain(draining) => {
-            drain(core, draining);
-            Ok(Reply::Done)
-        }
-    }
+    } }
 }
 
 async fn serve_partition(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: ReadFrom) -> Answer {

@@ -10,7 +10,7 @@ use crate::api::{
     ObjectError, ObjectInfo, ObjectLock, PutOutcome, PutRequest, Versioning, WriteCondition,
 };
 use crate::digest::BodyDigest;
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{Refusal, partition_op};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{Body, BodyPart, Borrowed, ChunkOwner, Manifest, PartRecord};
 use crate::stats::counters::count;
@@ -154,7 +154,7 @@ impl Store {
             part: part.clone().into(),
         };
         let part = part.clone();
-        let op = PartitionOp::Append {
+        let op = partition_op::Append {
             bucket,
             key: request.key,
             object: manifest.object,
@@ -163,19 +163,17 @@ impl Store {
             condition: request.condition,
             requester: request.requester,
         };
-        let reply = match commit(core, op.clone(), &stored, &owner).await {
+        let outcome = match commit(core, op.clone(), &stored, &owner).await {
             // Its leader was lost meanwhile. The next one recognises a part that it has.
             Err(Refusal::Unknown) => {
                 let group = core.map.group_for(owner.bucket, &owner.key);
-                let reply = core.ask_group(group, op).await.map_err(|_| Refusal::Unknown)?;
+                let outcome = core.ask_group(group, op).await.map_err(|_| Refusal::Unknown)?;
                 core.confirm_chunks(&part, &owner);
-                reply
+                outcome
             }
             answer => answer?,
         };
-        let Reply::Completed(outcome) = reply else {
-            return Err(ObjectError::Internal("unexpected reply to Append".into()));
-        };
+
         count(&core.counters.bytes_written, digested.size);
         Ok(*outcome)
     }

@@ -5,7 +5,7 @@ use crate::api::{
     BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, Gateway,
     IdentityChange, Layer, ListRequest, NewBucket, ObjectError, SettingsChange, SharingChange, Versioning,
 };
-use crate::net::message::{Refusal, RootOp};
+use crate::net::message::{Refusal, RootOp, TypedRequest, root_op};
 use crate::records::format_level;
 use crate::records::lifecycle_rules::{Lifecycle, Subject};
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
@@ -88,7 +88,7 @@ impl Store {
     pub async fn add_bucket(&self, bucket: NewBucket) -> Result<(), ObjectError> {
         let (name, has_lock) = (bucket.name.clone(), bucket.has_lock);
         let id = BucketId::from_random(self.core.env.random_id());
-        let op = RootOp::CreateBucket { id, created_unix_ms: self.core.wall_unix_ms(), bucket };
+        let op = root_op::CreateBucket { id, created_unix_ms: self.core.wall_unix_ms(), bucket };
         self.create_with(op, name.clone(), id, has_lock).await?;
         if let Some(sites) = self.site_numbers() {
             let change = SettingsChange::Sharing(SharingChange::Sites(Some(sites)));
@@ -101,7 +101,7 @@ impl Store {
     /// Sends the operation that creates a bucket.
     pub(super) async fn create_with(
         &self,
-        op: RootOp,
+        op: impl TypedRequest<Message = RootOp, Result = ()>,
         name: String,
         id: BucketId,
         has_lock: bool,
@@ -121,7 +121,7 @@ impl Store {
             Ok(_) if has_lock => {
                 core.change_settings(&name, id, SettingsChange::Versioning(Versioning::Enabled)).await
             }
-            answer => Ok(answer.map(drop)?),
+            answer => Ok(answer?),
         }
     }
 
@@ -146,7 +146,7 @@ impl Store {
         let source = self.find_bucket(name, |record| record.info.settings.lower().first().copied()).await?;
         let removal = self.core.begin_removal(name, self.known_bucket(name).await?).await?;
         match self.core.seal_everywhere(&removal).await {
-            Ok(()) => self.core.ask_root(RootOp::RemoveBucket(removal)).await.map(drop)?,
+            Ok(()) => self.core.ask_root(root_op::RemoveBucket(removal)).await?,
             Err(error) => {
                 self.core.reopen_bucket(removal).await?;
                 return Err(error);
@@ -179,7 +179,7 @@ impl Store {
             return Err(ObjectError::not_of_gateways("a quota"));
         }
         let (name, id) = (bucket.name.clone(), bucket.id);
-        self.change_document(RootOp::SetDocument { name, id, document, text }).await
+        self.change_document(root_op::SetDocument { name, id, document, text }).await
     }
 
     /// The same for a document that was made from the present one, which has the id `replaces`. Also fails with `OperationAborted` if the bucket has
@@ -193,13 +193,16 @@ impl Store {
     ) -> Result<(), ObjectError> {
         check_length(text.as_ref())?;
         let (name, id) = (bucket.name.clone(), bucket.id);
-        self.change_document(RootOp::ReplaceDocument { name, id, document, replaces, text }).await
+        self.change_document(root_op::ReplaceDocument { name, id, document, replaces, text }).await
     }
 
-    async fn change_document(&self, op: RootOp) -> Result<(), ObjectError> {
+    async fn change_document(
+        &self,
+        op: impl TypedRequest<Message = RootOp, Result = ()>,
+    ) -> Result<(), ObjectError> {
         match self.core.ask_root(op).await {
             Err(Refusal::Object(ObjectError::NoSuchBucket)) => Err(self.core.removed_meanwhile().await),
-            answer => Ok(answer.map(drop)?),
+            answer => Ok(answer?),
         }
     }
 

@@ -4,7 +4,8 @@ use super::store::Store;
 use crate::api::{EventDetails, FeedPage, FeedPosition, ObjectError};
 use crate::core::event_queue::FEED_DAYS;
 use crate::map::Share;
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::results::FeedPart;
+use crate::net::message::{Refusal, partition_op};
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -134,12 +135,9 @@ impl Store {
         after: Option<u128>,
         max: usize,
     ) -> Result<Part, Refusal> {
-        match self.core.ask_group(group, PartitionOp::GetFeed { bucket, feed, after, max }).await? {
-            Reply::Feed { changes, last, has_more } => {
-                Ok(Part { partition: self.index_of(group), changes, last, has_more })
-            }
-            _ => Err(ObjectError::Internal("unexpected reply to GetFeed".into()).into()),
-        }
+        let FeedPart { changes, last, has_more } =
+            self.core.ask_group(group, partition_op::GetFeed { bucket, feed, after, max }).await?;
+        Ok(Part { partition: self.index_of(group), changes, last, has_more })
     }
 }
 

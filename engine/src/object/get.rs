@@ -14,9 +14,10 @@ use crate::body::encryption::DataKey;
 use crate::chunk::{Located, PartStream, RemotePart, StoredStream, find_cached};
 use crate::core::Core;
 use crate::core::budget::Reservation;
-use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
+use crate::net::message::results::{KeyVersions, Lookup, WithBody};
+use crate::net::message::{LowerLayer, Refusal, SmallBody, partition_op};
 use crate::partition;
-use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, find_kept, find_pack, too_many_lenders};
+use crate::partition::borrowing::{self, LENDERS_MAX, find_kept, find_pack, too_many_lenders};
 use crate::partition::retain_reads::{self, Reading};
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, ExpectedLender, Manifest, PackedAt, SealedKey};
 use crate::stats::counters::count;
@@ -112,24 +113,27 @@ impl Store {
             for _ in 0..KEPT_ATTEMPTS {
                 let own = match self.epoch {
                     None => self.ask(bucket, key, version, body).await?,
-                    Some(_) => Reply::Below,
+                    Some(_) => Lookup::Below(Some(LowerLayer::ForkSource)),
                 };
                 let mut found = match own {
-                    Reply::Object(manifest, small) => {
+                    Lookup::Object(manifest, small) => {
                         Found { bucket, versioning, manifest, small, kept_for: None, inherited_as: None }
                     }
                     // Boxed, as below, because it is rare.
-                    Reply::Below if self.epoch.is_none() && self.lower_of(name, bucket)?.is_empty() => {
-                        match Box::pin(self.take_over(bucket, key, Vec::new())).await? {
-                            true => continue,
-                            false if version.is_some() => return Err(ObjectError::NoSuchVersion),
-                            false => return Err(ObjectError::NoSuchKey),
+                    Lookup::Below(layer) => match layer.map_or_else(|| self.lower_layer(name, bucket), Ok)? {
+                        LowerLayer::MigrationSource => {
+                            match Box::pin(self.take_over(bucket, key, Vec::new())).await? {
+                                KeyVersions::MayExist => continue,
+                                KeyVersions::Absent if version.is_some() => {
+                                    return Err(ObjectError::NoSuchVersion);
+                                }
+                                KeyVersions::Absent => return Err(ObjectError::NoSuchKey),
+                            }
                         }
-                    }
-                    Reply::Below => {
-                        Box::pin(self.find_below((name, bucket, versioning), key, version, body)).await?
-                    }
-                    _ => return Err(ObjectError::Internal("unexpected reply to Get".into())),
+                        LowerLayer::ForkSource => {
+                            Box::pin(self.find_below((name, bucket, versioning), key, version, body)).await?
+                        }
+                    },
                 };
                 if let Body::Renamed(owner) = &found.manifest.body
                     && (body || found.manifest.etag.parts() > 0)
@@ -149,7 +153,13 @@ impl Store {
     }
 
     /// Asks the leader of the key's partition. If that is on this core, it needs no request.
-    async fn ask(&self, bucket: BucketId, key: &str, version: Option<VersionId>, body: bool) -> Answer {
+    async fn ask(
+        &self,
+        bucket: BucketId,
+        key: &str,
+        version: Option<VersionId>,
+        body: bool,
+    ) -> Result<Lookup, Refusal> {
         let core = &self.core;
         let group = core.map.group_for(bucket, key);
         if let Some(view) = core.own_view(group) {
@@ -172,7 +182,8 @@ impl Store {
             }
         }
         // Boxed, so that a read that needs no request does not need its memory either.
-        Box::pin(core.ask_group(group, PartitionOp::Get { bucket, key: key.to_owned(), version, body })).await
+        Box::pin(core.ask_group(group, partition_op::Get { bucket, key: key.to_owned(), version, body }))
+            .await
     }
 }
 
@@ -331,7 +342,7 @@ impl Source {
         expected: Option<ExpectedLender>,
     ) -> Result<Source, ObjectError> {
         for _ in 0..KEPT_ATTEMPTS {
-            let found = borrowing::find(core, PartitionOp::GetKept { owner: lender.clone() }).await?;
+            let found = borrowing::find(core, partition_op::GetKept { owner: lender.clone() }).await?;
             let Some((manifest, mut small)) = found.filter(|(manifest, _)| manifest.has_range(range)) else {
                 break;
             };

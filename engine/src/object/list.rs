@@ -11,7 +11,8 @@ use crate::api::{
     PartsPage, REPLICATION_TO, UploadInfo, UploadsPage, rolled_up,
 };
 use crate::map::{CoreId, DiskIndex, Share};
-use crate::net::message::{LayerRows, PartitionOp, ReadFrom, Refusal, Reply, Request};
+use crate::net::message::results::Listed;
+use crate::net::message::{LayerRows, ReadFrom, Refusal, partition_op, request};
 use crate::partition::classes::hide_removed_class;
 use crate::partition::inherited_id;
 use buckets_ring::id::{BucketId, UploadId};
@@ -98,7 +99,7 @@ impl Store {
 
     pub(super) async fn list_in(
         &self,
-        listed: Listed,
+        listed: ListedRows,
         request: &ListRequest,
     ) -> Result<ListPage, ObjectError> {
         if request.max_keys == 0 {
@@ -182,7 +183,7 @@ impl Store {
     /// partitions are returned that have to be asked one by one in its place.
     async fn refill(
         &self,
-        (bucket, rows): Listed,
+        (bucket, rows): ListedRows,
         run: &mut Run,
         page: &[ListEntry],
         request: &ListRequest,
@@ -196,17 +197,16 @@ impl Store {
         let request = ListRequest { after, after_version, max_keys, ..request.clone() };
         let core = &self.core;
         let answer = match &run.source {
-            Source::Partition(share) => {
-                let op = match rows {
-                    None => PartitionOp::List { bucket, request },
-                    Some(rows) => PartitionOp::ListLayer { bucket, rows, request },
-                };
-                core.ask_group(share.group, op).await
-            }
+            Source::Partition(share) => match rows {
+                None => core.ask_group(share.group, partition_op::List { bucket, request }).await,
+                Some(rows) => {
+                    core.ask_group(share.group, partition_op::ListLayer { bucket, rows, request }).await
+                }
+            },
             Source::Core(disk, shares) => {
                 let from = |share: &Share| (share.group, ReadFrom::Leader(core.own_voter_terms(share.group)));
                 let (request, began) = (
-                    Request::List { groups: shares.iter().map(from).collect(), bucket, request },
+                    request::List { groups: shares.iter().map(from).collect(), bucket, request },
                     core.env.now(),
                 );
                 let answer = core.ask_leader(shares[0].group, *disk, request, Duration::ZERO).await;
@@ -224,9 +224,7 @@ impl Store {
             (run.entries, run.more) = (Vec::new().into_iter(), false);
             return Ok(others);
         }
-        let Reply::Listed { mut entries, more } = answer? else {
-            return Err(ObjectError::Internal("unexpected reply to List".into()));
-        };
+        let Listed { mut entries, more } = answer?;
         if let Some(next) = run.entries.next() {
             entries.insert(0, next);
         }
@@ -247,11 +245,8 @@ impl Store {
     ) -> Result<PartsPage, ObjectError> {
         let bucket = self.known_bucket(bucket).await?;
         let group = self.core.map.group_for(bucket, key);
-        let op = PartitionOp::ListParts { bucket, key: key.to_owned(), upload, after, max };
-        match self.core.ask_group(group, op).await? {
-            Reply::Parts(page) => Ok(*page),
-            _ => Err(ObjectError::Internal("unexpected reply to ListParts".into())),
-        }
+        let op = partition_op::ListParts { bucket, key: key.to_owned(), upload, after, max };
+        Ok(*self.core.ask_group(group, op).await?)
     }
 
     /// A page of a bucket's uploads, by key and upload id, with common prefixes.
@@ -281,7 +276,7 @@ impl Store {
             let requests = unread.iter().map(|(keys, after)| {
                 let request =
                     ListUploadsRequest { after: after.clone(), max_uploads: share, ..request.clone() };
-                self.core.ask_group(keys.group, PartitionOp::ListUploads { bucket, request })
+                self.core.ask_group(keys.group, partition_op::ListUploads { bucket, request })
             });
             let replies = join_all(requests).await;
             let mut truncated = Vec::new();
@@ -292,9 +287,7 @@ impl Store {
                     );
                     continue;
                 }
-                let Reply::Uploads(page) = reply? else {
-                    return Err(ObjectError::Internal("unexpected reply to ListUploads".into()));
-                };
+                let page = reply?;
                 uploads.extend(page.uploads);
                 truncated.extend(page.next.map(|next| (*keys, Some(next))));
             }
@@ -336,7 +329,7 @@ fn first_share(max_keys: usize, some: usize, all: usize) -> usize {
 }
 
 /// A bucket, and which of its rows are listed if not its present objects.
-pub(super) type Listed = (BucketId, Option<LayerRows>);
+pub(super) type ListedRows = (BucketId, Option<LayerRows>);
 
 /// Makes an entry of a lower layer what it will be once the fork has inherited it.
 fn show_inherited(fork: BucketId, entry: &mut ListEntry) {

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use super::store::Store;
 use crate::api::{LostKeys, ObjectError};
 use crate::map::DiskIndex;
-use crate::net::message::{PartitionOp, Refusal, Reply, Request};
+use crate::net::message::{Refusal, partition_op, request};
 use crate::records::format_level::{LOST_BODIES, LOST_PARTITIONS};
 
 impl Store {
@@ -22,7 +22,7 @@ impl Store {
         let asked = topology.lost_partitions().into_iter().map(async |partition| {
             let (group, any) = (
                 topology.group_of(partition),
-                PartitionOp::GetUsages { only: Some(BucketId::PACKS), after: None },
+                partition_op::GetUsages { only: Some(BucketId::PACKS), after: None },
             );
             self.check_disks_answer(partition)?;
             let is_lost =
@@ -60,10 +60,10 @@ impl Store {
     ) -> Result<Option<LostKeys>, ObjectError> {
         LOST_PARTITIONS.check(&self.topology())?;
         for disk in self.remaining_disks(group.as_partition().unwrap_or_default()) {
-            match self.core.ask_disk(disk, Request::ListReplica { disk, group, from: from.clone() }).await {
-                Ok(Reply::Keys(keys)) => return Ok(Some(keys)),
+            match self.core.ask_disk(disk, request::ListReplica { disk, group, from: from.clone() }).await {
+                Ok(keys) => return Ok(Some(keys)),
                 // It has no replica.
-                Ok(_) | Err(Refusal::NotLeader) => {}
+                Err(Refusal::NotLeader) => {}
                 Err(refusal) => return Err(refusal.into()),
             }
         }
@@ -77,10 +77,6 @@ impl Store {
         from: Option<Bytes>,
     ) -> Result<LostKeys, ObjectError> {
         LOST_BODIES.check(&self.topology())?;
-        let request = |_| Request::ListLostBodies { group, from: from.clone() };
-        match self.core.find_leader(group, false, request).await? {
-            Reply::Keys(keys) => Ok(keys),
-            _ => Err(ObjectError::Internal("unexpected reply to ListLostBodies".into())),
-        }
+        Ok(self.core.ask_core_of_leader(group, request::ListLostBodies { group, from }).await?)
     }
 }

@@ -8,7 +8,8 @@ use crate::api::{
     BucketInfo, BucketRemote, ListEntry, ListPage, ListRequest, ObjectError, Origin, RemoteAccess,
     RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, Versioning,
 };
-use crate::net::message::{LayerRows, PartitionOp, Reply};
+use crate::net::message::results::KeyVersions;
+use crate::net::message::{LayerRows, partition_op};
 use crate::partition::borrowing;
 use buckets_ring::id::BucketId;
 use futures::future::LocalBoxFuture;
@@ -137,13 +138,11 @@ impl Store {
         bucket: BucketId,
         key: &str,
         listed: Vec<RemoteVersion>,
-    ) -> Result<bool, ObjectError> {
+    ) -> Result<KeyVersions, ObjectError> {
         if !(1..=super::list::KEY_BYTES_MAX).contains(&key.len()) {
             return Err(ObjectError::Conflict("the key is longer than S3 allows".into()));
         }
-        let reply =
-            borrowing::ask(&self.core, PartitionOp::TakeOver { bucket, key: key.to_owned(), listed }).await?;
-        Ok(matches!(reply, Reply::Bool(true)))
+        Ok(borrowing::ask(&self.core, partition_op::TakeOver { bucket, key: key.to_owned(), listed }).await?)
     }
 
     /// Records that all keys were taken over: the former server is not asked for any again.

@@ -14,7 +14,7 @@ use crate::api::{
 };
 use crate::core::Core;
 use crate::core::remotes::Remote;
-use crate::net::message::{PartitionOp, Refusal};
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing;
 use crate::partition::mirrored::{ChangedKey, changed_keys, next_changed_bucket};
 use crate::stats::report::work;
@@ -124,7 +124,7 @@ async fn mirror(
         None => remote.ask(core, RemoteRequest::Delete(key.clone())).await.map(drop),
     };
     if changed.confirm(core, group).await.is_err() {
-        let again = PartitionOp::MirrorAgain { bucket: bucket.id, key };
+        let again = partition_op::MirrorAgain { bucket: bucket.id, key };
         for _ in 0..ASKED_AGAIN_MAX {
             match borrowing::ask(core, again.clone()).await {
                 Ok(_) => break,

@@ -6,7 +6,7 @@ use crate::api::{
     CompleteUploadRequest, CreateUploadRequest, EncryptionScheme, ObjectError, PutOutcome, UploadSettings,
     WriteCondition,
 };
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{Refusal, partition_op};
 use crate::records::manifest::{ChunkOwner, UploadRecord};
 use buckets_ring::id::{ObjectId, UploadId};
 
@@ -50,12 +50,12 @@ impl Store {
             initiator: request.initiator,
         };
         let group = core.map.group_for(bucket, &request.key);
-        let op = PartitionOp::CreateUpload { bucket, key: request.key, upload, record };
+        let op = partition_op::CreateUpload { bucket, key: request.key, upload, record };
         match core.ask_group(group, op).await {
             Ok(_) => {}
             // Its leader was lost meanwhile. The next one knows whether it has happened.
             Err(Refusal::Unknown) => {
-                let get = PartitionOp::GetUpload { bucket, key: owner.key, upload };
+                let get = partition_op::GetUpload { bucket, key: owner.key, upload };
                 Box::pin(core.read_with_majority(group, get)).await.map_err(|_| Refusal::Unknown)?;
             }
             Err(refusal) => return Err(refusal.into()),
@@ -71,7 +71,7 @@ impl Store {
             Kind::Gateway(id, gateway) => return self.complete_through((id, gateway), request).await,
         };
         let group = core.map.group_for(bucket, &request.key);
-        let op = PartitionOp::CompleteUpload {
+        let op = partition_op::CompleteUpload {
             bucket,
             key: request.key,
             upload: request.upload,
@@ -90,10 +90,7 @@ impl Store {
             }),
             answer => answer,
         };
-        match answer? {
-            Reply::Completed(outcome) => Ok(*outcome),
-            _ => Err(ObjectError::Internal("unexpected reply to CompleteUpload".into())),
-        }
+        Ok(*answer?)
     }
 
     /// Fails with `NoSuchUpload` unless the upload is in progress, or its completion can still be repeated. Changes nothing.
@@ -128,22 +125,18 @@ impl Store {
     ) -> Result<UploadSettings, ObjectError> {
         let bucket = self.known_bucket(bucket).await?;
         let group = self.core.map.group_for(bucket, key);
-        let op = PartitionOp::GetUpload { bucket, key: key.to_owned(), upload };
-        match self.core.ask_group(group, op).await? {
-            Reply::Upload(record) => {
-                let UploadRecord { headers, lock, encryption, initiator, .. } = *record;
-                let encryption = encryption.map(|key| key.scheme);
-                Ok(UploadSettings { headers, lock, encryption, initiator })
-            }
-            _ => Err(ObjectError::Internal("unexpected reply to GetUpload".into())),
-        }
+        let op = partition_op::GetUpload { bucket, key: key.to_owned(), upload };
+        let UploadRecord { headers, lock, encryption, initiator, .. } =
+            *self.core.ask_group(group, op).await?;
+        let encryption = encryption.map(|key| key.scheme);
+        Ok(UploadSettings { headers, lock, encryption, initiator })
     }
 
     /// Removes an upload and its parts.
     pub async fn abort_upload(&self, bucket: &str, key: &str, upload: UploadId) -> Result<(), ObjectError> {
         let bucket = self.known_bucket(bucket).await?;
         let group = self.core.map.group_for(bucket, key);
-        let op = PartitionOp::AbortUpload { bucket, key: key.to_owned(), upload };
+        let op = partition_op::AbortUpload { bucket, key: key.to_owned(), upload };
         self.core.ask_group(group, op).await?;
         Ok(())
     }

@@ -12,7 +12,8 @@ use crate::chunk::homes::{self, PART_BYTES_MIN};
 use crate::chunk::{drop_part, write_part};
 use crate::core::Core;
 use crate::digest::{BodyDigest, Digested};
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::results::{Committed, Lookup, PartUse};
+use crate::net::message::{PartitionOp, Refusal, TypedRequest, partition_op};
 use crate::partition::borrowing::new_loan;
 use crate::records::manifest::{
     Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Gap, Manifest, Part, PartRecord, Sharing, UploadRecord,
@@ -109,7 +110,7 @@ impl Store {
             Stored::Inline(row) if outcome.size > 0 => Some(row.clone()),
             _ => None,
         };
-        let op = PartitionOp::Put {
+        let op = partition_op::Put {
             bucket: owner.bucket,
             key: request.key,
             manifest: Box::new(Manifest { headers: request.headers, ..manifest }),
@@ -119,12 +120,12 @@ impl Store {
             requester: request.requester,
         };
         outcome.version = match commit(&self.core, op, stored, owner).await {
-            Ok(Reply::Stored(version)) => version,
-            Ok(Reply::Completed(copied)) => {
+            Ok(Committed::Version(version)) => version,
+            Ok(Committed::WithLaterTime(copied)) => {
                 outcome.modified_unix_ms = copied.modified_unix_ms;
                 copied.version
             }
-            Ok(_) => return Err(ObjectError::Internal("unexpected reply to Put".into())),
+
             Err(Refusal::Unknown) => Box::pin(self.find_written(&request.bucket, owner, stored)).await?,
             Err(refusal) => return Err(refusal.into()),
         };
@@ -145,9 +146,9 @@ impl Store {
         let versioning = versioning.map_err(|_| Refusal::Unknown)?;
         let group = core.map.group_for(owner.bucket, &owner.key);
         let get =
-            PartitionOp::Get { bucket: owner.bucket, key: owner.key.clone(), version: None, body: false };
+            partition_op::Get { bucket: owner.bucket, key: owner.key.clone(), version: None, body: false };
         match core.read_with_majority(group, get).await {
-            Ok(Reply::Object(manifest, _)) if manifest.object == owner.version => {
+            Ok(Lookup::Object(manifest, _)) if manifest.object == owner.version => {
                 if let Stored::Chunked(part) = stored {
                     core.confirm_chunks(part, owner);
                 }
@@ -235,11 +236,8 @@ impl Store {
         bucket: BucketId,
         request: &UploadPartRequest,
     ) -> Result<UploadRecord, ObjectError> {
-        let get = PartitionOp::GetUpload { bucket, key: request.key.clone(), upload: request.upload };
-        match self.core.ask_group(self.core.map.group_for(bucket, &request.key), get).await? {
-            Reply::Upload(upload) => Ok(*upload),
-            _ => Err(ObjectError::Internal("unexpected reply to GetUpload".into())),
-        }
+        let get = partition_op::GetUpload { bucket, key: request.key.clone(), upload: request.upload };
+        Ok(*self.core.ask_group(self.core.map.group_for(bucket, &request.key), get).await?)
     }
 }
 
@@ -257,7 +255,7 @@ pub(super) async fn commit_part(
     stored: &Stored,
 ) -> Result<(), Refusal> {
     let (object, record) = (record.part.id(), Box::new(record));
-    let op = PartitionOp::PutPart {
+    let op = partition_op::PutPart {
         bucket: owner.bucket,
         key: request.key.clone(),
         upload: request.upload,
@@ -265,7 +263,7 @@ pub(super) async fn commit_part(
     };
     match commit(core, op, stored, owner).await {
         Err(Refusal::Unknown) => Box::pin(find_part(core, object, owner, stored)).await,
-        answer => answer.map(drop),
+        answer => answer,
     }
 }
 
@@ -279,7 +277,7 @@ pub(super) async fn leave_at(
     let Stored::Chunked(part) = &stored else { return Ok(stored) };
     let (id, loan, borrowed) = new_loan(core, home, 0..part.body_len(), borrower);
     let manifest = Box::new(Manifest::of_shared_part(home.version, part.clone().into(), None));
-    let op = PartitionOp::LendNew { lender: home.clone(), manifest, id, loan };
+    let op = partition_op::LendNew { lender: home.clone(), manifest, id, loan };
     let answer = match commit(core, op, &stored, home).await {
         // Its leader was lost meanwhile. The next one knows whether it has the part.
         Err(Refusal::Unknown) => find_part(core, part.object, home, &stored).await,
@@ -296,8 +294,8 @@ async fn find_part(
     owner: &ChunkOwner,
     stored: &Stored,
 ) -> Result<(), Refusal> {
-    let query = PartitionOp::AbandonIfUnreferenced { owner: owner.clone(), object };
-    let Ok(Reply::Bool(true)) = core.ask_group(core.map.group_for(owner.bucket, &owner.key), query).await
+    let query = partition_op::AbandonIfUnreferenced { owner: owner.clone(), object };
+    let Ok(PartUse::Referenced) = core.ask_group(core.map.group_for(owner.bucket, &owner.key), query).await
     else {
         return Err(Refusal::Unknown);
     };
@@ -512,12 +510,12 @@ impl BodySource for Preceded<'_> {
 }
 
 /// Writes the manifest to its partition. Only then do the chunks belong to an object.
-pub(super) async fn commit(
+pub(super) async fn commit<Q: TypedRequest<Message = PartitionOp>>(
     core: &Rc<Core>,
-    op: PartitionOp,
+    op: Q,
     stored: &Stored,
     owner: &ChunkOwner,
-) -> Result<Reply, Refusal> {
+) -> Result<Q::Result, Refusal> {
     match core.ask_group(core.map.group_for(owner.bucket, &owner.key), op).await {
         Ok(reply) => {
             if let Stored::Chunked(part) = stored {

@@ -14,7 +14,7 @@ use crate::api::{
 use crate::chunk::homes::has_set;
 use crate::core::Core;
 use crate::core::remotes::Remote;
-use crate::net::message::RootOp;
+use crate::net::message::root_op;
 use crate::partition::classes::Place;
 use crate::records::format_level;
 use crate::records::manifest::piece_key;
@@ -328,7 +328,7 @@ impl Store {
         };
         let id = BucketId::from_random(core.env.random_id());
         self.create_with(
-            RootOp::CreateFork { id, created_unix_ms: core.wall_unix_ms(), bucket, settings },
+            root_op::CreateFork { id, created_unix_ms: core.wall_unix_ms(), bucket, settings },
             name,
             id,
             false,

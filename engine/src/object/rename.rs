@@ -7,7 +7,8 @@ use crate::body::block_reader::BlockReader;
 use crate::body::encryption::DataKey;
 use crate::core::Core;
 use crate::digest::BodyDigest;
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::results::RenameOutcome;
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing::borrow_all;
 use crate::partition::is_always_copied;
 use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord, Sharing};
@@ -57,12 +58,8 @@ impl Store {
     ) -> Result<(), E> {
         let core = &self.core;
         let former = core.map.group_for(bucket, &rename.from);
-        let begin = PartitionOp::BeginRename { bucket, rename: rename.clone() };
-        let manifest = match core.ask_group(former, begin).await {
-            Ok(Reply::Object(manifest, _)) => manifest,
-            Ok(_) => return Err(unexpected_reply().into()),
-            Err(refusal) => return Err(ObjectError::from(refusal).into()),
-        };
+        let begin = partition_op::BeginRename { bucket, rename: rename.clone() };
+        let manifest = core.ask_group(former, begin).await.map_err(ObjectError::from)?;
         let (has_happened, error) = match check(&manifest.info(Versioning::Off)) {
             Ok(()) => match self.write_renamed(request, bucket, &mut rename, &manifest).await {
                 Ok(()) => (Some(true), None),
@@ -72,28 +69,28 @@ impl Store {
             },
             Err(error) => (Some(false), Some(error)),
         };
-        let end = PartitionOp::EndRename { bucket, rename, has_happened };
+        let end = partition_op::EndRename { bucket, rename, has_happened };
         match (core.ask_group(former, end).await, error) {
-            (Ok(Reply::Bool(true)), _) => Ok(()),
-            (Ok(Reply::Bool(false)), Some(error)) => Err(error),
+            (Ok(RenameOutcome::Renamed), _) => Ok(()),
+            (Ok(RenameOutcome::Aborted), Some(error)) => Err(error),
             // The partition unlocks the object soon.
             (Err(_), Some(error)) if has_happened == Some(false) => Err(error),
             // The object has or may have both keys, until the partition removes the former one.
             (Err(_), _) => Err(ObjectError::from(Refusal::Unknown).into()),
-            (Ok(_), _) => Err(unexpected_reply().into()),
+            (Ok(RenameOutcome::Aborted), None) => {
+                Err(ObjectError::Internal("a rename that has happened was aborted".into()).into())
+            }
         }
     }
 
     /// Whether a request with the same token has renamed the object. If so, the former key does not have it any more.
     async fn was_renamed(&self, bucket: BucketId, rename: &RenameRecord) -> Result<bool, ObjectError> {
         let core = &self.core;
-        let find = PartitionOp::FindRename { bucket, rename: rename.clone() };
-        let done = match core.ask_group(core.map.group_for(bucket, &rename.to), find).await? {
-            Reply::Renamed(Some(done)) => *done,
-            Reply::Renamed(None) => return Ok(false),
-            _ => return Err(unexpected_reply()),
+        let find = partition_op::FindRename { bucket, rename: rename.clone() };
+        let Some(done) = core.ask_group(core.map.group_for(bucket, &rename.to), find).await? else {
+            return Ok(false);
         };
-        let end = PartitionOp::EndRename { bucket, rename: done, has_happened: Some(true) };
+        let end = partition_op::EndRename { bucket, rename: *done, has_happened: Some(true) };
         core.ask_group(core.map.group_for(bucket, &rename.from), end).await?;
         Ok(true)
     }
@@ -171,7 +168,7 @@ impl Store {
             },
             ..manifest.clone()
         };
-        let op = PartitionOp::PutRenamed {
+        let op = partition_op::PutRenamed {
             bucket,
             rename: rename.clone(),
             manifest: Box::new(version),
@@ -179,10 +176,9 @@ impl Store {
             condition: request.condition.clone(),
         };
         match &copied {
-            Some(stored) => drop(commit(core, op, stored, &to).await?),
-            None => drop(core.ask_group(core.map.group_for(bucket, &rename.to), op).await?),
+            Some(stored) => commit(core, op, stored, &to).await,
+            None => core.ask_group(core.map.group_for(bucket, &rename.to), op).await,
         }
-        Ok(())
     }
 
     /// Copies a small body for the new version.
@@ -218,8 +214,4 @@ fn is_to_be_copied(core: &Core, manifest: &Manifest) -> bool {
     // A copy is in one part, like a body in a pack.
     is_always_copied(core, manifest)
         || (manifest.is_to_be_packed() && manifest.size <= core.limits.rename_copied_bytes_max)
-}
-
-fn unexpected_reply() -> ObjectError {
-    ObjectError::Internal("unexpected reply to the request of a rename".into())
 }

@@ -3,8 +3,8 @@
 use super::store::Store;
 use crate::api::{IdentityChange, IdentityRecords, JobRecords, ObjectError, ReplacedKey};
 use crate::core::identity_turns::new_turn;
-use crate::net::message::{Refusal, Reply, Request, RootOp};
-use buckets_ring::id::GroupId;
+use crate::net::message::results::LastUses;
+use crate::net::message::{Refusal, root_op};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl Store {
     /// Fails with `OperationAborted` if a record is not what the caller expects: this node then has the newest records, and the caller
     /// can decide again.
     pub async fn change_identities(&self, changes: Vec<IdentityChange>) -> Result<(), ObjectError> {
-        match self.core.ask_root(RootOp::ChangeIdentities(changes)).await {
+        match self.core.ask_root(root_op::ChangeIdentities(changes)).await {
             Err(Refusal::Object(ObjectError::OperationAborted)) => {
                 self.core.refresh_root().await?;
                 Err(ObjectError::OperationAborted)
@@ -37,7 +37,7 @@ impl Store {
                 let _ = self.core.refresh_root().await;
                 Ok(())
             }
-            answer => Ok(answer.map(drop)?),
+            answer => Ok(answer?),
         }
     }
 
@@ -57,7 +57,7 @@ impl Store {
     /// nothing.
     pub async fn record_last_uses(&self, uses: &[(String, u64)]) -> Result<(), ObjectError> {
         for uses in uses.chunks(LAST_USES_MAX) {
-            self.core.ask_root(RootOp::RecordLastUses(uses.to_vec())).await?;
+            self.core.ask_root(root_op::RecordLastUses(uses.to_vec())).await?;
         }
         Ok(())
     }
@@ -66,13 +66,9 @@ impl Store {
     pub async fn last_uses(&self, names: &[String]) -> Result<Vec<Option<u64>>, ObjectError> {
         let mut uses = Vec::new();
         for names in names.chunks(LAST_USES_MAX) {
-            let request = |without_majority| {
-                Request::Root(RootOp::GetLastUses { names: names.to_vec(), without_majority })
-            };
-            match self.core.find_leader(GroupId::ROOT, true, request).await? {
-                Reply::LastUses(of_page) => uses.extend(of_page),
-                _ => return Err(ObjectError::Internal("unexpected reply to GetLastUses".into())),
-            }
+            let get = |without_majority| root_op::GetLastUses { names: names.to_vec(), without_majority };
+            let LastUses(of_page) = self.core.read_root(get).await?;
+            uses.extend(of_page);
         }
         Ok(uses)
     }
@@ -90,12 +86,12 @@ impl Store {
         present: Option<Bytes>,
         next: Option<Bytes>,
     ) -> Result<(), ObjectError> {
-        match self.core.ask_root(RootOp::ChangeJob { id: id.to_owned(), present, next }).await {
+        match self.core.ask_root(root_op::ChangeJob { id: id.to_owned(), present, next }).await {
             Err(Refusal::Object(ObjectError::OperationAborted)) => {
                 self.core.refresh_root().await?;
                 Err(ObjectError::OperationAborted)
             }
-            answer => Ok(answer.map(drop)?),
+            answer => Ok(answer?),
         }
     }
 

@@ -11,7 +11,9 @@ use super::store::Store;
 use crate::api::{
     BucketInfo, BucketSites, ObjectError, RemovedVersion, SITE_NUMBERS_RECORD, SiteBacklog, VersionId,
 };
-use crate::net::message::{PartitionOp, Refusal, Reply, SiteOp};
+use crate::net::message::partition_op::InBucket;
+use crate::net::message::results::{DigestsPage, Entry, EntryDigests};
+use crate::net::message::{Refusal, SiteOp, TypedRequest, site_op};
 use crate::records::format_level;
 use buckets_ring::id::BucketId;
 use std::collections::BTreeMap;
@@ -36,10 +38,6 @@ pub struct KeyDigests {
     pub keys: Vec<(String, u64)>,
     /// Whether the range has more keys after these.
     pub has_more: bool,
-}
-
-fn unexpected() -> ObjectError {
-    ObjectError::Internal("unexpected reply to an operation between sites".into())
 }
 
 impl Store {
@@ -74,10 +72,13 @@ impl Store {
         self.core.deployment_key().await.map(drop)
     }
 
-    async fn ask_about(&self, bucket: BucketId, key: &str, op: SiteOp) -> Result<Reply, Refusal> {
-        self.core
-            .ask_group(self.core.map.group_for(bucket, key), PartitionOp::Site { bucket, op: Box::new(op) })
-            .await
+    async fn ask_about<Op: TypedRequest<Message = SiteOp>>(
+        &self,
+        bucket: BucketId,
+        key: &str,
+        op: Op,
+    ) -> Result<Op::Result, Refusal> {
+        self.core.ask_group(self.core.map.group_for(bucket, key), InBucket(bucket, op)).await
     }
 
     /// The places and digests of all versions and removals of a key, the oldest first.
@@ -87,10 +88,8 @@ impl Store {
         for of_removals in [false, true] {
             let mut next = Some(u64::MAX);
             while let Some(from) = next {
-                let op = SiteOp::ListEntries { key: key.to_owned(), of_removals, from };
-                let Reply::Entries { entries, more } = self.ask_about(bucket.id, key, op).await? else {
-                    return Err(unexpected());
-                };
+                let op = site_op::ListEntries { key: key.to_owned(), of_removals, from };
+                let EntryDigests { entries, more } = self.ask_about(bucket.id, key, op).await?;
                 next = entries.last().filter(|_| more).and_then(|(place, _)| place.checked_sub(1));
                 all.extend(entries);
             }
@@ -106,11 +105,10 @@ impl Store {
         place: u64,
     ) -> Result<Option<SiteEntry>, ObjectError> {
         let manifest =
-            match self.ask_about(bucket.id, key, SiteOp::GetEntry { key: key.to_owned(), place }).await? {
-                Reply::Object(manifest, _) => manifest,
-                Reply::Removal(removed) => return Ok(Some(SiteEntry::Removed(removed))),
-                Reply::Done => return Ok(None),
-                _ => return Err(unexpected()),
+            match self.ask_about(bucket.id, key, site_op::GetEntry { key: key.to_owned(), place }).await? {
+                Entry::Version(manifest) => manifest,
+                Entry::Removal(removed) => return Ok(Some(SiteEntry::Removed(removed))),
+                Entry::Nothing => return Ok(None),
             };
         if manifest.is_delete_marker() {
             return Ok(Some(SiteEntry::Version(Box::new(SiteVersion::of(&manifest)?), None)));
@@ -148,12 +146,9 @@ impl Store {
         max: usize,
     ) -> Result<KeyDigests, ObjectError> {
         let each = (max / self.core.map.shares().len().max(1) + SPARE_KEYS).min(KEYS_OF_PARTITION_MAX);
-        let op = SiteOp::DigestKeys { after: after.to_owned(), until: until.map(str::to_owned), max: each };
+        let op = site_op::DigestKeys { after: after.to_owned(), until: until.map(str::to_owned), max: each };
         let (mut all, mut last) = (Vec::new(), None::<String>);
-        for reply in
-            self.core.ask_all_partitions(PartitionOp::Site { bucket: bucket.id, op: Box::new(op) }).await?
-        {
-            let Reply::KeyDigests { keys, more } = reply else { return Err(unexpected()) };
+        for DigestsPage { keys, more } in self.core.ask_all_partitions(InBucket(bucket.id, op)).await? {
             let reached = keys.last().filter(|_| more).map(|(key, _)| key.clone());
             last = last.into_iter().chain(reached).min();
             all.extend(keys);
@@ -167,14 +162,9 @@ impl Store {
 
     /// What waits for a site: everything, or `only` what is about a bucket, which may be gone.
     pub async fn site_backlog(&self, site: u8, only: Option<BucketId>) -> Result<SiteBacklog, ObjectError> {
-        let op = Box::new(SiteOp::GetBacklog { site, is_of_all: only.is_none() });
+        let op = site_op::GetBacklog { site, is_of_all: only.is_none() };
         let mut sum = SiteBacklog::default();
-        for reply in self
-            .core
-            .ask_all_partitions(PartitionOp::Site { bucket: only.unwrap_or(BucketId::PACKS), op })
-            .await?
-        {
-            let Reply::Backlog(backlog) = reply else { return Err(unexpected()) };
+        for backlog in self.core.ask_all_partitions(InBucket(only.unwrap_or(BucketId::PACKS), op)).await? {
             (sum.changes, sum.bytes) = (sum.changes + backlog.changes, sum.bytes + backlog.bytes);
             sum.oldest_ms = sum.oldest_ms.max(backlog.oldest_ms);
             if sum.why.is_empty() {

@@ -6,7 +6,7 @@ use crate::api::{
     ListPage, ListRequest, NewBucket, ObjectError, ObjectSummary, SharedUsage, Snapshot, SnapshotKind,
     SnapshotUsage,
 };
-use crate::net::message::{PartitionOp, RootOp};
+use crate::net::message::{partition_op, root_op};
 use buckets_ring::id::BucketId;
 use futures::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
@@ -92,14 +92,14 @@ impl Store {
         };
         // Before any client can know the bucket: a partition that takes it for an ordinary one would not cover what is deleted.
         let id = BucketId::from_random(core.env.random_id());
-        core.ask_all_partitions(PartitionOp::SetSettings {
+        core.ask_all_partitions(partition_op::SetSettings {
             bucket: id,
             number: 0,
             settings: settings.clone(),
         })
         .await?;
         let (name, has_lock) = (bucket.name.clone(), bucket.has_lock);
-        let op = RootOp::CreateFork { id, created_unix_ms: core.wall_unix_ms(), bucket, settings };
+        let op = root_op::CreateFork { id, created_unix_ms: core.wall_unix_ms(), bucket, settings };
         let created = self.create_with(op, name.clone(), id, has_lock).await;
         let is_refused = matches!(
             created,
@@ -111,7 +111,7 @@ impl Store {
         );
         if is_refused && self.cached_bucket(&name).is_none_or(|known| known.id != id) {
             // The partitions then clean up as after a removed bucket.
-            let _ = core.ask_all_partitions(PartitionOp::Seal { bucket: id, attempt: 0 }).await;
+            let _ = core.ask_all_partitions(partition_op::Seal { bucket: id, attempt: 0 }).await;
         }
         created
     }

@@ -6,7 +6,7 @@
 use super::store::Store;
 use crate::api::{DeploymentKeyStatus, ObjectError};
 use crate::map::{CoreId, DiskIndex, DiskState, NodeIndex, NodeState, Voters};
-use crate::net::message::{Refusal, Request, ScrubChange};
+use crate::net::message::{Refusal, ScrubChange, request};
 use crate::placement::lost_disks::heal_delays;
 use crate::stats::report::{DiskLatency, HealDelay, LinkStats, NodeReport, ScrubProgress, shares};
 use buckets_env::{DiskHealth, DiskSpace};
@@ -172,7 +172,7 @@ impl Store {
             )));
         };
         let to = CoreId { node, core: 0 };
-        match self.core.ask_at(to, Request::Drain(draining)).await {
+        match self.core.ask_at(to, request::Drain(draining)).await {
             Ok(_) => Ok(()),
             Err(_) if !draining && map.node(node).state() != NodeState::Up => {
                 self.change_topology(Change::MaintainNode { node: name.to_owned(), is_drained: false })
@@ -193,7 +193,7 @@ impl Store {
     pub async fn change_scrubs(&self, change: ScrubChange) -> Vec<String> {
         let core = &self.core;
         let changes = core.map.disks().filter(|(_, disk)| !disk.is_removed()).map(|(disk, _)| async move {
-            let answer = core.ask_owner(disk, Request::ChangeScrub { disk, change }).await;
+            let answer = core.ask_owner(disk, request::ChangeScrub { disk, change }).await;
             answer.is_err().then(|| core.map.disk_name(disk))
         });
         join_all(changes.collect::<Vec<_>>()).await.into_iter().flatten().collect()

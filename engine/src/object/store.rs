@@ -6,7 +6,7 @@ use crate::api::{
     VersionId, WriteCondition,
 };
 use crate::core::{Core, Next};
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::{Refusal, partition_op};
 use crate::stats::activity::CountActivity;
 use buckets_ring::id::{BucketId, GroupId};
 use std::collections::BTreeMap;
@@ -72,7 +72,7 @@ impl Store {
         let bucket = self.own_bucket(bucket, "locks").await?;
         let group = self.core.map.group_for(bucket, key);
         self.core
-            .ask_group(group, PartitionOp::SetLock { bucket, key: key.to_owned(), version, change })
+            .ask_group(group, partition_op::SetLock { bucket, key: key.to_owned(), version, change })
             .await?;
         Ok(())
     }
@@ -113,14 +113,14 @@ impl Store {
             }
             let answers = of_group.into_iter().map(async |(group, places)| {
                 let deletions = places.iter().map(|at| deletions[*at].clone()).collect();
-                let op = PartitionOp::Delete { bucket, deletions, requester: requester.clone() };
+                let op = partition_op::Delete { bucket, deletions, requester: requester.clone() };
                 (places, self.core.ask_group(group, op).await)
             });
             for (places, answer) in futures::future::join_all(answers).await {
                 let of_group = match answer {
-                    Ok(Reply::Deleted(of_group)) if of_group.len() == places.len() => of_group,
+                    Ok(of_group) if of_group.len() == places.len() => of_group,
                     Ok(_) => {
-                        vec![Err(ObjectError::Internal("unexpected reply to Delete".into())); places.len()]
+                        vec![Err(ObjectError::Internal("a deletion has no result".into())); places.len()]
                     }
                     Err(Refusal::Split) => {
                         left.extend(places);
@@ -150,11 +150,8 @@ impl Store {
         let bucket = self.own_bucket(bucket, "tags or access control lists of objects").await?;
         let group = self.core.map.group_for(bucket, key);
         let key = key.to_owned();
-        let op = PartitionOp::SetHeader { bucket, key, version, header, value, condition, requester };
-        match self.core.ask_group(group, op).await? {
-            Reply::Stored(version) => Ok(version),
-            _ => Err(ObjectError::Internal("unexpected reply to SetHeader".into())),
-        }
+        let op = partition_op::SetHeader { bucket, key, version, header, value, condition, requester };
+        Ok(self.core.ask_group(group, op).await?)
     }
 
     /// Whether the format level allows [`WriteCondition::IfNewest`], and setting [`ChangeableHeader::ReplicationTo`] to pending.

@@ -49,7 +49,7 @@ impl Store {
                 }
                 self.core.change_topology(Change::RefoundPartitions { groups }).await?;
             }
-            change => drop(self.core.change_topology(change).await?),
+            change => self.core.change_topology(change).await?,
         }
         self.core.refresh_root().await?;
         Ok(self.topology())

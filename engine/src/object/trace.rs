@@ -4,7 +4,8 @@
 use super::store::Store;
 use crate::api::ObjectError;
 use crate::map::{CoreId, DiskIndex, NodeState};
-use crate::net::message::{Reply, Request};
+use crate::net::message::request;
+use crate::net::message::results::Document;
 use crate::stats::activity::{ProfileCpu, ReadTrace, TraceQuery, TracedRequests};
 use crate::stats::slow_commits::SlowCommit;
 use crate::stats::timings::SharedTimings;
@@ -46,13 +47,12 @@ impl Store {
         let (core, map) = (&self.core, &self.core.map);
         let nodes = map.nodes().filter(|(index, node)| *index == map.own || node.state() == NodeState::Up);
         let requests = nodes.map(|(index, node)| {
-            let request = Request::GetTrace(query(&node.name));
+            let request = request::GetTrace(query(&node.name));
             async move {
                 let to = CoreId { node: index, core: 0 };
-                match core.env.timeout(times::QUESTION_TIMEOUT, core.ask_at(to, request)).await {
-                    Some(Ok(Reply::Trace(traced))) => Some((node.name.clone(), traced)),
-                    _ => None,
-                }
+                let traced =
+                    core.env.timeout(times::QUESTION_TIMEOUT, core.ask_at(to, request)).await?.ok()?;
+                Some((node.name.clone(), traced))
             }
         });
         join_all(requests.collect::<Vec<_>>()).await.into_iter().flatten().collect()
@@ -61,8 +61,8 @@ impl Store {
     /// The slow commits of all groups that the core of this disk leads; empty if it does not answer.
     pub async fn slow_commits(&self, of: DiskIndex) -> Vec<SlowCommit> {
         let core = &self.core;
-        match core.env.timeout(times::QUESTION_TIMEOUT, core.ask_owner(of, Request::GetSlowCommits)).await {
-            Some(Ok(Reply::SlowCommits(commits))) => commits,
+        match core.env.timeout(times::QUESTION_TIMEOUT, core.ask_owner(of, request::GetSlowCommits)).await {
+            Some(Ok(commits)) => commits,
             _ => Vec::new(),
         }
     }
@@ -89,11 +89,10 @@ impl Store {
         let (number, until) =
             (core.env.random_u64(), core.env.now().after(duration + times::PROFILE_REPORT_TIMEOUT));
         while core.env.now() < until {
-            let request = Request::ProfileCpu { number, duration };
+            let request = request::ProfileCpu { number, duration };
             match core.ask_at(CoreId { node: index, core: 0 }, request).await? {
-                Reply::Document(Some(profile)) => return Ok(profile),
-                Reply::Document(None) => core.env.sleep(times::POLL_FOR_OPERATORS).await,
-                _ => return Err(ObjectError::Internal("unexpected reply to ProfileCpu".into())),
+                Document(Some(profile)) => return Ok(profile),
+                Document(None) => core.env.sleep(times::POLL_FOR_OPERATORS).await,
             }
         }
         Err(ObjectError::Unavailable("the CPU profile is not finished in time".to_owned()))

@@ -2,7 +2,7 @@
 
 use super::store::Store;
 use crate::api::{ObjectError, Usage};
-use crate::net::message::{PartitionOp, Refusal, Reply, Request, RootOp, USAGES_MAX};
+use crate::net::message::{Refusal, USAGES_MAX, partition_op, root_op};
 use buckets_ring::id::{BucketId, GroupId};
 
 use std::cell::RefCell;
@@ -38,11 +38,10 @@ impl Store {
     /// What a bucket held in the past, with the times in Unix milliseconds, oldest first; `None`: all buckets together. Times at which it was not
     /// among the 1,000 largest are missing.
     pub async fn usage_history(&self, bucket: Option<BucketId>) -> Result<Vec<(u64, Usage)>, ObjectError> {
-        let request = |without_majority| Request::Root(RootOp::GetUsageHistory { bucket, without_majority });
-        match self.core.find_leader(GroupId::ROOT, true, request).await? {
-            Reply::UsageHistory(samples) => Ok(samples),
-            _ => Err(ObjectError::Internal("unexpected reply to GetUsageHistory".into())),
-        }
+        Ok(self
+            .core
+            .read_root(|without_majority| root_op::GetUsageHistory { bucket, without_majority })
+            .await?)
     }
 
     async fn add_usages_in(
@@ -74,9 +73,6 @@ impl Store {
         only: Option<BucketId>,
         after: Option<BucketId>,
     ) -> Result<Vec<(BucketId, Usage)>, Refusal> {
-        match self.core.ask_group(group, PartitionOp::GetUsages { only, after }).await? {
-            Reply::Usages(usages) => Ok(usages),
-            _ => Err(ObjectError::Internal("unexpected reply to GetUsages".into()).into()),
-        }
+        self.core.ask_group(group, partition_op::GetUsages { only, after }).await
     }
 }

@@ -9,7 +9,8 @@ use super::store::Store;
 use crate::api::ObjectError;
 use crate::chunk::chunk_sizes;
 use crate::map::DiskIndex;
-use crate::net::message::{ChunkId, PartitionOp, Reply, Request};
+use crate::net::message::results::ChunkPage;
+use crate::net::message::{ChunkId, partition_op, request};
 use crate::records::manifest::SHARED_PARTS;
 use crate::stats::verified::{PACKS_NAME, SHARED_PARTS_NAME, Verified, VerifyFrom};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -34,10 +35,7 @@ impl Store {
         let (env, mut all) = (&self.core.env, Verified::default());
         let began = env.now();
         loop {
-            match self.core.ask_group(group, PartitionOp::Verify { from, referenced_to }).await? {
-                Reply::Verified(page) => all.add(*page),
-                _ => return Err(ObjectError::Internal("unexpected reply to Verify".into())),
-            }
+            all.add(*self.core.ask_group(group, partition_op::Verify { from, referenced_to }).await?);
             if all.next.is_none() || env.now().since(began) >= time {
                 return Ok(all);
             }
@@ -70,10 +68,9 @@ impl Store {
         disk: DiskIndex,
         after: Option<ChunkId>,
     ) -> Result<(Vec<ChunkId>, Option<ChunkId>), ObjectError> {
-        match self.core.ask_disk(disk, Request::ListChunks { disk, after }).await? {
-            Reply::Chunks { chunks, next } => Ok((chunks, next)),
-            _ => Err(ObjectError::Internal("unexpected reply to ListChunks".into())),
-        }
+        let ChunkPage { chunks, next } =
+            self.core.ask_disk(disk, request::ListChunks { disk, after }).await?;
+        Ok((chunks, next))
     }
 
     /// The size of each of these chunks in bytes; `None` for those that the disk does not have.

@@ -7,7 +7,7 @@ use super::get::Found;
 use super::store::Store;
 use crate::api::{INTELLIGENT_TIERING, ObjectError, VersionId};
 use crate::core::Core;
-use crate::net::message::PartitionOp;
+use crate::net::message::partition_op;
 use crate::partition::borrowing;
 use crate::partition::classes::{Place, class_of, destination, warm_ms};
 use crate::records::lifecycle_rules::days_after;
@@ -44,7 +44,7 @@ impl Store {
         let (owner, now) = (ChunkOwner::of_version(id, key, manifest.object), core.wall_unix_ms());
         borrowing::ask(
             core,
-            PartitionOp::KeepWarm { owner, until_unix_ms: days_after(now, days, core.options.day_ms) },
+            partition_op::KeepWarm { owner, until_unix_ms: days_after(now, days, core.options.day_ms) },
         )
         .await?;
         Ok(Some(
@@ -75,7 +75,7 @@ pub(super) async fn record_reads(core: &Rc<Core>) {
     let Some([_, most]) = warm_ms(core).filter(|_| !read.is_empty()) else { return };
     let until_unix_ms = core.wall_unix_ms().saturating_add(most);
     let recorded = stream::iter(read.into_values())
-        .map(|owner| borrowing::ask(core, PartitionOp::KeepWarm { owner, until_unix_ms }));
+        .map(|owner| borrowing::ask(core, partition_op::KeepWarm { owner, until_unix_ms }));
     // Some are gone. The others are noted again by their next read.
     recorded.buffer_unordered(RECORDED_AT_ONCE).count().await;
 }

@@ -9,7 +9,8 @@ use super::scan::{forget, read_row};
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
+use crate::net::message::results::PartUse;
 use crate::records::manifest::{BodyPart, ChunkOwner, GarbageRecord, decode_number, encode_number};
 use crate::records::rows;
 use buckets_index::WriteBatch;
@@ -25,12 +26,12 @@ pub(super) async fn abandon_if_unreferenced(
     group: GroupId,
     owner: &ChunkOwner,
     object: ObjectId,
-) -> Answer {
+) -> Result<PartUse, Refusal> {
     let lead = core.lead(group)?;
     // A writer that commits the part needs the same latches.
     let _latches = references::lock(core, group, owner).await;
     if references::find(core, &lead.view, group, owner, object).await?.is_some() {
-        return Ok(Reply::Bool(true));
+        return Ok(PartUse::Referenced);
     }
     // A borrowed part that is garbage may still have readers. Its loan ends after them.
     let is_borrowed = |part: &BodyPart| part.borrowed().is_some_and(|part| part.loan == object);
@@ -38,11 +39,11 @@ pub(super) async fn abandon_if_unreferenced(
         let garbage =
             read_row(core, &lead.view, group, &row).await?.and_then(|row| GarbageRecord::decode(&row).ok());
         if garbage.is_some_and(|garbage| garbage.parts.iter().any(is_borrowed)) {
-            return Ok(Reply::Bool(true));
+            return Ok(PartUse::Referenced);
         }
     }
     abandon(core, group, &lead, object).await?;
-    Ok(Reply::Bool(false))
+    Ok(PartUse::Abandoned)
 }
 
 /// Records that no record may refer to this id any more. The caller holds the latch of the key whose record would.

@@ -7,7 +7,8 @@
 
 use crate::api::{ObjectError, RemoteId};
 use crate::core::Core;
-use crate::net::message::{Answer, PartitionOp, Refusal, Reply, SmallBody};
+use crate::net::message::results::Lookup;
+use crate::net::message::{PartitionOp, Refusal, TypedRequest, partition_op};
 use crate::records::manifest::{
     Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, Sharing,
 };
@@ -27,34 +28,43 @@ const LOANS_AT_ONCE: usize = 256;
 /// Lenders that are asked at the same time.
 const LENDERS_AT_ONCE: usize = 32;
 
-/// A manifest, and its body if that is small and was asked for.
-pub(crate) type WithBody = (Arc<Manifest>, Option<SmallBody>);
-
 /// Asks the partition of the key of `op`.
-pub(crate) async fn ask(core: &Rc<Core>, op: PartitionOp) -> Answer {
+pub(crate) async fn ask<Q: TypedRequest<Message = PartitionOp>>(
+    core: &Rc<Core>,
+    op: Q,
+) -> Result<Q::Result, Refusal> {
+    let op = op.into_message();
     let Some((bucket, key)) = op.key() else { unreachable!("only for operations on one key") };
-    core.ask_group(core.map.group_for(bucket, key), op).await
+    Q::result_of(core.send_to_group(core.map.group_for(bucket, key), op).await)
 }
 
 /// Asks for a manifest. `None` if there is none.
-pub(crate) async fn find(core: &Rc<Core>, op: PartitionOp) -> Result<Option<WithBody>, Refusal> {
+pub(crate) async fn find<Q: TypedRequest<Message = PartitionOp>>(
+    core: &Rc<Core>,
+    op: Q,
+) -> Result<Option<Q::Result>, Refusal> {
     match ask(core, op).await {
-        Ok(Reply::Object(manifest, small)) => Ok(Some((manifest, small))),
-        Ok(_) => Err(ObjectError::Internal("unexpected reply to a request for a manifest".into()).into()),
         Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
-        Err(refusal) => Err(refusal),
+        found => found.map(Some),
     }
 }
 
 /// Asks for the manifest of a version, or of what is kept of it. `None` if it is gone.
 pub(crate) async fn find_kept(core: &Rc<Core>, owner: &ChunkOwner) -> Result<Option<Arc<Manifest>>, Refusal> {
-    Ok(find(core, PartitionOp::GetKept { owner: owner.clone() }).await?.map(|(kept, _)| kept))
+    Ok(find(core, partition_op::GetKept { owner: owner.clone() }).await?.map(|(kept, _)| kept))
 }
 
 /// Asks the partition that owns a pack for its manifest; `None` if it was removed.
 pub(crate) async fn find_pack(core: &Rc<Core>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
-    let get = PartitionOp::Get { bucket: BucketId::PACKS, key: pack.to_string(), version: None, body: false };
-    Ok(find(core, get).await?.map(|(manifest, _)| manifest))
+    let get =
+        partition_op::Get { bucket: BucketId::PACKS, key: pack.to_string(), version: None, body: false };
+    match find(core, get).await? {
+        Some(Lookup::Object(manifest, _)) => Ok(Some(manifest)),
+        Some(Lookup::Below(_)) => {
+            Err(ObjectError::Internal("the bucket of packs has a lower layer".into()).into())
+        }
+        None => Ok(None),
+    }
 }
 
 pub(crate) fn too_many_lenders() -> ObjectError {
@@ -95,7 +105,7 @@ async fn borrow_from(
     borrower: &ChunkOwner,
 ) -> Result<Option<Borrowed>, Refusal> {
     let (id, loan, part) = new_loan(core, &lender, range, borrower);
-    match ask(core, PartitionOp::Lend { lender, id, loan }).await {
+    match ask(core, partition_op::Lend { lender, id, loan }).await {
         Ok(_) => Ok(Some(part)),
         Err(Refusal::Object(ObjectError::NoSuchKey)) => Ok(None),
         Err(refusal) => Err(refusal),
@@ -184,7 +194,7 @@ pub(super) async fn give_back(core: &Rc<Core>, parts: &[BodyPart], silent: &Sile
             if silent.borrow().contains(&group) {
                 return false;
             }
-            let end = PartitionOp::EndLoans {
+            let end = partition_op::EndLoans {
                 lender: lender.clone(),
                 ids: parts.iter().map(|part| part.loan).collect(),
             };
@@ -250,7 +260,7 @@ async fn lent_body(
     parts: &[&Borrowed],
 ) -> Result<Option<(Arc<Manifest>, Body)>, Refusal> {
     let get =
-        PartitionOp::GetLent { lender: lender.clone(), ids: parts.iter().map(|part| part.loan).collect() };
+        partition_op::GetLent { lender: lender.clone(), ids: parts.iter().map(|part| part.loan).collect() };
     let Some((manifest, _)) = find(core, get).await? else { return Ok(None) };
     let ranges: Vec<Range<u64>> = parts.iter().map(|part| part.range()).collect();
     let is_needed =

@@ -13,7 +13,7 @@ use crate::api::{
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply, RootOp, USAGES_MAX};
+use crate::net::message::{ReadFrom, Refusal, USAGES_MAX, root_op};
 use crate::records::manifest::{BucketState, SealedKey};
 use crate::records::rows::{self, BucketScan, RowKind};
 use buckets_index::WriteBatch;
@@ -52,7 +52,7 @@ pub(crate) async fn open_bucket(
     let state = state_of(core, &lead.view, group, bucket).await?;
     let Some(attempt) = state.sealed_by else { return opened(state.settings, guard).await };
     drop(guard);
-    core.ask_root(RootOp::CheckRemovalAborted { id: bucket, attempt }).await?;
+    core.ask_root(root_op::CheckRemovalAborted { id: bucket, attempt }).await?;
     unseal(core, group, bucket, attempt).await?;
     let guard = begin_write(core, group, bucket).await?;
     let state = state_of(core, &lead.view, group, bucket).await?;
@@ -101,7 +101,7 @@ pub(super) async fn bucket_exists(
 ) -> Result<BucketSettings, Refusal> {
     let state = state_of(core, view, group, bucket).await?;
     let Some(attempt) = state.sealed_by else { return Ok(state.settings) };
-    match core.ask_root(RootOp::CheckRemovalAborted { id: bucket, attempt }).await {
+    match core.ask_root(root_op::CheckRemovalAborted { id: bucket, attempt }).await {
         Err(Refusal::Object(ObjectError::OperationAborted)) | Ok(_) => Ok(state.settings),
         Err(refusal) => Err(refusal),
     }
@@ -131,10 +131,10 @@ pub(super) async fn set_settings(
     bucket: BucketId,
     number: u64,
     settings: BucketSettings,
-) -> Answer {
+) -> Result<(), Refusal> {
     let _one_at_a_time = core.partitions.latches.lock(group, rows::bucket_state(bucket)).await;
     let lead = core.lead(group)?;
-    record_settings(core, &lead, group, bucket, number, settings).await.map(|()| Reply::Done)
+    record_settings(core, &lead, group, bucket, number, settings).await
 }
 
 /// The same for a caller that holds the latch of the bucket's state.
@@ -242,12 +242,12 @@ pub(super) async fn usages(
     only: Option<BucketId>,
     after: Option<BucketId>,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Vec<(BucketId, Usage)>, Refusal> {
     let view = core.read_view(group, from).await?;
     let usage = |value: &[u8]| parse_sums(value).map(Usage::from).unwrap_or_default();
     if let Some(bucket) = only {
         let value = read_row(core, &view, group, &rows::usage(bucket)).await?;
-        return Ok(Reply::Usages(value.map(|value| (bucket, usage(&value))).into_iter().collect()));
+        return Ok(value.map(|value| (bucket, usage(&value))).into_iter().collect());
     }
     let start = match after {
         Some(after) => Bound::Excluded(rows::usage(after)),
@@ -261,12 +261,17 @@ pub(super) async fn usages(
         usages.extend(rows::parse_bucket(&row).map(|bucket| (bucket, usage(&value))));
         core.env.yield_if_needed().await;
     }
-    Ok(Reply::Usages(usages))
+    Ok(usages)
 }
 
 /// Refuses new writes to the bucket, waits for those in progress, and then fails if an object is left. Waits for the notifications of the last
 /// events, too. Uploads in progress do not prevent the removal of a bucket: they are removed after the root group has removed it.
-pub(super) async fn seal(core: &Rc<Core>, group: GroupId, bucket: BucketId, attempt: u64) -> Answer {
+pub(super) async fn seal(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    attempt: u64,
+) -> Result<(), Refusal> {
     let _one_at_a_time = core.partitions.latches.lock(group, rows::bucket_state(bucket)).await;
     let lead = core.lead(group)?;
     let _closed = core.partitions.latches.close_bucket(group, bucket).await;
@@ -288,10 +293,15 @@ pub(super) async fn seal(core: &Rc<Core>, group: GroupId, bucket: BucketId, atte
     if state.settings.notification.is_some() {
         wait_until_routed(core, &lead, group, bucket).await?;
     }
-    Ok(Reply::Done)
+    Ok(())
 }
 
-pub(super) async fn unseal(core: &Rc<Core>, group: GroupId, bucket: BucketId, attempt: u64) -> Answer {
+pub(super) async fn unseal(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    attempt: u64,
+) -> Result<(), Refusal> {
     let _one_at_a_time = core.partitions.latches.lock(group, rows::bucket_state(bucket)).await;
     let lead = core.lead(group)?;
     let state = state_of(core, &lead.view, group, bucket).await?;
@@ -302,7 +312,7 @@ pub(super) async fn unseal(core: &Rc<Core>, group: GroupId, bucket: BucketId, at
         batch.delete(rows::sealed_bucket(bucket));
         core.propose(group, lead.term, batch).await?;
     }
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Whether the bucket has a row of this kind.

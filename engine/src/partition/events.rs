@@ -18,7 +18,8 @@ use crate::core::Core;
 use crate::core::event_queue::{EventWork, FEED_DAYS};
 use crate::core::groups::Lead;
 use crate::core::workers::Next;
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
+use crate::net::message::results::FeedPart;
+use crate::net::message::{ReadFrom, Refusal};
 use crate::records::rows;
 use crate::stats::counters::count;
 use crate::stats::report::WaitingEvents;
@@ -753,12 +754,12 @@ pub(super) async fn read_feed(
     after: Option<u128>,
     max: usize,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<FeedPart, Refusal> {
     let Some(after) = after else {
         let lead = core.lead(group)?;
         let last = core.partitions.events.last_change(group, lead.term);
         core.confirm_leader(group, lead.term).await?;
-        return Ok(Reply::Feed { changes: Vec::new(), last, has_more: false });
+        return Ok(FeedPart { changes: Vec::new(), last, has_more: false });
     };
     let view = core.read_view(group, from).await?;
     let start = Bound::Excluded(rows::change(feed, after));
@@ -766,7 +767,7 @@ pub(super) async fn read_feed(
     let (mut changes, mut bytes, mut last) = (Vec::new(), 0, after);
     while let Some((row, record)) = next_row(core, group, &mut scan).await? {
         if changes.len() == max || bytes >= FEED_PAGE_BYTES {
-            return Ok(Reply::Feed { changes, last, has_more: true });
+            return Ok(FeedPart { changes, last, has_more: true });
         }
         let damaged = || ObjectError::Internal("an entry of a change feed is damaged".into());
         last = rows::parse_change(&row).ok_or_else(damaged)?;
@@ -774,5 +775,5 @@ pub(super) async fn read_feed(
         changes.push(record);
         core.env.yield_if_needed().await;
     }
-    Ok(Reply::Feed { changes, last, has_more: false })
+    Ok(FeedPart { changes, last, has_more: false })
 }

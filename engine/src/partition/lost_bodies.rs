@@ -15,13 +15,17 @@ use super::scan::is_damage;
 use super::version::Key;
 use crate::api::LostKeys;
 use crate::core::Core;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
 use crate::records::manifest::{Body, BodyPart, Manifest};
 use crate::records::rows::{self, RowKind};
 use crate::times;
 
 /// Serves [`crate::net::message::Request::ListLostBodies`].
-pub(crate) async fn list_lost_bodies(core: &Rc<Core>, group: GroupId, from: Option<Bytes>) -> Answer {
+pub(crate) async fn list_lost_bodies(
+    core: &Rc<Core>,
+    group: GroupId,
+    from: Option<Bytes>,
+) -> Result<LostKeys, Refusal> {
     let (lead, began) = (core.lead(group)?, core.env.now());
     let mut versions = Versions::of_partition(&lead.view, from.unwrap_or(RowKind::Version.start()));
     let (mut page, mut packs) = (LostKeys::default(), BTreeMap::new());
@@ -51,7 +55,7 @@ pub(crate) async fn list_lost_bodies(core: &Rc<Core>, group: GroupId, from: Opti
         }
     }
     core.confirm_leader(group, lead.term).await?;
-    Ok(Reply::Keys(page))
+    Ok(page)
 }
 
 /// A partition that was given up is in a later era, and so are its halves.

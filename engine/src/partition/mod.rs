@@ -41,7 +41,8 @@ use crate::core::Core;
 use crate::core::latches::KeyLatch;
 use crate::core::splits::Stage;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::net::message::results::Membership;
+use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, TypedRequest, answer, partition_op};
 use crate::records::manifest::BodyPart;
 use crate::times;
 use buckets_ring::id::GroupId;
@@ -82,12 +83,12 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
     match op {
         PartitionOp::Get { bucket, key, version, body } => {
             let view = core.read_view(group, from).await?;
-            get(core, group, &view, bucket, &key, version, body).await
+            partition_op::Get::answer(get(core, group, &view, bucket, &key, version, body).await)
         }
         // Boxed: otherwise the futures of all reads were as large.
         op if op.is_read() => Box::pin(serve_other(core, group, op, from)).await,
         PartitionOp::TakeRows { number, rows } => {
-            Box::pin(split::take::take_rows(core, group, number, rows)).await
+            partition_op::TakeRows::answer(Box::pin(split::take::take_rows(core, group, number, rows)).await)
         }
         _ if core.splits.stage(group) >= Some(Stage::Draining) => Err(Refusal::NotLeader),
         mut op => {
@@ -113,183 +114,182 @@ pub(crate) async fn serve(core: &Rc<Core>, group: GroupId, op: PartitionOp, from
 
 /// Executes any operation but `Get`.
 async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &ReadFrom) -> Answer {
-    match op {
-        PartitionOp::Get { .. } | PartitionOp::TakeRows { .. } => unreachable!("handled by the caller"),
-        PartitionOp::ReleaseFromPacks { rows } => rewrite::packing::take_released(core, group, rows).await,
-        PartitionOp::LeavePack { pack, manifest } => {
+    answer! { match op: PartitionOp in partition_op {
+        ReleaseFromPacks { rows } => rewrite::packing::take_released(core, group, rows).await,
+        LeavePack { pack, manifest } => {
             Box::pin(rewrite::packing::leave_pack(core, group, pack, manifest)).await
-        }
-        PartitionOp::List { bucket, request } => ops::list::run(core, group, bucket, &request, from).await,
-        PartitionOp::GetUpload { bucket, key, upload } => {
+        },
+        List { bucket, request } => ops::list::run(core, group, bucket, &request, from).await,
+        GetUpload { bucket, key, upload } => {
             ops::multipart::get(core, group, bucket, &key, upload, from).await
-        }
-        PartitionOp::ListParts { bucket, key, upload, after, max } => {
+        },
+        ListParts { bucket, key, upload, after, max } => {
             ops::multipart::list_parts(core, group, bucket, &key, upload, after, max, from).await
-        }
-        PartitionOp::ListUploads { bucket, request } => {
+        },
+        ListUploads { bucket, request } => {
             ops::multipart::list_uploads(core, group, bucket, &request, from).await
-        }
-        PartitionOp::AbandonIfUnreferenced { owner, object } => {
+        },
+        AbandonIfUnreferenced { owner, object } => {
             abandoned_parts::abandon_if_unreferenced(core, group, &owner, object).await
-        }
-        PartitionOp::Put { bucket, key, manifest, inline, condition, created_by, requester } => {
+        },
+        Put { bucket, key, manifest, inline, condition, created_by, requester } => {
             core.check_space(group)?;
             let new = NewVersion { manifest: *manifest, inline };
             let change = Change::requested_by(requester);
             ops::put::put(core, group, bucket, &key, new, created_by.into(), &condition, change).await
-        }
-        PartitionOp::BeginRename { bucket, rename } => {
+        },
+        BeginRename { bucket, rename } => {
             core.check_space(group)?;
             Box::pin(ops::rename::begin(core, group, bucket, &rename)).await
-        }
-        PartitionOp::PutRenamed { bucket, rename, manifest, inline, condition } => {
+        },
+        PutRenamed { bucket, rename, manifest, inline, condition } => {
             core.check_space(group)?;
             let new = NewVersion { manifest: *manifest, inline };
             Box::pin(ops::rename::put(core, group, bucket, &rename, new, &condition)).await
-        }
-        PartitionOp::EndRename { bucket, rename, has_happened } => {
+        },
+        EndRename { bucket, rename, has_happened } => {
             Box::pin(ops::rename::end(core, group, bucket, &rename, has_happened)).await
-        }
-        PartitionOp::DecideRename { bucket, rename } => {
+        },
+        DecideRename { bucket, rename } => {
             ops::rename::decide(core, group, bucket, &rename).await
-        }
-        PartitionOp::FindRename { bucket, rename } => {
+        },
+        FindRename { bucket, rename } => {
             ops::rename::find(core, group, bucket, &rename, from).await
-        }
-        PartitionOp::GetKept { owner } => {
+        },
+        GetKept { owner } => {
             Box::pin(ops::loans::get_lent(core, group, &owner, &[], from)).await
-        }
-        PartitionOp::GetLent { lender, ids } => {
+        },
+        GetLent { lender, ids } => {
             Box::pin(ops::loans::get_lent(core, group, &lender, &ids, from)).await
-        }
-        PartitionOp::Lend { lender, id, loan } => {
+        },
+        Lend { lender, id, loan } => {
             Box::pin(ops::loans::lend(core, group, &lender, id, &loan)).await
-        }
-        PartitionOp::LendNew { lender, manifest, id, loan } => {
+        },
+        LendNew { lender, manifest, id, loan } => {
             core.check_space(group)?;
             Box::pin(ops::loans::lend_new(core, group, &lender, &manifest, id, &loan)).await
-        }
-        PartitionOp::EndLoans { lender, ids } => Box::pin(ops::loans::end(core, group, &lender, &ids)).await,
-        PartitionOp::FindEqual { key, digest } => {
+        },
+        EndLoans { lender, ids } => Box::pin(ops::loans::end(core, group, &lender, &ids)).await,
+        FindEqual { key, digest } => {
             Box::pin(ops::loans::find_equal(core, group, &key, &digest, from)).await
-        }
-        PartitionOp::GetAt { bucket, key, epoch, body } => {
+        },
+        GetAt { bucket, key, epoch, body } => {
             Box::pin(ops::get::get_at(core, group, (bucket, &key), epoch, body, from)).await
-        }
-        PartitionOp::ListLayer { bucket, rows, request } => {
+        },
+        ListLayer { bucket, rows, request } => {
             Box::pin(ops::list_layer::run(core, group, (bucket, rows), &request, from)).await
-        }
-        PartitionOp::BeginCut { bucket, number, settings } => {
+        },
+        BeginCut { bucket, number, settings } => {
             Box::pin(ops::cut::begin(core, group, bucket, number, settings)).await
-        }
-        PartitionOp::EndCut { bucket, number } => ops::cut::end(core, group, bucket, number).await,
-        PartitionOp::GetSums { bucket } => Box::pin(ops::cut::sums(core, group, bucket, from)).await,
-        PartitionOp::Relocate { owner, queue, due_unix_ms } => {
+        },
+        EndCut { bucket, number } => ops::cut::end(core, group, bucket, number).await,
+        GetSums { bucket } => Box::pin(ops::cut::sums(core, group, bucket, from)).await,
+        Relocate { owner, queue, due_unix_ms } => {
             core.check_space(group)?;
             Box::pin(ops::warmth::relocate(core, group, &owner, queue, due_unix_ms)).await
-        }
-        PartitionOp::KeepWarm { owner, until_unix_ms } => {
+        },
+        KeepWarm { owner, until_unix_ms } => {
             core.check_space(group)?;
             Box::pin(ops::warmth::keep_warm(core, group, &owner, until_unix_ms)).await
-        }
-        PartitionOp::TakeOver { bucket, key, listed } => {
+        },
+        TakeOver { bucket, key, listed } => {
             core.check_space(group)?;
-            Box::pin(ops::take_over::take_over(core, group, (bucket, &key), listed, false))
-                .await
-                .map(Reply::Bool)
-        }
-        PartitionOp::MirrorAgain { bucket, key } => {
-            Box::pin(mirrored::mirror_again(core, group, bucket, &key)).await.map(|()| Reply::Done)
-        }
-        PartitionOp::Site { bucket, op } => Box::pin(ops::sites::serve(core, group, bucket, *op, from)).await,
-        PartitionOp::ReleaseKept { owner } => Box::pin(ops::rename::release_kept(core, group, &owner)).await,
-        PartitionOp::Delete { bucket, deletions, requester } => {
+            Box::pin(ops::take_over::take_over(core, group, (bucket, &key), listed, false)).await
+        },
+        MirrorAgain { bucket, key } => {
+            Box::pin(mirrored::mirror_again(core, group, bucket, &key)).await
+        },
+        ReleaseKept { owner } => Box::pin(ops::rename::release_kept(core, group, &owner)).await,
+        Delete { bucket, deletions, requester } => {
             ops::delete::delete(core, group, bucket, &deletions, Change::requested_by(requester)).await
-        }
-        PartitionOp::SetHeader { bucket, key, version, header, value, condition, requester } => {
+        },
+        SetHeader { bucket, key, version, header, value, condition, requester } => {
             // Replication removes a notification afterwards, and must be able to do that when the disks are nearly full.
             if !matches!(header, ChangeableHeader::ReplicationTo(_)) {
                 core.check_space(group)?;
             }
             let (header, change) = ((header, value), Change::requested_by(requester));
             Box::pin(set_header(core, group, bucket, (&key, version), header, &condition, change)).await
-        }
-        PartitionOp::SetLock { bucket, key, version, change } => {
+        },
+        SetLock { bucket, key, version, change } => {
             core.check_space(group)?;
             Box::pin(ops::lock_change::set_lock(core, group, bucket, &key, version, change)).await
-        }
-        PartitionOp::SetSettings { bucket, number, settings } => {
+        },
+        SetSettings { bucket, number, settings } => {
             bucket::set_settings(core, group, bucket, number, settings).await
-        }
-        PartitionOp::CreateUpload { bucket, key, upload, record } => {
+        },
+        CreateUpload { bucket, key, upload, record } => {
             core.check_space(group)?;
             ops::multipart::create(core, group, bucket, &key, upload, record).await
-        }
-        PartitionOp::PutPart { bucket, key, upload, record } => {
+        },
+        PutPart { bucket, key, upload, record } => {
             core.check_space(group)?;
             Box::pin(ops::multipart::put_part(core, group, bucket, &key, upload, &record)).await
-        }
-        PartitionOp::Append { bucket, key, object, offset, record, condition, requester } => {
+        },
+        Append { bucket, key, object, offset, record, condition, requester } => {
             core.check_space(group)?;
             let change = Change::requested_by(requester);
             let appended =
                 ops::append::append(core, group, bucket, &key, object, offset, *record, &condition, change);
             Box::pin(appended).await
-        }
-        PartitionOp::CompleteUpload { .. } => Box::pin(ops::multipart::complete(core, group, op)).await,
-        PartitionOp::AbortUpload { bucket, key, upload } => {
+        },
+        CompleteUpload { .. } => Box::pin(ops::multipart::complete(core, group, op)).await,
+        AbortUpload { bucket, key, upload } => {
             Box::pin(ops::multipart::abort(core, group, bucket, &key, upload)).await
-        }
-        PartitionOp::GetUsages { only, after } => bucket::usages(core, group, only, after, from).await,
-        PartitionOp::GetFeed { bucket, feed, after, max } => {
+        },
+        GetUsages { only, after } => bucket::usages(core, group, only, after, from).await,
+        GetFeed { bucket, feed, after, max } => {
             events::read_feed(core, group, (bucket, feed), after, max, from).await
-        }
-        PartitionOp::Seal { bucket, attempt } => bucket::seal(core, group, bucket, attempt).await,
-        PartitionOp::Unseal { bucket, attempt } => bucket::unseal(core, group, bucket, attempt).await,
-        PartitionOp::EnqueueRepairs { disk, before, from } => {
+        },
+        Seal { bucket, attempt } => bucket::seal(core, group, bucket, attempt).await,
+        Unseal { bucket, attempt } => bucket::unseal(core, group, bucket, attempt).await,
+        EnqueueRepairs { disk, before, from } => {
             let has_source = |from: Option<DiskIndex>| from.is_some_and(|from| core.map.is_readable(from));
             let is_lost = before.is_none()
                 || core.map.incoming_moves(disk).iter().any(|place| !has_source(place.moving.from));
             core.check_space_for_repair(group, is_lost)?;
             repair::rebuild::enqueue_repairs(core, group, disk, before, from).await
-        }
-        PartitionOp::FindOwners { disk, objects, from } => {
+        },
+        FindOwners { disk, objects, from } => {
             repair::needed_chunks::find_owners(core, group, disk, objects, from).await
-        }
-        PartitionOp::FindNeeded { disk, generation, objects, from } => {
+        },
+        FindNeeded { disk, generation, objects, from } => {
             repair::needed_chunks::find_needed(core, group, disk, generation, objects, from).await
-        }
-        PartitionOp::Verify { from, referenced_to } => {
+        },
+        Verify { from, referenced_to } => {
             repair::verify::verify(core, group, from, referenced_to).await
-        }
-        PartitionOp::DropMovedChunks { disk, place, before, from } => {
+        },
+        DropMovedChunks { disk, place, before, from } => {
             moves::drop_moved(core, group, disk, place, before, from).await
-        }
-        PartitionOp::HasReplica { disk } => has_replica(core, group, disk).await,
-        PartitionOp::RepairsPending { disk, from } => {
+        },
+        HasReplica { disk } => has_replica(core, group, disk).await,
+        RepairsPending { disk, from } => {
             repair::rebuild::are_repairs_pending(core, group, disk, from).await
-        }
-        PartitionOp::RetainVersions { versions } => {
+        },
+        RetainVersions { versions } => {
             let lead = core.lead(group)?;
             core.partitions.garbage.retain(group, versions, core.env.now());
             // A new leader would not know of this request.
             core.confirm_leader(group, lead.term).await?;
-            Ok(Reply::Done)
-        }
-        PartitionOp::ReportBadChunk { owner, object, chunks } => {
+            Ok(())
+        },
+        ReportBadChunk { owner, object, chunks } => {
             core.check_space_for_repair(group, true)?;
             repair::report_bad_chunk(core, group, owner, object, chunks).await
-        }
-    }
+        },
+    } else {
+        PartitionOp::Get { .. } | PartitionOp::TakeRows { .. } => unreachable!("handled by the caller"),
+        PartitionOp::Site { bucket, op } => Box::pin(ops::sites::serve(core, group, bucket, *op, from)).await,
+    } }
 }
 
 /// Whether a disk is, or should become, a member of the group.
-async fn has_replica(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> Answer {
+async fn has_replica(core: &Rc<Core>, group: GroupId, disk: DiskIndex) -> Result<Membership, Refusal> {
     let lead = core.lead(group)?;
     let is_wanted = core.map.replicas(group).any(|of_group| of_group == disk);
     let is_member = core.map.uuid_of(disk).is_some_and(|uuid| core.host.is_member(group, uuid));
     core.confirm_leader(group, lead.term).await?;
-    Ok(Reply::Bool(is_wanted || is_member))
+    Ok(if is_wanted || is_member { Membership::Member } else { Membership::Removed })
 }
 
 /// The latch of a key or an upload for a request of a client. Fails with `NotLeader` if the leader changes while this waits: the caller would

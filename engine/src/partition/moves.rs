@@ -16,7 +16,8 @@ use crate::chunk::chunk_sizes;
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, ChunkId, Refusal, Reply, Request};
+use crate::net::message::results::NextPage;
+use crate::net::message::{ChunkId, Refusal, request};
 use crate::records::manifest::{BodyPart, GarbageRecord, Part, decode_number, encode_number};
 use crate::records::rows;
 use buckets_env::Instant;
@@ -84,8 +85,8 @@ pub(super) async fn check_new_parts(
 /// Whether no write to the disks of a partition is still in progress that may have begun before `began`.
 pub(crate) async fn have_writers_ended(core: &Rc<Core>, partition: u16, began: Instant) -> bool {
     for disk in core.map.holders(partition) {
-        match core.ask_disk(disk, Request::OldestPendingChunk { disk }).await {
-            Ok(Reply::Age(age)) if core.env.now().since(began) <= age => return false,
+        match core.ask_disk(disk, request::OldestPendingChunk { disk }).await {
+            Ok(Some(age)) if core.env.now().since(began) <= age => return false,
             Ok(_) => {}
             Err(_) => return false,
         }
@@ -113,7 +114,7 @@ pub(super) async fn drop_moved(
     place: u8,
     before: u32,
     from: Bytes,
-) -> Answer {
+) -> Result<NextPage, Refusal> {
     let lead = core.lead(group)?;
     let partition = group.as_partition().unwrap_or_default();
     if core.map.min_generation(partition) < u64::from(before) || core.map.is_copying(partition) {
@@ -134,7 +135,7 @@ pub(super) async fn drop_moved(
         let holder = core.map.disk_at(partition, place).filter(|holder| *holder != disk);
         let holder = holder.ok_or(Refusal::NotLeader)?;
         if part.placement.missing >> chunk.number & 1 == 0
-            && let Err(refusal) = core.ask_disk(holder, Request::ChunkConfirm { disk: holder, chunk }).await
+            && let Err(refusal) = core.ask_disk(holder, request::ChunkConfirm { disk: holder, chunk }).await
         {
             if refusal == Refusal::ChunkMissing {
                 core.report_bad_chunk(owner, part.object, chunk.number);
@@ -145,7 +146,7 @@ pub(super) async fn drop_moved(
             }
             return Err(refusal);
         }
-        let drop = Request::ChunkDropMoved { disk, chunk, partition, place, since: before };
+        let drop = request::ChunkDropMoved { disk, chunk, partition, place, since: before };
         match core.ask_disk(disk, drop).await {
             Ok(_) | Err(Refusal::ChunkMissing) => Ok(()),
             Err(refusal) => Err(refusal),
@@ -157,7 +158,7 @@ pub(super) async fn drop_moved(
         check_garbage(core, &lead, group, disk, moved_chunk).await?;
     }
     core.confirm_leader(group, lead.term).await?;
-    Ok(Reply::NextPage(next))
+    Ok(NextPage(next))
 }
 
 /// Fails if the former disk still has a moved chunk that is garbage: its object was deleted before the scan came to it. Other garbage does not

@@ -15,7 +15,7 @@ use crate::api::LostKeys;
 use crate::core::Core;
 use crate::core::groups::advance_members;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
 use crate::records::manifest::BucketState;
 use crate::records::rows::{self, RowKind};
 use crate::times;
@@ -26,7 +26,7 @@ pub(crate) async fn list_replica(
     disk: DiskIndex,
     group: GroupId,
     from: Option<Bytes>,
-) -> Answer {
+) -> Result<LostKeys, Refusal> {
     let view = core.host.replica_view(group, core.own_disk(disk)?.uuid()).ok_or(Refusal::NotLeader)?;
     // A replica that waits to be added knows nothing.
     if view.applied().index == 0 {
@@ -49,7 +49,7 @@ pub(crate) async fn list_replica(
         versions.seek(next);
         core.env.yield_if_needed().await;
     }
-    Ok(Reply::Keys(page))
+    Ok(page)
 }
 
 /// Opens the new groups of such partitions, and of new storage classes, that this core leads.

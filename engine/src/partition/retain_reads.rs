@@ -5,7 +5,7 @@
 //! fails; it never gets other bytes, because a checksum binds each block to its object.
 
 use crate::core::Core;
-use crate::net::message::{PartitionOp, Refusal};
+use crate::net::message::{Refusal, partition_op};
 use crate::times;
 use buckets_ring::KeyHash;
 use buckets_ring::id::{BucketId, ObjectId};
@@ -36,7 +36,7 @@ pub(crate) fn retain_open_reads(core: &Rc<Core>) {
     core.work_every("open reads", times::RETAIN_INTERVAL, async move |core| {
         let long = core.open_reads.long(core.env.now(), &core.map.topology());
         let requests = long.into_iter().map(|(group, versions)| async move {
-            let keep = PartitionOp::RetainVersions { versions: versions.into_iter().collect() };
+            let keep = partition_op::RetainVersions { versions: versions.into_iter().collect() };
             let reply = core.env.timeout(times::QUESTION_TIMEOUT, core.ask_group(group, keep)).await;
             core.attempted("keep objects that are being read", group, reply.unwrap_or(Err(Refusal::Unknown)));
         });

@@ -1,9 +1,9 @@
 //! How full the disks are, and how large the partitions: what plans for moves start from.
 
-use crate::api::{ObjectError, Usage};
+use crate::api::Usage;
 use crate::core::Core;
 use crate::map::{DiskIndex, DiskState};
-use crate::net::message::{PartitionOp, Refusal, Reply, USAGES_MAX};
+use crate::net::message::{Refusal, USAGES_MAX, partition_op};
 use crate::stats::report::NodeReport;
 use buckets_env::DiskSpace;
 use buckets_ring::id::{BucketId, GroupId};
@@ -53,10 +53,7 @@ fn used(core: &Core, DiskSpace { free_bytes, total_bytes }: DiskSpace) -> DiskUs
 async fn bytes_in(core: &Rc<Core>, group: GroupId) -> Result<u64, Refusal> {
     let (mut sum, mut after) = (0, None);
     loop {
-        let Reply::Usages(page) = core.ask_group(group, PartitionOp::GetUsages { only: None, after }).await?
-        else {
-            return Err(ObjectError::Internal("unexpected reply to GetUsages".into()).into());
-        };
+        let page = core.ask_group(group, partition_op::GetUsages { only: None, after }).await?;
         sum += length_of_bodies(&page);
         after = page.last().map(|(bucket, _)| *bucket);
         if page.len() < USAGES_MAX {

@@ -11,7 +11,9 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, RefoundStep, Reply, Request, RootRemains};
+use crate::net::message::request::OnDisk;
+use crate::net::message::results::TopologyFile;
+use crate::net::message::{RefoundStep, RootRemains, TypedRequest, refound_step};
 use buckets_ring::id::GroupId;
 use buckets_ring::plan::GENERATIONS_SKIPPED;
 use buckets_ring::topology::TopologyJson;
@@ -60,8 +62,8 @@ pub(crate) async fn refound(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<bool,
     // A node starts with the newest topology on any of its disks.
     let in_service = remains.iter().map(|(disk, _)| *disk).filter(|disk| core.map.in_service(*disk));
     let of_nodes: BTreeMap<_, _> = in_service.map(|disk| (core.map.disk(disk).node, disk)).collect();
-    ask_all(core, of_nodes.into_values(), RefoundStep::Fence { topology: file }).await?;
-    ask_all(core, [founder], RefoundStep::Found { era }).await?;
+    ask_all(core, of_nodes.into_values(), refound_step::Fence { topology: file }).await?;
+    ask_all(core, [founder], refound_step::Found { era }).await?;
     // This node may have no disks.
     core.map.apply_topology(&Arc::new(next));
     tracing::warn!(
@@ -75,7 +77,7 @@ pub(crate) async fn refound(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<bool,
 async fn survey(core: &Rc<Core>, lost: &[DiskIndex]) -> Result<Survey, ObjectError> {
     let disks = core.map.disks();
     let left = disks.filter(|(index, disk)| !lost.contains(index) && !disk.is_lost() && !disk.is_removed());
-    remains_on(core, left.map(|(index, _)| index), RefoundStep::Survey { lost: lost.to_vec() }).await
+    ask_all(core, left.map(|(index, _)| index), refound_step::Survey { lost: lost.to_vec() }).await
 }
 
 /// Fails if an attempt has reached only some nodes, and the former group has returned and changed the topology with the others.
@@ -110,7 +112,7 @@ async fn save(core: &Rc<Core>, remains: &Survey) -> Result<Survey, ObjectError> 
     match (best.first(), newest) {
         (Some((_, first)), Some((newest, held))) if stored(first).max(held.held_version) > 0 => {
             let disks = best.iter().take(SAVED_COPIES).map(|(disk, _)| *disk);
-            remains_on(core, disks, RefoundStep::Save { newest: *newest }).await
+            ask_all(core, disks, refound_step::Save { newest: *newest }).await
         }
         _ => Err(ObjectError::Conflict(
             "no remaining disk has a copy of the buckets, users and keys: bring more disks back".into(),
@@ -122,9 +124,7 @@ async fn save(core: &Rc<Core>, remains: &Survey) -> Result<Survey, ObjectError> 
 async fn learn_topology(core: &Rc<Core>, remains: &Survey) -> Result<u64, ObjectError> {
     let newest = remains.iter().max_by_key(|(_, of_disk)| of_disk.generation);
     if let Some((disk, _)) = newest.filter(|(_, of_disk)| of_disk.generation > core.map.generation()) {
-        let Reply::Document(Some(file)) = ask(core, *disk, RefoundStep::GetTopology).await? else {
-            return Err(unexpected());
-        };
+        let TopologyFile(file) = core.ask_owner(*disk, OnDisk(*disk, refound_step::GetTopology)).await?;
         let topology =
             TopologyJson::parse(&file).map_err(|error| ObjectError::Internal(error.to_string()))?;
         core.map.apply_topology(&Arc::new(topology));
@@ -132,26 +132,15 @@ async fn learn_topology(core: &Rc<Core>, remains: &Survey) -> Result<u64, Object
     Ok(core.map.generation())
 }
 
-async fn remains_on(
-    core: &Rc<Core>,
-    disks: impl IntoIterator<Item = DiskIndex>,
-    step: RefoundStep,
-) -> Result<Survey, ObjectError> {
-    let remains = |(disk, reply)| match reply {
-        Reply::RootRemains(remains) => Ok((disk, remains)),
-        _ => Err(unexpected()),
-    };
-    ask_all(core, disks, step).await?.into_iter().map(remains).collect()
-}
-
 /// The replies of these disks, in their order. Fails unless all of them take the step.
-async fn ask_all(
+async fn ask_all<Step: TypedRequest<Message = RefoundStep> + Clone>(
     core: &Rc<Core>,
     disks: impl IntoIterator<Item = DiskIndex>,
-    step: RefoundStep,
-) -> Result<Vec<(DiskIndex, Reply)>, ObjectError> {
+    step: Step,
+) -> Result<Vec<(DiskIndex, Step::Result)>, ObjectError> {
     let disks: Vec<DiskIndex> = disks.into_iter().collect();
-    let answers = stream::iter(disks).map(async |disk| (disk, ask(core, disk, step.clone()).await));
+    let answers =
+        stream::iter(disks).map(async |disk| (disk, core.ask_owner(disk, OnDisk(disk, step.clone())).await));
     let (mut replies, mut failures) = (Vec::new(), Vec::new());
     for (disk, answer) in answers.buffered(ASKED_AT_ONCE).collect::<Vec<_>>().await {
         match answer {
@@ -166,12 +155,4 @@ async fn ask_all(
             failures.join(", ")
         ))),
     }
-}
-
-async fn ask(core: &Rc<Core>, disk: DiskIndex, step: RefoundStep) -> Answer {
-    core.ask_owner(disk, Request::RefoundRoot { disk, step }).await
-}
-
-fn unexpected() -> ObjectError {
-    ObjectError::Internal("unexpected reply to RefoundRoot".into())
 }

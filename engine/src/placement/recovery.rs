@@ -8,7 +8,9 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::eras::next_era;
 use crate::map::{DiskIndex, DiskState, MappedDisk, Voters};
-use crate::net::message::{Refusal, Reply, Request, RootOp};
+use crate::net::message::request::ToRoot;
+use crate::net::message::results::KnownEra;
+use crate::net::message::{Refusal, request, root_op};
 use crate::times;
 use buckets_meta::Recovery;
 use buckets_ring::id::GroupId;
@@ -18,12 +20,12 @@ use std::rc::Rc;
 
 /// Declares disks lost that are out of service. If the root group has no majority to record that, it is recovered first.
 pub(crate) async fn lose_disks(core: &Rc<Core>, disks: Vec<DiskIndex>) -> Result<(), ObjectError> {
-    let op = RootOp::ChangeTopology(Box::new(Change::LoseDisks { disks: disks.clone() }));
+    let op = root_op::ChangeTopology(Box::new(Change::LoseDisks { disks: disks.clone() }));
     if core.map.surely_has_majority(GroupId::ROOT) {
         match core.ask_root(op.clone()).await {
             // A disk that replaces another one counts as a voter before it is one.
             Err(Refusal::Object(ObjectError::Unavailable(_))) => {}
-            answer => return answer.map(drop).map_err(ObjectError::from),
+            answer => return answer.map_err(ObjectError::from),
         }
     }
     let began = core.env.now();
@@ -31,14 +33,14 @@ pub(crate) async fn lose_disks(core: &Rc<Core>, disks: Vec<DiskIndex>) -> Result
         let voters = core.map.possible_voters(GroupId::ROOT);
         let mut refused = None;
         for disk in &voters {
-            if let Err(refusal) = core.ask_owner(*disk, Request::RecoverRoot { lost: disks.clone() }).await {
+            if let Err(refusal) = core.ask_owner(*disk, request::RecoverRoot { lost: disks.clone() }).await {
                 refused = Some(refusal);
             }
         }
         for disk in &voters {
             // Sent directly, because as far as this node knows there is no majority.
             match core
-                .ask_leader(GroupId::ROOT, *disk, Request::Root(op.clone()), times::DEPOSED_LEADER_TIMEOUT)
+                .ask_leader(GroupId::ROOT, *disk, ToRoot(op.clone()), times::DEPOSED_LEADER_TIMEOUT)
                 .await
             {
                 Ok(_) => return Ok(()),
@@ -90,14 +92,14 @@ async fn next_root_era(core: &Rc<Core>, present: u64, lost: &[DiskIndex]) -> Res
     let requests = others.map(|(disk, _)| async move {
         (
             disk,
-            core.ask_owner(disk, Request::KnowsLaterEra { disk, group: GroupId::ROOT, era: present }).await,
+            core.ask_owner(disk, request::KnowsLaterEra { disk, group: GroupId::ROOT, era: present }).await,
         )
     });
     let (mut silent, mut later) = (Vec::new(), Vec::new());
     for (disk, answer) in join_all(requests).await {
         match answer {
-            Ok(Reply::Bool(false)) => {}
-            Ok(_) => later.push(core.map.disk_name(disk)),
+            Ok(KnownEra::NotLater) => {}
+            Ok(KnownEra::Later) => later.push(core.map.disk_name(disk)),
             Err(_) => silent.push(core.map.disk_name(disk)),
         }
     }

@@ -2,7 +2,8 @@
 
 use crate::api::{BucketSettings, ObjectError, SettingsChange};
 use crate::core::Core;
-use crate::net::message::{PartitionOp, Removal, Reply, RootOp};
+use crate::net::message::results::{BegunSettings, RemovalAttempt};
+use crate::net::message::{Removal, partition_op, root_op};
 use crate::records::root_state::records::BucketRecord;
 use buckets_ring::id::BucketId;
 
@@ -18,22 +19,22 @@ impl Core {
         name: &str,
         id: BucketId,
     ) -> Result<Removal, ObjectError> {
-        match self.ask_root(RootOp::MarkDeleting { name: name.to_owned(), id }).await? {
-            Reply::Attempt(attempt) => Ok(Removal { name: name.to_owned(), id, attempt }),
-            _ => Err(ObjectError::Internal("unexpected reply to MarkDeleting".into())),
-        }
+        let RemovalAttempt(attempt) =
+            self.ask_root(root_op::MarkDeleting { name: name.to_owned(), id }).await?;
+        Ok(Removal { name: name.to_owned(), id, attempt })
     }
 
     /// Seals a bucket in every partition. Fails with `BucketNotEmpty`.
     pub(crate) async fn seal_everywhere(self: &Rc<Self>, removal: &Removal) -> Result<(), ObjectError> {
-        self.ask_all_partitions(PartitionOp::Seal { bucket: removal.id, attempt: removal.attempt }).await?;
+        self.ask_all_partitions(partition_op::Seal { bucket: removal.id, attempt: removal.attempt }).await?;
         Ok(())
     }
 
     /// Cancels a removal. Seals are removed first, so that an available bucket accepts writes everywhere.
     pub(crate) async fn reopen_bucket(self: &Rc<Self>, removal: Removal) -> Result<(), ObjectError> {
-        self.ask_all_partitions(PartitionOp::Unseal { bucket: removal.id, attempt: removal.attempt }).await?;
-        self.ask_root(RootOp::UnmarkDeleting(removal)).await?;
+        self.ask_all_partitions(partition_op::Unseal { bucket: removal.id, attempt: removal.attempt })
+            .await?;
+        self.ask_root(root_op::UnmarkDeleting(removal)).await?;
         Ok(())
     }
 
@@ -57,10 +58,8 @@ impl Core {
         id: BucketId,
         change: SettingsChange,
     ) -> Result<(), ObjectError> {
-        let begin = RootOp::BeginSettings { name: name.to_owned(), id, change };
-        let Reply::Begun(mut number, mut settings) = self.ask_root(begin).await? else {
-            return Err(ObjectError::Internal("unexpected reply to BeginSettings".into()));
-        };
+        let begin = root_op::BeginSettings { name: name.to_owned(), id, change };
+        let BegunSettings { mut number, mut settings } = self.ask_root(begin).await?;
         for _ in 0..LATER_CHANGES_MAX {
             match self.spread_settings(name, id, number, settings).await {
                 Err(ObjectError::OperationAborted) => self.refresh_root().await?,
@@ -85,8 +84,8 @@ impl Core {
         number: u64,
         settings: BucketSettings,
     ) -> Result<(), ObjectError> {
-        self.ask_all_partitions(PartitionOp::SetSettings { bucket: id, number, settings }).await?;
-        self.ask_root(RootOp::EndSettings { name: name.to_owned(), id, number }).await?;
+        self.ask_all_partitions(partition_op::SetSettings { bucket: id, number, settings }).await?;
+        self.ask_root(root_op::EndSettings { name: name.to_owned(), id, number }).await?;
         Ok(())
     }
 

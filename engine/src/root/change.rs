@@ -7,7 +7,8 @@ use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, IDENTITIES_MAX,
     IdentityChange, JOB_BYTES_MAX, JOBS_MAX, NewBucket, ObjectError, SITE_QUEUE, SettingsChange, Versioning,
 };
-use crate::net::message::{EndedPhase, Removal, Reply, RootOp};
+use crate::net::message::results::{BegunSettings, RemovalAttempt};
+use crate::net::message::{EndedPhase, Removal, Reply, RootOp, TypedRequest, root_op};
 use crate::records::root_state::records::{self, BucketRecord};
 use crate::records::root_state::{IDENTITIES_BYTES_MAX, RootState};
 use crate::records::rows;
@@ -63,7 +64,7 @@ pub(super) fn change(
             sharing::check_no_snapshots(record)?;
             remote::check_removable(record.newest_settings())?;
             let marked = BucketRecord { deleting: Some(next_attempt(state)), ..BucketRecord::clone(record) };
-            reply = Reply::Attempt(next_attempt(state));
+            reply = root_op::MarkDeleting::reply(RemovalAttempt(next_attempt(state)));
             batch.put(rows::root_bucket(&name), records::encode_bucket(&marked));
         }
         RootOp::CheckRemovalAborted { id, attempt } => {
@@ -99,7 +100,7 @@ pub(super) fn change(
             let begun =
                 BucketRecord { changing: Some((number, settings.clone())), ..BucketRecord::clone(record) };
             batch.put(rows::root_bucket(&name), records::encode_bucket(&begun));
-            reply = Reply::Begun(number, settings);
+            reply = root_op::BeginSettings::reply(BegunSettings { number, settings });
         }
         RootOp::EndSettings { name, id, number } => {
             let mut record = BucketRecord::clone(existing(state, &name, id)?);

@@ -13,7 +13,7 @@ use crate::api::{
 use crate::body::encryption::{self, DataKey, DeploymentKey, DeploymentKeys, KeyRecord, MasterKeys};
 use crate::body::key_service::KeyServiceError;
 use crate::core::Core;
-use crate::net::message::{Refusal, RootOp};
+use crate::net::message::{Refusal, RootOp, root_op};
 use crate::records::manifest::{ChunkOwner, SealedKey};
 use crate::records::root_state::RootState;
 use crate::times;
@@ -159,7 +159,7 @@ impl Core {
             let next = Some(keys.create(&self.env, name).await.map_err(failed)?);
             let change =
                 IdentityChange { name: record.clone(), present: None, next, needs_no_buckets_of: None };
-            match self.ask_root(RootOp::ChangeIdentities(vec![change])).await {
+            match self.ask_root(root_op::ChangeIdentities(vec![change])).await {
                 // Another node has created it.
                 Ok(_) | Err(Refusal::Object(ObjectError::OperationAborted)) => {}
                 Err(refusal) => return Err(refusal.into()),
@@ -218,7 +218,7 @@ impl Core {
         self.refresh_root().await?;
         if self.root.state.load().sealed_key.is_none() {
             let made = DeploymentKey::of_random(std::array::from_fn(|_| self.env.random_id()));
-            match self.ask_root(RootOp::SetKey { present: None, sealed: masters.seal(&made) }).await {
+            match self.ask_root(root_op::SetKey { present: None, sealed: masters.seal(&made) }).await {
                 // Another node has created it.
                 Ok(_) | Err(Refusal::Object(ObjectError::Conflict(_))) => {}
                 Err(refusal) => return Err(refusal.into()),
@@ -246,7 +246,7 @@ impl Core {
         let Some(present) = self.root.state.load().sealed_key.clone() else { return Ok(()) };
         let sealed = self.with_own_copies(&present)?;
         if sealed != present {
-            self.ask_root(RootOp::SetKey { present: Some(present), sealed }).await?;
+            self.ask_root(root_op::SetKey { present: Some(present), sealed }).await?;
         }
         Ok(())
     }
@@ -274,7 +274,7 @@ impl Core {
         let Some(present) = self.root.state.load().sealed_key.clone() else { return Ok(()) };
         let keys = KeyRecord::parse(&present).and_then(|record| record.open(&masters));
         let sealed = keys.ok_or(ObjectError::NoMasterKey)?.record(&masters);
-        self.ask_root(RootOp::SetKey { present: Some(present), sealed }).await?;
+        self.ask_root(root_op::SetKey { present: Some(present), sealed }).await?;
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use crate::api::{ObjectError, ReplacedKey};
 use crate::body::encryption::{DeploymentKey, KeyRecord};
 use crate::core::Core;
 use crate::map::{CoreId, NodeIndex};
-use crate::net::message::{Reply, Request, RootOp};
+use crate::net::message::{request, root_op};
 use crate::records::format_level::REPLACED_KEY;
 use crate::records::root_state::RootQuery;
 use crate::times;
@@ -25,7 +25,7 @@ impl Core {
         let keys = present.as_deref().and_then(|record| KeyRecord::parse(record)?.open(&masters));
         let next = DeploymentKey::of_random(std::array::from_fn(|_| self.env.random_id()));
         let keys = keys.ok_or(ObjectError::NoMasterKey)?.replaced_by(next, self.wall_unix_ms())?;
-        let answer = self.ask_root(RootOp::SetKey { present, sealed: keys.record(&masters) }).await;
+        let answer = self.ask_root(root_op::SetKey { present, sealed: keys.record(&masters) }).await;
         // The record decides, not the answer: a request that was sent again conflicts with its own first attempt.
         self.refresh_root().await?;
         let state = self.root.state.load_full();
@@ -44,11 +44,12 @@ impl Core {
 
     /// Whether a node says in time that it has this version of the root group's state.
     async fn confirms(&self, node: NodeIndex, version: u64) -> bool {
-        let request = Request::GetRoot(RootQuery { known: version - 1, ..RootQuery::default() });
+        let request = request::GetRoot(RootQuery { known: version - 1, ..RootQuery::default() });
         let end = self.env.now().after(times::NODE_FOUND_AFTER_MAX);
         while self.env.now() < end {
-            let answer = self.nodes.ask(CoreId { node, core: 0 }, &request, times::QUESTION_TIMEOUT).await;
-            if matches!(answer, Ok(Reply::Root(update)) if !update.is_partial) {
+            let answer =
+                self.nodes.ask(CoreId { node, core: 0 }, request.clone(), times::QUESTION_TIMEOUT).await;
+            if matches!(answer, Ok(Some(update)) if !update.is_partial) {
                 return true;
             }
             self.env.sleep(times::QUESTION_TIMEOUT).await;

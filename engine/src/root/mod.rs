@@ -10,10 +10,11 @@ mod key_replacement;
 pub(crate) mod snapshots;
 mod space;
 
-use crate::api::{BucketDocument, ObjectError};
+use crate::api::{BucketDocument, ObjectError, Usage};
 use crate::core::groups::{Lead, advance_members};
 use crate::core::{Core, View};
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply, RootOp};
+use crate::net::message::results::{Document, LastUses};
+use crate::net::message::{Answer, ReadFrom, Refusal, RootOp, TypedRequest, root_op};
 use crate::records::root_state::records::{self, UsageSample};
 use crate::records::root_state::{Change, RootQuery, RootState, RootUpdate};
 use crate::records::rows::{self, RowKind};
@@ -32,16 +33,18 @@ use std::sync::Arc;
 pub(crate) async fn serve(core: &Rc<Core>, op: RootOp) -> Answer {
     let op = match op {
         RootOp::GetNewer { query, without_majority } => {
-            return get_newer(core, &query, without_majority).await;
+            return root_op::GetNewer::answer(get_newer(core, &query, without_majority).await);
         }
         RootOp::GetDocument { name, id, document, without_majority } => {
-            return get_document(core, &name, id, document, without_majority).await;
+            return root_op::GetDocument::answer(
+                get_document(core, &name, id, document, without_majority).await,
+            );
         }
         RootOp::GetUsageHistory { bucket, without_majority } => {
-            return get_usage_history(core, bucket, without_majority).await;
+            return root_op::GetUsageHistory::answer(get_usage_history(core, bucket, without_majority).await);
         }
         RootOp::GetLastUses { names, without_majority } => {
-            return get_last_uses(core, &names, without_majority).await;
+            return root_op::GetLastUses::answer(get_last_uses(core, &names, without_majority).await);
         }
         op => op,
     };
@@ -153,7 +156,11 @@ async fn newest(core: &Rc<Core>, lead: &Lead) -> Result<Arc<RootState>, Refusal>
     Ok(state)
 }
 
-async fn get_newer(core: &Rc<Core>, query: &RootQuery, without_majority: bool) -> Answer {
+async fn get_newer(
+    core: &Rc<Core>,
+    query: &RootQuery,
+    without_majority: bool,
+) -> Result<Option<Box<RootUpdate>>, Refusal> {
     let view = core.read_view(GroupId::ROOT, &ReadFrom::leader_or_newest_log(without_majority)).await?;
     let version = view.applied().index;
     let held = core.root.state.load_full();
@@ -167,7 +174,7 @@ async fn get_newer(core: &Rc<Core>, query: &RootQuery, without_majority: bool) -
     let state = match lead.and_then(|lead| core.root.leader_state(lead.term)).filter(suits) {
         Some(state) => state,
         None if fits => held,
-        None if is_known => return Ok(Reply::Done),
+        None if is_known => return Ok(None),
         None => {
             let state = Arc::new(load(core, &view, version).await?.with_recent_changes(&held));
             if !without_majority {
@@ -176,7 +183,7 @@ async fn get_newer(core: &Rc<Core>, query: &RootQuery, without_majority: bool) -
             state
         }
     };
-    Ok(state.newer(query).map_or(Reply::Done, |update| Reply::Root(Box::new(update))))
+    Ok(state.newer(query).map(Box::new))
 }
 
 async fn get_document(
@@ -185,7 +192,7 @@ async fn get_document(
     id: BucketId,
     document: BucketDocument,
     without_majority: bool,
-) -> Answer {
+) -> Result<Document, Refusal> {
     let view = core.read_view(GroupId::ROOT, &ReadFrom::leader_or_newest_log(without_majority)).await?;
     let get = async |row: Bytes| core.unless_deposed(GroupId::ROOT, pin!(view.get(&row))).await;
     let record = get(rows::root_bucket(name)).await?;
@@ -195,10 +202,14 @@ async fn get_document(
     {
         return Err(ObjectError::NoSuchBucket.into());
     }
-    Ok(Reply::Document(get(rows::bucket_document(id, document.code())).await?))
+    Ok(Document(get(rows::bucket_document(id, document.code())).await?))
 }
 
-async fn get_usage_history(core: &Rc<Core>, bucket: Option<BucketId>, without_majority: bool) -> Answer {
+async fn get_usage_history(
+    core: &Rc<Core>,
+    bucket: Option<BucketId>,
+    without_majority: bool,
+) -> Result<Vec<(u64, Usage)>, Refusal> {
     let view = core.read_view(GroupId::ROOT, &ReadFrom::leader_or_newest_log(without_majority)).await?;
     let (mut scan, _) = view.scan_shown(rows::root_usage(0));
     let mut samples = Vec::new();
@@ -212,16 +223,20 @@ async fn get_usage_history(core: &Rc<Core>, bucket: Option<BucketId>, without_ma
         }
         core.env.yield_if_needed().await;
     }
-    Ok(Reply::UsageHistory(samples))
+    Ok(samples)
 }
 
-async fn get_last_uses(core: &Rc<Core>, names: &[String], without_majority: bool) -> Answer {
+async fn get_last_uses(
+    core: &Rc<Core>,
+    names: &[String],
+    without_majority: bool,
+) -> Result<LastUses, Refusal> {
     let view = core.read_view(GroupId::ROOT, &ReadFrom::leader_or_newest_log(without_majority)).await?;
     let mut uses = Vec::new();
     for name in names {
         uses.push(last_use(core, &view, name).await?);
     }
-    Ok(Reply::LastUses(uses))
+    Ok(LastUses(uses))
 }
 
 /// When an identity record was last used, in Unix milliseconds.

@@ -7,7 +7,8 @@ use crate::api::{
     BucketInfo, BucketSharing, ObjectError, SettingsChange, SharingChange, Snapshot, SnapshotKind,
 };
 use crate::core::Core;
-use crate::net::message::{PartitionOp, Refusal, Reply, RootOp};
+use crate::net::message::results::{BarrierEnd, BarrierStart, BegunSettings};
+use crate::net::message::{PartitionOp, TypedRequest, partition_op, root_op};
 use crate::records::format_level;
 use crate::stats::counters::count;
 use crate::times;
@@ -33,15 +34,18 @@ impl Core {
                 SharingChange::BeginSnapshot { unix_ms: self.wall_unix_ms(), name: name.to_owned(), kind };
             let (name, id) = (bucket.name.clone(), bucket.id);
             let begin =
-                RootOp::BeginSettings { name: name.clone(), id, change: SettingsChange::Sharing(begin) };
-            let Reply::Begun(number, settings) = self.ask_root(begin).await? else {
-                return Err(ObjectError::Internal("unexpected reply to BeginSettings".into()));
-            };
+                root_op::BeginSettings { name: name.clone(), id, change: SettingsChange::Sharing(begin) };
+            let BegunSettings { number, settings } = self.ask_root(begin).await?;
             let begun = settings.sharing.as_ref().and_then(|sharing| sharing.snapshot(number)).cloned();
-            let paused = self.all_agree(PartitionOp::BeginCut { bucket: id, number, settings }).await;
-            let has_lasted = self.all_agree(PartitionOp::EndCut { bucket: id, number }).await;
-            if let (Ok(true), Ok(true), Some(begun)) = (&paused, has_lasted, begun) {
-                self.ask_root(RootOp::EndSnapshot { name, id, number }).await?;
+            let start = partition_op::BeginCut { bucket: id, number, settings };
+            let has_paused = self.all_return(start, BarrierStart::Paused).await;
+            let has_held =
+                self.all_return(partition_op::EndCut { bucket: id, number }, BarrierEnd::Held).await;
+            if has_paused
+                && has_held
+                && let Some(begun) = begun
+            {
+                self.ask_root(root_op::EndSnapshot { name, id, number }).await?;
                 count(&self.counters.snapshots_taken, 1);
                 return Ok(Snapshot { is_complete: true, ..begun });
             }
@@ -52,8 +56,12 @@ impl Core {
         ))
     }
 
-    async fn all_agree(self: &Rc<Self>, op: PartitionOp) -> Result<bool, Refusal> {
-        Ok(self.ask_all_partitions(op).await?.iter().all(|reply| matches!(reply, Reply::Bool(true))))
+    /// Whether every partition returns this result.
+    async fn all_return<Q>(self: &Rc<Self>, op: Q, wanted: Q::Result) -> bool
+    where
+        Q: TypedRequest<Message = PartitionOp, Result: PartialEq> + Clone,
+    {
+        self.ask_all_partitions(op).await.is_ok_and(|results| results.iter().all(|result| *result == wanted))
     }
 
     /// Removes snapshots. What only they have held is freed in the background.

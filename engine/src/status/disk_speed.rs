@@ -6,7 +6,7 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::DiskIndex;
-use crate::net::message::{Refusal, Reply, Request};
+use crate::net::message::{Refusal, request};
 use crate::object::store::Store;
 use crate::stats::report::DiskSpeed;
 use crate::times;
@@ -39,9 +39,8 @@ impl Store {
         let (core, map) = (&self.core, &self.core.map);
         let disks = map.disks().map(|(disk, _)| disk).filter(|disk| map.in_service(*disk));
         let measure = |disk| async move {
-            match core.ask_disk(disk, Request::MeasureDisk { disk, bytes }).await {
-                Ok(Reply::DiskSpeed(speed)) => (disk, Ok(speed)),
-                Ok(_) => (disk, Err(ObjectError::Internal("unexpected reply to MeasureDisk".into()))),
+            match core.ask_disk(disk, request::MeasureDisk { disk, bytes }).await {
+                Ok(speed) => (disk, Ok(speed)),
                 Err(Refusal::Unknown) => (disk, Err(ObjectError::Unavailable(NOT_IN_TIME.to_owned()))),
                 Err(refusal) => (disk, Err(refusal.into())),
             }

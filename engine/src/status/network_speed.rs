@@ -6,7 +6,7 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::{CoreId, NodeIndex, NodeState};
-use crate::net::message::{Block, Refusal, Reply, Request};
+use crate::net::message::{Block, Refusal, request};
 use crate::object::store::Store;
 use crate::stats::report::NetworkSpeed;
 use crate::times;
@@ -60,16 +60,9 @@ async fn received_by(
     let mapped = core.map.node(node);
     let cores = mapped.cores().filter(|_| mapped.state() == NodeState::Up).ok_or(Refusal::Unreachable)?;
     let requests = (0..usize::from(cores)).map(|number| async move {
-        core.ask_at(CoreId { node, core: number }, Request::MeasureNetwork { duration }).await
+        core.ask_at(CoreId { node, core: number }, request::MeasureNetwork { duration }).await
     });
-    let mut received = Vec::new();
-    for reply in try_join_all(requests).await? {
-        match reply {
-            Reply::ReceivedPerSecond(nodes) => received.extend(nodes),
-            _ => return Err(ObjectError::Internal("unexpected reply to MeasureNetwork".into()).into()),
-        }
-    }
-    Ok(received)
+    Ok(try_join_all(requests).await?.concat())
 }
 
 /// Requests data from all other nodes for `duration`. Returns the bytes per second that each has sent.
@@ -96,18 +89,18 @@ async fn receive_from(core: &Rc<Core>, node: NodeIndex, bytes: u32, until: Insta
     let to = CoreId { node, core: core.number % usize::from(cores) };
     let mut received = 0;
     while core.env.now() < until {
-        match core.nodes.ask(to, &Request::GetTestData { bytes }, times::NETWORK_TEST_ANSWER_TIMEOUT).await {
-            Ok(Reply::Blocks(blocks)) => {
+        match core.nodes.ask(to, request::GetTestData { bytes }, times::NETWORK_TEST_ANSWER_TIMEOUT).await {
+            Ok(blocks) => {
                 received += blocks.iter().map(|block| u64::from(block.len)).sum::<u64>();
             }
-            _ => break,
+            Err(_) => break,
         }
     }
     received
 }
 
 /// What another node asks for. Nothing between the nodes compresses it.
-pub(crate) fn test_data(bytes: u32) -> Reply {
+pub(crate) fn test_data(bytes: u32) -> Vec<Block> {
     let len = bytes.min(ANSWER_BYTES_MAX as u32);
-    Reply::Blocks(vec![Block { data: AlignedBuf::zeroed(len as usize).freeze(), len }])
+    vec![Block { data: AlignedBuf::zeroed(len as usize).freeze(), len }]
 }

@@ -6,7 +6,7 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
-use crate::net::message::{Refusal, Reply, Request};
+use crate::net::message::{Refusal, request};
 use crate::partition::{damaged_records, waiting_events};
 use crate::records::manifest::SHARED_PARTS;
 use crate::stats::counters::RefusedConnections;
@@ -171,9 +171,7 @@ impl Core {
     pub(crate) async fn node_report(self: &Rc<Self>) -> Result<NodeReport, Refusal> {
         let mut sum = NodeReport::default();
         for core in 0..self.cores() {
-            if let Reply::NodeReport(report) = self.ask(core, Request::NodeReport).await? {
-                sum.add(*report);
-            }
+            sum.add(*self.ask(core, request::NodeReport).await?);
         }
         Ok(sum)
     }
@@ -184,16 +182,12 @@ impl Core {
         let map = &self.map;
         let up = map.other_nodes().filter(|node| map.node(*node).state() == NodeState::Up);
         let requests = up.map(|node| async move {
-            match self
+            let report = self
                 .nodes
-                .ask(CoreId { node, core: 0 }, &Request::NodeReport, times::QUESTION_TIMEOUT)
+                .ask(CoreId { node, core: 0 }, request::NodeReport, times::QUESTION_TIMEOUT)
                 .await
-            {
-                Ok(Reply::NodeReport(report)) => {
-                    Some((node, report.only_of(|disk| map.is_disk_of(disk, node))))
-                }
-                _ => None,
-            }
+                .ok()?;
+            Some((node, report.only_of(|disk| map.is_disk_of(disk, node))))
         });
         join_all(requests.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }

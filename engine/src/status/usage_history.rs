@@ -6,7 +6,7 @@
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::workers::Next;
-use crate::net::message::RootOp;
+use crate::net::message::root_op;
 use crate::object::store::Store;
 use crate::records::root_state::records::UsageSample;
 use buckets_ring::id::{BucketId, GroupId};
@@ -56,7 +56,7 @@ async fn record(core: &Rc<Core>, unix_ms: u64) -> Result<(), ObjectError> {
     sample.buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
     sample.buckets.truncate(BUCKETS_MAX);
     let outdated = outdated(&known, unix_ms, core.options.day_ms);
-    core.ask_root(RootOp::RecordUsage { unix_ms, sample: sample.encode(), outdated }).await?;
+    core.ask_root(root_op::RecordUsage { unix_ms, sample: sample.encode(), outdated }).await?;
     Ok(())
 }
 

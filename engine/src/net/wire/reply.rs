@@ -8,7 +8,7 @@ use crate::api::{
     BodyError, Deleted, ListEntry, ListedVersion, ObjectError, ObjectSummary, PartInfo, PartsPage,
     PutOutcome, SiteBacklog, UploadInfo, UploadsPage, VersionId,
 };
-use crate::net::message::{DiskHeartbeat, Heartbeat, Refusal, Reply, RootRemains, SmallBody};
+use crate::net::message::{DiskHeartbeat, Heartbeat, LowerLayer, Refusal, Reply, RootRemains, SmallBody};
 use crate::stats::activity::TracedRequests;
 use crate::stats::report::DiskSpeed;
 use crate::stats::slow_commits::SlowCommit;
@@ -66,7 +66,7 @@ wire! { enum Reply "reply" {
     39 => RootRemains(remains),
     40 => SharedBlocks { blocks, were_shared },
     41 => Sums(sums),
-    42 => Below,
+    42 (layer: Unsent) => Below(layer),
     43 => Entries { entries, more },
     44 => Removal(removed),
     45 => KeyDigests { keys, more },
@@ -196,6 +196,17 @@ impl Codec<Box<ObjectError>> for Nested {
         let source = get(input)?;
         input.error_depth -= 1;
         Ok(source)
+    }
+}
+
+/// For the layer of [`Reply::Below`], which has no field in this format.
+enum Unsent {}
+
+impl Codec<Option<LowerLayer>> for Unsent {
+    fn put(_: &Option<LowerLayer>, _: &mut Out) {}
+
+    fn get(_: &mut In<'_>) -> Result<Option<LowerLayer>, BadField> {
+        Ok(None)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::api::{
     Deletion, ETagDigest, Gateway, ListEntry, ListRequest, ObjectError, ObjectHeaders, ObjectInfo,
     PutOutcome, PutRequest, RemoteObject, WriteCondition,
 };
-use crate::net::message::PartitionOp;
+use crate::net::message::partition_op;
 use crate::object::get::ObjectReader;
 use crate::object::store::Store;
 use crate::partition::borrowing;
@@ -170,7 +170,7 @@ impl Cache {
             // If this fails, the next reader asks again.
             let _ = borrowing::ask(
                 &self.store.core,
-                PartitionOp::KeepWarm { owner, until_unix_ms: self.fresh_until(asked_unix_ms) },
+                partition_op::KeepWarm { owner, until_unix_ms: self.fresh_until(asked_unix_ms) },
             )
             .await;
         }

@@ -2,11 +2,19 @@
 
 use super::Found;
 use crate::api::{Layer, ObjectError, VersionId, Versioning};
+use crate::net::message::LowerLayer;
 use crate::object::store::Store;
 use crate::partition::{find_in_layers, inherited_id};
 use buckets_ring::id::BucketId;
 
 impl Store {
+    /// The layer that the partition of another node means by `Below`. This node may not know of a migration yet, but a bucket is a fork from
+    /// its creation on.
+    pub(super) fn lower_layer(&self, name: &str, bucket: BucketId) -> Result<LowerLayer, ObjectError> {
+        let is_fork = !self.lower_of(name, bucket)?.is_empty();
+        Ok(if is_fork { LowerLayer::ForkSource } else { LowerLayer::MigrationSource })
+    }
+
     /// Finds a key in the snapshot of this store, or in the layers below a fork that has not covered it.
     pub(super) async fn find_below(
         &self,

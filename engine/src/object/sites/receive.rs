@@ -3,7 +3,7 @@
 //! What must hold: a version keeps its id, but its chunks get new ids with each attempt. A body is compared with the checksum of its first
 //! writer, if that has stored one.
 
-use super::{SiteVersion, unexpected};
+use super::SiteVersion;
 use crate::api::{
     BodySource, BucketInfo, ChecksumAlgorithm, CompressionRules, ETagDigest, LABELLED_CLASSES, ObjectError,
     ObjectLock, RemovedVersion, STORAGE_CLASS, is_stamp_valid,
@@ -11,7 +11,9 @@ use crate::api::{
 use crate::body::encryption::DataKey;
 use crate::chunk::homes;
 use crate::digest::BodyDigest;
-use crate::net::message::{PartitionOp, Refusal, Reply, SiteOp};
+use crate::net::message::partition_op::InBucket;
+use crate::net::message::results::Merged;
+use crate::net::message::{Refusal, SiteOp, TypedRequest, site_op};
 use crate::object::put::{BodyWriter, Stored, commit, is_compressed, leave_at};
 use crate::object::store::Store;
 use crate::partition::borrowing::find_kept;
@@ -41,8 +43,8 @@ impl Receiver<'_> {
         if !is_stamp_valid(removed.order) {
             return Err(ObjectError::Unsupported("no version has such an order".into()));
         }
-        let op = SiteOp::MergeRemoval { key: self.key.to_owned(), from: self.from, removed };
-        Ok(self.store.ask_about(self.bucket.id, self.key, op).await.map(drop)?)
+        let op = site_op::MergeRemoval { key: self.key.to_owned(), from: self.from, removed };
+        Ok(self.store.ask_about(self.bucket.id, self.key, op).await?)
     }
 
     /// Merges a version whose body was not sent. Returns the numbers of the parts that are needed for that; none if it is done.
@@ -50,11 +52,10 @@ impl Receiver<'_> {
         let parts =
             (!version.is_delete_marker()).then(|| version.parts.iter().map(|(size, _)| *size).collect());
         let manifest = Box::new(self.manifest_of(version));
-        let op = SiteOp::Merge { key: self.key.to_owned(), from: self.from, manifest, inline: None, parts };
+        let op = site_op::Merge { key: self.key.to_owned(), from: self.from, manifest, inline: None, parts };
         match self.store.ask_about(self.bucket.id, self.key, op).await? {
-            Reply::Done => Ok(Vec::new()),
-            Reply::Lacking(parts) => Ok(parts),
-            _ => Err(unexpected()),
+            Merged::Done => Ok(Vec::new()),
+            Merged::Lacking(parts) => Ok(parts),
         }
     }
 
@@ -82,7 +83,7 @@ impl Receiver<'_> {
             manifest.sharing.part_etags.clear();
         }
         let manifest = Box::new(Manifest { encryption: sealed, ..manifest });
-        let op = SiteOp::Merge { key: self.key.to_owned(), from: self.from, manifest, inline, parts: None };
+        let op = site_op::Merge { key: self.key.to_owned(), from: self.from, manifest, inline, parts: None };
         match self.commit(op, &stored, &owner).await {
             Err(Refusal::Object(ObjectError::PreconditionFailed)) => Ok(()),
             answer => Ok(answer.map(drop)?),
@@ -100,18 +101,20 @@ impl Receiver<'_> {
         let upload = UploadId::of_copy(manifest.object).filter(|_| part.parts.len() == 1 && number > 0);
         let upload = upload.ok_or_else(|| ObjectError::Unsupported("this is no part of a version".into()))?;
         let of_version = ChunkOwner::of_version(self.bucket.id, self.key, manifest.object);
-        let get = SiteOp::GetGathering { key: self.key.to_owned(), upload };
+        let get = site_op::GetGathering { key: self.key.to_owned(), upload };
         let (data_key, encryption) = match self.store.ask_about(self.bucket.id, self.key, get).await? {
-            Reply::Upload(record) => match record.encryption {
+            Some(record) => match record.encryption {
                 Some(sealed) => Some((core.data_key(&sealed, &of_version, None).await?, sealed)),
                 None => None,
             },
-            _ => self.new_key(part, &of_version).await?,
+            None => self.new_key(part, &of_version).await?,
         }
         .unzip();
         let owner = ChunkOwner { upload: Some((upload, number)), ..of_version };
         let stored = self.write(part, &manifest, &owner, data_key.as_ref(), body).await?;
-        let Some(written) = stored.part() else { return Err(unexpected()) };
+        let Some(written) = stored.part() else {
+            return Err(ObjectError::Internal("a part of a version was stored inline".into()));
+        };
         let now = core.wall_unix_ms();
         let record = Box::new(UploadRecord {
             initiated_unix_ms: now,
@@ -129,8 +132,8 @@ impl Receiver<'_> {
             checksum: None,
             part: written,
         });
-        let op = SiteOp::GatherPart { key: self.key.to_owned(), upload, record, part };
-        Ok(self.commit(op, &stored, &owner).await.map(drop)?)
+        let op = site_op::GatherPart { key: self.key.to_owned(), upload, record, part };
+        Ok(self.commit(op, &stored, &owner).await?)
     }
 
     fn manifest_of(self, version: &SiteVersion) -> Manifest {
@@ -205,13 +208,12 @@ impl Receiver<'_> {
         }
     }
 
-    async fn commit(self, op: SiteOp, stored: &Stored, owner: &ChunkOwner) -> Result<Reply, Refusal> {
-        commit(
-            &self.store.core,
-            PartitionOp::Site { bucket: self.bucket.id, op: Box::new(op) },
-            stored,
-            owner,
-        )
-        .await
+    async fn commit<Op: TypedRequest<Message = SiteOp>>(
+        self,
+        op: Op,
+        stored: &Stored,
+        owner: &ChunkOwner,
+    ) -> Result<Op::Result, Refusal> {
+        commit(&self.store.core, InBucket(self.bucket.id, op), stored, owner).await
     }
 }

@@ -10,7 +10,7 @@ use crate::chunk::drop_part;
 use crate::core::Core;
 use crate::core::garbage_queue::{Due, QUEUED_ROWS_MAX};
 use crate::core::groups::Lead;
-use crate::net::message::{PartitionOp, Refusal};
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::abandoned_parts::delete_old_abandoned;
 use crate::partition::borrowing::{self, Silent};
 use crate::partition::ops::multipart::forget_completed;
@@ -207,7 +207,7 @@ async fn free_chunks(core: &Rc<Core>, garbage: &GarbageRecord, silent: &Silent) 
     }
     if let Some(owner) = &garbage.kept {
         let group = core.map.group_for(owner.bucket, &owner.key);
-        let release = core.ask_group(group, PartitionOp::ReleaseKept { owner: owner.clone() });
+        let release = core.ask_group(group, partition_op::ReleaseKept { owner: owner.clone() });
         all_freed &= matches!(core.env.timeout(times::QUESTION_TIMEOUT, release).await, Some(Ok(_)));
     }
     all_freed

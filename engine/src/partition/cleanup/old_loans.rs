@@ -4,7 +4,8 @@
 
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::results::PartUse;
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing;
 use crate::partition::scan::{read_page, read_record, read_row};
 use crate::records::manifest::{ChunkOwner, Loan};
@@ -67,9 +68,9 @@ pub(in crate::partition) async fn end_if_unused(
     let Some(loan) = read_record(core, &lead.view, group, &row, Loan::decode).await? else { return Ok(()) };
     let is_used = match loan.borrower {
         Some(owner) => {
-            let question = PartitionOp::AbandonIfUnreferenced { owner, object: id };
+            let question = partition_op::AbandonIfUnreferenced { owner, object: id };
             let answer = core.env.timeout(times::QUESTION_TIMEOUT, borrowing::ask(core, question)).await;
-            !matches!(answer.ok_or(Refusal::Unknown)??, Reply::Bool(false))
+            answer.ok_or(Refusal::Unknown)?? == PartUse::Referenced
         }
         // Both rows were written in one batch.
         None => read_row(core, &lead.view, group, &rows::preserved(bucket, key, id.0.as_u64_pair().1))
@@ -79,7 +80,7 @@ pub(in crate::partition) async fn end_if_unused(
     // Otherwise it has ended in the usual way meanwhile.
     if !is_used && read_row(core, &lead.view, group, &row).await?.is_some() {
         // As a request, which runs to its end even if a verification is dropped.
-        borrowing::ask(core, PartitionOp::EndLoans { lender: lender.clone(), ids: vec![id] }).await?;
+        borrowing::ask(core, partition_op::EndLoans { lender: lender.clone(), ids: vec![id] }).await?;
         count(&core.counters.unused_references_removed, 1);
     }
     Ok(())

@@ -12,7 +12,7 @@
 
 use crate::api::{BucketSettings, ObjectError};
 use crate::core::Core;
-use crate::net::message::{Answer, Refusal};
+use crate::net::message::Refusal;
 use crate::partition::abandoned_parts::FORGET_AFTER_MS;
 use crate::partition::bucket::{has_rows, open_bucket, set_settings, state_of, unseal};
 use crate::partition::lock_clock::are_ages_known;
@@ -214,7 +214,7 @@ fn parsed(row: &[u8]) -> Result<(BucketId, String, UploadId), Refusal> {
     upload.ok_or_else(|| ObjectError::Internal("the row of an upload is damaged".into()).into())
 }
 
-fn was_there(removed: Answer) -> Result<bool, Refusal> {
+fn was_there(removed: Result<(), Refusal>) -> Result<bool, Refusal> {
     match removed {
         Ok(_) => Ok(true),
         Err(Refusal::Object(ObjectError::NoSuchUpload)) => Ok(false),

@@ -8,7 +8,7 @@ use crate::api::{
 };
 use crate::core::Core;
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
 use crate::partition::bucket::{check_encrypted, open_bucket};
 use crate::partition::change::Change;
 use crate::partition::transition::{Cause, Transition};
@@ -33,7 +33,7 @@ pub(in crate::partition) async fn append(
     record: PartRecord,
     condition: &WriteCondition,
     mut change: Change,
-) -> Answer {
+) -> Result<Box<PutOutcome>, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
@@ -42,7 +42,7 @@ pub(in crate::partition) async fn append(
     // A repeated request that was already executed. If its part was joined since, it fails below, and its writer reports an unknown outcome.
     match current.parts().iter().rposition(|part| part.id() == record.part.id()) {
         Some(index) if index + 1 == current.parts().len() => {
-            return Ok(Reply::Completed(Box::new(PutOutcome::of(&current))));
+            return Ok(Box::new(PutOutcome::of(&current)));
         }
         // What it returned then is not known any more.
         Some(_) => return Err(Refusal::Unknown),
@@ -67,7 +67,7 @@ pub(in crate::partition) async fn append(
     let transition = Transition::change(FoundVersion::current(current), manifest, Cause::Append);
     key.apply(&mut change, &lead, &open, transition).await?;
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Completed(Box::new(outcome)))
+    Ok(Box::new(outcome))
 }
 
 /// The manifest with one more part. Its ETag is that of an upload in parts.

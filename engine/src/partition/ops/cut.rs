@@ -3,7 +3,8 @@
 use crate::api::BucketSettings;
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
+use crate::net::message::results::{BarrierEnd, BarrierStart, EpochSums};
+use crate::net::message::{ReadFrom, Refusal};
 use crate::partition::bucket::{record_settings, state_of};
 use crate::partition::latch;
 use crate::partition::scan::{next_row, read_rows};
@@ -23,14 +24,15 @@ pub(in crate::partition) async fn begin(
     bucket: BucketId,
     number: u64,
     settings: BucketSettings,
-) -> Answer {
+) -> Result<BarrierStart, Refusal> {
     let _one_at_a_time = latch(core, group, rows::bucket_state(bucket)).await?;
     let lead = core.lead(group)?;
     let epoch = state_of(core, &lead.view, group, bucket).await?.settings.epoch();
     let is_paused = core.partitions.cuts.begin((group, bucket), lead.term, [epoch, number], core.env.now());
     core.partitions.latches.writes_ended(group, bucket).await;
     record_settings(core, &lead, group, bucket, number, settings).await?;
-    Ok(Reply::Bool(is_paused && !may_pass_on_body(core, &lead, group, bucket).await?))
+    let is_consistent = is_paused && !may_pass_on_body(core, &lead, group, bucket).await?;
+    Ok(if is_consistent { BarrierStart::Paused } else { BarrierStart::Failed })
 }
 
 /// Whether an object with the chunks of a renamed one is being renamed again. If that began before the bucket's first snapshot, the next key may
@@ -58,12 +60,12 @@ pub(in crate::partition) async fn end(
     group: GroupId,
     bucket: BucketId,
     number: u64,
-) -> Answer {
+) -> Result<BarrierEnd, Refusal> {
     let term = core.lead(group)?.term;
     let has_waited = core.partitions.cuts.end((group, bucket), term, number);
     // Another leader would have accepted writes.
     core.confirm_leader(group, term).await?;
-    Ok(Reply::Bool(has_waited))
+    Ok(if has_waited { BarrierEnd::Held } else { BarrierEnd::Broken })
 }
 
 /// Serves [`crate::net::message::PartitionOp::GetSums`]. What was replaced after a snapshot and before the next one counts for the first.
@@ -72,7 +74,7 @@ pub(in crate::partition) async fn sums(
     group: GroupId,
     bucket: BucketId,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Vec<EpochSums>, Refusal> {
     let view = core.read_view(group, from).await?;
     let sharing = state_of(core, &view, group, bucket).await?.settings.sharing.unwrap_or_default();
     let Range { start, end } = RowKind::Sums.in_bucket(bucket);
@@ -88,5 +90,5 @@ pub(in crate::partition) async fn sums(
         *sums = (sums.0.wrapping_add(first), sums.1.wrapping_add(second));
         core.env.yield_if_needed().await;
     }
-    Ok(Reply::Sums(of_epochs.into_iter().collect()))
+    Ok(of_epochs.into_iter().collect())
 }

@@ -3,7 +3,7 @@
 use crate::api::{Deleted, Deletion, ObjectError, Versioning, WriteCondition};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
 use crate::partition::bucket::{OpenBucket, open_bucket};
 use crate::partition::change::Change;
 use crate::partition::scan::{is_damage, next_row};
@@ -28,11 +28,11 @@ pub(in crate::partition) async fn delete(
     bucket: BucketId,
     deletions: &[Deletion],
     change: Change,
-) -> Answer {
+) -> Result<Vec<Result<Deleted, ObjectError>>, Refusal> {
     let has_begun = Cell::new(false);
     match delete_in_pieces(core, group, bucket, deletions, change, &has_begun).await {
         // The only key is being renamed: it is deleted afterwards.
-        Ok(Reply::Deleted(results)) if results == [Err(ObjectError::SlowDown)] => Err(Refusal::BeingRenamed),
+        Ok(results) if results == [Err(ObjectError::SlowDown)] => Err(Refusal::BeingRenamed),
         // A definite refusal would make the caller retry with the next leader, and delete what was written since.
         Err(refusal) if has_begun.get() && refusal.is_definite() => Err(Refusal::Unknown),
         answer => answer,
@@ -47,7 +47,7 @@ async fn delete_in_pieces(
     deletions: &[Deletion],
     mut change: Change,
     has_begun: &Cell<bool>,
-) -> Answer {
+) -> Result<Vec<Result<Deleted, ObjectError>>, Refusal> {
     let lead = core.lead(group)?;
     let mut of_key: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, deletion) in deletions.iter().enumerate() {
@@ -109,7 +109,7 @@ async fn delete_in_pieces(
         true => core.confirm_leader(group, lead.term).await?,
         false => change.commit(core, group, lead.term).await?,
     }
-    Ok(Reply::Deleted(results))
+    Ok(results)
 }
 
 /// Deletes the current object, unless the condition does not hold.

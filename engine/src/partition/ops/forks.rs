@@ -7,8 +7,9 @@
 
 use crate::api::{Layer, ObjectError, ObjectLock, REPLICATION_TO};
 use crate::core::Core;
-use crate::net::message::{PartitionOp, Refusal, Reply};
-use crate::partition::borrowing::{self, WithBody};
+use crate::net::message::results::{Lookup, WithBody};
+use crate::net::message::{Refusal, partition_op};
+use crate::partition::borrowing;
 use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
 use crate::partition::scan::is_damage;
@@ -30,10 +31,9 @@ pub(crate) async fn find_in_layers(
     body: bool,
 ) -> Result<Option<(BucketId, WithBody)>, Refusal> {
     for &Layer { bucket, epoch } in layers {
-        match borrowing::ask(core, PartitionOp::GetAt { bucket, key: key.to_owned(), epoch, body }).await {
-            Ok(Reply::Object(manifest, small)) => return Ok(Some((bucket, (manifest, small)))),
-            Ok(Reply::Below) => {}
-            Ok(_) => return Err(ObjectError::Internal("unexpected reply to GetAt".into()).into()),
+        match borrowing::ask(core, partition_op::GetAt { bucket, key: key.to_owned(), epoch, body }).await {
+            Ok(Lookup::Object(manifest, small)) => return Ok(Some((bucket, (manifest, small)))),
+            Ok(Lookup::Below(_)) => {}
             Err(Refusal::Object(ObjectError::NoSuchKey)) => break,
             Err(refusal) => return Err(refusal),
         }

@@ -2,7 +2,8 @@
 
 use crate::api::{BucketSettings, ObjectError, VersionId, Versioning};
 use crate::core::{Core, View};
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply, SmallBody};
+use crate::net::message::results::Lookup;
+use crate::net::message::{LowerLayer, ReadFrom, Refusal, SmallBody};
 use crate::partition::bucket::bucket_exists;
 use crate::partition::scan::{decoded, read_row};
 use crate::partition::version::{Key, deleted};
@@ -28,15 +29,15 @@ pub(crate) async fn get(
     key: &str,
     version: Option<VersionId>,
     with_body: bool,
-) -> Answer {
+) -> Result<Lookup, Refusal> {
     let key = Key { core, group, view, bucket, key };
     for _ in 0..BODY_ATTEMPTS {
         let before = view.applied();
         let mut was_cached = false;
         let manifest = match version {
             Some(version) => match Box::pin(named_version(key, version)).await? {
-                Some(manifest) => Arc::new(manifest),
-                None => return Ok(Reply::Below),
+                Lookup::Object(manifest, _) => manifest,
+                below => return Ok(below),
             },
             None => match core.caches.manifests.get(view, bucket, key.key, core.env.now()) {
                 Some(manifest) => {
@@ -58,10 +59,10 @@ pub(crate) async fn get(
             },
         };
         if !with_body || !matches!(manifest.body, Body::Inline | Body::Packed(_)) {
-            return Ok(Reply::Object(manifest, None));
+            return Ok(Lookup::Object(manifest, None));
         }
         match small_body(key, &manifest, was_cached).await? {
-            Some(body) => return Ok(Reply::Object(manifest, body)),
+            Some(body) => return Ok(Lookup::Object(manifest, body)),
             // The version was replaced, or its body has moved.
             None if view.applied() != before => {}
             None => break,
@@ -116,7 +117,7 @@ pub(in crate::partition) async fn get_at(
     epoch: u64,
     with_body: bool,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Lookup, Refusal> {
     let view = core.read_view(group, from).await?;
     let key = Key { core, group, view: &view, bucket, key };
     let seen = key.seen_at(epoch).await?;
@@ -139,12 +140,14 @@ pub(in crate::partition) async fn get_at(
             let part_checksums = if home.size == seen.size { home.part_checksums } else { Vec::new() };
             let manifest =
                 Manifest { body: home.body, former_part: home.former_part, part_checksums, ..seen };
-            Ok(Reply::Object(Arc::new(manifest), small))
+            Ok(Lookup::Object(Arc::new(manifest), small))
         }
         (Some(_), None) => {
             Err(ObjectError::Internal("the body of an object in a snapshot is missing".into()).into())
         }
-        (None, _) if !settings.lower().is_empty() && !key.is_covered(epoch).await? => Ok(Reply::Below),
+        (None, _) if !settings.lower().is_empty() && !key.is_covered(epoch).await? => {
+            Ok(Lookup::Below(Some(LowerLayer::ForkSource)))
+        }
         (None, _) => Err(ObjectError::NoSuchKey.into()),
     }
 }
@@ -218,45 +221,52 @@ async fn load_pack(key: Key<'_>, pack: ObjectId) -> Result<Option<Arc<Manifest>>
     }
 }
 
-/// Fails with `NoSuchVersion` or `DeleteMarker`. `None`: the layers below this fork may have it.
-async fn named_version(key: Key<'_>, version: VersionId) -> Result<Option<Manifest>, Refusal> {
+/// A version without its body. Fails with `NoSuchVersion` or `DeleteMarker`.
+async fn named_version(key: Key<'_>, version: VersionId) -> Result<Lookup, Refusal> {
     let found = loop {
         let before = key.view.applied();
-        match key.version(version).await? {
-            Some(found) => break found,
-            // It may have become current, or noncurrent, between the two reads.
-            None if key.view.applied() != before => {}
-            None if !has_lower_layer(&bucket_exists(key.core, key.group, key.view, key.bucket).await?) => {
-                return Err(ObjectError::NoSuchVersion.into());
-            }
-            None if !key.is_covered(u64::MAX).await? => return Ok(None),
-            // It may have been inherited since the first read.
-            None => break key.version(version).await?.ok_or(ObjectError::NoSuchVersion)?,
+        if let Some(found) = key.version(version).await? {
+            break found;
         }
+        // It may have become current, or noncurrent, between the two reads.
+        if key.view.applied() != before {
+            continue;
+        }
+        let layer = lower_layer(&bucket_exists(key.core, key.group, key.view, key.bucket).await?);
+        let layer = layer.ok_or(ObjectError::NoSuchVersion)?;
+        if !key.is_covered(u64::MAX).await? {
+            return Ok(Lookup::Below(Some(layer)));
+        }
+        // It may have been inherited since the first read.
+        break key.version(version).await?.ok_or(ObjectError::NoSuchVersion)?;
     };
     match found.manifest.is_delete_marker() {
         true => Err(deleted(&found.manifest).into()),
-        false => Ok(Some(found.manifest)),
+        false => Ok(Lookup::Object(Arc::new(found.manifest), None)),
     }
 }
 
-/// Whether a bucket shows objects that it has no rows of.
-fn has_lower_layer(settings: &BucketSettings) -> bool {
-    !settings.lower().is_empty() || settings.origin_with_keys().is_some()
+/// Where a bucket has the objects that it has no rows of.
+fn lower_layer(settings: &BucketSettings) -> Option<LowerLayer> {
+    match settings.lower() {
+        [] => settings.origin_with_keys().map(|_| LowerLayer::MigrationSource),
+        _ => Some(LowerLayer::ForkSource),
+    }
 }
 
-/// The answer for a key without a current object: it was deleted, never existed, or is below this fork. `None`: it has one now.
-async fn absent(key: Key<'_>) -> Result<Option<Reply>, Refusal> {
+/// The answer for a key without a current object: it was deleted, never existed, or is in a lower layer. `None`: it has one now.
+async fn absent(key: Key<'_>) -> Result<Option<Lookup>, Refusal> {
     let settings = bucket_exists(key.core, key.group, key.view, key.bucket).await?;
-    let is_fork = has_lower_layer(&settings);
-    let is_covered = is_fork && key.is_covered(u64::MAX).await?;
+    let layer = lower_layer(&settings);
+    let is_covered = layer.is_some() && key.is_covered(u64::MAX).await?;
     // It may have been inherited since the first read.
-    if (is_covered || !is_fork && settings.origin().is_some()) && key.current().await?.is_some() {
+    if (is_covered || layer.is_none() && settings.origin().is_some()) && key.current().await?.is_some() {
         return Ok(None);
     }
+    let shown = layer.filter(|_| !is_covered);
     // It may have some of its older versions already.
-    if is_fork && !is_covered && settings.origin().is_some() {
-        return Ok(Some(Reply::Below));
+    if shown == Some(LowerLayer::MigrationSource) {
+        return Ok(Some(Lookup::Below(shown)));
     }
     if settings.versioning != Versioning::Off
         && let Some(marker) =
@@ -264,7 +274,7 @@ async fn absent(key: Key<'_>) -> Result<Option<Reply>, Refusal> {
     {
         return Err(deleted(&marker).into());
     }
-    if is_fork && !is_covered { Ok(Some(Reply::Below)) } else { Err(ObjectError::NoSuchKey.into()) }
+    if shown.is_some() { Ok(Some(Lookup::Below(shown))) } else { Err(ObjectError::NoSuchKey.into()) }
 }
 
 /// Reads an object's manifest and caches it. Fails with `NoSuchKey`.

@@ -2,7 +2,7 @@
 
 use crate::api::{ChangeableHeader, EventDetails, EventKind, REPLICATION_PENDING, VersionId, WriteCondition};
 use crate::core::Core;
-use crate::net::message::{Answer, Reply};
+use crate::net::message::Refusal;
 use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
 use crate::partition::latch;
@@ -21,7 +21,7 @@ pub(in crate::partition) async fn set_header(
     (header, value): (ChangeableHeader, Option<String>),
     condition: &WriteCondition,
     mut change: Change,
-) -> Answer {
+) -> Result<Option<VersionId>, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
@@ -48,10 +48,10 @@ pub(in crate::partition) async fn set_header(
                 });
             }
             key.rewrite(&mut change, &FoundVersion { manifest, ..found });
-            return change.commit(core, group, lead.term).await.map(|()| Reply::Stored(version));
+            return change.commit(core, group, lead.term).await.map(|()| version);
         }
     };
     key.apply(&mut change, &lead, &open, Transition::change(found, manifest, Cause::Edit(attribute))).await?;
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Stored(version))
+    Ok(version)
 }

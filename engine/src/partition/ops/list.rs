@@ -8,7 +8,8 @@ use crate::api::{
     UNKNOWN_ORDER, VersionId,
 };
 use crate::core::{Core, View};
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
+use crate::net::message::results::Listed;
+use crate::net::message::{ReadFrom, Refusal};
 use crate::partition::bucket::bucket_exists;
 use crate::partition::references::{Versions, Walked};
 use crate::partition::scan::decoded;
@@ -41,7 +42,7 @@ pub(in crate::partition) async fn run(
     bucket: BucketId,
     request: &ListRequest,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Listed, Refusal> {
     let view = core.read_view(group, from).await?;
     let (listing, after) = (Listing { core, bucket, request }, Marker::of_request(request));
     // One more shows whether there are more.
@@ -52,7 +53,7 @@ pub(in crate::partition) async fn run(
     if entries.is_empty() {
         bucket_exists(core, group, &view, bucket).await?;
     }
-    Ok(Reply::Listed { entries, more })
+    Ok(Listed { entries, more })
 }
 
 /// What is listed.

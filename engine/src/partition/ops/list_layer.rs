@@ -6,7 +6,8 @@ use super::get::check_snapshot;
 use super::list::{entry, start_of, summary};
 use crate::api::{ListEntry, ListRequest, ListedVersion, ObjectError, rolled_up};
 use crate::core::Core;
-use crate::net::message::{Answer, LayerRows, ReadFrom, Refusal, Reply};
+use crate::net::message::results::Listed;
+use crate::net::message::{LayerRows, ReadFrom, Refusal};
 use crate::partition::bucket::{bucket_exists, state_of};
 use crate::partition::scan::{decoded, next_row};
 use crate::records::manifest::{Manifest, ManifestSummary, decode_number};
@@ -24,13 +25,13 @@ pub(in crate::partition) async fn run(
     (bucket, shown): (BucketId, LayerRows),
     request: &ListRequest,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Listed, Refusal> {
     let view = core.read_view(group, from).await?;
     let key_of = |row: &[u8]| rows::parse_object(row).unwrap_or_default().to_vec();
     let first = match start_of(bucket, request, request.after.as_deref()) {
         Some(Bound::Included(row)) => key_of(&row),
         Some(Bound::Excluded(row)) => [key_of(&row), vec![0]].concat(),
-        Some(Bound::Unbounded) | None => return Ok(Reply::Listed { entries: Vec::new(), more: false }),
+        Some(Bound::Unbounded) | None => return Ok(Listed { entries: Vec::new(), more: false }),
     };
     let (kinds, epoch): (&[RowKind], _) = match shown {
         LayerRows::Snapshot(epoch) => (&[RowKind::Object, RowKind::Preserved], epoch),
@@ -105,7 +106,7 @@ pub(in crate::partition) async fn run(
             .into());
         }
     }
-    Ok(Reply::Listed { entries, more })
+    Ok(Listed { entries, more })
 }
 
 /// The first row of a kind for this key and later ones. The rows of all keys that begin like it begin like this row.

@@ -7,7 +7,8 @@ use super::list::{self, ENTRIES_RESERVED_MAX, Listing, Marker};
 use crate::api::{ListEntry, ListRequest};
 use crate::core::paused_listings::{PausedListing, ReadAhead};
 use crate::core::{Core, View};
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
+use crate::net::message::results::Listed;
+use crate::net::message::{ReadFrom, Refusal};
 use crate::partition::bucket::bucket_exists;
 use buckets_env::prefetch;
 use buckets_ring::id::{BucketId, GroupId};
@@ -34,7 +35,7 @@ pub(crate) async fn list_together(
     groups: &[(GroupId, ReadFrom)],
     bucket: BucketId,
     request: &ListRequest,
-) -> Answer {
+) -> Result<Listed, Refusal> {
     let listing = Listing { core, bucket, request };
     let mut runs = begin(listing, groups).await?;
     let mut fronts: BinaryHeap<_> = runs.iter().filter_map(Run::front).collect();
@@ -74,7 +75,7 @@ pub(crate) async fn list_together(
     if more && groups.len() >= PAUSED_PARTITIONS_MIN && !request.with_metadata && !request.with_acls {
         pause(listing, runs, &entries, &taken);
     }
-    Ok(Reply::Listed { entries, more })
+    Ok(Listed { entries, more })
 }
 
 /// The first entries of each partition, in their order. Only a run that has ended is empty.

@@ -3,7 +3,8 @@
 use super::get::get_home;
 use crate::api::ObjectError;
 use crate::core::{Core, View};
-use crate::net::message::{Answer, ReadFrom, Refusal, Reply};
+use crate::net::message::results::{NewLoan, WithBody};
+use crate::net::message::{ReadFrom, Refusal};
 use crate::partition::change::Change;
 use crate::partition::scan::{next_row, read_row};
 use crate::partition::version::Key;
@@ -22,7 +23,7 @@ pub(in crate::partition) async fn lend(
     lender: &ChunkOwner,
     id: ObjectId,
     loan: &Loan,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
     let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
@@ -37,7 +38,7 @@ pub(in crate::partition) async fn lend(
     let mut change = with_new_loan(core, lender, id);
     key.lend(&mut change, home, id, loan);
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Serves [`crate::net::message::PartitionOp::LendNew`].
@@ -48,14 +49,14 @@ pub(in crate::partition) async fn lend_new(
     body: &Manifest,
     id: ObjectId,
     loan: &Loan,
-) -> Answer {
+) -> Result<NewLoan, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
     if let Some(digest) = body.digest()
         && let Some(equal) = equal_part(core, group, &lead.view, &lender.key, digest).await?
     {
         core.confirm_leader(group, lead.term).await?;
-        return Ok(Reply::Object(Arc::new(equal), None));
+        return Ok(NewLoan::HasEqual(Arc::new(equal)));
     }
     abandoned_parts::check_not_abandoned(core, group, &lead, body.parts()).await?;
     moves::check_new_parts(core, &lead, group, body.parts()).await?;
@@ -64,7 +65,7 @@ pub(in crate::partition) async fn lend_new(
     change.add_parts(body.parts(), || lender.clone());
     key.lend_new(&mut change, body, &[(id, loan.clone())]);
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Done)
+    Ok(NewLoan::Added)
 }
 
 fn with_new_loan(core: &Core, lender: &ChunkOwner, id: ObjectId) -> Change {
@@ -79,7 +80,7 @@ pub(in crate::partition) async fn end(
     group: GroupId,
     lender: &ChunkOwner,
     ids: &[ObjectId],
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
     let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
@@ -89,7 +90,7 @@ pub(in crate::partition) async fn end(
         true => core.confirm_leader(group, lead.term).await?,
         false => change.commit(core, group, lead.term).await?,
     }
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Serves [`crate::net::message::PartitionOp::GetLent`], and `GetKept`, which names no loans.
@@ -99,7 +100,7 @@ pub(in crate::partition) async fn get_lent(
     lender: &ChunkOwner,
     ids: &[ObjectId],
     from: &ReadFrom,
-) -> Answer {
+) -> Result<WithBody, Refusal> {
     let view = core.read_view(group, from).await?;
     for id in ids {
         let row = rows::loan(lender.bucket, lender.key.as_bytes(), lender.version, *id);
@@ -107,7 +108,7 @@ pub(in crate::partition) async fn get_lent(
     }
     let key = Key { core, group, view: &view, bucket: lender.bucket, key: &lender.key };
     let (manifest, small) = get_home(key, lender.version, None, true).await?.ok_or(ObjectError::NoSuchKey)?;
-    Ok(Reply::Object(Arc::new(manifest), small))
+    Ok((Arc::new(manifest), small))
 }
 
 /// Serves [`crate::net::message::PartitionOp::FindEqual`].
@@ -117,10 +118,10 @@ pub(in crate::partition) async fn find_equal(
     key: &str,
     digest: &str,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Arc<Manifest>, Refusal> {
     let view = core.read_view(group, from).await?;
     let equal = equal_part(core, group, &view, key, digest).await?.ok_or(ObjectError::NoSuchKey)?;
-    Ok(Reply::Object(Arc::new(equal), None))
+    Ok(Arc::new(equal))
 }
 
 async fn equal_part(

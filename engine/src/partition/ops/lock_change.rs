@@ -2,7 +2,7 @@
 
 use crate::api::{LockChange, ObjectError, Retention, RetentionMode, VersionId};
 use crate::core::Core;
-use crate::net::message::{Answer, Reply};
+use crate::net::message::Refusal;
 use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
 use crate::partition::latch;
@@ -21,7 +21,7 @@ pub(in crate::partition) async fn set_lock(
     key: &str,
     version: Option<VersionId>,
     wanted: LockChange,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
@@ -52,7 +52,7 @@ pub(in crate::partition) async fn set_lock(
     };
     key.apply(&mut change, &lead, &open, Transition::change(found, manifest, Cause::Edit(attribute))).await?;
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// An active retention can only be extended, except in governance mode by users who may bypass it.

@@ -12,7 +12,7 @@ use crate::api::{
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
-use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::net::message::{PartitionOp, ReadFrom, Refusal};
 use crate::partition::bucket::{bucket_exists, check_encrypted, open_bucket, state_of};
 use crate::partition::change::Change;
 use crate::partition::lock::lock_new;
@@ -53,7 +53,7 @@ pub(in crate::partition) async fn create(
     key: &str,
     upload: UploadId,
     mut record: UploadRecord,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let open = open_bucket(core, &lead, group, bucket).await?;
     check_encrypted(&open.settings, record.encryption.as_ref())?;
@@ -69,7 +69,7 @@ pub(in crate::partition) async fn create(
     let key = Key { core, group, view: &lead.view, bucket, key };
     next_check::schedule(&mut batch, &key, &lead, &open.settings, Written::Upload).await?;
     core.propose(group, lead.term, batch).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 pub(in crate::partition) async fn get(
@@ -79,10 +79,10 @@ pub(in crate::partition) async fn get(
     key: &str,
     upload: UploadId,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Box<UploadRecord>, Refusal> {
     let view = core.read_view(group, from).await?;
     let record = upload_record(core, group, &view, bucket, key, upload).await?;
-    Ok(Reply::Upload(Box::new(record)))
+    Ok(Box::new(record))
 }
 
 pub(in crate::partition) async fn put_part(
@@ -92,7 +92,7 @@ pub(in crate::partition) async fn put_part(
     key: &str,
     upload: UploadId,
     record: &PartRecord,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     // The upload's row is the latch for all changes of the upload. Latches come before the bucket's guard, whose holder
     // must not wait.
@@ -110,11 +110,11 @@ pub(super) async fn add_part(
     (bucket, key, upload): (BucketId, &str, UploadId),
     record: &PartRecord,
     mut change: Change,
-) -> Answer {
+) -> Result<(), Refusal> {
     let row = rows::part(bucket, upload, record.part.number());
     let replaced = read_record(core, &lead.view, group, &row, PartRecord::decode).await?;
     if replaced.as_ref().is_some_and(|r| r.part.id() == record.part.id()) {
-        return Ok(Reply::Done);
+        return Ok(());
     }
     abandoned_parts::check_not_abandoned(core, group, lead, std::slice::from_ref(&record.part)).await?;
     moves::check_new_parts(core, lead, group, std::slice::from_ref(&record.part)).await?;
@@ -129,11 +129,15 @@ pub(super) async fn add_part(
     let owner = || ChunkOwner { bucket, key: key.to_owned(), version, upload };
     change.add_parts(std::slice::from_ref(&record.part), owner);
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Makes an object of the chosen parts and removes the upload, in one batch: so it is completed at most once.
-pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: PartitionOp) -> Answer {
+pub(in crate::partition) async fn complete(
+    core: &Rc<Core>,
+    group: GroupId,
+    op: PartitionOp,
+) -> Result<Box<PutOutcome>, Refusal> {
     let PartitionOp::CompleteUpload {
         bucket,
         key,
@@ -224,7 +228,7 @@ pub(in crate::partition) async fn complete(core: &Rc<Core>, group: GroupId, op: 
         }
     }
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Completed(Box::new(outcome)))
+    Ok(Box::new(outcome))
 }
 
 /// Fails if the names of the objects that parts were copied from would not fit the manifest.
@@ -252,7 +256,12 @@ fn keep_part_etags(core: &Core, manifest: &mut Manifest, chosen: &[PartRecord]) 
 
 /// Answers the repeated completion of an upload that is already completed: its client may not have received the first
 /// reply. It succeeds whatever the condition was, and whatever happened to the object since.
-async fn completed_before(key: &Key<'_>, lead: &Lead, upload: UploadId, parts: &[CompletePart]) -> Answer {
+async fn completed_before(
+    key: &Key<'_>,
+    lead: &Lead,
+    upload: UploadId,
+    parts: &[CompletePart],
+) -> Result<Box<PutOutcome>, Refusal> {
     let Key { core, group, view, bucket, key } = *key;
     let row = rows::completed(upload, bucket, key.as_bytes());
     let record = read_row(core, view, group, &row).await?;
@@ -264,7 +273,7 @@ async fn completed_before(key: &Key<'_>, lead: &Lead, upload: UploadId, parts: &
         Some(_) if parts.is_empty() => Err(ObjectError::InvalidPartOrder.into()),
         Some(manifest) if etag_of(parts) == Some(manifest.etag) => {
             let version = manifest.shown_version(settings.versioning);
-            Ok(Reply::Completed(Box::new(PutOutcome { version, ..PutOutcome::of(&manifest) })))
+            Ok(Box::new(PutOutcome { version, ..PutOutcome::of(&manifest) }))
         }
         _ => Err(ObjectError::NoSuchUpload.into()),
     }
@@ -333,7 +342,7 @@ pub(in crate::partition) async fn abort(
     bucket: BucketId,
     key: &str,
     upload: UploadId,
-) -> Answer {
+) -> Result<(), Refusal> {
     let _latch = core.partitions.latches.lock(group, rows::upload(bucket, key.as_bytes(), upload)).await;
     remove(core, group, bucket, key, upload).await
 }
@@ -345,7 +354,7 @@ pub(in crate::partition) async fn remove(
     bucket: BucketId,
     key: &str,
     upload: UploadId,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let upload_row = rows::upload(bucket, key.as_bytes(), upload);
     let record = match upload.is_of_copy() {
@@ -364,7 +373,7 @@ pub(in crate::partition) async fn remove(
         change.add_garbage(part.part.id(), std::slice::from_ref(&part.part));
     }
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 #[expect(clippy::too_many_arguments, reason = "the fields of one operation")]
@@ -377,7 +386,7 @@ pub(in crate::partition) async fn list_parts(
     after: u16,
     max: usize,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Box<PartsPage>, Refusal> {
     let view = core.read_view(group, from).await?;
     let stored = stored_parts(core, group, &view, bucket, upload).await?;
     // Read last: if it is there, the upload had not been completed when its parts were read.
@@ -396,7 +405,7 @@ pub(in crate::partition) async fn list_parts(
         .collect();
     // A client that asks for no parts gets an empty page, as in other listings. Otherwise it would ask again and again.
     let next = parts.last().map(|last| last.number).filter(|_| following.next().is_some());
-    Ok(Reply::Parts(Box::new(PartsPage { parts, next, checksum: record.checksum })))
+    Ok(Box::new(PartsPage { parts, next, checksum: record.checksum }))
 }
 
 pub(in crate::partition) async fn list_uploads(
@@ -405,7 +414,7 @@ pub(in crate::partition) async fn list_uploads(
     bucket: BucketId,
     request: &ListUploadsRequest,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Box<UploadsPage>, Refusal> {
     let view = core.read_view(group, from).await?;
     let prefix_row = rows::uploads_from(bucket, request.prefix.as_bytes());
     let start = match &request.after {
@@ -448,7 +457,7 @@ pub(in crate::partition) async fn list_uploads(
     }
     // Also if there are some: a removed bucket keeps its uploads for a while.
     bucket_exists(core, group, &view, bucket).await?;
-    Ok(Reply::Uploads(Box::new(page)))
+    Ok(Box::new(page))
 }
 
 async fn upload_record(

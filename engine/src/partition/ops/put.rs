@@ -2,7 +2,8 @@
 
 use crate::api::{EventKind, ObjectError, PutOutcome, WriteCondition};
 use crate::core::Core;
-use crate::net::message::{Answer, Reply};
+use crate::net::message::Refusal;
+use crate::net::message::results::Committed;
 use crate::partition::bucket::{check_encrypted, open_bucket};
 use crate::partition::change::Change;
 use crate::partition::transition::{Cause, NewVersion};
@@ -23,7 +24,7 @@ pub(in crate::partition) async fn put(
     event: EventKind,
     condition: &WriteCondition,
     mut change: Change,
-) -> Answer {
+) -> Result<Committed, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
@@ -34,7 +35,7 @@ pub(in crate::partition) async fn put(
         && current.object == manifest.object
     {
         // A repeated request that was already executed.
-        return Ok(Reply::Stored(current.shown_version(versioning)));
+        return Ok(Committed::Version(current.shown_version(versioning)));
     }
     check_encrypted(&open.settings, manifest.encryption.as_ref())?;
     abandoned_parts::check_not_abandoned(core, group, &lead, manifest.parts()).await?;
@@ -67,7 +68,7 @@ pub(in crate::partition) async fn put(
     if event == EventKind::Copy
         && let Some(stored) = stored.filter(|stored| stored.modified_unix_ms != said_unix_ms)
     {
-        return Ok(Reply::Completed(Box::new(PutOutcome { version, ..PutOutcome::of(&stored) })));
+        return Ok(Committed::WithLaterTime(Box::new(PutOutcome { version, ..PutOutcome::of(&stored) })));
     }
-    Ok(Reply::Stored(version))
+    Ok(Committed::Version(version))
 }

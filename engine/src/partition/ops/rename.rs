@@ -19,7 +19,8 @@
 use super::damaged_renames;
 use crate::api::{BucketSettings, ObjectError, Versioning, WriteCondition};
 use crate::core::{Core, View};
-use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Reply};
+use crate::net::message::results::RenameOutcome;
+use crate::net::message::{ReadFrom, Refusal, partition_op};
 use crate::partition::bucket::open_bucket;
 use crate::partition::change::Change;
 use crate::partition::lock_clock::are_ages_known;
@@ -52,7 +53,7 @@ pub(in crate::partition) async fn begin(
     group: GroupId,
     bucket: BucketId,
     rename: &RenameRecord,
-) -> Answer {
+) -> Result<Arc<Manifest>, Refusal> {
     let lead = core.lead(group)?;
     let from = rename.from.as_bytes();
     let _latch = latch(core, group, rows::object(bucket, from)).await?;
@@ -76,7 +77,7 @@ pub(in crate::partition) async fn begin(
     // If the outcome is unknown, the next leader looks for the row.
     change.commit(core, group, lead.term).await?;
     core.partitions.begun_renames.borrow_mut().insert((group, row), core.env.now());
-    Ok(Reply::Object(Arc::new(locked.manifest), None))
+    Ok(Arc::new(locked.manifest))
 }
 
 /// Writes the new version, which decides that the rename happens.
@@ -87,12 +88,12 @@ pub(in crate::partition) async fn put(
     rename: &RenameRecord,
     mut new: NewVersion,
     condition: &WriteCondition,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, rename.to.as_bytes())).await?;
     if let Some(done) = find_done(core, &lead.view, group, bucket, rename).await? {
         return match done.object == rename.object {
-            true => Ok(Reply::Done),
+            true => Ok(()),
             // Another attempt of the same request.
             false => Err(ObjectError::OperationAborted.into()),
         };
@@ -128,7 +129,7 @@ pub(in crate::partition) async fn put(
     change.batch.put(rows::renamed_at(core.wall_unix_ms(), &row), Bytes::new());
     change.batch.put(row, RenameRecord { requester: None, ..rename.clone() }.encode());
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Removes or unlocks the object, depending on whether the rename has happened. May be repeated at any time.
@@ -138,24 +139,24 @@ pub(in crate::partition) async fn end(
     bucket: BucketId,
     rename: &RenameRecord,
     has_happened: Option<bool>,
-) -> Answer {
+) -> Result<RenameOutcome, Refusal> {
     // Without a latch: two partitions that wait for each other would never end.
     let done = match has_happened {
         Some(has_happened) => has_happened.then(|| rename.clone()),
         None => {
-            let decide = PartitionOp::DecideRename { bucket, rename: rename.clone() };
+            let decide = partition_op::DecideRename { bucket, rename: rename.clone() };
             match core.ask_group(core.map.group_for(bucket, &rename.to), decide).await {
-                Ok(Reply::Renamed(done)) => done.map(|done| *done),
+                Ok(done) => done.map(|done| *done),
                 Err(refusal) => {
                     if is_damage(&refusal) {
                         mark_damaged(core, group, bucket, rename).await?;
                     }
                     return Err(refusal);
                 }
-                Ok(_) => return Err(ObjectError::Internal("unexpected reply to DecideRename".into()).into()),
             }
         }
     };
+    let outcome = if done.is_some() { RenameOutcome::Renamed } else { RenameOutcome::Aborted };
     let lead = core.lead(group)?;
     let from = rename.from.as_bytes();
     let _latch = latch(core, group, rows::object(bucket, from)).await?;
@@ -164,7 +165,7 @@ pub(in crate::partition) async fn end(
     let Some(begun) = begun.filter(|begun| begun.object == rename.object) else {
         // It has ended before.
         core.confirm_leader(group, lead.term).await?;
-        return Ok(Reply::Bool(done.is_some()));
+        return Ok(outcome);
     };
     let key = Key { core, group, view: &lead.view, bucket, key: &rename.from };
     let Some(locked) = key.current().await?.filter(|current| current.is_being_renamed) else {
@@ -172,7 +173,7 @@ pub(in crate::partition) async fn end(
         let mut batch = WriteBatch::new();
         batch.delete(row);
         core.propose(group, lead.term, batch).await?;
-        return Ok(Reply::Bool(done.is_some()));
+        return Ok(outcome);
     };
     let open = open_bucket(core, &lead, group, bucket).await?;
     let mut change = Change::requested_by(begun.requester);
@@ -189,7 +190,7 @@ pub(in crate::partition) async fn end(
     }
     change.commit(core, group, lead.term).await?;
     core.partitions.begun_renames.borrow_mut().remove(&(group, row));
-    Ok(Reply::Bool(done.is_some()))
+    Ok(outcome)
 }
 
 /// Empties the record of a rename that has begun, because the record of its decision is damaged. It then counts as damaged, too.
@@ -217,7 +218,7 @@ pub(in crate::partition) async fn decide(
     group: GroupId,
     bucket: BucketId,
     rename: &RenameRecord,
-) -> Answer {
+) -> Result<Option<Box<RenameRecord>>, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, rename.to.as_bytes())).await?;
     let done = match find_done(core, &lead.view, group, bucket, rename).await {
@@ -233,7 +234,7 @@ pub(in crate::partition) async fn decide(
         Some(_) => core.confirm_leader(group, lead.term).await?,
         None => abandoned_parts::abandon(core, group, &lead, rename.object).await?,
     }
-    Ok(Reply::Renamed(done.map(Box::new)))
+    Ok(done.map(Box::new))
 }
 
 /// The attempt that has renamed the object. Fails with `OtherRename`.
@@ -243,11 +244,11 @@ pub(in crate::partition) async fn find(
     bucket: BucketId,
     rename: &RenameRecord,
     from: &ReadFrom,
-) -> Answer {
+) -> Result<Option<Box<RenameRecord>>, Refusal> {
     let view = core.read_view(group, from).await?;
     match find_done(core, &view, group, bucket, rename).await? {
         Some(done) if done.from != rename.from => Err(ObjectError::OtherRename.into()),
-        done => Ok(Reply::Renamed(done.map(Box::new))),
+        done => Ok(done.map(Box::new)),
     }
 }
 
@@ -277,7 +278,7 @@ pub(in crate::partition) async fn release_kept(
     core: &Rc<Core>,
     group: GroupId,
     owner: &ChunkOwner,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latches = references::lock(core, group, owner).await;
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
@@ -289,9 +290,9 @@ pub(in crate::partition) async fn release_kept(
         Ok(Some(kept)) if kept.sharing.lending != Lending::None => {
             match kept.sharing.lending {
                 Lending::Lent => key.keep_for_loans(&mut change, &kept, false).await?,
-                _ => return core.confirm_leader(group, lead.term).await.map(|()| Reply::Done),
+                _ => return core.confirm_leader(group, lead.term).await,
             }
-            return change.commit(core, group, lead.term).await.map(|()| Reply::Done);
+            return change.commit(core, group, lead.term).await;
         }
         Ok(Some(kept)) => change.add_garbage(kept.object, kept.parts()),
         Ok(None) => {
@@ -300,12 +301,12 @@ pub(in crate::partition) async fn release_kept(
                 return Err(ObjectError::OperationAborted.into());
             }
             core.confirm_leader(group, lead.term).await?;
-            return Ok(Reply::Done);
+            return Ok(());
         }
     }
     change.batch.delete(rows::kept(owner.bucket, owner.key.as_bytes(), owner.version));
     change.commit(core, group, lead.term).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Removes all chunks that are kept for objects of a removed bucket. Nothing else removes those of objects whose records were damaged.
@@ -448,7 +449,7 @@ async fn forget_old(core: &Rc<Core>, group: GroupId, silent: &mut BTreeSet<Group
             let Some(rename) = rename else { continue };
             let former = core.map.group_for(bucket, &rename.from);
             if !silent.contains(&former) {
-                let end = PartitionOp::EndRename { bucket, rename, has_happened: Some(true) };
+                let end = partition_op::EndRename { bucket, rename, has_happened: Some(true) };
                 asked.push(async move { (core.ask_group(former, end).await, former, [due, row]) });
             }
         }

@@ -6,7 +6,7 @@ mod read;
 
 use crate::api::Requester;
 use crate::core::Core;
-use crate::net::message::{Answer, ReadFrom, SiteOp};
+use crate::net::message::{Answer, ReadFrom, SiteOp, answer, site_op};
 use crate::partition::change::Change;
 use crate::partition::transition::NewVersion;
 use crate::partition::version::Key;
@@ -26,28 +26,28 @@ pub(in crate::partition) async fn serve(
             Requester { principal: "site".to_owned(), is_replication: true, ..Requester::default() };
         Change::requested_by(Some(Box::new(requester)))
     };
-    match op {
-        SiteOp::ListEntries { key, of_removals, from: first } => {
+    answer! { match op: SiteOp in site_op {
+        ListEntries { key, of_removals, from: first } => {
             let view = core.read_view(group, from).await?;
             read::list_entries(Key { core, group, view: &view, bucket, key: &key }, of_removals, first).await
-        }
-        SiteOp::GetEntry { key, place } => {
+        },
+        GetEntry { key, place } => {
             let view = core.read_view(group, from).await?;
             read::entry(Key { core, group, view: &view, bucket, key: &key }, place).await
-        }
-        SiteOp::DigestKeys { after, until, max } => {
+        },
+        DigestKeys { after, until, max } => {
             let view = core.read_view(group, from).await?;
             read::digest_keys(Key { core, group, view: &view, bucket, key: &after }, until.as_deref(), max)
                 .await
-        }
-        SiteOp::GetBacklog { site, is_of_all } => {
+        },
+        GetBacklog { site, is_of_all } => {
             read::backlog(core, group, site, (!is_of_all).then_some(bucket)).await
-        }
-        SiteOp::GetGathering { key, upload } => {
+        },
+        GetGathering { key, upload } => {
             let view = core.read_view(group, from).await?;
             gather::get(Key { core, group, view: &view, bucket, key: &key }, upload).await
-        }
-        SiteOp::GatherPart { key, upload, record, part } => {
+        },
+        GatherPart { key, upload, record, part } => {
             core.check_space(group)?;
             let lead = core.lead(group)?;
             gather::add(
@@ -58,15 +58,15 @@ pub(in crate::partition) async fn serve(
                 &part,
             )
             .await
-        }
-        SiteOp::Merge { key, from, manifest, inline, parts } => {
+        },
+        Merge { key, from, manifest, inline, parts } => {
             core.check_space(group)?;
             let lead = core.lead(group)?;
             let key = Key { core, group, view: &lead.view, bucket, key: &key };
             let new = NewVersion { manifest: *manifest, inline };
             merge::version(key, &lead, from, new, parts.as_deref(), of_site()).await
-        }
-        SiteOp::MergeRemoval { key, from, removed } => {
+        },
+        MergeRemoval { key, from, removed } => {
             let lead = core.lead(group)?;
             merge::removal(
                 Key { core, group, view: &lead.view, bucket, key: &key },
@@ -76,6 +76,6 @@ pub(in crate::partition) async fn serve(
                 of_site(),
             )
             .await
-        }
-    }
+        },
+    } }
 }

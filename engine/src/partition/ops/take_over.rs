@@ -15,6 +15,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::remotes::{REQUEST_BYTES_MIN, Remote};
 use crate::net::message::Refusal;
+use crate::net::message::results::KeyVersions;
 use crate::partition::borrowing::new_loan;
 use crate::partition::bucket::{open_bucket, state_of};
 use crate::partition::change::Change;
@@ -54,14 +55,14 @@ pub(in crate::partition) async fn take_over(
     (bucket, key): (BucketId, &str),
     mut listed: Vec<RemoteVersion>,
     is_written: bool,
-) -> Result<bool, Refusal> {
+) -> Result<KeyVersions, Refusal> {
     let lead = core.lead(group)?;
     let own = Key { core, group, view: &lead.view, bucket, key };
     let settings = state_of(core, &lead.view, group, bucket).await?.settings;
-    let Some(origin) = settings.origin_with_keys() else { return Ok(true) };
+    let Some(origin) = settings.origin_with_keys() else { return Ok(KeyVersions::MayExist) };
     let _one_at_a_time = latch(core, group, rows::covered(bucket, key.as_bytes())).await?;
     if own.is_covered(u64::MAX).await? {
-        return Ok(true);
+        return Ok(KeyVersions::MayExist);
     }
     let remote = core.remote(origin.remote).await?;
     if listed.is_empty() {
@@ -86,10 +87,11 @@ pub(in crate::partition) async fn take_over(
         if is_last && !has_any && !is_written {
             // A client may have written or deleted it meanwhile, and that was mirrored.
             core.confirm_leader(group, lead.term).await?;
-            return own.is_covered(u64::MAX).await;
+            let is_covered = own.is_covered(u64::MAX).await?;
+            return Ok(if is_covered { KeyVersions::MayExist } else { KeyVersions::Absent });
         }
         if !add(own, &lead, &remote, versions, is_last).await? || is_last {
-            return Ok(true);
+            return Ok(KeyVersions::MayExist);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::api::{ObjectError, RemoteId};
 use crate::core::Core;
-use crate::net::message::{Answer, Reply};
+use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::version::Key;
 use crate::partition::{classes, latch};
@@ -18,10 +18,10 @@ pub(in crate::partition) async fn relocate(
     owner: &ChunkOwner,
     queue: Option<RemoteId>,
     due_unix_ms: u64,
-) -> Answer {
+) -> Result<(), Refusal> {
     let mut change = Change::default();
     classes::enqueue(&mut change, owner, queue, due_unix_ms);
-    change.commit(core, group, core.lead(group)?.term).await.map(|()| Reply::Done)
+    change.commit(core, group, core.lead(group)?.term).await
 }
 
 /// Serves [`crate::net::message::PartitionOp::KeepWarm`].
@@ -30,7 +30,7 @@ pub(in crate::partition) async fn keep_warm(
     group: GroupId,
     owner: &ChunkOwner,
     until_unix_ms: u64,
-) -> Answer {
+) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(owner.bucket, owner.key.as_bytes())).await?;
     let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
@@ -43,5 +43,5 @@ pub(in crate::partition) async fn keep_warm(
         Some(remote) => classes::enqueue(&mut change, owner, Some(remote), 0),
         None => key.schedule_move(&mut change, &version.manifest),
     }
-    change.commit(core, group, lead.term).await.map(|()| Reply::Done)
+    change.commit(core, group, lead.term).await
 }

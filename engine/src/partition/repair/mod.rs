@@ -33,7 +33,7 @@ use crate::chunk::{chunk_sizes, copy_chunk, find_unrepairable, is_intact, recons
 use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, ChunkId, Refusal, Reply, Request};
+use crate::net::message::{ChunkId, Refusal, request};
 use crate::records::manifest::{ChunkOwner, Part, Placement, RepairRecord, RepairWork};
 use crate::records::rows;
 use crate::stats::counters::count;
@@ -66,12 +66,12 @@ pub(super) async fn report_bad_chunk(
     owner: ChunkOwner,
     object: ObjectId,
     chunks: u32,
-) -> Answer {
+) -> Result<(), Refusal> {
     let _latches = references::lock(core, group, &owner).await;
     let _row_latch = core.partitions.latches.lock(group, rows::repair(object)).await;
     let lead = core.lead(group)?;
     let Some((_, part)) = find_with_chunks(core, &lead.view, group, &owner, object).await? else {
-        return Ok(Reply::Done);
+        return Ok(());
     };
     let before = read_repair(core, &lead, group, object).await?;
     let bad_chunks = before.as_ref().map_or(0, |record| record.bad_chunks) | chunks;
@@ -85,7 +85,7 @@ pub(super) async fn report_bad_chunk(
         core.partitions.repairs.count_rows(group, added_bytes(before.as_ref(), Some(work)));
     }
     core.partitions.repairs.add(group, [(object, work)]);
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Repairs and moves the parts that are queued.
@@ -297,7 +297,7 @@ async fn repair(
     let (mut written, mut lacking) = (Vec::new(), Vec::new());
     for (chunk, disk) in chunks.iter().copied() {
         let name = ChunkId { object, number: chunk };
-        let confirm = Request::ChunkConfirm { disk, chunk: name };
+        let confirm = request::ChunkConfirm { disk, chunk: name };
         // A disk that has the chunk does not know whether it is damaged. If the place moves back, the only good one may be on the other disk.
         let has_it = moving >> chunk & 1 == 1
             && core.ask_disk(disk, confirm).await.is_ok()
@@ -355,9 +355,9 @@ async fn repair(
         let name = ChunkId { object, number: chunk };
         if left.is_none() {
             // Nothing refers to the part any more, and its garbage was removed before this write.
-            let _ = core.ask_disk(disk, Request::ChunkDrop { disk, chunk: name }).await;
+            let _ = core.ask_disk(disk, request::ChunkDrop { disk, chunk: name }).await;
         } else if let Err(Refusal::ChunkMissing) =
-            core.ask_disk(disk, Request::ChunkConfirm { disk, chunk: name }).await
+            core.ask_disk(disk, request::ChunkConfirm { disk, chunk: name }).await
         {
             // Its disk was emptied meanwhile.
             core.report_bad_chunk(&record.owner, object, chunk);
@@ -463,7 +463,7 @@ async fn are_elsewhere(core: &Rc<Core>, part: &Part, chunks: &[(u8, DiskIndex)],
         let is_other = |disk: &DiskIndex| disk != wanted && moving >> number & 1 == 1;
         let Some(disk) = holder.filter(is_other) else { return false };
         let chunk = ChunkId { object: part.object, number: *number };
-        if core.ask_disk(disk, Request::ChunkConfirm { disk, chunk }).await.is_err() {
+        if core.ask_disk(disk, request::ChunkConfirm { disk, chunk }).await.is_err() {
             return false;
         }
     }

@@ -10,7 +10,8 @@ use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, ChunkId, Refusal, Reply};
+use crate::net::message::results::{NeededPage, OwnersPage};
+use crate::net::message::{ChunkId, Refusal};
 use crate::partition::cleanup::garbage;
 use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
@@ -62,7 +63,7 @@ pub(in crate::partition) async fn find_owners(
     disk: DiskIndex,
     mut objects: Vec<(ObjectId, ObjectId)>,
     from: Bytes,
-) -> Answer {
+) -> Result<OwnersPage, Refusal> {
     let lead = core.lead(group)?;
     // Ranges may overlap: each gets the last end of those before it.
     let mut end = ObjectId::from_bytes([0; 16]);
@@ -85,7 +86,7 @@ pub(in crate::partition) async fn find_owners(
             _ => owners.push((owner, vec![chunk])),
         }
     }
-    Ok(Reply::Owners { owners, next })
+    Ok(OwnersPage { owners, next })
 }
 
 /// The chunks of the parts with an id in this range that have to stay on the disk, for one page of records.
@@ -96,7 +97,7 @@ pub(in crate::partition) async fn find_needed(
     generation: u64,
     objects: (ObjectId, ObjectId),
     from: Bytes,
-) -> Answer {
+) -> Result<NeededPage, Refusal> {
     let lead = core.lead(group)?;
     // From now on, no leader decides with an older topology.
     moves::record_generation(core, &lead, group, generation as u32).await?;
@@ -138,7 +139,7 @@ pub(in crate::partition) async fn find_needed(
     };
     check_rest()?;
     core.confirm_leader(group, lead.term).await?;
-    Ok(Reply::Needed { chunks: needed, next })
+    Ok(NeededPage { chunks: needed, next })
 }
 
 /// All chunks that a part can have.

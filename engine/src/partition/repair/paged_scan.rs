@@ -4,13 +4,53 @@
 
 use crate::core::Core;
 use crate::core::pace::Class;
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::results::{NeededPage, NextPage, OwnersPage, PendingRepairs};
+use crate::net::message::{PartitionOp, Refusal, TypedRequest};
 use crate::partition::references;
 use crate::records::rows;
 use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
 use std::rc::Rc;
+
+/// The result for one page of rows.
+pub(crate) trait Page {
+    /// Whether the scan also pauses after its last page, because the scan of another partition may follow.
+    const PAUSES_AT_END: bool = true;
+
+    /// The row to continue from; `None` at the end.
+    fn next(&self) -> Option<&Bytes>;
+}
+
+impl Page for NextPage {
+    fn next(&self) -> Option<&Bytes> {
+        self.0.as_ref()
+    }
+}
+
+impl Page for OwnersPage {
+    fn next(&self) -> Option<&Bytes> {
+        self.next.as_ref()
+    }
+}
+
+impl Page for NeededPage {
+    fn next(&self) -> Option<&Bytes> {
+        self.next.as_ref()
+    }
+}
+
+impl Page for PendingRepairs {
+    const PAUSES_AT_END: bool = false;
+
+    fn next(&self) -> Option<&Bytes> {
+        match self {
+            // One is pending, so the others do not matter.
+            PendingRepairs::Found => None,
+            PendingRepairs::NoneBefore(next) => next.as_ref(),
+        }
+    }
+}
 
 /// How far a partition is scanned.
 pub(crate) struct PagedScan {
@@ -35,27 +75,20 @@ impl PagedScan {
         self.next.is_none()
     }
 
-    /// The reply for the next page; `None` after the last one. `request` gets the row to start from.
-    pub(crate) async fn next_page(
+    /// The next page; `None` after the last one. `request` gets the row to start from.
+    pub(crate) async fn next_page<Q: TypedRequest<Message = PartitionOp, Result: Page>>(
         &mut self,
         core: &Rc<Core>,
-        request: impl FnOnce(Bytes) -> PartitionOp,
-    ) -> Result<Option<Reply>, Refusal> {
+        request: impl FnOnce(Bytes) -> Q,
+    ) -> Result<Option<Q::Result>, Refusal> {
         let Some(from) = self.next.clone() else { return Ok(None) };
-        let (request, began) = (request(from), core.env.now());
-        let asks_for_repairs = matches!(request, PartitionOp::RepairsPending { .. });
-        let reply = core.ask_group(self.group, request).await?;
-        self.next = match &reply {
-            Reply::NextPage(next) | Reply::Owners { next, .. } | Reply::Needed { next, .. } => next.clone(),
-            // One is pending, so the others do not matter.
-            Reply::Bool(true) if asks_for_repairs => None,
-            _ => return Err(Refusal::Unknown),
-        };
-        // Also after the last page, because the scan of another partition may follow.
-        if !self.has_ended() || !asks_for_repairs {
+        let began = core.env.now();
+        let page = core.ask_group(self.group, request(from)).await?;
+        self.next = page.next().cloned();
+        if !self.has_ended() || Q::Result::PAUSES_AT_END {
             let pause = core.pace_of(self.class).map(|pace| pace.pause_after(core.env.now().since(began)));
             core.env.sleep(pause.unwrap_or_default().max(times::PAGE_PAUSE)).await;
         }
-        Ok(Some(reply))
+        Ok(Some(page))
     }
 }

@@ -10,7 +10,8 @@ use crate::chunk::lacked_by;
 use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, ChunkId, Refusal, Reply};
+use crate::net::message::results::{NextPage, PendingRepairs};
+use crate::net::message::{ChunkId, Refusal};
 use crate::partition::change::repair_work;
 use crate::partition::scan::{is_damage, read_page, read_repair};
 use crate::partition::{moves, references};
@@ -31,7 +32,7 @@ pub(in crate::partition) async fn enqueue_repairs(
     disk: DiskIndex,
     before: Option<u32>,
     from: Bytes,
-) -> Answer {
+) -> Result<NextPage, Refusal> {
     let lead = core.lead(group)?;
     match before {
         Some(before) => moves::record_generation(core, &lead, group, before).await?,
@@ -51,7 +52,7 @@ pub(in crate::partition) async fn enqueue_repairs(
     let found = chunks.into_iter().map(|(owner, part, chunk)| (part.object, (owner, part, chunk))).collect();
     let lost = find_lost(core, &found, before.is_none()).await;
     add_repair_rows(core, &lead, group, found, &lost).await?;
-    Ok(Reply::NextPage(next))
+    Ok(NextPage(next))
 }
 
 /// Those of which no disk has the chunk, though its place only moves: the former disk may itself have been new, or away, when the part was
@@ -108,11 +109,11 @@ pub(in crate::partition) async fn are_repairs_pending(
     group: GroupId,
     disk: DiskIndex,
     from: Bytes,
-) -> Answer {
+) -> Result<PendingRepairs, Refusal> {
     let lead = core.lead(group)?;
     moves::check_generation(core, &lead, group).await?;
     if !advance_members(core, group) {
-        return Ok(Reply::Bool(true));
+        return Ok(PendingRepairs::Found);
     }
     let rows = from..rows::all_repairs().end;
     let (repairs, next) = read_page(core, &lead, group, rows, core.limits.page_rows_max).await?;
@@ -131,12 +132,12 @@ pub(in crate::partition) async fn are_repairs_pending(
             && let Some(chunk) = chunk_on(core, &part, disk)
             && ((record.bad_chunks | part.placement.missing) & !record.unrepairable) >> chunk & 1 == 1
         {
-            return Ok(Reply::Bool(true));
+            return Ok(PendingRepairs::Found);
         }
     }
     // After this, no other leader can have added rows that are not visible here.
     core.confirm_leader(group, lead.term).await?;
-    Ok(Reply::NextPage(next))
+    Ok(PendingRepairs::NoneBefore(next))
 }
 
 /// Adds repair rows, each for one chunk of a part.

@@ -6,7 +6,8 @@
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::map::DiskIndex;
-use crate::net::message::{Answer, Refusal, Reply, Request};
+use crate::net::message::results::RowsDigest;
+use crate::net::message::{Refusal, request};
 use crate::stats::verified::{Verified, VerifyFrom};
 use crate::times;
 use buckets_index::{Index, IndexError};
@@ -59,14 +60,11 @@ pub(in crate::partition) async fn compare(
         core.host.send_heartbeats(group);
         let answers = others.iter().map(|disk| {
             let rows = (start.clone(), end.clone());
-            let request = Request::DigestRows { disk: *disk, group, rows, applied: before.applied };
+            let request = request::DigestRows { disk: *disk, group, rows, applied: before.applied };
             core.ask_disk(*disk, request)
         });
         let answers = join_all(answers.collect::<Vec<_>>()).await;
-        let applied = answers.iter().filter_map(|answer| match answer {
-            Ok(Reply::RowsDigest { applied, .. }) => Some(*applied),
-            _ => None,
-        });
+        let applied = answers.iter().flatten().map(|other| other.applied);
         wait_until_applied(core, &index, applied.max().unwrap_or(0)).await?;
         let is_unchanged = index.applied().index == before.applied || {
             let after = digest(core, &index, &start, end.as_ref(), Limits::NONE).await.map_err(failed)?;
@@ -77,10 +75,10 @@ pub(in crate::partition) async fn compare(
             continue;
         }
         // A sum may have changed and be the same again. That does not happen each time.
-        let differs = |answer: &Answer| matches!(answer, Ok(Reply::RowsDigest { digest, .. }) if *digest != before.digest);
+        let differs = |other: &RowsDigest| other.digest != before.digest;
         comparisons += 1;
         if index.applied().index != before.applied
-            && answers.iter().any(differs)
+            && answers.iter().flatten().any(differs)
             && comparisons < COMPARISONS_MIN
         {
             continue;
@@ -88,7 +86,7 @@ pub(in crate::partition) async fn compare(
         for (disk, answer) in others.into_iter().zip(answers) {
             match answer {
                 // A single row that changes all the time is not compared.
-                Ok(Reply::RowsDigest { digest, .. }) if is_unchanged && digest != before.digest => {
+                Ok(RowsDigest { digest, .. }) if is_unchanged && digest != before.digest => {
                     page.differing_replicas.push(disk);
                 }
                 Ok(_) => {}
@@ -100,19 +98,19 @@ pub(in crate::partition) async fn compare(
     }
 }
 
-/// Serves [`Request::DigestRows`].
+/// Serves [`crate::net::message::Request::DigestRows`].
 pub(crate) async fn digest_rows(
     core: &Rc<Core>,
     disk: DiskIndex,
     group: GroupId,
     (start, end): (Bytes, Option<Bytes>),
     applied: u64,
-) -> Answer {
+) -> Result<RowsDigest, Refusal> {
     let index = index_of(core, disk, group)?;
     wait_until_applied(core, &index, applied).await?;
     let digest = digest(core, &index, &start, end.as_ref(), Limits::NONE).await;
     let Digest { digest, applied, .. } = digest.map_err(|error| index_refusal(core, group, disk, error))?;
-    Ok(Reply::RowsDigest { digest, applied })
+    Ok(RowsDigest { digest, applied })
 }
 
 fn index_of(core: &Core, disk: DiskIndex, group: GroupId) -> Result<Index, Refusal> {

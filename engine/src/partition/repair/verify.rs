@@ -24,7 +24,7 @@ use crate::api::{ObjectError, Usage};
 use crate::chunk::{FoundChunks, Shortage, find_chunks};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
 use crate::partition::borrowing::find_pack;
 use crate::partition::cleanup::garbage;
 use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked, position};
@@ -54,7 +54,7 @@ pub(in crate::partition) async fn verify(
     group: GroupId,
     from: Option<VerifyFrom>,
     referenced_to: Option<ObjectId>,
-) -> Answer {
+) -> Result<Box<Verified>, Refusal> {
     let lead = core.lead(group)?;
     let mut verify = Verify { core, lead, group, referenced_to, page: Verified::default() };
     let first_page =
@@ -76,7 +76,7 @@ pub(in crate::partition) async fn verify(
         _ => return Err(ObjectError::Internal("a verification starts in no known rows".into()).into()),
     }
     core.confirm_leader(group, verify.lead.term).await?;
-    Ok(Reply::Verified(Box::new(verify.page)))
+    Ok(Box::new(verify.page))
 }
 
 /// Verifies only that the chunks of one page of parts are there. Returns how many were missing, and where to continue.

@@ -13,7 +13,7 @@ use crate::body::block_reader::BlockStream;
 use crate::chunk::{PartStream, Wanted, copy_part};
 use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
-use crate::net::message::{PartitionOp, Refusal};
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::bucket::state_of;
 use crate::partition::change::Change;
 use crate::partition::scan::{decoded, read_page};
@@ -177,9 +177,9 @@ async fn shared_copy(
     let (text, version) =
         (digest.map(|byte| format!("{byte:02x}")).concat(), ObjectId::from_random(core.env.random_id()));
     let lender = ChunkOwner::of_shared_part(number, version);
-    let find = PartitionOp::FindEqual { key: lender.key.clone(), digest: text.clone() };
+    let find = partition_op::FindEqual { key: lender.key.clone(), digest: text.clone() };
     let equal = match borrowing::find(core, find).await? {
-        Some((equal, _)) => equal,
+        Some(equal) => equal,
         None => match add_new(core, stored, (&lender, &text), borrower, pacer).await? {
             Ok(part) => return Ok(part),
             Err(equal) => equal,

@@ -22,7 +22,8 @@ use crate::body::block_reader::BlockReader;
 use crate::chunk::{PartStream, drop_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{PartitionOp, Refusal, Reply};
+use crate::net::message::results::NewLoan;
+use crate::net::message::{Refusal, partition_op};
 use crate::records::manifest::{Body, BodyPart, Borrowed, ChunkOwner, Manifest, Part, Parts};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::ops::Range;
@@ -177,17 +178,17 @@ pub(super) async fn leave_at(
     let coding = core.map.disks_for_key(lender.bucket, &lender.key).coding;
     let answer = match copy.placement.missing == 0 && copy.placement.m >= coding.m() {
         true => {
-            borrowing::ask(core, PartitionOp::LendNew { lender: lender.clone(), manifest, id, loan }).await
+            borrowing::ask(core, partition_op::LendNew { lender: lender.clone(), manifest, id, loan }).await
         }
         false => Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into()),
     };
     match &answer {
-        Ok(Reply::Done) => core.confirm_chunks(&copy, lender),
+        Ok(NewLoan::Added) => core.confirm_chunks(&copy, lender),
         // It may have been added, so the chunks stay; `pending_chunks` decides about them later.
         Err(refusal) if !refusal.is_definite() => {}
         _ => drop(drop_part(core, &copy).await),
     }
-    Ok(if let Reply::Object(equal, _) = answer? { Err(equal) } else { Ok(borrowed) })
+    Ok(if let NewLoan::HasEqual(equal) = answer? { Err(equal) } else { Ok(borrowed) })
 }
 
 /// Confirms the chunks of the copies that are used, and removes those of the others.

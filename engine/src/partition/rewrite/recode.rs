@@ -18,7 +18,7 @@ use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::map::FormerCode;
-use crate::net::message::{EndedPhase, Refusal, RootOp};
+use crate::net::message::{EndedPhase, Refusal, root_op};
 use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
 use crate::partition::scan::{decoded, next_row};
@@ -152,7 +152,7 @@ async fn advance(
     if is_over {
         core.confirm_leader(group, lead.term).await?;
         let ended = EndedPhase::Recode { partition, since: code.since, phase: code.phase };
-        core.ask_root(RootOp::EndPhases(vec![ended])).await?;
+        core.ask_root(root_op::EndPhases(vec![ended])).await?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace};
 use crate::core::splits::{Splitting, Stage};
-use crate::net::message::{PartitionOp, Refusal};
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::scan::{next_row, read_row};
 use crate::records::rows::RowKind;
 use crate::times;
@@ -171,7 +171,7 @@ impl<'a> Copier<'a> {
     }
 
     async fn send_to(&self, half: GroupId, rows: Rows) -> Result<(), Refusal> {
-        let (op, began) = (PartitionOp::TakeRows { number: self.sent, rows }, self.core.env.now());
+        let (op, began) = (partition_op::TakeRows { number: self.sent, rows }, self.core.env.now());
         loop {
             self.check()?;
             match self.core.ask_group(half, op.clone()).await {

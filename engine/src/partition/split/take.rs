@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::groups::advance_members;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
 use crate::partition::scan::{read_record, read_row};
 use crate::records::manifest::{ManifestSummary, decode_number, encode_number};
 use crate::records::rows::{self, RowKind};
@@ -26,13 +26,13 @@ pub(in crate::partition) async fn take_rows(
     group: GroupId,
     number: u64,
     taken: Vec<(Bytes, Option<Bytes>)>,
-) -> Answer {
+) -> Result<(), Refusal> {
     let _latch = core.partitions.latches.lock(group, rows::taken_rows()).await;
     let lead = core.lead_any(group)?;
     let decode = |value: &[u8]| decode_number("taken rows", value);
     let last = read_record(core, &lead.view, group, &rows::taken_rows(), decode).await?.unwrap_or(0);
     if number <= last {
-        return Ok(Reply::Done);
+        return Ok(());
     }
     if core.map.topology().new_group(group).is_none() || !advance_members(core, group) {
         return Err(Refusal::NotLeader);
@@ -74,7 +74,7 @@ pub(in crate::partition) async fn take_rows(
     }
     batch.put(rows::taken_rows(), encode_number(number));
     core.replicate(group, lead.term, batch, None).await?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Changes the rows [`RowKind::VersionOrder`] along with the row of a noncurrent version.

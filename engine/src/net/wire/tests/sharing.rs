@@ -111,7 +111,7 @@ pub(super) fn requests() -> Vec<Request> {
 pub(super) fn answers() -> Vec<Answer> {
     vec![
         Ok(Reply::Sums(vec![(1, (2, 1 << 50))])),
-        Ok(Reply::Below),
+        Ok(Reply::Below(None)),
         Err(Refusal::Object(ObjectError::NoSuchSnapshot)),
     ]
 }

@@ -5,7 +5,7 @@
 
 use crate::api::ObjectError;
 use crate::core::groups::Lead;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
 use crate::partition::bucket::{check_encrypted, open_bucket};
 use crate::partition::change::Change;
 use crate::partition::lost_bodies::is_part_lost;
@@ -29,8 +29,8 @@ pub(super) async fn record(key: Key<'_>, upload: UploadId) -> Result<Option<Uplo
     read_record(key.core, key.view, key.group, &row(key, upload), UploadRecord::decode).await
 }
 
-pub(super) async fn get(key: Key<'_>, upload: UploadId) -> Answer {
-    Ok(record(key, upload).await?.map_or(Reply::Done, |record| Reply::Upload(Box::new(record))))
+pub(super) async fn get(key: Key<'_>, upload: UploadId) -> Result<Option<Box<UploadRecord>>, Refusal> {
+    Ok(record(key, upload).await?.map(Box::new))
 }
 
 pub(super) async fn add(
@@ -39,7 +39,7 @@ pub(super) async fn add(
     upload: UploadId,
     mut begun: UploadRecord,
     part: &PartRecord,
-) -> Answer {
+) -> Result<(), Refusal> {
     let Key { core, group, bucket, .. } = key;
     let _latch = latch(core, group, row(key, upload)).await?;
     let open = open_bucket(core, lead, group, bucket).await?;

@@ -11,7 +11,8 @@ use crate::api::{
     TAGGING, VersionId, Versioning,
 };
 use crate::core::groups::Lead;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
+use crate::net::message::results::Merged;
 use crate::partition::bucket::{OpenBucket, check_encrypted, open_bucket};
 use crate::partition::change::Change;
 use crate::partition::lock::check_removable;
@@ -49,7 +50,7 @@ pub(super) async fn version(
     NewVersion { mut manifest, inline }: NewVersion,
     parts: Option<&[u64]>,
     mut change: Change,
-) -> Answer {
+) -> Result<Merged, Refusal> {
     let Key { core, group, bucket, .. } = key;
     let upload = UploadId::of_copy(manifest.object).filter(|_| parts.is_some_and(|parts| parts.len() > 1));
     let _upload_latch = match upload {
@@ -89,7 +90,7 @@ pub(super) async fn version(
         {
             multipart::remove(core, group, bucket, key.key, upload).await?;
         }
-        return if has_other_chunks { Err(ObjectError::PreconditionFailed.into()) } else { Ok(Reply::Done) };
+        return if has_other_chunks { Err(ObjectError::PreconditionFailed.into()) } else { Ok(Merged::Done) };
     }
     let owner = ChunkOwner::of_version(bucket, key.key, manifest.object);
     let kept = key.kept(manifest.object).await?;
@@ -113,7 +114,7 @@ pub(super) async fn version(
         }
     };
     if !lacking.is_empty() {
-        return Ok(Reply::Lacking(lacking));
+        return Ok(Merged::Lacking(lacking));
     }
     if !Box::pin(key.claim_id(&mut change, &mut manifest, kept)).await? {
         if let Some(upload) = upload {
@@ -134,7 +135,7 @@ pub(super) async fn version(
     }
     let transition = key.insert(&open, NewVersion { manifest, inline }, null, Cause::Merge(from)).await?;
     key.apply(&mut change, lead, &open, transition).await?;
-    commit(key, lead, &mut change).await.map(|()| Reply::Done)
+    commit(key, lead, &mut change).await.map(|()| Merged::Done)
 }
 
 /// A version that both sites have, with the later changes of the other one. `None` if there are none.
@@ -197,7 +198,7 @@ pub(super) async fn removal(
     from: u8,
     removed: RemovedVersion,
     mut change: Change,
-) -> Answer {
+) -> Result<(), Refusal> {
     let _latch = latch(key.core, key.group, rows::object(key.bucket, key.key.as_bytes())).await?;
     let open = open_for(key, lead).await?;
     let known = key.removal(removed.place()).await?;
@@ -209,7 +210,7 @@ pub(super) async fn removal(
     if let Some(mut own) = own {
         let stamps = own.manifest.sharing.stamps().lock;
         if !removed.covers(own.manifest.order, &stamps) {
-            return commit(key, lead, &mut change).await.map(|()| Reply::Done);
+            return commit(key, lead, &mut change).await;
         }
         // The end of the legal hold has not arrived. It is not sent any more.
         if own.manifest.lock.legal_hold == Some(true)
@@ -230,5 +231,5 @@ pub(super) async fn removal(
     if known != Some(removed) || !change.batch.is_empty() {
         key.put_removal(&mut change, &removed);
     }
-    commit(key, lead, &mut change).await.map(|()| Reply::Done)
+    commit(key, lead, &mut change).await
 }

@@ -3,7 +3,8 @@
 use crate::api::{RemovedVersion, SiteBacklog, SiteChange, queue_of_site, queue_to_compare};
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
-use crate::net::message::{Answer, Refusal, Reply};
+use crate::net::message::Refusal;
+use crate::net::message::results::{DigestsPage, Entry, EntryDigests};
 use crate::partition::bucket::bucket_exists;
 use crate::partition::events::start_of;
 use crate::partition::scan::{decoded, next_row, visit_rows};
@@ -23,7 +24,11 @@ const ENTRIES_MAX: usize = 1000;
 /// The size of a longer queue is estimated from so many of its changes.
 const SAMPLED_CHANGES: usize = 500;
 
-pub(super) async fn list_entries(key: Key<'_>, of_removals: bool, from: u64) -> Answer {
+pub(super) async fn list_entries(
+    key: Key<'_>,
+    of_removals: bool,
+    from: u64,
+) -> Result<EntryDigests, Refusal> {
     let mut entries = BTreeMap::new();
     let current = async || {
         let current = if of_removals { None } else { key.current().await? };
@@ -52,23 +57,27 @@ pub(super) async fn list_entries(key: Key<'_>, of_removals: bool, from: u64) -> 
     // Again, because a version may have become current meanwhile.
     entries.extend(current().await?);
     bucket_exists(key.core, key.group, key.view, key.bucket).await?;
-    Ok(Reply::Entries {
+    Ok(EntryDigests {
         entries: entries.into_iter().rev().take(if more { ENTRIES_MAX } else { usize::MAX }).collect(),
         more,
     })
 }
 
-pub(super) async fn entry(key: Key<'_>, place: u64) -> Answer {
+pub(super) async fn entry(key: Key<'_>, place: u64) -> Result<Entry, Refusal> {
     if let Some(found) = key.at_order(place).await? {
-        return Ok(Reply::Object(Arc::new(found.manifest), None));
+        return Ok(Entry::Version(Arc::new(found.manifest)));
     }
     let removed = key.removal(place).await?;
     bucket_exists(key.core, key.group, key.view, key.bucket).await?;
-    Ok(removed.map_or(Reply::Done, Reply::Removal))
+    Ok(removed.map_or(Entry::Nothing, Entry::Removal))
 }
 
 /// The digests of the keys after that of `after`. Removals do not count: a site that never had a version need not know that it is gone.
-pub(super) async fn digest_keys(after: Key<'_>, until: Option<&str>, max: usize) -> Answer {
+pub(super) async fn digest_keys(
+    after: Key<'_>,
+    until: Option<&str>,
+    max: usize,
+) -> Result<DigestsPage, Refusal> {
     let Key { core, group, view, bucket, key } = after;
     let (mut digests, mut last) = (BTreeMap::<Vec<u8>, u64>::new(), None::<Vec<u8>>);
     for kind in [RowKind::Object, RowKind::Version] {
@@ -105,11 +114,16 @@ pub(super) async fn digest_keys(after: Key<'_>, until: Option<&str>, max: usize)
     bucket_exists(core, group, view, bucket).await?;
     let whole = digests.into_iter().take_while(|(key, _)| last.as_ref().is_none_or(|last| key <= last));
     let keys = whole.map(|(key, digest)| (String::from_utf8_lossy(&key).into_owned(), digest)).collect();
-    Ok(Reply::KeyDigests { keys, more: last.is_some() })
+    Ok(DigestsPage { keys, more: last.is_some() })
 }
 
 /// What waits for a site, or `only` for one bucket there. Buckets that are still to be noted for a comparison count, too.
-pub(super) async fn backlog(core: &Rc<Core>, group: GroupId, site: u8, only: Option<BucketId>) -> Answer {
+pub(super) async fn backlog(
+    core: &Rc<Core>,
+    group: GroupId,
+    site: u8,
+    only: Option<BucketId>,
+) -> Result<Box<SiteBacklog>, Refusal> {
     let lead = core.lead(group)?;
     let mut backlog = SiteBacklog::default();
     for queue in [queue_of_site(site), queue_to_compare(site)] {
@@ -135,5 +149,5 @@ pub(super) async fn backlog(core: &Rc<Core>, group: GroupId, site: u8, only: Opt
         }
     }
     core.confirm_leader(group, lead.term).await?;
-    Ok(Reply::Backlog(Box::new(backlog)))
+    Ok(Box::new(backlog))
 }

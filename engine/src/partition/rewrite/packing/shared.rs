@@ -20,7 +20,8 @@ use super::{CLEANING, Packer, owner_of};
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::pace::Class;
-use crate::net::message::{Answer, PartitionOp, Refusal, Reply};
+use crate::net::message::results::PackUse;
+use crate::net::message::{Refusal, partition_op};
 use crate::records::manifest::Manifest;
 use crate::records::rows;
 
@@ -43,23 +44,23 @@ pub(super) async fn pass_on_released(
     }
     let sent = by_owner.into_iter().map(async |(owner, rows)| {
         let names: Vec<Bytes> = rows.iter().map(|(row, _)| row.clone()).collect();
-        let answer = core.ask_group(owner, PartitionOp::ReleaseFromPacks { rows }).await;
+        let answer = core.ask_group(owner, partition_op::ReleaseFromPacks { rows }).await;
         answer.map(|_| names).inspect_err(|refusal| core.note_failed_part(CLEANING, &holder, refusal))
     });
     join_all(sent).await.into_iter().flatten().flatten().collect()
 }
 
-/// Serves [`PartitionOp::ReleaseFromPacks`].
+/// Serves [`crate::net::message::PartitionOp::ReleaseFromPacks`].
 pub(in crate::partition) async fn take_released(
     core: &Rc<Core>,
     group: GroupId,
     released: Vec<(Bytes, Bytes)>,
-) -> Answer {
+) -> Result<(), Refusal> {
     let (lead, mut batch) = (core.lead(group)?, WriteBatch::new());
     for (row, bytes) in released.into_iter().filter(|(row, _)| rows::all_released().contains(row)) {
         batch.put(row, bytes);
     }
-    core.propose(group, lead.term, batch).await.map(|_| Reply::Done)
+    core.propose(group, lead.term, batch).await.map(drop)
 }
 
 /// The other groups that have keys of the same founding partition. Only they can refer to its packs.
@@ -85,19 +86,19 @@ pub(super) async fn ask_to_leave(
 ) -> Result<bool, Refusal> {
     let mut is_needed = false;
     for holder in holders {
-        let leave = PartitionOp::LeavePack { pack, manifest: manifest.cloned().map(Box::new) };
-        is_needed |= !matches!(core.ask_group(holder, leave).await?, Reply::Bool(false));
+        let leave = partition_op::LeavePack { pack, manifest: manifest.cloned().map(Box::new) };
+        is_needed |= core.ask_group(holder, leave).await? == PackUse::Needed;
     }
     Ok(is_needed)
 }
 
-/// Serves [`PartitionOp::LeavePack`].
+/// Serves [`crate::net::message::PartitionOp::LeavePack`].
 pub(in crate::partition) async fn leave_pack(
     core: &Rc<Core>,
     group: GroupId,
     pack: ObjectId,
     manifest: Option<Box<Manifest>>,
-) -> Answer {
+) -> Result<PackUse, Refusal> {
     // The owner makes the pauses.
     let mut packer = Packer::begin(core, group, Class::Repair)?.ok_or(Refusal::Overloaded)?;
     let is_needed = match manifest.as_deref().map(Manifest::only_part) {
@@ -111,5 +112,5 @@ pub(in crate::partition) async fn leave_pack(
         Some(None) => return Err(ObjectError::Internal("a pack does not have one part".into()).into()),
     };
     core.confirm_leader(group, packer.lead.term).await?;
-    Ok(Reply::Bool(is_needed))
+    Ok(if is_needed { PackUse::Needed } else { PackUse::Unneeded })
 }

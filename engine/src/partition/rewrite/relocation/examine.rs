@@ -5,7 +5,7 @@ use crate::api::{ObjectError, RemoteId};
 use crate::chunk::Located;
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{PartitionOp, Refusal};
+use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing::{self, borrow_all};
 use crate::partition::change::Change;
 use crate::partition::classes::{Place, class_of, destination, enqueue, is_removed, set_class};
@@ -252,7 +252,7 @@ async fn tell_borrowers(
         borrowers.iter_mut().filter_map(|owner| owner.upload.as_mut()).for_each(|(_, number)| *number = 1);
         borrowers.dedup();
         let told = stream::iter(borrowers)
-            .map(|owner| borrowing::ask(core, PartitionOp::Relocate { owner, queue, due_unix_ms }));
+            .map(|owner| borrowing::ask(core, partition_op::Relocate { owner, queue, due_unix_ms }));
         failure = failure.or(told
             .buffer_unordered(TOLD_AT_ONCE)
             .collect::<Vec<_>>()

@@ -10,8 +10,9 @@ use crate::body::block_reader::BlockStream;
 use crate::chunk::{Located, RemotePart, StoredStream};
 use crate::core::Core;
 use crate::core::groups::Lead;
-use crate::net::message::{PartitionOp, Refusal, SmallBody};
-use crate::partition::borrowing::{self, LENDERS_MAX, WithBody, too_many_lenders};
+use crate::net::message::results::WithBody;
+use crate::net::message::{Refusal, SmallBody, partition_op};
+use crate::partition::borrowing::{self, LENDERS_MAX, too_many_lenders};
 use crate::partition::change::Change;
 use crate::partition::references::{self, Found};
 use crate::partition::version::{Home, Key};
@@ -107,7 +108,7 @@ impl<'a> Pieces<'a> {
 
     async fn lender(&mut self, depth: usize, owner: &ChunkOwner) -> Result<WithBody, Refusal> {
         if self.lenders.get(depth).is_none_or(|(known, _)| known != owner) {
-            let found = borrowing::find(self.core, PartitionOp::GetKept { owner: owner.clone() }).await?;
+            let found = borrowing::find(self.core, partition_op::GetKept { owner: owner.clone() }).await?;
             self.lenders.truncate(depth);
             self.lenders.push((owner.clone(), found.ok_or_else(moved_on)?));
         }

@@ -1,0 +1,131 @@
+//! Ties each request to the type of its result.
+//!
+//! Queues and connections carry enums: a request is a variant of one, and every reply is a [`Reply`]. Nothing in these says which reply belongs to
+//! which request. So [`requests`] also declares a struct for each variant, which names its result. Callers send that struct and get that result.
+//! Servers match the enum with [`answer`], or pass a result to [`TypedRequest::answer`].
+
+use super::reply::{Answer, Refusal, Reply};
+use std::any::type_name;
+
+/// A result, and the replies that carry it.
+pub(crate) trait InReply: Sized {
+    fn into_reply(self) -> Reply;
+
+    /// `None` if the reply is of another kind.
+    fn from_reply(reply: Reply) -> Option<Self>;
+}
+
+/// A request whose type says what it returns.
+pub(crate) trait TypedRequest: Sized {
+    /// The enum in which it travels.
+    type Message;
+    type Result: InReply;
+
+    fn into_message(self) -> Self::Message;
+
+    fn reply(result: Self::Result) -> Reply {
+        result.into_reply()
+    }
+
+    /// What the server sends.
+    fn answer(result: Result<Self::Result, Refusal>) -> Answer {
+        result.map(Self::reply)
+    }
+
+    /// What the caller gets.
+    fn result_of(answer: Answer) -> Result<Self::Result, Refusal> {
+        InReply::from_reply(answer?).ok_or_else(|| wrong_kind(type_name::<Self>()))
+    }
+}
+
+/// The request may have been executed, so the refusal is not definite: a writer must keep its chunks.
+#[cold]
+fn wrong_kind(request: &str) -> Refusal {
+    tracing::error!(request, "a reply is of the wrong kind for its request");
+    Refusal::Unknown
+}
+
+/// Declares an enum of requests. A variant that ends with `-> Result` also becomes a struct with the same name and fields, which is a
+/// [`TypedRequest`]. Variants without a result only carry the requests of another enum.
+macro_rules! requests {
+    ($(#[$attribute:meta])* pub enum $message:ident {$(
+        $(#[$doc:meta])*
+        $name:ident $({$($(#[$field_doc:meta])* $field:ident: $type:ty),* $(,)?})? $(($only:ty))? $(-> $result:ty)?,
+    )*}) => {
+        $(#[$attribute])*
+        pub enum $message {$(
+            $(#[$doc])*
+            $name $({$($(#[$field_doc])* $field: $type),*})? $(($only))?,
+        )*}
+
+        $(requests!(struct $message::$name $({$($field: $type),*})? $(($only))? $(-> $result)?);)*
+    };
+    (struct $message:ident::$name:ident {$($field:ident: $type:ty),*} -> $result:ty) => {
+        #[derive(Clone)]
+        pub(crate) struct $name {$(pub(crate) $field: $type),*}
+
+        requests!(impl $name -> $result, $message, |request| $message::$name {$($field: request.$field),*});
+    };
+    (struct $message:ident::$name:ident($only:ty) -> $result:ty) => {
+        #[derive(Clone)]
+        pub(crate) struct $name(pub(crate) $only);
+
+        requests!(impl $name -> $result, $message, |request| $message::$name(request.0));
+    };
+    (struct $message:ident::$name:ident -> $result:ty) => {
+        #[derive(Clone)]
+        pub(crate) struct $name;
+
+        requests!(impl $name -> $result, $message, |_request| $message::$name);
+    };
+    (struct $message:ident::$name:ident $fields:tt) => {};
+    (impl $name:ident -> $result:ty, $message:ident, |$request:ident| $variant:expr) => {
+        impl $crate::net::message::typed::TypedRequest for $name {
+            type Message = $message;
+            type Result = $result;
+
+            fn into_message(self) -> $message {
+                let $request = self;
+                $variant
+            }
+        }
+    };
+}
+
+/// Implements [`InReply`]. Each row has a value of the result and its reply; both are used as a pattern and as an expression.
+macro_rules! in_reply {
+    ($($type:ty {$([$($result:tt)*] = [$($reply:tt)*]),+ $(,)?})*) => {$(
+        impl $crate::net::message::typed::InReply for $type {
+            fn into_reply(self) -> Reply {
+                match self {
+                    $($($result)* => $($reply)*,)+
+                }
+            }
+
+            fn from_reply(reply: Reply) -> Option<Self> {
+                match reply {
+                    $($($reply)* => Some($($result)*),)+
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+/// Matches a request, and makes the answer from the result of its arm, which must be the result of that request. `module` has the structs of the
+/// requests. The arms after `else` are those of a plain `match`: they make an answer themselves.
+macro_rules! answer {
+    (match $request:ident: $message:ident in $module:ident {
+        $($name:ident $({$($named:tt)*})? $(($only:ident))? => $result:expr,)*
+    } $(else {$($others:tt)*})?) => {
+        match $request {
+            $($message::$name $({$($named)*})? $(($only))? => {
+                <$module::$name as $crate::net::message::TypedRequest>::answer($result)
+            })*
+            $($($others)*)?
+        }
+    };
+}
+
+pub(crate) use answer;
+pub(super) use {in_reply, requests};

@@ -1,10 +1,10 @@
 //! Buckets and their settings.
 
-use super::ObjectHeaders;
 use super::lock::BucketLock;
 use super::remote::{BucketRemote, Gateway, Origin};
-use super::sharing::{BucketSharing, Layer, SharingChange};
+use super::sharing::{BucketSharing, Layer, SharingChange, Snapshots};
 use super::sites::BucketSites;
+use super::{Epoch, ObjectHeaders};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use std::fmt;
@@ -142,9 +142,14 @@ pub struct BucketSettings {
 }
 
 impl BucketSettings {
-    /// See [`BucketSharing::epoch`].
-    pub(crate) fn epoch(&self) -> u64 {
-        self.sharing.as_ref().map_or(0, |sharing| sharing.epoch)
+    /// Its snapshots.
+    pub(crate) fn snapshots(&self) -> Snapshots<'_> {
+        self.sharing.as_deref().map(BucketSharing::snapshots).unwrap_or_default()
+    }
+
+    /// The present epoch.
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.snapshots().epoch
     }
 
     /// See [`BucketSharing::lower`]. Empty unless the bucket is a fork.

@@ -6,13 +6,17 @@
 mod bucket;
 mod checksum;
 mod encryption;
+mod epoch;
 mod etag;
 mod event;
 mod listing;
 mod lock;
+mod order;
 mod remote;
 mod sharing;
 mod sites;
+mod timestamp;
+mod version_id;
 
 pub use bucket::{
     AccountId, BucketDocument, BucketInfo, BucketSettings, CompressionRules, DEFAULT_CONTENT_TYPE,
@@ -20,6 +24,7 @@ pub use bucket::{
 };
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 pub use encryption::{CustomerKey, DeploymentKeyStatus, Encryption, EncryptionScheme, ReplacedKey};
+pub use epoch::Epoch;
 pub use etag::{ETAG_CHARS_MAX, ETag, ETagKind};
 pub use event::{
     ConfirmLead, Created, Event, EventDetails, EventHandler, EventKind, FeedPage, FeedPosition,
@@ -29,6 +34,8 @@ pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, Obj
 pub use lock::{
     BucketLock, DefaultRetention, LockChange, ObjectLock, Retention, RetentionMode, RetentionPeriod,
 };
+pub use order::Order;
+pub(crate) use order::OrderKind;
 pub use remote::{
     BucketRemote, CLASS_BODY_BYTES_MIN, Gateway, INTELLIGENT_TIERING, IntelligentTiering, LABELLED_CLASSES,
     Origin, REMOTES_MAX, RemoteAccess, RemoteAnswer, RemoteCondition, RemoteEntry, RemoteId, RemoteListing,
@@ -42,9 +49,11 @@ pub use sharing::{
 pub use sites::{
     BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,
     SITE_NUMBERS_RECORD, SITE_QUEUE, SiteBacklog, SiteChange, SiteChangeKind, heard_record,
-    heard_until_unix_ms, is_stamp_valid, site_of_queue, stamp, time_of_stamp,
+    heard_until_unix_ms, site_of_queue,
 };
 pub(crate) use sites::{queue_of_site, queue_to_compare};
+pub use timestamp::{Timestamp, is_stamp_valid, stamp, time_of_stamp};
+pub use version_id::VersionId;
 
 use buckets_env::AlignedBytes;
 use buckets_ring::id::{ObjectId, UploadId};
@@ -53,87 +62,6 @@ use futures::future::LocalBoxFuture;
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
-
-/// Names a version of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VersionId {
-    /// The version written while versioning was off or suspended. A key has at most one.
-    Null,
-    /// Any other version.
-    Id {
-        /// The id of the write that created it.
-        object: ObjectId,
-        /// Its position among the versions of the key: newer versions have higher numbers.
-        order: u64,
-    },
-}
-
-/// The length of a UUID with hyphens.
-const UUID_LEN: usize = 36;
-
-/// The orders of the versions that were taken over from another server. Clients know them by a UUID, as they did there.
-pub(crate) const MIGRATED_ORDERS: std::ops::Range<u64> = 1 << 62..(1 << 62) + (1 << 32);
-/// The order in an id that was parsed from a UUID: any of [`MIGRATED_ORDERS`].
-pub(crate) const UNKNOWN_ORDER: u64 = u64::MAX;
-
-impl VersionId {
-    /// The text after which a listing continues. It has the order, so that works even if the version is removed meanwhile.
-    pub fn marker_text(&self) -> String {
-        match self {
-            VersionId::Null => self.to_string(),
-            VersionId::Id { object, order } => format!("{:032x}{order:x}", object.0.as_u128()),
-        }
-    }
-
-    /// Whether it is known to be a later version of the key than `other`.
-    pub fn is_newer_than(&self, other: &VersionId) -> bool {
-        match (self, other) {
-            (VersionId::Id { order, .. }, VersionId::Id { order: other, .. }) => {
-                *order != UNKNOWN_ORDER
-                    && *order > if *other == UNKNOWN_ORDER { MIGRATED_ORDERS.end - 1 } else { *other }
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether a delete marker is known to come from a client, and neither from a lifecycle rule nor from replication. It is known in buckets
-    /// with rules for notifications or replication.
-    pub fn is_marker_of_client(&self) -> bool {
-        matches!(self, VersionId::Id { object, .. } if object.0.get_version() == Some(uuid::Version::Custom))
-    }
-
-    /// Parses the output of `to_string` and of [`VersionId::marker_text`].
-    pub fn parse(text: &str) -> Option<VersionId> {
-        if text == "null" {
-            return Some(VersionId::Null);
-        }
-        if text.len() == UUID_LEN
-            && let Ok(foreign) = uuid::Uuid::try_parse(text)
-        {
-            return Some(VersionId::Id { object: ObjectId(foreign), order: UNKNOWN_ORDER });
-        }
-        let (object, order) = text.split_at_checked(32)?;
-        let object = u128::from_str_radix(object, 16).ok()?;
-        let order = u64::from_str_radix(order, 16).ok()?;
-        let version = VersionId::Id { object: ObjectId::from_bytes(object.to_be_bytes()), order };
-        // Rejects other spellings of the same id.
-        (version.marker_text() == text).then_some(version)
-    }
-}
-
-impl std::fmt::Display for VersionId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            VersionId::Null => f.write_str("null"),
-            VersionId::Id { object, order } if MIGRATED_ORDERS.contains(order) || *order == UNKNOWN_ORDER => {
-                write!(f, "{}", object.0.hyphenated())
-            }
-            VersionId::Id { object, order } => {
-                write!(f, "{:032x}{order:x}", u128::from_be_bytes(*object.as_bytes()))
-            }
-        }
-    }
-}
 
 /// Headers stored with an object, names in lower case: the standard ones (`content-type`, `cache-control`, ...) and
 /// `x-amz-meta-*`. The engine does not interpret them.
@@ -801,26 +729,6 @@ impl ObjectError {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn version_ids_have_one_spelling() {
-        let id = |order| VersionId::Id { object: ObjectId::from_bytes([7; 16]), order };
-        for version in [VersionId::Null, id(0), id(1), id(u64::MAX)] {
-            assert_eq!(VersionId::parse(&version.to_string()), Some(version));
-        }
-        let text = id(1).to_string();
-        assert!(VersionId::parse("2c5ea4c0-4067-11e9-8bad-9b1deb4d3b7d").is_some());
-        for bad in [
-            "",
-            "Null",
-            &text[..32],
-            &text.replace('7', "G"),
-            &format!("{}01", &text[..32]),
-            &format!("+{}", &text[1..]),
-        ] {
-            assert_eq!(VersionId::parse(bad), None, "{bad}");
-        }
-    }
 
     #[test]
     fn conditions_on_the_time_of_a_change_count_whole_seconds() {

@@ -1,6 +1,6 @@
 //! Snapshots, forks and deduplication of buckets.
 
-use super::{AccountId, BucketRemote, BucketSites};
+use super::{AccountId, BucketRemote, BucketSites, Epoch};
 use buckets_ring::id::BucketId;
 
 /// The most snapshots of one bucket. Every node and every partition has their list.
@@ -37,30 +37,56 @@ impl BucketSharing {
 
     /// A snapshot by its epoch.
     pub fn snapshot(&self, epoch: u64) -> Option<&Snapshot> {
-        self.snapshots.iter().find(|snapshot| snapshot.epoch == epoch)
+        self.snapshots().get(epoch.into())
     }
 
     /// The snapshot with this version, or the only one with this name.
     pub fn snapshot_named(&self, text: &str) -> Option<&Snapshot> {
+        self.snapshots().named(text)
+    }
+
+    pub(super) fn snapshots(&self) -> Snapshots<'_> {
+        Snapshots { epoch: self.epoch.into(), all: &self.snapshots }
+    }
+}
+
+/// The snapshots of a bucket, also those that are being taken.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Snapshots<'a> {
+    /// The present epoch: that of the last snapshot that was begun.
+    pub(crate) epoch: Epoch,
+    /// The oldest first.
+    pub(crate) all: &'a [Snapshot],
+}
+
+impl<'a> Snapshots<'a> {
+    /// The snapshot that has begun an epoch.
+    pub(crate) fn get(self, epoch: Epoch) -> Option<&'a Snapshot> {
+        self.all.iter().find(|snapshot| snapshot.epoch() == epoch)
+    }
+
+    /// The complete snapshot with this version, or the only one with this name.
+    pub(crate) fn named(self, text: &str) -> Option<&'a Snapshot> {
         let version = text.parse().ok();
         let is_it = |snapshot: &&Snapshot| {
             Some(snapshot.version) == version || !text.is_empty() && snapshot.name == text
         };
-        let mut found = self.complete_snapshots().filter(is_it);
+        let mut found = self.all.iter().filter(|snapshot| snapshot.is_complete).filter(is_it);
         found.next().filter(|_| found.next().is_none())
     }
 
-    /// Whether a snapshot sees a version that became current in the epoch `from`, and was replaced in the epoch `until`.
-    pub(crate) fn sees(&self, from: u64, until: u64) -> bool {
-        let next = self.snapshots.partition_point(|snapshot| snapshot.epoch <= from);
-        self.snapshots.get(next).is_some_and(|snapshot| snapshot.epoch <= until)
+    /// Whether one of them sees a version that became current in the epoch `from`, and was replaced in the epoch `until`.
+    pub(crate) fn sees(self, from: Epoch, until: Epoch) -> bool {
+        debug_assert!(self.all.is_sorted_by_key(Snapshot::epoch));
+        let next = self.all.partition_point(|snapshot| snapshot.epoch() <= from);
+        self.all.get(next).is_some_and(|snapshot| snapshot.epoch().sees(from, until))
     }
 }
 
 /// The current objects of a bucket at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The epoch that began with it. It sees what became current in an earlier one, and was not replaced in such.
+    /// The number of the [`Epoch`] that began with it.
     pub epoch: u64,
     /// By what clients know it: its time in Unix nanoseconds. Later snapshots of the bucket have higher ones.
     pub version: u64,
@@ -73,6 +99,11 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// The epoch that began with it.
+    pub(crate) fn epoch(&self) -> Epoch {
+        Epoch::from(self.epoch)
+    }
+
     /// When it was taken, in Unix milliseconds.
     pub fn unix_ms(&self) -> u64 {
         self.version / 1_000_000
@@ -209,7 +240,8 @@ mod tests {
         let sharing = BucketSharing { snapshots, ..BucketSharing::default() };
         let found = ["a", "b", "700", "900", ""].map(|text| Some(sharing.snapshot_named(text)?.epoch));
         assert_eq!(found, [Some(3), None, Some(7), None, None]);
-        let seen = [(0, 2), (0, 3), (3, 4), (3, 5), (9, 9)].map(|(from, until)| sharing.sees(from, until));
+        let seen = [(0, 2), (0, 3), (3, 4), (3, 5), (9, 9)]
+            .map(|(from, until)| sharing.snapshots().sees(from.into(), until.into()));
         assert_eq!(seen, [false, true, false, true, false]);
     }
 }

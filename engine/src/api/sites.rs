@@ -1,8 +1,8 @@
 //! What sites tell each other about objects, and the rule by which they converge.
 //!
-//! Every change has a [`stamp`], and the later one wins. The stamp of a version is its order, so all sites list the versions of a key alike.
+//! Every change has a [`super::Timestamp`], and the later one wins. The timestamp of a version is its order, so all sites list the versions of a key alike.
 
-use super::{JOB_BYTES_MAX, JobRecords, MIGRATED_ORDERS};
+use super::{JOB_BYTES_MAX, JobRecords, Order};
 use buckets_ring::id::BucketId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -15,31 +15,8 @@ pub const SITE_QUEUE: &str = "site/";
 const TO_COMPARE: &str = "/compare";
 /// Sites have the numbers from 1 to this. The others are those of lifecycle rules.
 pub const SITE_NUMBER_MAX: u8 = 254;
-/// Takes the place of an order for the removal of the version `null`. A key has only one of these.
-pub const NULL_REMOVAL: u64 = u64::MAX;
-
-/// After the orders of all versions that were written without sites.
-const FIRST_STAMP: u64 = MIGRATED_ORDERS.end;
-/// Below the milliseconds, a stamp has 11 bits of a counter and 8 for its site.
-const TIME_SHIFT: u32 = 19;
-/// In the year 2109.
-const UNIX_MS_MAX: u64 = (1 << 42) - 1;
-
-/// The stamp of a change at a site whose clock shows `unix_ms`. It is later than `after`, whatever the clock says.
-pub fn stamp(unix_ms: u64, after: u64, site: u8) -> u64 {
-    let by_clock = FIRST_STAMP + (unix_ms.min(UNIX_MS_MAX) << TIME_SHIFT);
-    by_clock.max((after | 0xff).saturating_add(1)) | u64::from(site)
-}
-
-/// The time of a stamp, in Unix milliseconds.
-pub fn time_of_stamp(stamp: u64) -> u64 {
-    stamp.saturating_sub(FIRST_STAMP) >> TIME_SHIFT
-}
-
-/// Whether a site can have made this stamp or order. Later ones must still fit below the orders of kept bodies.
-pub fn is_stamp_valid(stamp: u64) -> bool {
-    time_of_stamp(stamp) <= UNIX_MS_MAX + 1
-}
+/// Stands for the order in a request for the removal of the version `null`. A key has only one of these.
+pub const NULL_REMOVAL: u64 = Order::NULL_REMOVAL.get();
 
 /// The sites that have a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +96,7 @@ pub fn site_of_queue(queue: &str) -> Option<(u8, bool)> {
     Some((number.unwrap_or(rest).parse().ok()?, number.is_some()))
 }
 
-/// The stamps of the last changes of a version after it was written; 0 for what has not changed.
+/// The numbers of the timestamps of the last changes of a version after it was written; 0 for what has not changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChangeStamps {
     /// Of its tags.
@@ -141,11 +118,11 @@ impl ChangeStamps {
     }
 }
 
-/// The same of a lock.
+/// The numbers of the timestamps of the last changes of a lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LockStamps {
-    /// The latest end that it has had in compliance mode, which decides first, so that no conflict shortens it. Then the stamp.
+    /// The latest end that it has had in compliance mode, which decides first, so that no conflict shortens it. Then the timestamp.
     pub retention: (u64, u64),
     /// Of the legal hold.
     pub legal_hold: u64,
@@ -169,7 +146,7 @@ impl LockStamps {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RemovedVersion {
-    /// That of the version.
+    /// The number of the version's [`Order`].
     pub order: u64,
     /// Then it stands for all versions `null` up to this order.
     pub is_null: bool,
@@ -180,18 +157,24 @@ pub struct RemovedVersion {
 }
 
 impl RemovedVersion {
-    /// By what its key lists it.
-    pub(crate) fn place(&self) -> u64 {
-        if self.is_null { NULL_REMOVAL } else { self.order }
+    /// The order of the version.
+    pub(crate) fn order(&self) -> Order {
+        Order::from(self.order)
+    }
+
+    /// The order that names its row, and by which other sites ask for it.
+    pub fn row_order(&self) -> Order {
+        if self.is_null { Order::NULL_REMOVAL } else { self.order() }
     }
 
     /// Whether it is the removal of a version of its kind with this order and these changes.
-    pub(crate) fn covers(&self, order: u64, lock: &LockStamps) -> bool {
-        order < self.order || order == self.order && !lock.has_more_than(&self.lock)
+    pub(crate) fn covers(&self, order: Order, lock: &LockStamps) -> bool {
+        order < self.order() || order == self.order() && !lock.has_more_than(&self.lock)
     }
 
-    /// Both removals, which have the same place.
+    /// What two removals with the same row say together.
     pub(crate) fn with(self, other: RemovedVersion) -> RemovedVersion {
+        debug_assert_eq!(self.row_order(), other.row_order());
         match self.order.cmp(&other.order) {
             std::cmp::Ordering::Less => other,
             std::cmp::Ordering::Equal => RemovedVersion { lock: self.lock.with(&other.lock), ..self },
@@ -261,17 +244,6 @@ pub struct SiteBacklog {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn stamps_are_ordered_by_time_then_by_site_and_never_go_back() {
-        let now = 1_800_000_000_000;
-        let first = stamp(now, 7, 2);
-        assert!(stamp(now, 0, 1) < first && first < stamp(now + 1, 0, 1));
-        let with_slow_clock = stamp(now - 600_000, first, 1);
-        assert!(with_slow_clock > first && time_of_stamp(with_slow_clock) == now);
-        assert!(!MIGRATED_ORDERS.contains(&stamp(0, 0, 0)) && stamp(0, 0, 0) > MIGRATED_ORDERS.start);
-        assert!(is_stamp_valid(stamp(u64::MAX, 0, 255)) && !is_stamp_valid(1 << 63));
-    }
 
     #[test]
     fn queues_name_their_site() {

@@ -3,6 +3,7 @@
 //! What must hold: a snapshot is consistent if no partition writes in its epoch before all have begun it. A pause exists only in the
 //! memory of a leader and ends by itself, so nothing has to be undone after a crash. Whoever takes the snapshot learns whether it has lasted.
 
+use crate::api::Epoch;
 use crate::times;
 use buckets_env::{Env, Instant, NotifyAll};
 use buckets_ring::id::{BucketId, GroupId};
@@ -19,9 +20,9 @@ pub(crate) struct Cuts {
 struct Pause {
     term: u64,
     /// The bucket's epoch when it began. Writes may have happened in this one, but in no later one.
-    epoch_before: u64,
+    epoch_before: Epoch,
     /// The epochs of the snapshots that need it.
-    snapshots: BTreeSet<u64>,
+    snapshots: BTreeSet<Epoch>,
     until: Instant,
 }
 
@@ -31,7 +32,7 @@ impl Cuts {
         &self,
         of: (GroupId, BucketId),
         term: u64,
-        [present, next]: [u64; 2],
+        [present, next]: [Epoch; 2],
         now: Instant,
     ) -> bool {
         let mut pauses = self.pauses.borrow_mut();
@@ -49,7 +50,7 @@ impl Cuts {
     }
 
     /// Returns whether writes have waited since [`Cuts::begin`], which was in this term.
-    pub(crate) fn end(&self, of: (GroupId, BucketId), term: u64, epoch: u64) -> bool {
+    pub(crate) fn end(&self, of: (GroupId, BucketId), term: u64, epoch: Epoch) -> bool {
         let mut pauses = self.pauses.borrow_mut();
         let Some(pause) = pauses.get_mut(&of) else { return false };
         let has_lasted = pause.snapshots.remove(&epoch) && pause.term == term;
@@ -84,14 +85,14 @@ mod tests {
     #[test]
     fn a_snapshot_needs_a_pause_from_before_its_epoch_in_one_term() {
         let (cuts, of, now) = (Cuts::default(), (GroupId(1), BucketId::PACKS), Instant(0));
-        assert!(!cuts.begin(of, 1, [5, 5], now) && !cuts.is_paused(of));
+        let begin = |term, epochs: [u64; 2], now| cuts.begin(of, term, epochs.map(Epoch::from), now);
+        let end = |term, epoch: u64| cuts.end(of, term, epoch.into());
+        assert!(!begin(1, [5, 5], now) && !cuts.is_paused(of));
         // A later snapshot overtakes an earlier one.
-        assert!(cuts.begin(of, 1, [5, 9], now) && cuts.begin(of, 1, [9, 7], now));
-        assert!(cuts.end(of, 1, 9) && cuts.is_paused(of) && cuts.end(of, 1, 7) && !cuts.is_paused(of));
-        assert!(cuts.begin(of, 1, [9, 11], now) && !cuts.end(of, 3, 11));
-        assert!(
-            cuts.begin(of, 3, [11, 12], now) && cuts.begin(of, 3, [12, 13], now.after(times::CUT_TIMEOUT))
-        );
-        assert!(!cuts.end(of, 3, 12) && cuts.end(of, 3, 13));
+        assert!(begin(1, [5, 9], now) && begin(1, [9, 7], now));
+        assert!(end(1, 9) && cuts.is_paused(of) && end(1, 7) && !cuts.is_paused(of));
+        assert!(begin(1, [9, 11], now) && !end(3, 11));
+        assert!(begin(3, [11, 12], now) && begin(3, [12, 13], now.after(times::CUT_TIMEOUT)));
+        assert!(!end(3, 12) && end(3, 13));
     }
 }

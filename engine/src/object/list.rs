@@ -7,8 +7,8 @@
 use super::overlay::{self, Side};
 use super::store::Store;
 use crate::api::{
-    BucketRemote, Layer, ListEntry, ListPage, ListRequest, ListUploadsRequest, ListedVersion, ObjectError,
-    PartsPage, REPLICATION_TO, UploadInfo, UploadsPage, rolled_up,
+    BucketRemote, Epoch, Layer, ListEntry, ListPage, ListRequest, ListUploadsRequest, ListedVersion,
+    ObjectError, PartsPage, REPLICATION_TO, UploadInfo, UploadsPage, rolled_up,
 };
 use crate::map::{CoreId, DiskIndex, Share};
 use crate::net::message::results::Listed;
@@ -81,8 +81,11 @@ impl Store {
                     Side::Own => self.list_in(own, &request).await,
                     Side::Covered => {
                         let keys = ListRequest { versions: false, ..request };
-                        self.list_in((bucket, Some(LayerRows::Covered(epoch.unwrap_or(u64::MAX)))), &keys)
-                            .await
+                        self.list_in(
+                            (bucket, Some(LayerRows::Covered(epoch.unwrap_or(Epoch::PRESENT.get())))),
+                            &keys,
+                        )
+                        .await
                     }
                     Side::Lower => {
                         let mut page = self.list_over(next.bucket, Some(next.epoch), rest, request).await?;

@@ -123,12 +123,13 @@ impl Store {
             true => Some(self.copy_body(request, manifest, &to, data_key.as_ref()).await?),
             false => None,
         };
-        let has_snapshots =
-            self.look_at_bucket(&request.bucket, |bucket| bucket.settings.epoch() > 0) == Some(true);
+        let has_snapshots = self
+            .look_at_bucket(&request.bucket, |bucket| bucket.settings.epoch().is_after_a_snapshot())
+            == Some(true);
         // A lender that moves tells its borrowers. What is kept for a renamed object does not know the new key.
         let mut lenders = manifest.borrowed_parts().map(|part| &part.lender);
         let lender_may_move = lenders.any(|lender| !lender.is_single_part());
-        let must_borrow = has_snapshots || manifest.sharing.epoch > 0 || lender_may_move;
+        let must_borrow = has_snapshots || manifest.epoch().is_after_a_snapshot() || lender_may_move;
         let borrowed = match copied.is_none() && must_borrow {
             true => {
                 let borrowed = borrow_all(core, (from.clone(), Arc::new(manifest.clone())), &to).await?;

@@ -31,11 +31,8 @@ impl Store {
 
     /// A snapshot by its version or its name. Fails with `NoSuchSnapshot`, also if several have the name.
     pub async fn snapshot_named(&self, bucket: &str, text: &str) -> Result<Snapshot, ObjectError> {
-        let find = || {
-            self.find_bucket(bucket, |record| {
-                record.info.settings.sharing.as_ref()?.snapshot_named(text).cloned()
-            })
-        };
+        let find =
+            || self.find_bucket(bucket, |record| record.info.settings.snapshots().named(text).cloned());
         if let Some(found) = find().await? {
             return Ok(found);
         }
@@ -57,7 +54,7 @@ impl Store {
     fn snapshot_of(&self, layer: Layer) -> Option<(Arc<BucketInfo>, Snapshot)> {
         let root = self.core.root.state.load();
         let source = &root.buckets.values().find(|record| record.info.id == layer.bucket)?.info;
-        Some((source.clone(), source.settings.sharing.as_ref()?.snapshot(layer.epoch)?.clone()))
+        Some((source.clone(), source.settings.snapshots().get(layer.epoch.into())?.clone()))
     }
 
     /// Creates a bucket that begins with the objects of a snapshot; `None`: of a new one, which goes with the fork. It gets the default encryption

@@ -151,8 +151,7 @@ pub(super) async fn record_settings(
         return core.confirm_leader(group, lead.term).await;
     }
     let mut batch = WriteBatch::new();
-    let stays = |epoch| settings.sharing.as_ref().is_some_and(|sharing| sharing.snapshot(epoch).is_some());
-    if state.settings.sharing.iter().flat_map(|sharing| &sharing.snapshots).any(|former| !stays(former.epoch))
+    if state.settings.snapshots().all.iter().any(|former| settings.snapshots().get(former.epoch()).is_none())
     {
         batch.put(BucketScan::Preserved.row(bucket), BucketScan::Preserved.start(bucket, number));
     }

@@ -3,7 +3,6 @@
 use super::events::{Notification, encode as encode_event};
 use super::lock_clock;
 use super::scan::read_row;
-use crate::api::MIGRATED_ORDERS;
 use crate::api::{
     BucketSettings, Event, EventDetails, ObjectError, Requester, SiteChange, queue_of_site, queue_to_compare,
 };
@@ -161,8 +160,7 @@ impl Change {
             }
             // Several keys may have taken over the same id. A kept body does not say whether it was migrated, and its version may return.
             Body::Chunked(_)
-                if MIGRATED_ORDERS.contains(&version.order)
-                    || version.sharing.lending == Lending::OnlyLent =>
+                if version.order().is_migrated() || version.sharing.lending == Lending::OnlyLent =>
             {
                 self.add_former_body(version);
             }

@@ -174,7 +174,7 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
             Box::pin(ops::loans::find_equal(core, group, &key, &digest, from)).await
         },
         GetAt { bucket, key, epoch, body } => {
-            Box::pin(ops::get::get_at(core, group, (bucket, &key), epoch, body, from)).await
+            Box::pin(ops::get::get_at(core, group, (bucket, &key), epoch.into(), body, from)).await
         },
         ListLayer { bucket, rows, request } => {
             Box::pin(ops::list_layer::run(core, group, (bucket, rows), &request, from)).await

@@ -10,7 +10,7 @@
 use super::change::Change;
 use super::scan::{decoded, next_row, read_record};
 use super::version::{FoundVersion, Key};
-use crate::api::ObjectError;
+use crate::api::{ObjectError, Order};
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
 use crate::net::message::Refusal;
@@ -363,7 +363,7 @@ pub(super) struct Versions {
 /// Where a scan continues with this version. A current one is the first of its key, and may get a higher order meanwhile: an append has a stamp.
 pub(super) fn position(row: Bytes, is_current: bool) -> Bytes {
     match is_current {
-        true => rows::version_of_object(&rows::object_at(&row), u64::MAX),
+        true => rows::version_of_object(&rows::object_at(&row), Order::MAX),
         false => row,
     }
 }
@@ -403,7 +403,7 @@ impl Versions {
             && let Some((row, record)) = self.current.next().await?
         {
             // If the record of the current version is damaged, the noncurrent ones are still returned.
-            let order = ManifestSummary::decode(&record).map_or(u64::MAX, |summary| summary.order);
+            let order = ManifestSummary::decode(&record).map_or(Order::MAX, |summary| summary.order());
             let row = rows::version_of_object(&row, order);
             *current = Some(Walked { row, record, is_current: true }).filter(|next| next.row >= self.start);
         }

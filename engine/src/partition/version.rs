@@ -19,8 +19,7 @@ use super::bucket::OpenBucket;
 use super::change::Change;
 use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
-    EventDetails, EventKind, MIGRATED_ORDERS, ObjectError, TAGGING, UNKNOWN_ORDER, VersionId, Versioning,
-    WriteCondition,
+    EventDetails, EventKind, ObjectError, Order, TAGGING, VersionId, Versioning, WriteCondition,
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View};
@@ -80,11 +79,11 @@ impl Key<'_> {
         rows::object(self.bucket, self.key.as_bytes())
     }
 
-    pub(super) fn noncurrent_row(&self, order: u64) -> Bytes {
+    pub(super) fn noncurrent_row(&self, order: Order) -> Bytes {
         rows::version(self.bucket, self.key.as_bytes(), order)
     }
 
-    pub(super) fn body_row(&self, order: u64) -> Bytes {
+    pub(super) fn body_row(&self, order: Order) -> Bytes {
         rows::inline_body(self.bucket, self.key.as_bytes(), order)
     }
 
@@ -105,12 +104,12 @@ impl Key<'_> {
     /// is a delete marker.
     pub(super) async fn newest_noncurrent(
         &self,
-        except: &BTreeSet<u64>,
+        except: &BTreeSet<Order>,
     ) -> Result<Option<Manifest>, Refusal> {
         let mut scan = self.scan_noncurrent();
         while let Some((_, record)) = next_row(self.core, self.group, &mut scan).await? {
             let version = decoded(Manifest::decode(&record))?;
-            if !except.contains(&version.order) {
+            if !except.contains(&version.order()) {
                 return Ok(Some(version));
             }
             self.core.env.yield_if_needed().await;
@@ -134,27 +133,29 @@ impl Key<'_> {
 
     /// The noncurrent versions, newest first.
     pub(super) fn scan_noncurrent(&self) -> ViewScan {
-        let start = Bound::Included(self.noncurrent_row(u64::MAX));
+        let start = Bound::Included(self.noncurrent_row(Order::MAX));
         let end = Bound::Excluded(rows::after_versions(self.bucket, self.key.as_bytes()));
         self.view.scan(start, end)
     }
 
     /// A version by its id. The version `null` is also found by the id of its write, which no later one has.
     pub(super) async fn version(&self, id: VersionId) -> Result<Option<FoundVersion>, Refusal> {
-        if let VersionId::Id { object, order: UNKNOWN_ORDER } = id {
+        if let VersionId::Id { object, .. } = id
+            && id.order() == Some(Order::UNKNOWN)
+        {
             let found = Box::pin(self.version_of_write(object)).await?;
-            return Ok(found.filter(|found| MIGRATED_ORDERS.contains(&found.manifest.order)));
+            return Ok(found.filter(|found| found.manifest.order().is_migrated()));
         }
         let is_it = |manifest: &Manifest| match id {
             VersionId::Null => manifest.is_null,
-            VersionId::Id { object, order } => (manifest.object, manifest.order) == (object, order),
+            VersionId::Id { object, order } => (manifest.object, manifest.order()) == (object, order.into()),
         };
         let current = self.current().await?;
         if let Some(manifest) = current.filter(is_it) {
             return Ok(Some(FoundVersion { manifest, is_current: true }));
         }
         let order = match id {
-            VersionId::Id { order, .. } => Some(order),
+            VersionId::Id { .. } => id.order(),
             VersionId::Null => self.read_order(&self.null_row()).await?,
         };
         let Some(order) = order else { return Ok(None) };
@@ -203,14 +204,14 @@ impl Key<'_> {
     }
 
     /// Whether the inline body of a version is there: that of the write `object`, with this order.
-    pub(super) async fn has_body(&self, object: ObjectId, order: u64) -> Result<bool, Refusal> {
+    pub(super) async fn has_body(&self, object: ObjectId, order: Order) -> Result<bool, Refusal> {
         let body = self.read(&self.body_row(order)).await?;
         Ok(body.is_some_and(|body| body.starts_with(object.as_bytes())))
     }
 
-    async fn read_order(&self, row: &Bytes) -> Result<Option<u64>, Refusal> {
+    async fn read_order(&self, row: &Bytes) -> Result<Option<Order>, Refusal> {
         let record = self.read(row).await?;
-        record.map(|record| decoded(decode_number("version order", &record))).transpose()
+        record.map(|record| decoded(decode_number("version order", &record).map(Order::from))).transpose()
     }
 
     /// An event about a version that exists.
@@ -244,7 +245,7 @@ impl Key<'_> {
             false if version.manifest.sharing.lending == Lending::OnlyLent => {
                 self.kept_row(version.manifest.object)
             }
-            false => self.noncurrent_row(version.manifest.order),
+            false => self.noncurrent_row(version.manifest.order()),
         };
         change.batch.put(row, version.manifest.encode());
     }
@@ -253,7 +254,7 @@ impl Key<'_> {
     /// for this version.
     pub(super) fn free_small_body(&self, change: &mut Change, version: &Manifest) {
         match version.body {
-            _ if version.is_to_be_packed() => change.batch.delete(self.body_row(version.order)),
+            _ if version.is_to_be_packed() => change.batch.delete(self.body_row(version.order())),
             Body::Packed(at) => {
                 change.release(at, version.object, self.bytes_in_pack(version));
             }
@@ -264,7 +265,7 @@ impl Key<'_> {
     /// Adds or removes the row of a body in chunks, after an append or a change of the erasure code: whether it is to be packed depends on
     /// the number and size of its parts.
     pub(super) fn update_small_body(&self, change: &mut Change, was_to_be_packed: bool, version: &Manifest) {
-        let row = self.body_row(version.order);
+        let row = self.body_row(version.order());
         match (was_to_be_packed, version.is_to_be_packed()) {
             (true, false) => change.batch.delete(row),
             (false, true) => change.batch.put(row, Bytes::copy_from_slice(version.object.as_bytes())),
@@ -311,7 +312,7 @@ impl Key<'_> {
         self.free_small_body(change, &version.manifest);
         version.manifest.body = Body::Inline;
         let row = [&version.manifest.object.as_bytes()[..], body].concat();
-        change.batch.put(self.body_row(version.manifest.order), row);
+        change.batch.put(self.body_row(version.manifest.order()), row);
         self.rewrite(change, &version);
     }
 

@@ -36,7 +36,7 @@ impl Core {
             let begin =
                 root_op::BeginSettings { name: name.clone(), id, change: SettingsChange::Sharing(begin) };
             let BegunSettings { number, settings } = self.ask_root(begin).await?;
-            let begun = settings.sharing.as_ref().and_then(|sharing| sharing.snapshot(number)).cloned();
+            let begun = settings.snapshots().get(number.into()).cloned();
             let start = partition_op::BeginCut { bucket: id, number, settings };
             let has_paused = self.all_return(start, BarrierStart::Paused).await;
             let has_held =

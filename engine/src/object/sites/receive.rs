@@ -6,7 +6,7 @@
 use super::SiteVersion;
 use crate::api::{
     BodySource, BucketInfo, ChecksumAlgorithm, CompressionRules, ETagDigest, LABELLED_CLASSES, ObjectError,
-    ObjectLock, RemovedVersion, STORAGE_CLASS, is_stamp_valid,
+    ObjectLock, RemovedVersion, STORAGE_CLASS,
 };
 use crate::body::encryption::DataKey;
 use crate::chunk::homes;
@@ -40,7 +40,7 @@ pub struct Receiver<'a> {
 impl Receiver<'_> {
     /// Removes a version, unless its lock was changed here meanwhile.
     pub async fn removal(self, removed: RemovedVersion) -> Result<(), ObjectError> {
-        if !is_stamp_valid(removed.order) {
+        if !removed.order().timestamp().is_valid() {
             return Err(ObjectError::Unsupported("no version has such an order".into()));
         }
         let op = site_op::MergeRemoval { key: self.key.to_owned(), from: self.from, removed };

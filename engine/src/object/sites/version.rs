@@ -2,7 +2,6 @@
 
 use crate::api::{
     ChecksumKind, ChecksumRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders, REPLICATION_TO,
-    is_stamp_valid,
 };
 use crate::records::manifest::{Body, FormerPart, Manifest, SealedKey, Sharing};
 use buckets_fields::{BadField, Fields, PutFields};
@@ -147,7 +146,7 @@ impl SiteVersion {
             && parts.iter().all(|(size, _)| (1..=PART_BYTES_MAX).contains(size))
             && parts.iter().map(|(size, _)| size).sum::<u64>() == manifest.size
             && (manifest.body == Body::Inline || manifest.body == Body::Deleted && manifest.size == 0)
-            && is_stamp_valid(manifest.order);
+            && manifest.order().timestamp().is_valid();
         // Without what must not come from elsewhere.
         let manifest = SiteVersion::of(&Some(manifest).filter(|_| is_valid)?).ok()?.manifest;
         Some(SiteVersion { manifest, parts })

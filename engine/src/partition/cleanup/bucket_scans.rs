@@ -6,7 +6,7 @@
 //! - A row `O` is removed only if no snapshot of the partition's settings sees it. No later one can.
 
 use super::old_loans;
-use crate::api::{BucketSettings, RemovedVersion};
+use crate::api::{BucketSettings, Epoch, RemovedVersion};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
@@ -150,16 +150,16 @@ async fn forget_unseen(
     settings: &BucketSettings,
     page: Vec<Row>,
 ) -> Result<(), Refusal> {
-    let sharing = settings.sharing.clone().unwrap_or_default();
+    let snapshots = settings.snapshots();
     let forgotten = stream::iter(page).map(async |(row, record)| {
         let (Some(bucket), Some((key, until))) = (rows::parse_bucket(&row), rows::parse_preserved(&row))
         else {
             return Ok(());
         };
-        let since = ManifestSummary::decode(&record).map_or(0, |summary| summary.epoch);
+        let since = ManifestSummary::decode(&record).map_or(Epoch::FIRST, |summary| summary.epoch());
         // A row of a later epoch was written with later settings than these.
-        let is_later = until > sharing.epoch && settings.sharing.is_some();
-        if is_later || sharing.sees(since, until) {
+        let is_later = until > snapshots.epoch && settings.sharing.is_some();
+        if is_later || snapshots.sees(since, until) {
             return Ok(());
         }
         let _latch = core.partitions.latches.lock(group, rows::object(bucket, &key)).await;
@@ -181,9 +181,10 @@ async fn forget_empty_sums(
     settings: &BucketSettings,
     batch: &mut WriteBatch,
 ) -> Result<(), Refusal> {
-    let has_snapshots = settings.sharing.as_ref().is_some_and(|sharing| !sharing.snapshots.is_empty());
-    let start = Bound::Included(rows::preserved_sums(bucket, 0));
-    let end = rows::preserved_sums(bucket, settings.epoch() + u64::from(!has_snapshots));
+    let snapshots = settings.snapshots();
+    let in_use = if snapshots.all.is_empty() { snapshots.epoch.next() } else { snapshots.epoch };
+    let start = Bound::Included(rows::preserved_sums(bucket, Epoch::FIRST));
+    let end = rows::preserved_sums(bucket, in_use);
     for (row, sums) in read_rows(core, lead, group, start, &end, usize::MAX).await? {
         if parse_sums(&sums).is_none_or(|[objects, ..]| objects == 0) {
             batch.delete(row);

@@ -73,9 +73,11 @@ pub(in crate::partition) async fn end_if_unused(
             answer.ok_or(Refusal::Unknown)?? == PartUse::Referenced
         }
         // Both rows were written in one batch.
-        None => read_row(core, &lead.view, group, &rows::preserved(bucket, key, id.0.as_u64_pair().1))
-            .await?
-            .is_some(),
+        None => {
+            read_row(core, &lead.view, group, &rows::preserved(bucket, key, Loan::epoch_of_snapshots(id)))
+                .await?
+                .is_some()
+        }
     };
     // Otherwise it has ended in the usual way meanwhile.
     if !is_used && read_row(core, &lead.view, group, &row).await?.is_some() {

@@ -22,8 +22,8 @@ use super::transition::Actor;
 use super::version::{FoundVersion, Key, current_objects};
 use super::{lock, lock_clock};
 use crate::api::{
-    BucketSettings, Deletion, DocumentId, Heard, ObjectError, REPLICATION_PENDING, REPLICATION_TO, TAGGING,
-    VersionId, Versioning,
+    BucketSettings, Deletion, DocumentId, Epoch, Heard, ObjectError, REPLICATION_PENDING, REPLICATION_TO,
+    TAGGING, VersionId, Versioning,
 };
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -346,7 +346,7 @@ impl KeyCheck<'_> {
             // It may have only some of its versions yet. The last one brings a new check.
             if open.settings.origin_with_keys().is_some()
                 && open.settings.versioning != Versioning::Off
-                && !self.key.is_covered(u64::MAX).await?
+                && !self.key.is_covered(Epoch::PRESENT).await?
             {
                 self.schedule_next(&mut change, next);
                 return self.commit(&mut change).await;

@@ -28,7 +28,8 @@ pub(in crate::partition) async fn begin(
     let _one_at_a_time = latch(core, group, rows::bucket_state(bucket)).await?;
     let lead = core.lead(group)?;
     let epoch = state_of(core, &lead.view, group, bucket).await?.settings.epoch();
-    let is_paused = core.partitions.cuts.begin((group, bucket), lead.term, [epoch, number], core.env.now());
+    let is_paused =
+        core.partitions.cuts.begin((group, bucket), lead.term, [epoch, number.into()], core.env.now());
     core.partitions.latches.writes_ended(group, bucket).await;
     record_settings(core, &lead, group, bucket, number, settings).await?;
     let is_consistent = is_paused && !may_pass_on_body(core, &lead, group, bucket).await?;
@@ -62,7 +63,7 @@ pub(in crate::partition) async fn end(
     number: u64,
 ) -> Result<BarrierEnd, Refusal> {
     let term = core.lead(group)?.term;
-    let has_waited = core.partitions.cuts.end((group, bucket), term, number);
+    let has_waited = core.partitions.cuts.end((group, bucket), term, number.into());
     // Another leader would have accepted writes.
     core.confirm_leader(group, term).await?;
     Ok(if has_waited { BarrierEnd::Held } else { BarrierEnd::Broken })
@@ -76,7 +77,7 @@ pub(in crate::partition) async fn sums(
     from: &ReadFrom,
 ) -> Result<Vec<EpochSums>, Refusal> {
     let view = core.read_view(group, from).await?;
-    let sharing = state_of(core, &view, group, bucket).await?.settings.sharing.unwrap_or_default();
+    let settings = state_of(core, &view, group, bucket).await?.settings;
     let Range { start, end } = RowKind::Sums.in_bucket(bucket);
     let mut scan = view.scan(Bound::Included(start), Bound::Excluded(end));
     let mut of_epochs: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
@@ -85,7 +86,7 @@ pub(in crate::partition) async fn sums(
         else {
             continue;
         };
-        let last = sharing.snapshots.iter().rfind(|snapshot| snapshot.epoch <= until);
+        let last = settings.snapshots().all.iter().rfind(|snapshot| snapshot.epoch() <= until);
         let sums = of_epochs.entry(last.map_or(0, |snapshot| snapshot.epoch)).or_default();
         *sums = (sums.0.wrapping_add(first), sums.1.wrapping_add(second));
         core.env.yield_if_needed().await;

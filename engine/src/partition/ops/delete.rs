@@ -1,6 +1,6 @@
 //! Deletes current objects and old versions, many in one batch.
 
-use crate::api::{Deleted, Deletion, ObjectError, Versioning, WriteCondition};
+use crate::api::{Deleted, Deletion, ObjectError, Order, Versioning, WriteCondition};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
@@ -18,9 +18,6 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
-
-/// Higher orders are those of bodies that are kept for loans.
-const ORDER_MAX: u64 = (1 << 63) - 1;
 
 pub(in crate::partition) async fn delete(
     core: &Rc<Core>,
@@ -129,8 +126,8 @@ async fn delete_current(
             change.removes_damage = true;
             change.batch.put(rows::deleted_damage(key.bucket, key.key.as_bytes()), Bytes::new());
             // Its order is not known.
-            let body = |order| Bound::Included(rows::inline_body(key.bucket, key.key.as_bytes(), order));
-            let mut bodies = key.view.scan(body(ORDER_MAX), body(0));
+            let body = |order| Bound::Included(key.body_row(order));
+            let mut bodies = key.view.scan(body(Order::LAST_OF_VERSIONS), body(Order::FIRST));
             while let Some((row, _)) = next_row(key.core, key.group, &mut bodies).await? {
                 change.batch.delete(row);
             }

@@ -5,7 +5,7 @@
 //!   which hides the layers below for good. So no operation but a read needs to know of forks.
 //! - The layers below never change, and the copy looks like what readers have seen there, also to conditions. So a copy-up shows to nobody.
 
-use crate::api::{Layer, ObjectError, ObjectLock, REPLICATION_TO};
+use crate::api::{Epoch, Layer, ObjectError, ObjectLock, REPLICATION_TO};
 use crate::core::Core;
 use crate::net::message::results::{Lookup, WithBody};
 use crate::net::message::{Refusal, partition_op};
@@ -63,7 +63,7 @@ pub(super) async fn copy_up(
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let own = Key { core, group, view: &lead.view, bucket, key };
-    if own.is_covered(u64::MAX).await? {
+    if own.is_covered(Epoch::PRESENT).await? {
         return Ok(());
     }
     let mut copy = Ok(None);
@@ -93,11 +93,11 @@ pub(super) async fn copy_up(
 
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
-    if own.is_covered(u64::MAX).await? {
+    if own.is_covered(Epoch::PRESENT).await? {
         return Ok(());
     }
     let mut change = Change::default();
-    change.batch.put(rows::covered(bucket, key.as_bytes()), encode_number(open.settings.epoch()));
+    change.batch.put(rows::covered(bucket, key.as_bytes()), encode_number(open.settings.epoch().get()));
     // A layer that was given up with its partition no longer covers the key, which the fork may have written meanwhile.
     let has_own = own.current().await?.is_some() || own.newest_noncurrent(&BTreeSet::new()).await?.is_some();
     if let Some(manifest) = copy.filter(|_| !has_own) {

@@ -1,6 +1,6 @@
 //! Reads an object: its manifest, and its body if that is inline or in a pack.
 
-use crate::api::{BucketSettings, ObjectError, VersionId, Versioning};
+use crate::api::{BucketSettings, Epoch, ObjectError, VersionId, Versioning};
 use crate::core::{Core, View};
 use crate::net::message::results::Lookup;
 use crate::net::message::{LowerLayer, ReadFrom, Refusal, SmallBody};
@@ -114,7 +114,7 @@ pub(in crate::partition) async fn get_at(
     core: &Rc<Core>,
     group: GroupId,
     (bucket, key): (BucketId, &str),
-    epoch: u64,
+    epoch: Epoch,
     with_body: bool,
     from: &ReadFrom,
 ) -> Result<Lookup, Refusal> {
@@ -158,10 +158,10 @@ pub(super) async fn check_snapshot(
     group: GroupId,
     view: &View,
     bucket: BucketId,
-    epoch: u64,
+    epoch: Epoch,
 ) -> Result<BucketSettings, Refusal> {
     let settings = bucket_exists(core, group, view, bucket).await?;
-    match settings.sharing.as_ref().and_then(|sharing| sharing.snapshot(epoch)) {
+    match settings.snapshots().get(epoch) {
         Some(_) => Ok(settings),
         None => Err(ObjectError::NoSuchSnapshot.into()),
     }
@@ -182,7 +182,7 @@ async fn inline_body(
     if cached.is_some() {
         return Ok(cached);
     }
-    let row = rows::inline_body(bucket, key.as_bytes(), manifest.order);
+    let row = rows::inline_body(bucket, key.as_bytes(), manifest.order());
     let body = Box::pin(read_row(core, view, group, &row)).await?;
     // The two rows are read separately, so the body must be checked to belong to this version.
     let body = body.filter(|body| body.starts_with(manifest.object.as_bytes()));
@@ -234,7 +234,7 @@ async fn named_version(key: Key<'_>, version: VersionId) -> Result<Lookup, Refus
         }
         let layer = lower_layer(&bucket_exists(key.core, key.group, key.view, key.bucket).await?);
         let layer = layer.ok_or(ObjectError::NoSuchVersion)?;
-        if !key.is_covered(u64::MAX).await? {
+        if !key.is_covered(Epoch::PRESENT).await? {
             return Ok(Lookup::Below(Some(layer)));
         }
         // It may have been inherited since the first read.
@@ -258,7 +258,7 @@ fn lower_layer(settings: &BucketSettings) -> Option<LowerLayer> {
 async fn absent(key: Key<'_>) -> Result<Option<Lookup>, Refusal> {
     let settings = bucket_exists(key.core, key.group, key.view, key.bucket).await?;
     let layer = lower_layer(&settings);
-    let is_covered = layer.is_some() && key.is_covered(u64::MAX).await?;
+    let is_covered = layer.is_some() && key.is_covered(Epoch::PRESENT).await?;
     // It may have been inherited since the first read.
     if (is_covered || layer.is_none() && settings.origin().is_some()) && key.current().await?.is_some() {
         return Ok(None);

@@ -4,8 +4,8 @@
 //! the cost depends on the number of entries, not on the number of keys below a common prefix.
 
 use crate::api::{
-    self, ACL, ListEntry, ListRequest, ListedVersion, ObjectHeaders, ObjectSummary, STORAGE_CLASS,
-    UNKNOWN_ORDER, VersionId,
+    self, ACL, ListEntry, ListRequest, ListedVersion, ObjectHeaders, ObjectSummary, Order, STORAGE_CLASS,
+    VersionId,
 };
 use crate::core::{Core, View};
 use crate::net::message::results::Listed;
@@ -283,20 +283,20 @@ async fn first_version(
     }
     let key = Key { core, group, view, bucket, key: after };
     let order = match version {
-        Some(id @ VersionId::Id { order: UNKNOWN_ORDER, .. }) => {
-            Some(key.version(id).await?.map_or(UNKNOWN_ORDER, |found| found.manifest.order))
+        Some(id) if id.order() == Some(Order::UNKNOWN) => {
+            Some(key.version(id).await?.map_or(Order::UNKNOWN, |found| found.manifest.order()))
         }
-        Some(VersionId::Id { order, .. }) => Some(order),
-        Some(VersionId::Null) => key.version(VersionId::Null).await?.map(|null| null.manifest.order),
+        Some(id @ VersionId::Id { .. }) => id.order(),
+        Some(VersionId::Null) => key.version(VersionId::Null).await?.map(|null| null.manifest.order()),
         None => None,
     };
-    let Some(next) = order.and_then(|order| order.checked_sub(1)) else {
+    let Some(next) = order.and_then(Order::previous) else {
         return Ok(Some(rows::after_versions(bucket, after.as_bytes())));
     };
     // The previous entry may be the newest version now.
     let newest = match key.current().await? {
-        Some(current) => Some(current.order),
-        None => key.newest_noncurrent(&BTreeSet::new()).await?.map(|newest| newest.order),
+        Some(current) => Some(current.order()),
+        None => key.newest_noncurrent(&BTreeSet::new()).await?.map(|newest| newest.order()),
     };
     if newest.is_some_and(|newest| newest > next) {
         *passed = Some(after.to_owned());

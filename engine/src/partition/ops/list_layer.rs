@@ -4,7 +4,7 @@
 
 use super::get::check_snapshot;
 use super::list::{entry, start_of, summary};
-use crate::api::{ListEntry, ListRequest, ListedVersion, ObjectError, rolled_up};
+use crate::api::{Epoch, ListEntry, ListRequest, ListedVersion, ObjectError, rolled_up};
 use crate::core::Core;
 use crate::net::message::results::Listed;
 use crate::net::message::{LayerRows, ReadFrom, Refusal};
@@ -34,8 +34,8 @@ pub(in crate::partition) async fn run(
         Some(Bound::Unbounded) | None => return Ok(Listed { entries: Vec::new(), more: false }),
     };
     let (kinds, epoch): (&[RowKind], _) = match shown {
-        LayerRows::Snapshot(epoch) => (&[RowKind::Object, RowKind::Preserved], epoch),
-        LayerRows::Covered(epoch) => (&[RowKind::Whiteout], epoch),
+        LayerRows::Snapshot(epoch) => (&[RowKind::Object, RowKind::Preserved], Epoch::from(epoch)),
+        LayerRows::Covered(epoch) => (&[RowKind::Whiteout], Epoch::from(epoch)),
     };
     // They see the same snapshot, because nothing is awaited in between.
     let open = |kind: &RowKind| {
@@ -59,10 +59,10 @@ pub(in crate::partition) async fn run(
             break false;
         };
         let since = match kind {
-            RowKind::Whiteout => decoded(decode_number("covered key", &record))?,
-            _ => decoded(ManifestSummary::decode(&record))?.epoch,
+            RowKind::Whiteout => Epoch::from(decoded(decode_number("covered key", &record))?),
+            _ => decoded(ManifestSummary::decode(&record))?.epoch(),
         };
-        let Some(key) = String::from_utf8(key).ok().filter(|_| since < epoch && epoch <= until) else {
+        let Some(key) = String::from_utf8(key).ok().filter(|_| epoch.sees(since, until)) else {
             continue;
         };
         if entries.len() == request.max_keys || header_bytes > header_bytes_max {
@@ -93,7 +93,7 @@ pub(in crate::partition) async fn run(
         header_bytes += listed.header_bytes();
         entries.push(listed);
     };
-    if let LayerRows::Snapshot(epoch) = shown {
+    if let LayerRows::Snapshot(_) = shown {
         check_snapshot(core, group, &view, bucket, epoch).await?;
     } else {
         // From the end of a migration on, these rows are removed.
@@ -128,7 +128,7 @@ struct Rows {
 struct Row {
     key: Vec<u8>,
     /// The last epoch in which it was valid.
-    until: u64,
+    until: Epoch,
     record: Bytes,
 }
 
@@ -143,7 +143,7 @@ impl Rows {
         {
             let parsed = match self.kind {
                 RowKind::Preserved => rows::parse_preserved(&row),
-                _ => rows::parse_object(&row).map(|key| (key.to_vec(), u64::MAX)),
+                _ => rows::parse_object(&row).map(|key| (key.to_vec(), Epoch::PRESENT)),
             };
             self.next = parsed.map(|(key, until)| Row { key, until, record });
         }

@@ -104,7 +104,7 @@ pub(in crate::partition) async fn put(
     moves::check_new_parts(core, &lead, group, new.manifest.parts()).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
     check_not_versioned(&open.settings)?;
-    if open.settings.epoch() > 0 && matches!(new.manifest.body, Body::Renamed(_)) {
+    if open.settings.epoch().is_after_a_snapshot() && matches!(new.manifest.body, Body::Renamed(_)) {
         let why = "a snapshot of the bucket was taken in the meantime; retry the rename";
         return Err(ObjectError::Unavailable(why.into()).into());
     }

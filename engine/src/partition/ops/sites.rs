@@ -29,11 +29,11 @@ pub(in crate::partition) async fn serve(
     answer! { match op: SiteOp in site_op {
         ListEntries { key, of_removals, from: first } => {
             let view = core.read_view(group, from).await?;
-            read::list_entries(Key { core, group, view: &view, bucket, key: &key }, of_removals, first).await
+            read::list_entries(Key { core, group, view: &view, bucket, key: &key }, of_removals, first.into()).await
         },
         GetEntry { key, place } => {
             let view = core.read_view(group, from).await?;
-            read::entry(Key { core, group, view: &view, bucket, key: &key }, place).await
+            read::entry(Key { core, group, view: &view, bucket, key: &key }, place.into()).await
         },
         DigestKeys { after, until, max } => {
             let view = core.read_view(group, from).await?;

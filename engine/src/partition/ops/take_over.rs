@@ -8,8 +8,8 @@
 //! - No version gets an id under which a body is kept from an earlier migration. Its copies must not depend on the former server again.
 
 use crate::api::{
-    BucketSettings, DefaultEncryption, ETag, ETagKind, Encryption, LABELLED_CLASSES, MIGRATED_ORDERS,
-    ObjectError, RemoteListing, RemoteObject, RemoteRequest, RemoteVersion, STORAGE_CLASS, Versioning,
+    BucketSettings, DefaultEncryption, ETag, ETagKind, Encryption, Epoch, LABELLED_CLASSES, ObjectError,
+    Order, RemoteListing, RemoteObject, RemoteRequest, RemoteVersion, STORAGE_CLASS, Versioning,
 };
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -61,7 +61,7 @@ pub(in crate::partition) async fn take_over(
     let settings = state_of(core, &lead.view, group, bucket).await?.settings;
     let Some(origin) = settings.origin_with_keys() else { return Ok(KeyVersions::MayExist) };
     let _one_at_a_time = latch(core, group, rows::covered(bucket, key.as_bytes())).await?;
-    if own.is_covered(u64::MAX).await? {
+    if own.is_covered(Epoch::PRESENT).await? {
         return Ok(KeyVersions::MayExist);
     }
     let remote = core.remote(origin.remote).await?;
@@ -87,7 +87,7 @@ pub(in crate::partition) async fn take_over(
         if is_last && !has_any && !is_written {
             // A client may have written or deleted it meanwhile, and that was mirrored.
             core.confirm_leader(group, lead.term).await?;
-            let is_covered = own.is_covered(u64::MAX).await?;
+            let is_covered = own.is_covered(Epoch::PRESENT).await?;
             return Ok(if is_covered { KeyVersions::MayExist } else { KeyVersions::Absent });
         }
         if !add(own, &lead, &remote, versions, is_last).await? || is_last {
@@ -242,15 +242,16 @@ async fn add(
     let Key { core, group, bucket, key, .. } = own;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, lead, group, bucket).await?;
-    if open.settings.origin_with_keys().is_none() || own.is_covered(u64::MAX).await? {
+    if open.settings.origin_with_keys().is_none() || own.is_covered(Epoch::PRESENT).await? {
         return Ok(false);
     }
     let (mut change, newest) = (Change::default(), own.newest_noncurrent(&BTreeSet::new()).await?);
     // A client may have written it just before the migration began.
-    let has_own = own.current().await?.is_some()
-        || newest.as_ref().is_some_and(|newest| !MIGRATED_ORDERS.contains(&newest.order));
-    let first = if open.settings.versioning == Versioning::Off { 0 } else { MIGRATED_ORDERS.start };
-    let mut order = newest.map_or(first, |newest| newest.order + 1);
+    let has_own =
+        own.current().await?.is_some() || newest.as_ref().is_some_and(|newest| !newest.order().is_migrated());
+    let first =
+        if open.settings.versioning == Versioning::Off { Order::FIRST } else { Order::FIRST_MIGRATED };
+    let mut order = newest.map_or(first, |newest| newest.order().next());
     let mut added = Vec::with_capacity(versions.len());
     let mut has_newest = false;
     for Migrated { ids: [usual, of_migration], mut manifest, inline, remote: record } in
@@ -283,8 +284,8 @@ async fn add(
         if manifest.lock.retention.is_some() {
             lock_clock::put_clock(&mut change.batch, core, lead, group).await?;
         }
-        manifest.order = order;
-        order += 1;
+        manifest.set_order(order);
+        order = order.next();
         added.push(NewVersion { manifest, inline });
         has_newest = is_last;
     }

@@ -20,7 +20,7 @@ mod readable;
 mod references_both_ways;
 
 use super::replicas;
-use crate::api::{ObjectError, Usage};
+use crate::api::{ObjectError, Order, Usage};
 use crate::chunk::{FoundChunks, Shortage, find_chunks};
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -176,7 +176,7 @@ impl Verify<'_> {
             let owner = ChunkOwner { bucket, key, version: manifest.object, upload: None };
             match &manifest.body {
                 Body::Packed(PackedAt { pack, .. }) => packed.push((*pack, owner.clone())),
-                Body::Inline if manifest.size > 0 => inline.push((manifest.order, owner.clone())),
+                Body::Inline if manifest.size > 0 => inline.push((manifest.order(), owner.clone())),
                 Body::Inline | Body::Chunked(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => {}
             }
             parts.extend(manifest.own_parts().map(|part| (owner.clone(), part.clone())));
@@ -240,7 +240,7 @@ impl Verify<'_> {
     }
 
     /// Verifies that the bodies of these versions are stored beside their records. Each comes with its order.
-    async fn bodies_of(&mut self, inline: Vec<(u64, ChunkOwner)>) -> Result<(), Refusal> {
+    async fn bodies_of(&mut self, inline: Vec<(Order, ChunkOwner)>) -> Result<(), Refusal> {
         let (core, group) = (self.core, self.group);
         for (order, owner) in inline {
             let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
@@ -251,7 +251,7 @@ impl Verify<'_> {
             // It may have been removed meanwhile, or its body has moved to a pack.
             if let Some(version) = key.version_of_write(owner.version).await?
                 && matches!(version.manifest.body, Body::Inline)
-                && !key.has_body(owner.version, version.manifest.order).await?
+                && !key.has_body(owner.version, version.manifest.order()).await?
             {
                 let what = Found::OfVersion(Box::new(version), 0).describe(&owner);
                 self.page.bad_parts.push(BadPart {

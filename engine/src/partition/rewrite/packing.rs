@@ -244,7 +244,7 @@ impl<'a> Packer<'a> {
                 let PackEntry { bucket, ref key, version, .. } = entry;
                 let versions = Key { core, group, view: &view, bucket, key };
                 let has_row =
-                    |found: &Manifest| rows::inline_body(bucket, key.as_bytes(), found.order) == row;
+                    |found: &Manifest| rows::inline_body(bucket, key.as_bytes(), found.order()) == row;
                 let found = match versions.version_with_body(version, has_row).await {
                     // The others do not wait for it.
                     Err(refusal) if is_damage(&refusal) => continue,

@@ -83,10 +83,10 @@ fn index_version(batch: &mut WriteBatch, row: &[u8], before: Option<&[u8]>, afte
     let key = rows::parse_version(row).map(|(key, _)| key).unwrap_or_default();
     let decode = |record| ManifestSummary::decode(record).ok();
     if let Some(old) = before.and_then(decode) {
-        rows::orders_of(bucket, &key, old.object, old.order).for_each(|row| batch.delete(row));
+        rows::orders_of(bucket, &key, old.object, old.order()).for_each(|row| batch.delete(row));
     }
     if let Some(new) = after.and_then(decode) {
-        for row in rows::orders_of(bucket, &key, new.object, new.order) {
+        for row in rows::orders_of(bucket, &key, new.object, new.order()) {
             batch.put(row, encode_number(new.order));
         }
     }

@@ -5,6 +5,7 @@
 //! - A version has the row of a small body exactly if [`Manifest::is_to_be_packed`]. That row is named after its order.
 
 use super::{Cause, Transition};
+use crate::api::Order;
 use crate::net::message::Refusal;
 use crate::partition::change::{Change, row_bytes};
 use crate::partition::version::Key;
@@ -49,7 +50,7 @@ pub(super) async fn derive(
                 let inline = step.inline.take();
                 change.inline_bytes += inline.as_ref().map_or(0, |body| body.len() + row_bytes(key.key));
                 let id = || Bytes::copy_from_slice(new.manifest.object.as_bytes());
-                change.batch.put(key.body_row(new.manifest.order), inline.unwrap_or_else(id));
+                change.batch.put(key.body_row(new.manifest.order()), inline.unwrap_or_else(id));
             }
             (None, _) => {}
         }
@@ -58,8 +59,8 @@ pub(super) async fn derive(
 }
 
 /// The order that names the row of a small body, if the version has one.
-fn small_body_of(version: &Manifest) -> Option<u64> {
-    version.is_to_be_packed().then_some(version.order)
+fn small_body_of(version: &Manifest) -> Option<Order> {
+    version.is_to_be_packed().then_some(version.order())
 }
 
 /// Ends the rename of a removed object. Returns true if the new key may refer to its body, which is then kept for that key.

@@ -1,7 +1,7 @@
 //! Decides which versions a key has after a write, a deletion or a removal. This is the versioning of S3, and knows no other feature.
 
 use super::{Actor, Cause, Step, Transition};
-use crate::api::{Deleted, Deletion, MIGRATED_ORDERS, ObjectError, VersionId, Versioning};
+use crate::api::{Deleted, Deletion, ObjectError, Order, VersionId, Versioning};
 use crate::core::groups::Lead;
 use crate::health::wrong_clocks::AGREE_MS;
 use crate::net::message::Refusal;
@@ -66,20 +66,18 @@ impl Transition {
 /// Where a new version goes among the others.
 #[derive(Default)]
 struct Position {
-    order: u64,
+    order: Order,
     /// The modification time of the version before it.
     previous_unix_ms: u64,
 }
 
 impl Position {
     fn after(newest: &Manifest) -> Position {
-        let is_migrated = MIGRATED_ORDERS.contains(&newest.order);
-        let order = if is_migrated { MIGRATED_ORDERS.end } else { newest.order + 1 };
-        Position { order, previous_unix_ms: newest.modified_unix_ms }
+        Position { order: newest.order().next_written(), previous_unix_ms: newest.modified_unix_ms }
     }
 
     fn instead_of(replaced: &Manifest) -> Position {
-        Position { order: replaced.order, previous_unix_ms: replaced.modified_unix_ms }
+        Position { order: replaced.order(), previous_unix_ms: replaced.modified_unix_ms }
     }
 }
 
@@ -105,7 +103,7 @@ impl Key<'_> {
             current => self.keep_older(versioning, current, &mut steps).await?,
         };
         let manifest = &mut new.manifest;
-        manifest.order = position.order;
+        manifest.set_order(position.order);
         manifest.is_null = versioning != Versioning::Enabled;
         manifest.modified_unix_ms = not_before(position.previous_unix_ms, manifest.modified_unix_ms);
         // A renamed object keeps its time.
@@ -174,14 +172,14 @@ impl Key<'_> {
         let replaces_current = replaced.as_ref().is_some_and(|replaced| replaced.is_current);
         let current = current.filter(|_| !replaces_current);
         let newest = match &current {
-            Some(current) => Some(current.order),
+            Some(current) => Some(current.order()),
             None if open.settings.versioning == Versioning::Off => None,
             None => {
-                let gone = replaced.iter().map(|replaced| replaced.manifest.order).collect();
-                self.newest_noncurrent(&gone).await?.map(|newest| newest.order)
+                let gone = replaced.iter().map(|replaced| replaced.manifest.order()).collect();
+                self.newest_noncurrent(&gone).await?.map(|newest| newest.order())
             }
         };
-        let is_newest = Some(new.manifest.order) > newest;
+        let is_newest = Some(new.manifest.order()) > newest;
         if replaces_current && !is_newest {
             return Err(ObjectError::Internal("the versions of a key are not in their order".into()).into());
         }
@@ -218,7 +216,7 @@ impl Key<'_> {
             if !results.is_empty() && change.bytes() >= self.core.limits.proposal_bytes {
                 break;
             }
-            let found = self.version(*id).await?.filter(|found| !gone.contains(&found.manifest.order));
+            let found = self.version(*id).await?.filter(|found| !gone.contains(&found.manifest.order()));
             match self.check_removal(lead, found.as_ref(), deletion).await {
                 Ok(()) => {}
                 Err(Refusal::Object(error)) => {
@@ -230,7 +228,7 @@ impl Key<'_> {
             let is_marker = found.as_ref().is_some_and(|found| found.manifest.is_delete_marker());
             results.push(Ok(Deleted { marker: is_marker.then_some(*id) }));
             if let Some(found) = found {
-                gone.insert(found.manifest.order);
+                gone.insert(found.manifest.order());
                 is_current_gone |= found.is_current;
                 steps.push(Step::remove(found));
             }

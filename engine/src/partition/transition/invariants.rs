@@ -32,17 +32,21 @@ fn check_versions(transition: &Transition, settings: &BucketSettings) -> Result<
         before().filter(|version| version.is_current).count() <= 1,
     )?;
     for (at, version) in after().enumerate() {
-        let Manifest { order, is_null, .. } = version.manifest;
+        let order = version.manifest.order();
         for other in after().skip(at + 1) {
             require("a key has one current version at most", !(version.is_current && other.is_current))?;
-            require("the versions of a key have different orders", order != other.manifest.order)?;
+            require("the versions of a key have different orders", order != other.manifest.order())?;
             // The former server of a migration decides what it has.
-            let are_null = is_null && other.manifest.is_null && transition.cause != Cause::Migration;
+            let are_null =
+                version.manifest.is_null && other.manifest.is_null && transition.cause != Cause::Migration;
             require("a key has one version `null` at most", !are_null)?;
         }
         if version.is_current {
             require("a delete marker is never current", !version.manifest.is_delete_marker())?;
-            require("the current version is the newest", after().all(|other| other.manifest.order <= order))?;
+            require(
+                "the current version is the newest",
+                after().all(|other| other.manifest.order() <= order),
+            )?;
         } else {
             let is_kept = settings.versioning != Versioning::Off
                 || transition.cause == Cause::Migration
@@ -65,7 +69,7 @@ fn check_new(
     require("the parts of a version add up to its size", has_all_bytes(version))?;
     require("only a lender has its body in a remote store", !matches!(version.body, Body::Remote(_)))?;
     require("a new version is not being renamed", !version.is_being_renamed)?;
-    require("a new version belongs to the present epoch", version.sharing.epoch == settings.epoch())?;
+    require("a new version belongs to the present epoch", version.epoch() == settings.epoch())?;
     // A version that returns from another site gets the loans of its former body.
     let may_be_lent = matches!(cause, Cause::Merge(_)) && version.sharing.lending == Lending::Lent;
     require("a new version has no loans", version.sharing.lending == Lending::None || may_be_lent)?;
@@ -85,12 +89,12 @@ fn check_changed(before: &FoundVersion, after: &FoundVersion, cause: Cause) -> R
     require("a version keeps its loans", keeps_loans)?;
     if cause == Cause::Append {
         let only_adds = before.object == after.object && after.parts().len() == before.parts().len() + 1;
-        require("an append adds one part to an object", only_adds && after.order >= before.order)?;
+        require("an append adds one part to an object", only_adds && after.order() >= before.order())?;
         let invariant = "the parts of a version add up to its size";
         // A stored violation is reported after all that would be introduced.
         return require(invariant, has_all_bytes(after) || !has_all_bytes(before));
     }
-    require("a version keeps its order", before.order == after.order)?;
+    require("a version keeps its order", before.order() == after.order())?;
     // The rules of two sites may have written the same delete marker with different ids.
     let are_markers = before.is_delete_marker() && after.is_delete_marker();
     let content = |version: &Manifest| (version.object, version.size, version.etag, version.modified_unix_ms);
@@ -121,7 +125,7 @@ fn check_stored(version: &Manifest, settings: &BucketSettings) -> Result<(), Vio
         "a body that is only kept for loans is no version",
         version.sharing.lending != Lending::OnlyLent,
     )?;
-    expect_stored("no version belongs to a future epoch", version.sharing.epoch <= settings.epoch())
+    expect_stored("no version belongs to a future epoch", version.epoch() <= settings.epoch())
 }
 
 fn has_all_bytes(version: &Manifest) -> bool {

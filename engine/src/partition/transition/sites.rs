@@ -8,8 +8,7 @@
 
 use super::{Actor, Attribute, Cause, Step, Transition};
 use crate::api::{
-    BucketSettings, BucketSites, NULL_REMOVAL, RemovedVersion, RetentionMode, SiteChangeKind, Versioning,
-    stamp,
+    BucketSettings, BucketSites, Order, RemovedVersion, RetentionMode, SiteChangeKind, Timestamp, Versioning,
 };
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
@@ -58,14 +57,14 @@ pub(super) async fn derive(
             for step in &mut transition.steps {
                 let Step { before: Some(before), after: Some(after), .. } = step else { continue };
                 stamp_attribute(key, sites, &before.manifest, &mut after.manifest, attribute);
-                tell(change, SiteChangeKind::Changed(after.manifest.order));
+                tell(change, SiteChangeKind::Changed(after.manifest.order().get()));
             }
         }
         Cause::Merge(_) => {
             for step in &transition.steps {
                 let Step { before: Some(before), after: Some(after), .. } = step else { continue };
                 if before.manifest.sharing.stamps() != after.manifest.sharing.stamps() {
-                    tell(change, SiteChangeKind::Changed(after.manifest.order));
+                    tell(change, SiteChangeKind::Changed(after.manifest.order().get()));
                 }
             }
         }
@@ -84,25 +83,27 @@ async fn stamp_newest(
 ) -> Result<SiteChangeKind, Refusal> {
     let is_by_rule = transition.cause == Cause::Delete(Actor::Rule);
     let current = transition.current_before();
-    let last = last_order(key, settings.versioning, current).await?;
-    let order = match (is_by_rule, settings.versioning) {
+    let last = last_order(key, settings.versioning, current).await?.timestamp();
+    let timestamp = match (is_by_rule, settings.versioning) {
         // The next one is left to the rules of other sites, even if the clock here is behind.
-        (false, _) => stamp(key.core.wall_unix_ms(), stamp(0, last, 0), sites.own),
-        (true, Versioning::Enabled) => stamp(0, last, 0),
+        (false, _) => last.next(0, 0).next(key.core.wall_unix_ms(), sites.own),
+        (true, Versioning::Enabled) => last.next(0, 0),
         // Another order: the setting may differ between sites.
-        (true, _) => stamp(0, last, u8::MAX),
+        (true, _) => last.next(0, u8::MAX),
     };
+    let order = Order::from(timestamp);
     let marker_id = current.filter(|_| is_by_rule).map(|expired| marker_of_rule(key, expired, order));
     let Some(written) = transition.steps.last_mut().and_then(|step| step.after.as_mut()) else {
         // Also without an object: another site may have written one earlier.
         let unix_ms = key.core.wall_unix_ms();
-        let removal = RemovedVersion { order, is_null: true, unix_ms, ..RemovedVersion::default() };
+        let removal =
+            RemovedVersion { order: order.get(), is_null: true, unix_ms, ..RemovedVersion::default() };
         key.put_removal(change, &removal);
         return Ok(SiteChangeKind::Removed(removal));
     };
-    written.manifest.order = order;
+    written.manifest.set_order(order);
     written.manifest.object = marker_id.unwrap_or(written.manifest.object);
-    Ok(SiteChangeKind::Written { order, bytes: written.manifest.size })
+    Ok(SiteChangeKind::Written { order: order.get(), bytes: written.manifest.size })
 }
 
 /// The highest order among the versions and removals of a key.
@@ -110,17 +111,17 @@ async fn last_order(
     key: &Key<'_>,
     versioning: Versioning,
     current: Option<&Manifest>,
-) -> Result<u64, Refusal> {
+) -> Result<Order, Refusal> {
     let mut last = match current {
-        Some(current) => current.order,
-        None if versioning == Versioning::Off => 0,
-        None => key.newest_noncurrent(&BTreeSet::new()).await?.map_or(0, |newest| newest.order),
+        Some(current) => current.order(),
+        None if versioning == Versioning::Off => Order::FIRST,
+        None => key.newest_noncurrent(&BTreeSet::new()).await?.map_or(Order::FIRST, |newest| newest.order()),
     };
     // The removal of the version `null` comes first, then the newest of the others.
-    let mut removals = key.scan_removals(NULL_REMOVAL);
+    let mut removals = key.scan_removals(Order::NULL_REMOVAL);
     while let Some((_, record)) = next_row(key.core, key.group, &mut removals).await? {
         let removed = decoded(RemovedVersion::decode(&record))?;
-        last = last.max(removed.order);
+        last = last.max(removed.order());
         if !removed.is_null {
             break;
         }
@@ -129,8 +130,9 @@ async fn last_order(
 }
 
 /// The id of the delete marker with which every site expires a version.
-fn marker_of_rule(key: &Key<'_>, expired: &Manifest, order: u64) -> ObjectId {
-    let name = [&order.to_le_bytes(), &expired.modified_unix_ms.to_le_bytes(), key.key.as_bytes()].concat();
+fn marker_of_rule(key: &Key<'_>, expired: &Manifest, order: Order) -> ObjectId {
+    let name =
+        [&order.get().to_le_bytes(), &expired.modified_unix_ms.to_le_bytes(), key.key.as_bytes()].concat();
     ObjectId(uuid::Uuid::new_v5(&uuid::Uuid::from_bytes(expired.etag.digest), &name))
 }
 
@@ -143,7 +145,7 @@ async fn note_removal(
     let Manifest { order, is_null, .. } = *version;
     let lock = version.sharing.stamps().lock;
     let removal = RemovedVersion { order, is_null, lock, unix_ms: key.core.wall_unix_ms() };
-    let removal = key.removal(removal.place()).await?.map_or(removal, |known| removal.with(known));
+    let removal = key.removal(removal.row_order()).await?.map_or(removal, |known| removal.with(known));
     key.put_removal(change, &removal);
     Ok(removal)
 }
@@ -171,5 +173,5 @@ fn stamp_attribute(
             &mut stamps.lock.retention.1
         }
     };
-    *last = stamp(key.core.wall_unix_ms(), *last, sites.own);
+    *last = Timestamp::from(*last).next(key.core.wall_unix_ms(), sites.own).get();
 }

@@ -6,7 +6,7 @@
 //! - The epochs in which the preserved rows of a key and its current version were current do not overlap. So a snapshot sees one of them at most.
 
 use super::Transition;
-use crate::api::BucketSettings;
+use crate::api::{BucketSettings, Epoch};
 use crate::partition::change::Change;
 use crate::partition::version::Key;
 use crate::records::manifest::{Body, FormerPart, Lending, Loan, Manifest};
@@ -30,10 +30,10 @@ pub(super) fn derive(
                 };
                 preserve(key, change, &before.manifest, next, epoch);
             }
-            (None, Some(new)) => new.manifest.sharing.epoch = epoch,
+            (None, Some(new)) => new.manifest.set_epoch(epoch),
             // No snapshot that exists has seen it as the current version.
             (Some(before), Some(after)) if !before.is_current && after.is_current => {
-                after.manifest.sharing.epoch = epoch
+                after.manifest.set_epoch(epoch)
             }
             _ => {}
         }
@@ -42,13 +42,13 @@ pub(super) fn derive(
 }
 
 fn is_seen(settings: &BucketSettings, current: &Manifest) -> bool {
-    let Some(sharing) = settings.sharing.as_deref() else { return false };
+    let snapshots = settings.snapshots();
     // A delete marker stands for a damaged record here.
-    !current.is_delete_marker() && sharing.sees(current.sharing.epoch, sharing.epoch)
+    !current.is_delete_marker() && snapshots.sees(current.epoch(), snapshots.epoch)
 }
 
 /// Keeps `current` for the snapshots before this epoch. `next` has its body from now on.
-fn preserve(key: &Key<'_>, change: &mut Change, current: &Manifest, next: &mut Manifest, epoch: u64) {
+fn preserve(key: &Key<'_>, change: &mut Change, current: &Manifest, next: &mut Manifest, epoch: Epoch) {
     let name = key.key.as_bytes();
     let mut seen = Manifest {
         is_being_renamed: false,
@@ -60,7 +60,7 @@ fn preserve(key: &Key<'_>, change: &mut Change, current: &Manifest, next: &mut M
     seen.sharing.lending = Lending::None;
     change.batch.put(rows::preserved(key.bucket, name, epoch), seen.encode());
     change.add_sums(rows::preserved_sums(key.bucket, epoch), [1, current.size as i64]);
-    next.sharing.epoch = epoch;
+    next.set_epoch(epoch);
     if current.size > 0 {
         let loan = Loan { range: 0..current.size, borrower: None };
         change

@@ -18,7 +18,7 @@ pub(super) fn derive(key: &Key<'_>, change: &mut Change, transition: &Transition
         let Some(before) = &step.before else { continue };
         count(key, change, before, -1);
         if !before.is_current && !step.after.as_ref().is_some_and(|after| has_same_rows(before, after)) {
-            change.batch.delete(key.noncurrent_row(before.manifest.order));
+            change.batch.delete(key.noncurrent_row(before.manifest.order()));
             lookup_rows(key, &before.manifest).for_each(|row| change.batch.delete(row));
         }
     }
@@ -27,7 +27,7 @@ pub(super) fn derive(key: &Key<'_>, change: &mut Change, transition: &Transition
         count(key, change, after, 1);
         key.rewrite(change, after);
         if !after.is_current && !step.before.as_ref().is_some_and(|before| has_same_rows(before, after)) {
-            let order = encode_number(after.manifest.order);
+            let order = encode_number(after.manifest.order().get());
             lookup_rows(key, &after.manifest).for_each(|row| change.batch.put(row, order.clone()));
         }
     }
@@ -35,14 +35,14 @@ pub(super) fn derive(key: &Key<'_>, change: &mut Change, transition: &Transition
 
 fn has_same_rows(before: &FoundVersion, after: &FoundVersion) -> bool {
     let names = |version: &FoundVersion| {
-        (version.is_current, version.manifest.object, version.manifest.order, version.manifest.is_null)
+        (version.is_current, version.manifest.object, version.manifest.order(), version.manifest.is_null)
     };
     names(before) == names(after)
 }
 
 /// The rows that give the order of a noncurrent version: by the id of its write, and as the version `null`.
 fn lookup_rows(key: &Key<'_>, version: &Manifest) -> impl Iterator<Item = Bytes> {
-    let by_id = rows::orders_of(key.bucket, key.key.as_bytes(), version.object, version.order);
+    let by_id = rows::orders_of(key.bucket, key.key.as_bytes(), version.object, version.order());
     by_id.chain(version.is_null.then(|| key.null_row()))
 }
 

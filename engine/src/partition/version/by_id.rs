@@ -4,7 +4,7 @@
 //! not be repaired, and its loans would be ended as unused. Keys share only migrated ids, and the ids that forks derive from them for versions `null`.
 
 use super::{FoundVersion, Key};
-use crate::api::{MIGRATED_ORDERS, RemoteId};
+use crate::api::{Order, RemoteId};
 use crate::net::message::Refusal;
 use crate::partition::scan::{decoded, next_row};
 use crate::records::manifest::{Manifest, ManifestSummary, SHARED_PARTS, decode_number};
@@ -42,7 +42,7 @@ impl Key<'_> {
         }
         // Where row `w` is for most versions, and for migrated ones.
         let rows_for = |any_order| rows::orders_of(self.bucket, self.key.as_bytes(), object, any_order);
-        for row in rows_for(0).chain(rows_for(MIGRATED_ORDERS.start)) {
+        for row in rows_for(Order::FIRST).chain(rows_for(Order::FIRST_MIGRATED)) {
             let Some(order) = self.read_order(&row).await? else { continue };
             // Without the key's latch, another version may have the number meanwhile.
             if let Some(manifest) =
@@ -58,8 +58,8 @@ impl Key<'_> {
     pub(super) async fn unindexed_version(&self, object: ObjectId) -> Result<Option<FoundVersion>, Refusal> {
         let null = self.read(&self.null_row()).await?;
         let null = null.and_then(|record| decode_number("version order", &record).ok());
-        let migrated = [MIGRATED_ORDERS.end - 1, MIGRATED_ORDERS.start];
-        for orders in null.map(|order| [order; 2]).into_iter().chain([migrated]) {
+        let migrated = [Order::LAST_MIGRATED, Order::FIRST_MIGRATED];
+        for orders in null.map(|order| [Order::from(order); 2]).into_iter().chain([migrated]) {
             let [newest, oldest] = orders.map(|order| Bound::Included(self.noncurrent_row(order)));
             let mut scan = self.view.scan(newest, oldest);
             while let Some((_, record)) = next_row(self.core, self.group, &mut scan).await? {

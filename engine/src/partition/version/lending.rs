@@ -8,7 +8,7 @@
 //! - Such a row has an order that no version has, so the row of its small body is its own.
 
 use super::{FoundVersion, Key};
-use crate::api::RemoteId;
+use crate::api::{Order, RemoteId};
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::scan::{is_damage, next_row};
@@ -16,7 +16,6 @@ use crate::records::manifest::{BodyPart, Gap, Lending, Loan, Manifest};
 use crate::records::rows;
 use buckets_ring::id::ObjectId;
 use std::ops::{Bound, Range};
-use xxhash_rust::xxh3::xxh3_64;
 
 /// The record that has the body of a version.
 pub(in crate::partition) enum Home {
@@ -177,11 +176,11 @@ impl Key<'_> {
         let kept = only_lent(Manifest { is_being_renamed: false, headers: Vec::new(), ..removed.clone() });
         // What was kept for a renamed object has no such row, and a later version may have its order.
         if removed.is_to_be_packed()
-            && let Some(body) = self.read(&self.body_row(removed.order)).await?
+            && let Some(body) = self.read(&self.body_row(removed.order())).await?
             && body.starts_with(removed.object.as_bytes())
         {
-            change.batch.delete(self.body_row(removed.order));
-            change.batch.put(self.body_row(kept.order), body);
+            change.batch.delete(self.body_row(removed.order()));
+            change.batch.put(self.body_row(kept.order()), body);
         }
         if !is_preserved {
             return self.keep_needed(change, kept, &[]).await;
@@ -233,7 +232,7 @@ impl Key<'_> {
     pub(super) fn free_kept(&self, change: &mut Change, kept: &Manifest) {
         change.batch.delete(self.kept_row(kept.object));
         // Also if the erasure code has changed since it was written.
-        change.batch.delete(self.body_row(kept.order));
+        change.batch.delete(self.body_row(kept.order()));
         self.free_small_body(change, kept);
         self.free_remote_body(change, kept);
         change.add_garbage_of(kept);
@@ -270,7 +269,7 @@ impl Key<'_> {
 
 fn only_lent(mut manifest: Manifest) -> Manifest {
     // Hashed, because the UUIDs of a former server may have one half in common.
-    manifest.order = xxh3_64(manifest.object.as_bytes()) | 1 << 63;
+    manifest.set_order(Order::of_kept_body(manifest.object));
     manifest.sharing.lending = Lending::OnlyLent;
     manifest
 }

@@ -1,6 +1,7 @@
 //! Reads what snapshots see of a key, and whether a fork shows the object of its source. `transition/snapshots.rs` says what must hold.
 
 use super::Key;
+use crate::api::Epoch;
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::scan::{decoded, next_row};
@@ -14,7 +15,7 @@ impl Key<'_> {
     pub(in crate::partition) async fn forget_preserved(
         &self,
         change: &mut Change,
-        until: u64,
+        until: Epoch,
     ) -> Result<(), Refusal> {
         let row = rows::preserved(self.bucket, self.key.as_bytes(), until);
         let Some(record) = self.read(&row).await? else { return Ok(()) };
@@ -32,24 +33,24 @@ impl Key<'_> {
     /// The version that the snapshot with this epoch sees, and whether that is a row `O`, which lacks the body.
     pub(in crate::partition) async fn seen_at(
         &self,
-        epoch: u64,
+        epoch: Epoch,
     ) -> Result<Option<(Manifest, bool)>, Refusal> {
         // First, because versions only move from there to rows `O`.
-        if let Some(current) = self.current().await?.filter(|current| current.sharing.epoch < epoch) {
+        if let Some(current) = self.current().await?.filter(|current| current.epoch() < epoch) {
             return Ok(Some((current, false)));
         }
         let row = |until| Bound::<Bytes>::Included(rows::preserved(self.bucket, self.key.as_bytes(), until));
-        let mut scan = self.view.scan(row(epoch), row(u64::MAX));
+        let mut scan = self.view.scan(row(epoch), row(Epoch::PRESENT));
         let Some((_, record)) = next_row(self.core, self.group, &mut scan).await? else { return Ok(None) };
         let seen = decoded(Manifest::decode(&record))?;
-        Ok((seen.sharing.epoch < epoch).then_some((seen, true)))
+        Ok((seen.epoch() < epoch).then_some((seen, true)))
     }
 
     /// Whether this fork has covered the object of its source before an epoch.
-    pub(in crate::partition) async fn is_covered(&self, before: u64) -> Result<bool, Refusal> {
+    pub(in crate::partition) async fn is_covered(&self, before: Epoch) -> Result<bool, Refusal> {
         let Some(since) = self.read(&rows::covered(self.bucket, self.key.as_bytes())).await? else {
             return Ok(false);
         };
-        Ok(decoded(decode_number("covered key", &since))? < before)
+        Ok(Epoch::from(decoded(decode_number("covered key", &since))?) < before)
     }
 }

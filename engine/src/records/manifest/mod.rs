@@ -17,8 +17,8 @@ pub use sharing::{Lending, Loan, Sharing};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
 
 use crate::api::{
-    ACL, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagKind, EncryptionScheme,
-    ObjectHeaders, ObjectInfo, ObjectLock, PutOutcome, Requester, SeenVersion, StoredPart, TAGGING,
+    ACL, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagKind, EncryptionScheme, Epoch,
+    ObjectHeaders, ObjectInfo, ObjectLock, Order, PutOutcome, Requester, SeenVersion, StoredPart, TAGGING,
     VersionId, Versioning, Warm,
 };
 use crate::digest::ChecksumHasher;
@@ -54,7 +54,7 @@ impl From<BadRecord> for BadField {
 pub struct Manifest {
     /// The id of the write that created this version. A retried write that finds its id was already executed.
     pub object: ObjectId,
-    /// The position among the versions of its key, assigned by the partition's leader: newer versions have higher numbers.
+    /// The number of its [`Order`], assigned by the partition's leader.
     pub order: u64,
     /// Whether clients know this version as `null`: versioning was off or suspended when it was written.
     pub is_null: bool,
@@ -173,6 +173,26 @@ impl Manifest {
     pub(crate) fn of_pack(pack: ObjectId, size: u64, part: &Part, modified_unix_ms: u64) -> Manifest {
         let body = Body::of_part(part.clone());
         Manifest { is_null: true, size, body, ..Manifest::delete_marker(pack, modified_unix_ms) }
+    }
+
+    /// Its position among the versions of its key.
+    pub(crate) fn order(&self) -> Order {
+        Order::from(self.order)
+    }
+
+    pub(crate) fn set_order(&mut self, order: Order) {
+        debug_assert_ne!(order, Order::UNKNOWN);
+        self.order = order.get();
+    }
+
+    /// The epoch of its bucket when it became current, or was last changed after a snapshot.
+    pub(crate) fn epoch(&self) -> Epoch {
+        Epoch::from(self.sharing.epoch)
+    }
+
+    pub(crate) fn set_epoch(&mut self, epoch: Epoch) {
+        debug_assert_ne!(epoch, Epoch::PRESENT);
+        self.sharing.epoch = epoch.get();
     }
 
     /// Whether this version is a delete marker.
@@ -311,11 +331,15 @@ impl Manifest {
 
     /// The record of a version after its inline body was copied to a pack, and its order. `None` if this is the record of another write, or if the body
     /// is compressed or must not move now. Nothing else is decoded, because thousands of bodies move at a time.
-    pub(crate) fn move_inline_body(record: &[u8], copied: &PackEntry, to: PackedAt) -> Option<(u64, Bytes)> {
+    pub(crate) fn move_inline_body(
+        record: &[u8],
+        copied: &PackEntry,
+        to: PackedAt,
+    ) -> Option<(Order, Bytes)> {
         let (version, moved) = v1::move_inline_body(record, to)?;
         let stored_lens = [version.size, packages::stored_len(version.size)];
         let is_it = version.object == copied.version && stored_lens.contains(&copied.len.into());
-        is_it.then_some((version.order, moved))
+        is_it.then_some((version.order(), moved))
     }
 
     /// The same version with the chunks that are kept for it.
@@ -403,6 +427,16 @@ pub struct ManifestSummary {
 }
 
 impl ManifestSummary {
+    /// See [`Manifest::order`].
+    pub(crate) fn order(&self) -> Order {
+        Order::from(self.order)
+    }
+
+    /// See [`Manifest::epoch`].
+    pub(crate) fn epoch(&self) -> Epoch {
+        Epoch::from(self.epoch)
+    }
+
     /// Decodes the head of a manifest record of any known format.
     pub fn decode(record: &[u8]) -> Result<ManifestSummary, BadRecord> {
         decode_versioned("manifest", record, v1::summary)

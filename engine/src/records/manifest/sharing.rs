@@ -1,7 +1,7 @@
 //! What records say about bytes that several of them share.
 
 use super::{BadRecord, Body, BodyPart, Borrowed, ChunkOwner, Manifest, decode_versioned, v1};
-use crate::api::{ChangeStamps, ETag};
+use crate::api::{ChangeStamps, ETag, Epoch};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
@@ -12,7 +12,7 @@ pub(crate) const SHARED_PARTS: BucketId = BucketId(uuid::Uuid::from_u128(1));
 /// The fields of a manifest that most do not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sharing {
-    /// The epoch of its bucket when it became current, or was last changed after a snapshot.
+    /// The number of the [`Epoch`] of its bucket when it became current, or was last changed after a snapshot.
     pub epoch: u64,
     /// Whether others refer to its body.
     pub lending: Lending,
@@ -102,8 +102,13 @@ impl Loan {
     }
 
     /// The id of the loan to snapshots, of a version that was replaced in this epoch.
-    pub(crate) fn id_of_snapshots(until: u64) -> ObjectId {
-        ObjectId::from_bytes(u128::from(until).to_be_bytes())
+    pub(crate) fn id_of_snapshots(until: Epoch) -> ObjectId {
+        ObjectId::from_bytes(u128::from(until.get()).to_be_bytes())
+    }
+
+    /// The reverse of [`Loan::id_of_snapshots`].
+    pub(crate) fn epoch_of_snapshots(id: ObjectId) -> Epoch {
+        Epoch::from(id.0.as_u64_pair().1)
     }
 }
 

@@ -139,7 +139,7 @@ fn the_record_of_an_inline_body_that_moves_to_a_pack_stays_the_same_otherwise() 
     let copied = PackEntry { bucket, key: "k".into(), version: inline.object, offset: 5, len: 9 };
     let moved = |manifest: &Manifest| Manifest::move_inline_body(&manifest.encode(), &copied, to);
     let packed = Manifest { body: Body::Packed(to), ..inline.clone() };
-    assert_eq!(moved(&inline), Some((12, packed.encode())));
+    assert_eq!(moved(&inline), Some((12.into(), packed.encode())));
     let others = [
         Manifest { object: ObjectId::from_random([2; 16]), ..inline.clone() },
         Manifest { is_being_renamed: true, ..inline.clone() },

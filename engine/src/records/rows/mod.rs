@@ -14,6 +14,7 @@ pub(crate) use remote::*;
 pub(crate) use sharing::*;
 pub(crate) use sums::sums_of;
 
+use crate::api::Order;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
@@ -52,18 +53,18 @@ pub fn mark_of_move() -> Bytes {
 }
 
 /// The inline body of a version.
-pub fn inline_body(bucket: BucketId, key: &[u8], order: u64) -> Bytes {
-    escaped_row(RowKind::SmallBody, bucket, key, &(!order).to_be_bytes())
+pub fn inline_body(bucket: BucketId, key: &[u8], order: impl Into<Order>) -> Bytes {
+    escaped_row(RowKind::SmallBody, bucket, key, &newest_first(order.into()))
 }
 
 /// A noncurrent version.
-pub fn version(bucket: BucketId, key: &[u8], order: u64) -> Bytes {
-    escaped_row(RowKind::Version, bucket, key, &(!order).to_be_bytes())
+pub fn version(bucket: BucketId, key: &[u8], order: impl Into<Order>) -> Bytes {
+    escaped_row(RowKind::Version, bucket, key, &newest_first(order.into()))
 }
 
-/// What is remembered of a removed version, by its [`crate::api::RemovedVersion::place`].
-pub(crate) fn removal(bucket: BucketId, key: &[u8], place: u64) -> Bytes {
-    escaped_row(RowKind::Removal, bucket, key, &(!place).to_be_bytes())
+/// What is remembered of a removed version, by its [`crate::api::RemovedVersion::row_order`].
+pub(crate) fn removal(bucket: BucketId, key: &[u8], order: Order) -> Bytes {
+    escaped_row(RowKind::Removal, bucket, key, &newest_first(order))
 }
 
 /// The start of the versions of all keys with this prefix.
@@ -85,13 +86,13 @@ pub fn parse_version(row: &[u8]) -> Option<(Vec<u8>, u64)> {
 }
 
 /// The row of a current object, if it were a noncurrent version with this order.
-pub fn version_of_object(row: &[u8], order: u64) -> Bytes {
+pub fn version_of_object(row: &[u8], order: impl Into<Order>) -> Bytes {
     let (bucket, key) = row.split_at(row.len().min(17));
     let mut out = BytesMut::with_capacity(row.len() + 10);
     out.put_u8(RowKind::Version.byte());
     out.put_slice(&bucket[1..]);
     put_escaped(&mut out, key);
-    out.put_u64(!order);
+    out.put_slice(&newest_first(order.into()));
     out.freeze()
 }
 
@@ -575,6 +576,11 @@ pub fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
     Some(Bytes::from(end))
 }
 
+/// An order as rows have it: higher ones sort first.
+fn newest_first(order: Order) -> [u8; 8] {
+    (!order.get()).to_be_bytes()
+}
+
 fn root(kind: RowKind, name: &str) -> Bytes {
     kind.row(&[name.as_bytes()])
 }
@@ -683,8 +689,8 @@ mod tests {
             renamed_at(5, &renamed([0; 16], bucket, key)),
             version(bucket, key, 5),
             inline_body(bucket, key, 5),
-            preserved(bucket, key, 5),
-            removal(bucket, key, 5),
+            preserved(bucket, key, 5.into()),
+            removal(bucket, key, 5.into()),
             upload(bucket, key, upload_id),
             kept(bucket, key, id),
             to_mirror(bucket, key, id),

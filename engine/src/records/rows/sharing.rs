@@ -3,6 +3,7 @@
 use super::{
     RowKind, bucket_start, escaped_row, of_part, parse_bucket, parse_kept, parse_version, row, starting_with,
 };
+use crate::api::Epoch;
 use crate::records::manifest::{ChunkOwner, SHARED_PARTS};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
@@ -43,8 +44,8 @@ pub(crate) fn parse_new_loan(row: &[u8]) -> Option<(u64, ObjectId)> {
 }
 
 /// What snapshots see of the version that was replaced in the epoch `until`.
-pub(crate) fn preserved(bucket: BucketId, key: &[u8], until: u64) -> Bytes {
-    escaped_row(RowKind::Preserved, bucket, key, &until.to_be_bytes())
+pub(crate) fn preserved(bucket: BucketId, key: &[u8], until: Epoch) -> Bytes {
+    escaped_row(RowKind::Preserved, bucket, key, &until.get().to_be_bytes())
 }
 
 /// The start of such rows of all keys from this one on.
@@ -54,8 +55,8 @@ pub(crate) fn preserved_from(bucket: BucketId, key: &[u8]) -> Bytes {
 }
 
 /// The key and the epoch of such a row.
-pub(crate) fn parse_preserved(row: &[u8]) -> Option<(Vec<u8>, u64)> {
-    parse_version(row).map(|(key, inverted)| (key, !inverted))
+pub(crate) fn parse_preserved(row: &[u8]) -> Option<(Vec<u8>, Epoch)> {
+    parse_version(row).map(|(key, inverted)| (key, Epoch::from(!inverted)))
 }
 
 /// A fork, or a bucket that is being migrated, does not show the object that its source has with this key.
@@ -111,16 +112,16 @@ impl BucketScan {
 }
 
 /// The number and the length of the objects that are preserved with this epoch.
-pub(crate) fn preserved_sums(bucket: BucketId, until: u64) -> Bytes {
-    row(RowKind::Sums, bucket, &[&until.to_be_bytes()])
+pub(crate) fn preserved_sums(bucket: BucketId, until: Epoch) -> Bytes {
+    row(RowKind::Sums, bucket, &[&until.get().to_be_bytes()])
 }
 
 /// The borrowed and the kept bytes of the partition.
 pub(crate) fn shared_sums() -> Bytes {
-    preserved_sums(SHARED_PARTS, 0)
+    preserved_sums(SHARED_PARTS, Epoch::FIRST)
 }
 
 /// The epoch of such a row.
-pub(crate) fn parse_sums_epoch(row: &[u8]) -> Option<u64> {
-    Some(u64::from_be_bytes(row.get(17..)?.try_into().ok()?))
+pub(crate) fn parse_sums_epoch(row: &[u8]) -> Option<Epoch> {
+    Some(u64::from_be_bytes(row.get(17..)?.try_into().ok()?).into())
 }

@@ -113,8 +113,7 @@ pub(super) fn check_source(
             "A fork must belong to the account of its source.".into(),
         ));
     }
-    let snapshot =
-        source.newest_settings().sharing.as_ref().and_then(|sharing| sharing.snapshot(layer.epoch));
+    let snapshot = source.newest_settings().snapshots().get(layer.epoch.into());
     snapshot.filter(|snapshot| snapshot.is_complete).map(drop).ok_or(ObjectError::NoSuchSnapshot)
 }
 

@@ -6,6 +6,7 @@
 use super::buckets::{self, settings};
 use super::known::ABSENT;
 use super::message::{AccessStamps, Failure, NamedBucket};
+use buckets_engine::api::Timestamp;
 use buckets_ring::id::BucketId;
 use buckets_s3_core::server::Shared;
 use std::time::Duration;
@@ -23,14 +24,15 @@ pub(super) async fn stamps(shared: &Shared, name: &str, id: BucketId) -> Result<
             .filter(|bucket| bucket.id == id && known.id == id.to_string())
             .ok_or("the bucket has just been removed")?;
         let stamped = settings::access_hashes(&bucket).map(|(field, hash)| {
-            let (stamp, stamped_hash) = known.fields.get(&field).copied().unwrap_or((0, ABSENT));
+            let (stamp, stamped_hash) =
+                known.fields.get(&field).copied().unwrap_or((Timestamp::NEVER, ABSENT));
             (stamped_hash == hash).then_some((field, stamp))
         });
         // During a merge, a client may undo a change whose stamp is not recorded yet.
         if known.incoming.is_none()
             && let Some(mut stamps) = stamped.collect::<Option<AccessStamps>>()
         {
-            stamps.retain(|_, stamp| *stamp > 0);
+            stamps.retain(|_, stamp| *stamp > Timestamp::NEVER);
             return Ok(stamps);
         }
         shared.env.sleep(POLL_INTERVAL).await;

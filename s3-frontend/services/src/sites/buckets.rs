@@ -13,7 +13,7 @@ use super::known::{self, ABSENT, BUCKET, Item, Known, Now};
 use super::link::{self, Link, Scope};
 use super::message::{Failure, Message, NamedBucket};
 use super::state::SiteState;
-use buckets_engine::api::{AccountId, BucketInfo, ListRequest, NewBucket, ObjectError, stamp};
+use buckets_engine::api::{AccountId, BucketInfo, ListRequest, NewBucket, ObjectError, Timestamp};
 use buckets_identity::account_record;
 use buckets_ring::id::BucketId;
 use buckets_s3_core::server::Shared;
@@ -173,7 +173,12 @@ pub(super) async fn item(shared: &Shared, name: &str) -> Option<Item> {
 }
 
 /// Whether changes of the bucket that was born then, and is removed here, still wait for a site.
-pub(super) async fn waits(shared: &Shared, site: u8, name: &str, born: u64) -> Result<bool, ObjectError> {
+pub(super) async fn waits(
+    shared: &Shared,
+    site: u8,
+    name: &str,
+    born: Timestamp,
+) -> Result<bool, ObjectError> {
     let known = known(shared, name);
     let last = serde_json::from_value(known.id.clone().into())
         .ok()
@@ -198,7 +203,7 @@ pub(super) async fn have_removals_arrived(
     group: &Group,
     name: &str,
     theirs: &Known,
-) -> Option<u64> {
+) -> Option<Timestamp> {
     let known = known(shared, name);
     let is_away = |site: &Site| Link::of(shared, site.number).away_since_unix_ms.is_some();
     let any = ListRequest { versions: true, max_keys: 1, ..ListRequest::default() };
@@ -219,7 +224,7 @@ pub(super) async fn merge(
     shared: &Shared,
     group: &Group,
     item: &Item,
-    emptied: Option<u64>,
+    emptied: Option<Timestamp>,
     now: Now,
 ) -> Result<(), Failure> {
     let (name, theirs) = (&item.name[BUCKET.len()..], &item.known);
@@ -249,7 +254,7 @@ pub(super) async fn merge(
     if !theirs.exists() {
         let next = match has_more {
             true => {
-                Known { born: stamp(now.unix_ms, theirs.born, now.site), after: theirs.born, ..known.clone() }
+                Known { born: theirs.born.next(now.unix_ms, now.site), after: theirs.born, ..known.clone() }
             }
             false if known.lacks_removal(theirs, group.forgets_before_unix_ms) => {
                 with_former(Known { id: String::new(), ..theirs.clone() }, &known)
@@ -267,7 +272,7 @@ pub(super) async fn merge(
     // The objects move into the new bucket, but not the policy or the rules of the removed one.
     let mut anew = item.clone();
     for field in known.fields.keys() {
-        anew.known.fields.entry(field.clone()).or_insert((1, ABSENT));
+        anew.known.fields.entry(field.clone()).or_insert((Timestamp::EARLIEST, ABSENT));
     }
     take_over(shared, group, (&anew, true), known, now).await
 }

@@ -7,7 +7,7 @@ use super::held::{self, Held};
 use super::link::{self, Scope};
 use super::message::{AboutKey, AccessStamps, Failure, Message};
 use super::send::Sender;
-use buckets_engine::api::{NULL_REMOVAL, SiteChange, SiteChangeKind};
+use buckets_engine::api::{SiteChange, SiteChangeKind};
 use buckets_s3_core::server::Shared;
 
 /// Sends a change from the queue of a site, or notes that its bucket is to be compared. An error means that it is to be tried again.
@@ -45,9 +45,7 @@ pub(crate) async fn deliver(
         let sent = match change.kind {
             SiteChangeKind::Written { order, .. } => sender.entry(order, true).await,
             SiteChangeKind::Changed(order) => sender.entry(order, false).await,
-            SiteChangeKind::Removed(removed) => {
-                sender.entry(if removed.is_null { NULL_REMOVAL } else { removed.order }, false).await
-            }
+            SiteChangeKind::Removed(removed) => sender.entry(removed.row_order().get(), false).await,
             SiteChangeKind::Unknown => sender.all(0, false).await,
         };
         match sent {

@@ -5,7 +5,7 @@ use super::group::{Group, record_change};
 use super::known::{self, Item, Known, Now, Present};
 use super::message::Failure;
 use super::state::SiteState;
-use buckets_engine::api::{AccountId, IdentityChange, IdentityRecords, ObjectError, stamp};
+use buckets_engine::api::{AccountId, IdentityChange, IdentityRecords, ObjectError, Timestamp};
 use buckets_identity::sites::{self, Fields, SECRET_FIELD};
 use buckets_identity::{DEFAULT_ACCOUNT, RecordChange, account_of_record, account_record};
 use buckets_s3_core::protocol::json::to_json;
@@ -35,7 +35,7 @@ fn current(records: &IdentityRecords, name: &str, now: Now) -> Result<(Known, Op
     let mut known = Known::of(records, name);
     if sites::is_default_account(name) && !known.exists() {
         // It is the same one at all sites.
-        known = Known { born: 1, ..Known::default() };
+        known = Known { born: Timestamp::EARLIEST, ..Known::default() };
     }
     Ok((known.noticed(present.as_ref(), now), fields))
 }
@@ -125,7 +125,7 @@ fn merge(
         if theirs.exists() {
             return Err(OTHER_KEY.to_owned());
         }
-        (known.after, known.born) = (theirs.born, stamp(now.unix_ms, theirs.born, now.site));
+        (known.after, known.born) = (theirs.born, theirs.born.next(now.unix_ms, now.site));
         return Ok(Some(changes(records, name, &known, records.get(name).cloned())));
     }
     if known.lacks_removal(theirs, forgotten) {
@@ -254,7 +254,7 @@ pub(super) async fn mend(shared: &Shared) -> Result<(), ObjectError> {
     let mended = shared.store.compute(move || {
         let removed = |name: &str| {
             Some(Known::of(&records, name))
-                .filter(|known| known.born > 0 && !known.exists())
+                .filter(|known| known.born > Timestamp::NEVER && !known.exists())
                 .map(|known| known.id)
         };
         sites::mend(&records, &removed)

@@ -7,7 +7,7 @@
 //! - Of two items with one name, the one that was created later wins. Its removal beats every change of it.
 //! - Otherwise each field has the value with the latest stamp.
 
-use buckets_engine::api::{IdentityRecords, stamp};
+use buckets_engine::api::{IdentityRecords, Timestamp};
 use buckets_ring::id::BucketId;
 use buckets_s3_core::protocol::json::to_json;
 use bytes::Bytes;
@@ -36,17 +36,17 @@ pub(super) fn hash(bytes: &[u8]) -> u64 {
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Known {
     /// The stamp of its creation.
-    pub(super) born: u64,
-    /// The same of the last item with its name that was removed before; 0 if there is none.
-    pub(super) after: u64,
+    pub(super) born: Timestamp,
+    /// The same of the last item with its name that was removed before, if there is one.
+    pub(super) after: Timestamp,
     pub(super) removed_unix_ms: Option<u64>,
     /// Tells it from others with its name. That of a bucket differs between sites.
     pub(super) id: String,
     /// The stamp and the hash of each.
-    pub(super) fields: BTreeMap<String, (u64, u64)>,
+    pub(super) fields: BTreeMap<String, (Timestamp, u64)>,
     /// Buckets with this name that were removed here, and when they were born: their last removals may still wait.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) former: Vec<(BucketId, u64)>,
+    pub(super) former: Vec<(BucketId, Timestamp)>,
     /// What a bucket is being changed to, with its owner as the id. After a crash, that must not be taken for a new change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) incoming: Option<Box<Known>>,
@@ -142,7 +142,7 @@ impl Known {
             return known;
         };
         if !known.exists() || known.id != present.id {
-            let born = stamp(now.unix_ms, known.born, now.site);
+            let born = known.born.next(now.unix_ms, now.site);
             known = Known {
                 born,
                 after: known.born,
@@ -152,12 +152,12 @@ impl Known {
             };
         }
         for field in present.hashes.keys() {
-            known.fields.entry(field.clone()).or_insert((0, ABSENT));
+            known.fields.entry(field.clone()).or_insert((Timestamp::NEVER, ABSENT));
         }
         for (field, (last, hash)) in &mut known.fields {
             let now_hash = present.hashes.get(field).copied().unwrap_or(ABSENT);
             if *hash != now_hash {
-                (*last, *hash) = (stamp(now.unix_ms, *last, now.site), now_hash);
+                (*last, *hash) = (last.next(now.unix_ms, now.site), now_hash);
             }
         }
         known.forget_old_fields();
@@ -165,7 +165,7 @@ impl Known {
     }
 
     pub(super) fn forget_old_fields(&mut self) {
-        let mut removed: Vec<u64> =
+        let mut removed: Vec<Timestamp> =
             self.fields.values().filter(|(_, hash)| *hash == ABSENT).map(|(stamp, _)| *stamp).collect();
         removed.sort_unstable();
         if let Some(last) = removed.len().checked_sub(REMOVED_FIELDS_MAX + 1).map(|at| removed[at]) {
@@ -174,8 +174,8 @@ impl Known {
     }
 
     /// The fields of `other` that have later stamps.
-    pub(super) fn later_fields<'a>(&self, other: &'a Known) -> Vec<(&'a String, (u64, u64))> {
-        let is_later = |(field, theirs): &(&String, &(u64, u64))| {
+    pub(super) fn later_fields<'a>(&self, other: &'a Known) -> Vec<(&'a String, (Timestamp, u64))> {
+        let is_later = |(field, theirs): &(&String, &(Timestamp, u64))| {
             self.fields.get(*field).is_none_or(|own| own < *theirs)
         };
         other.fields.iter().filter(is_later).map(|(field, theirs)| (field, *theirs)).collect()
@@ -186,7 +186,10 @@ impl Known {
         let Some(unix_ms) = other.removed_unix_ms else { return false };
         match self.removed_unix_ms {
             None => other.born >= self.born,
-            Some(own) => (other.born, unix_ms) > (self.born, own) && (self.born > 0 || unix_ms >= forgotten),
+            Some(own) => {
+                (other.born, unix_ms) > (self.born, own)
+                    && (self.born > Timestamp::NEVER || unix_ms >= forgotten)
+            }
         }
     }
 }

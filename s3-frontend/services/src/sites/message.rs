@@ -2,7 +2,7 @@
 
 use super::group::Site;
 use super::known::Item;
-use buckets_engine::api::{ObjectError, RemovedVersion};
+use buckets_engine::api::{ObjectError, RemovedVersion, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const UNKNOWN_MESSAGE: &str = "it runs a version that cannot read the request";
 
 /// The stamps of a bucket's access settings, by field.
-pub(super) type AccessStamps = BTreeMap<String, u64>;
+pub(super) type AccessStamps = BTreeMap<String, Timestamp>;
 
 /// Each variant names its answer.
 #[derive(Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub(super) enum Message {
     /// [`Behind`], or `None` before the first comparison has ended.
     BehindByBucket,
     /// Whether changes of a removed bucket still wait for the sender.
-    Waits { bucket: String, born: u64 },
+    Waits { bucket: String, born: Timestamp },
     /// A digest of the keys after `after`, up to `until`. `None` if it is the same, or [`Keys`].
     Compare { bucket: NamedBucket, after: String, until: Option<String>, digest: u64 },
     /// About one key.
@@ -77,7 +77,7 @@ impl Message {
 pub(super) struct NamedBucket {
     pub(super) name: String,
     /// See [`super::known::Known::born`].
-    pub(super) born: u64,
+    pub(super) born: Timestamp,
     /// The sender has removed it.
     pub(super) is_gone: bool,
 }

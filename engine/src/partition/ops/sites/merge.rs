@@ -7,8 +7,8 @@
 
 use super::gather;
 use crate::api::{
-    ACL, ChangeStamps, Deletion, NULL_REMOVAL, ObjectError, ObjectLock, RemovedVersion, SiteChangeKind,
-    TAGGING, VersionId, Versioning,
+    ACL, ChangeStamps, Deletion, ObjectError, ObjectLock, Order, RemovedVersion, SiteChangeKind, TAGGING,
+    VersionId, Versioning,
 };
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
@@ -66,11 +66,12 @@ pub(super) async fn version(
         return Err(not_yet("object lock"));
     }
     let null = if manifest.is_null { key.version(VersionId::Null).await? } else { None };
-    let removed = key.removal(if manifest.is_null { NULL_REMOVAL } else { manifest.order }).await?;
-    let own = key.at_order(manifest.order).await?;
-    let covering = removed.filter(|removed| removed.covers(manifest.order, &manifest.sharing.stamps().lock));
+    let removed = key.removal(if manifest.is_null { Order::NULL_REMOVAL } else { manifest.order() }).await?;
+    let own = key.at_order(manifest.order()).await?;
+    let covering =
+        removed.filter(|removed| removed.covers(manifest.order(), &manifest.sharing.stamps().lock));
     let is_outdated =
-        covering.is_some() || null.as_ref().is_some_and(|null| null.manifest.order > manifest.order);
+        covering.is_some() || null.as_ref().is_some_and(|null| null.manifest.order() > manifest.order());
     // Comparisons leave out the removals of keys that neither site has, so the sender may never have heard of this one.
     if let Some(removed) = covering {
         change.tell_sites([from].into_iter(), &key.change_for_sites(SiteChangeKind::Removed(removed)));
@@ -124,7 +125,7 @@ pub(super) async fn version(
             "a version that was removed here returns, and must be sent again to get its former data key";
         return Err(ObjectError::Unavailable(why.into()).into());
     }
-    if let Some(removed) = removed.filter(|removed| removed.order == manifest.order) {
+    if let Some(removed) = removed.filter(|removed| removed.order() == manifest.order()) {
         key.revive(&mut change, &removed);
     }
     if let Some(null) = &null {
@@ -201,20 +202,20 @@ pub(super) async fn removal(
 ) -> Result<(), Refusal> {
     let _latch = latch(key.core, key.group, rows::object(key.bucket, key.key.as_bytes())).await?;
     let open = open_for(key, lead).await?;
-    let known = key.removal(removed.place()).await?;
+    let known = key.removal(removed.row_order()).await?;
     let removed = known.map_or(removed, |known| known.with(removed));
     let own = match removed.is_null {
         true => key.version(VersionId::Null).await?,
-        false => key.at_order(removed.order).await?.filter(|own| !own.manifest.is_null),
+        false => key.at_order(removed.order()).await?.filter(|own| !own.manifest.is_null),
     };
     if let Some(mut own) = own {
         let stamps = own.manifest.sharing.stamps().lock;
-        if !removed.covers(own.manifest.order, &stamps) {
+        if !removed.covers(own.manifest.order(), &stamps) {
             return commit(key, lead, &mut change).await;
         }
         // The end of the legal hold has not arrived. It is not sent any more.
         if own.manifest.lock.legal_hold == Some(true)
-            && own.manifest.order == removed.order
+            && own.manifest.order() == removed.order()
             && removed.lock.legal_hold > stamps.legal_hold
         {
             own.manifest.lock.legal_hold = Some(false);
@@ -222,7 +223,7 @@ pub(super) async fn removal(
             change.commit(key.core, key.group, lead.term).await?;
         }
         let deletion =
-            Deletion { bypasses_governance: own.manifest.order == removed.order, ..Deletion::default() };
+            Deletion { bypasses_governance: own.manifest.order() == removed.order(), ..Deletion::default() };
         let removals = [(own.manifest.version(), &deletion)];
         for result in key.remove(&mut change, lead, &open, &removals, Actor::Site(from)).await? {
             result?;

@@ -1,6 +1,6 @@
 //! Tells what a partition has of a bucket that other sites have, too, and what waits for them.
 
-use crate::api::{RemovedVersion, SiteBacklog, SiteChange, queue_of_site, queue_to_compare};
+use crate::api::{Order, RemovedVersion, SiteBacklog, SiteChange, queue_of_site, queue_to_compare};
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
 use crate::net::message::Refusal;
@@ -27,15 +27,15 @@ const SAMPLED_CHANGES: usize = 500;
 pub(super) async fn list_entries(
     key: Key<'_>,
     of_removals: bool,
-    from: u64,
+    from: Order,
 ) -> Result<EntryDigests, Refusal> {
     let mut entries = BTreeMap::new();
     let current = async || {
         let current = if of_removals { None } else { key.current().await? };
         Ok::<_, Refusal>(
             current
-                .filter(|current| current.order <= from)
-                .map(|current| (current.order, current.digest_for_sites())),
+                .filter(|current| current.order() <= from)
+                .map(|current| (current.order(), current.digest_for_sites())),
         )
     };
     entries.extend(current().await?);
@@ -43,31 +43,31 @@ pub(super) async fn list_entries(
     while entries.len() <= ENTRIES_MAX
         && let Some((_, record)) = next_row(key.core, key.group, &mut scan).await?
     {
-        let (place, digest) = match of_removals {
-            true => {
-                decoded(RemovedVersion::decode(&record)).map(|removed| (removed.place(), removed.digest()))?
-            }
+        let (order, digest) = match of_removals {
+            true => decoded(RemovedVersion::decode(&record))
+                .map(|removed| (removed.row_order(), removed.digest()))?,
             false => decoded(Manifest::decode(&record))
-                .map(|version| (version.order, version.digest_for_sites()))?,
+                .map(|version| (version.order(), version.digest_for_sites()))?,
         };
-        entries.insert(place, digest);
+        entries.insert(order, digest);
         key.core.env.yield_if_needed().await;
     }
     let more = entries.len() > ENTRIES_MAX;
     // Again, because a version may have become current meanwhile.
     entries.extend(current().await?);
     bucket_exists(key.core, key.group, key.view, key.bucket).await?;
+    let entries = entries.into_iter().map(|(order, digest)| (order.get(), digest));
     Ok(EntryDigests {
-        entries: entries.into_iter().rev().take(if more { ENTRIES_MAX } else { usize::MAX }).collect(),
+        entries: entries.rev().take(if more { ENTRIES_MAX } else { usize::MAX }).collect(),
         more,
     })
 }
 
-pub(super) async fn entry(key: Key<'_>, place: u64) -> Result<Entry, Refusal> {
-    if let Some(found) = key.at_order(place).await? {
+pub(super) async fn entry(key: Key<'_>, order: Order) -> Result<Entry, Refusal> {
+    if let Some(found) = key.at_order(order).await? {
         return Ok(Entry::Version(Arc::new(found.manifest)));
     }
-    let removed = key.removal(place).await?;
+    let removed = key.removal(order).await?;
     bucket_exists(key.core, key.group, key.view, key.bucket).await?;
     Ok(removed.map_or(Entry::Nothing, Entry::Removal))
 }

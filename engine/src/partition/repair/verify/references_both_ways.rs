@@ -2,6 +2,7 @@
 
 use super::readable::{ReadCheck, Unreadable};
 use super::{Verify, damaged_record};
+use crate::api::Epoch;
 use crate::net::message::Refusal;
 use crate::partition::cleanup::old_loans::{ASKED_AT_ONCE, end_if_unused};
 use crate::partition::references::Found;
@@ -121,7 +122,7 @@ async fn check_preserved(
     check: &ReadCheck<'_>,
     key: Key<'_>,
     seen: &Manifest,
-    until: u64,
+    until: Epoch,
 ) -> Result<Result<(), Unreadable>, Refusal> {
     let loan = rows::loan(key.bucket, key.key.as_bytes(), seen.object, Loan::id_of_snapshots(until));
     let Some(home) = key.lender(seen.object, Some(seen)).await? else {
@@ -130,7 +131,7 @@ async fn check_preserved(
     let home = home.into_manifest();
     if read_row(key.core, key.view, key.group, &loan).await?.is_none()
         || !home.has_range(&(0..seen.size))
-        || home.body == Body::Inline && !key.has_body(home.object, home.order).await?
+        || home.body == Body::Inline && !key.has_body(home.object, home.order()).await?
     {
         return Ok(Err(Unreadable::missing(false)));
     }

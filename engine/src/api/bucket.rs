@@ -1,9 +1,10 @@
 //! Buckets and their settings.
 
+use super::bucket_features::{BucketFeatures, FeatureChange};
 use super::lock::BucketLock;
-use super::remote::{BucketRemote, Gateway, Origin};
-use super::sharing::{BucketSharing, Layer, SharingChange, Snapshots};
+use super::remote::{BucketRemote, Gateway, MigrationSource};
 use super::sites::BucketSites;
+use super::snapshot::{Layer, Snapshots};
 use super::{Epoch, ObjectHeaders};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
@@ -137,14 +138,14 @@ pub struct BucketSettings {
     pub notification: Option<DocumentId>,
     /// The number of its change feed, if it has one. Each time a feed is switched on, it has a higher number.
     pub feed: Option<u64>,
-    /// `None` for a bucket that has never used any of it.
-    pub sharing: Option<Arc<BucketSharing>>,
+    /// `None` for a bucket that has never used any of these features.
+    pub sharing: Option<Arc<BucketFeatures>>,
 }
 
 impl BucketSettings {
     /// Its snapshots.
     pub(crate) fn snapshots(&self) -> Snapshots<'_> {
-        self.sharing.as_deref().map(BucketSharing::snapshots).unwrap_or_default()
+        self.sharing.as_deref().map(BucketFeatures::snapshots).unwrap_or_default()
     }
 
     /// The present epoch.
@@ -152,12 +153,12 @@ impl BucketSettings {
         self.snapshots().epoch
     }
 
-    /// See [`BucketSharing::lower`]. Empty unless the bucket is a fork.
+    /// See [`BucketFeatures::lower`]. Empty unless the bucket is a fork.
     pub fn lower(&self) -> &[Layer] {
         self.sharing.as_ref().map_or(&[], |sharing| &sharing.lower)
     }
 
-    /// See [`BucketSharing::remote`].
+    /// See [`BucketFeatures::remote`].
     pub fn remote(&self) -> Option<BucketRemote> {
         self.sharing.as_ref()?.remote
     }
@@ -167,17 +168,22 @@ impl BucketSettings {
         if let BucketRemote::Gateway(gateway) = self.remote()? { Some(gateway) } else { None }
     }
 
-    /// If it is being migrated.
-    pub fn origin(&self) -> Option<Origin> {
-        if let BucketRemote::Origin(origin) = self.remote()? { Some(origin) } else { None }
+    /// The server that it is being migrated from.
+    pub fn migration_source(&self) -> Option<MigrationSource> {
+        if let BucketRemote::Origin(source) = self.remote()? { Some(source) } else { None }
     }
 
-    /// The same while the former server may have keys that were not taken over.
-    pub(crate) fn origin_with_keys(&self) -> Option<Origin> {
-        self.origin().filter(|origin| !origin.has_all_keys)
+    /// The former name of [`BucketSettings::migration_source`].
+    pub fn origin(&self) -> Option<MigrationSource> {
+        self.migration_source()
     }
 
-    /// See [`BucketSharing::sites`].
+    /// The source of its migration, while that may have keys that were not taken over.
+    pub(crate) fn migration_source_with_keys(&self) -> Option<MigrationSource> {
+        self.migration_source().filter(|source| !source.has_all_keys)
+    }
+
+    /// See [`BucketFeatures::sites`].
     pub fn sites(&self) -> Option<&BucketSites> {
         self.sharing.as_ref()?.sites.as_ref()
     }
@@ -187,7 +193,7 @@ impl BucketSettings {
         self.lower().is_empty() && self.remote().is_none()
     }
 
-    /// See [`BucketSharing::deduplication`].
+    /// See [`BucketFeatures::deduplication`].
     pub fn deduplication(&self) -> Option<AccountId> {
         self.sharing.as_ref()?.deduplication
     }
@@ -347,6 +353,22 @@ pub struct DefaultEncryption {
     pub has_two_layers: bool,
 }
 
+/// How the length of the stored bodies differs from the usage of all buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SharedUsage {
+    /// What objects and uploads have only by a reference.
+    pub borrowed_bytes: u64,
+    /// What is stored only because others refer to it, or snapshots see it.
+    pub kept_bytes: u64,
+}
+
+impl SharedUsage {
+    /// The length of what is stored for buckets with this usage, before compression and erasure coding.
+    pub fn stored_bytes(&self, used_bytes: u64) -> u64 {
+        used_bytes.saturating_add(self.kept_bytes).saturating_sub(self.borrowed_bytes)
+    }
+}
+
 /// A change of one setting of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingsChange {
@@ -382,7 +404,7 @@ pub enum SettingsChange {
         checked_rules: Option<DocumentId>,
     },
     /// Snapshots and deduplication.
-    Sharing(SharingChange),
+    Sharing(FeatureChange),
 }
 
 /// Whether a bucket keeps versions that were replaced or deleted.

@@ -4,27 +4,31 @@
 //! the front end; ETags have no quotes.
 
 mod bucket;
+mod bucket_features;
 mod checksum;
 mod encryption;
 mod epoch;
+mod error;
 mod etag;
 mod event;
 mod listing;
 mod lock;
 mod order;
 mod remote;
-mod sharing;
 mod sites;
+mod snapshot;
 mod timestamp;
 mod version_id;
 
 pub use bucket::{
     AccountId, BucketDocument, BucketInfo, BucketSettings, CompressionRules, DEFAULT_CONTENT_TYPE,
-    DefaultEncryption, DocumentId, ETagDigest, NewBucket, SettingsChange, Usage, Versioning,
+    DefaultEncryption, DocumentId, ETagDigest, NewBucket, SettingsChange, SharedUsage, Usage, Versioning,
 };
+pub use bucket_features::{BucketFeatures, FeatureChange};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 pub use encryption::{CustomerKey, DeploymentKeyStatus, Encryption, EncryptionScheme, ReplacedKey};
 pub use epoch::Epoch;
+pub use error::ObjectError;
 pub use etag::{ETAG_CHARS_MAX, ETag, ETagKind};
 pub use event::{
     ConfirmLead, Created, Event, EventDetails, EventHandler, EventKind, FeedPage, FeedPosition,
@@ -38,13 +42,9 @@ pub use order::Order;
 pub(crate) use order::OrderKind;
 pub use remote::{
     BucketRemote, CLASS_BODY_BYTES_MIN, Gateway, INTELLIGENT_TIERING, IntelligentTiering, LABELLED_CLASSES,
-    Origin, REMOTES_MAX, RemoteAccess, RemoteAnswer, RemoteCondition, RemoteEntry, RemoteId, RemoteListing,
-    RemoteObject, RemoteReply, RemoteRequest, RemoteStatus, RemoteUsage, RemoteVersion, RemoteWrite, Remotes,
-    Warm,
-};
-pub use sharing::{
-    BucketSharing, Difference, DifferencePage, FORK_DEPTH_MAX, Layer, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX,
-    SharedUsage, SharingChange, Snapshot, SnapshotKind, SnapshotSchedule, SnapshotUsage,
+    MigrationSource, REMOTES_MAX, RemoteAccess, RemoteAnswer, RemoteCondition, RemoteEntry, RemoteId,
+    RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteStatus, RemoteUsage, RemoteVersion,
+    RemoteWrite, Remotes, RestoreStatus,
 };
 pub use sites::{
     BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,
@@ -52,8 +52,18 @@ pub use sites::{
     heard_until_unix_ms, site_of_queue,
 };
 pub(crate) use sites::{queue_of_site, queue_to_compare};
+pub use snapshot::{
+    Difference, DifferencePage, FORK_DEPTH_MAX, Layer, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot,
+    SnapshotKind, SnapshotSchedule, SnapshotUsage,
+};
 pub use timestamp::{Timestamp, is_stamp_valid, stamp, time_of_stamp};
 pub use version_id::VersionId;
+
+// The former names of public types.
+pub use self::{
+    BucketFeatures as BucketSharing, FeatureChange as SharingChange, MigrationSource as Origin,
+    RestoreStatus as Warm,
+};
 
 use buckets_env::AlignedBytes;
 use buckets_ring::id::{ObjectId, UploadId};
@@ -171,7 +181,7 @@ pub struct ObjectInfo {
     /// For [`WriteCondition::IfUnchanged`].
     pub seen: SeenVersion,
     /// If it was restored from a tier, or read with [`INTELLIGENT_TIERING`].
-    pub warm: Option<Warm>,
+    pub warm: Option<RestoreStatus>,
 }
 
 /// Tells a version from every other one, and from what becomes of it.
@@ -576,154 +586,6 @@ pub struct UploadsPage {
     pub prefixes: Vec<String>,
     /// If there is more: the markers of the next page.
     pub next: Option<(String, Option<UploadId>)>,
-}
-
-/// Why an operation failed. The front end maps each to an S3 error code.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ObjectError {
-    /// No bucket of that name.
-    #[error("the bucket does not exist")]
-    NoSuchBucket,
-    /// CreateBucket of an existing name.
-    #[error("the bucket exists already")]
-    BucketExists,
-    /// CreateBucket beyond the limit.
-    #[error("the maximum number of buckets is reached")]
-    TooManyBuckets,
-    /// DeleteBucket of a bucket that holds objects.
-    #[error("the bucket is not empty")]
-    BucketNotEmpty,
-    /// The bucket is being removed.
-    #[error("another operation on this bucket is in progress")]
-    OperationAborted,
-    /// No current object of that key.
-    #[error("the key does not exist")]
-    NoSuchKey,
-    /// No such version of that key.
-    #[error("the version does not exist")]
-    NoSuchVersion,
-    /// The bucket has no such snapshot, or not any more.
-    #[error("the snapshot does not exist")]
-    NoSuchSnapshot,
-    /// The current version of the key, or the requested version, is a delete marker.
-    #[error("the version is a delete marker")]
-    DeleteMarker {
-        /// The marker.
-        version: VersionId,
-        /// Its creation time in Unix milliseconds.
-        modified_unix_ms: u64,
-    },
-    /// The body is not encrypted as the request says, or is encrypted with a customer key (SSE-C) that the request does not have.
-    #[error("the key is not the one that the body was encrypted with")]
-    WrongKey,
-    /// No master key is configured, or not the one that encrypted the data.
-    #[error("the master key is not configured")]
-    NoMasterKey,
-    /// The key service does not have the key that the client has named, or does not give it.
-    #[error("the key service does not provide the key: {0}")]
-    KeyRefused(String),
-    /// The version is under retention or legal hold.
-    #[error("the version is locked")]
-    Locked,
-    /// The request sets a lock in a bucket without object lock.
-    #[error("the bucket has no object lock")]
-    NoObjectLock,
-    /// The other settings of the bucket do not permit this change.
-    #[error("{0}")]
-    InvalidBucketState(String),
-    /// The precondition of the write does not hold.
-    #[error("the condition does not hold")]
-    PreconditionFailed,
-    /// The upload never existed, or was completed or aborted.
-    #[error("the upload does not exist")]
-    NoSuchUpload,
-    /// The part was not uploaded, or its ETag or checksum differs.
-    #[error("part {number} was not uploaded or its ETag or checksum differs")]
-    InvalidPart {
-        /// The part.
-        number: u16,
-    },
-    /// Part numbers are not ascending.
-    #[error("the parts are not in ascending order")]
-    InvalidPartOrder,
-    /// A part other than the last is smaller than 5 MiB.
-    #[error("part {number} has {size} bytes, fewer than {minimum}")]
-    PartTooSmall {
-        /// The part.
-        number: u16,
-        /// Its bytes.
-        size: u64,
-        /// The minimum.
-        minimum: u64,
-    },
-    /// An append does not begin at the end of the object.
-    #[error("the object has another size")]
-    WrongOffset,
-    /// An append to an object with the maximum number of parts.
-    #[error("the object has the maximum number of parts")]
-    TooManyParts,
-    /// The token of a rename was used for another one.
-    #[error("the token was already used for another rename")]
-    OtherRename,
-    /// `Content-MD5` differs from the body's.
-    #[error("the Content-MD5 differs from the body's")]
-    BadDigest,
-    /// `x-amz-checksum-*` differs from the body's.
-    #[error("the {algorithm:?} checksum differs from the body's")]
-    BadChecksum {
-        /// The algorithm.
-        algorithm: ChecksumAlgorithm,
-    },
-    /// More than 5 GiB in one part or PutObject, or 48.8 TiB in one object.
-    #[error("the object is larger than allowed")]
-    TooLarge,
-    /// The body could not be read.
-    #[error(transparent)]
-    Body(#[from] BodyError),
-    /// A limit is reached; the client should retry later (503 SlowDown).
-    #[error("too many requests at once")]
-    SlowDown,
-    /// No quorum, no leader, or too many disks out of service (503 ServiceUnavailable).
-    #[error("unavailable: {0}")]
-    Unavailable(String),
-    /// The disks are full (507).
-    #[error("no space left on the disks")]
-    NoSpace,
-    /// An administrative request that does not fit the present state.
-    #[error("{0}")]
-    Conflict(String),
-    /// This bucket cannot do that, or the store behind it cannot (501).
-    #[error("{0}")]
-    Unsupported(String),
-    /// A bug (500).
-    #[error("internal error: {0}")]
-    Internal(String),
-}
-
-impl ObjectError {
-    /// The refusal to remove a bucket that has snapshots.
-    pub fn has_snapshots() -> ObjectError {
-        let why = "The bucket has snapshots. Remove its forks and its snapshots first (`bucketsctl snapshot remove`).";
-        ObjectError::InvalidBucketState(why.into())
-    }
-
-    /// The refusal of what a gateway bucket cannot have or do.
-    pub(crate) fn not_of_gateways(what: &str) -> ObjectError {
-        ObjectError::Unsupported(format!("A gateway bucket does not support {what}."))
-    }
-
-    /// The refusal of what has to wait for the end of a live migration.
-    pub(crate) fn not_while_migrated(what: &str) -> ObjectError {
-        ObjectError::InvalidBucketState(format!(
-            "The bucket is being migrated, which does not allow {what} before `bucketsctl migrate --finish`."
-        ))
-    }
-
-    /// Why an append to a versioned bucket is refused.
-    pub(crate) fn versions_never_change() -> ObjectError {
-        let why = "Versions never change: objects of a versioned bucket cannot be appended to.";
-        ObjectError::InvalidBucketState(why.into())
-    }
 }
 
 #[cfg(test)]

@@ -48,14 +48,14 @@ pub enum BucketRemote {
     /// The bucket stands for that store.
     Gateway(Gateway),
     /// The bucket is being migrated from there.
-    Origin(Origin),
+    Origin(MigrationSource),
 }
 
 impl BucketRemote {
     /// The store.
     pub fn remote(self) -> RemoteId {
-        let (BucketRemote::Gateway(Gateway { remote, .. }) | BucketRemote::Origin(Origin { remote, .. })) =
-            self;
+        let (BucketRemote::Gateway(Gateway { remote, .. })
+        | BucketRemote::Origin(MigrationSource { remote, .. })) = self;
         remote
     }
 }
@@ -84,9 +84,9 @@ pub struct Gateway {
     pub cache_seconds: u64,
 }
 
-/// The settings of a bucket that is being migrated.
+/// The server that a bucket is being migrated from, and how far that is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Origin {
+pub struct MigrationSource {
     /// The former server.
     pub remote: RemoteId,
     /// Whether changes are written there, too.
@@ -106,7 +106,7 @@ pub struct IntelligentTiering {
 
 /// A version whose body is on the disks for a time, although its class is elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Warm {
+pub struct RestoreStatus {
     /// Unix milliseconds.
     pub until_unix_ms: u64,
     /// Whether some of it is still in a tier.

@@ -53,7 +53,7 @@ impl RemotePart {
         let Some((remote, body)) = RemoteId::of_bucket(lender.bucket).zip(record.remote()) else {
             return Vec::new();
         };
-        let within = body.placed().take_while(|(place, ..)| place.start < range.end).filter_map(
+        let within = body.extents_with_ranges().take_while(|(place, ..)| place.start < range.end).filter_map(
             |(place, start, extent)| {
                 let (from, to) = (range.start.max(place.start), range.end.min(place.end));
                 (from < to).then(|| {

@@ -2,8 +2,8 @@
 
 use super::store::{Kind, Store};
 use crate::api::{
-    BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, Gateway,
-    IdentityChange, Layer, ListRequest, NewBucket, ObjectError, SettingsChange, SharingChange, Versioning,
+    BucketDocument, BucketInfo, BucketSettings, DefaultEncryption, DocumentId, Encryption, FeatureChange,
+    Gateway, IdentityChange, Layer, ListRequest, NewBucket, ObjectError, SettingsChange, Versioning,
 };
 use crate::net::message::{Refusal, RootOp, TypedRequest, root_op};
 use crate::records::format_level;
@@ -91,7 +91,7 @@ impl Store {
         let op = root_op::CreateBucket { id, created_unix_ms: self.core.wall_unix_ms(), bucket };
         self.create_with(op, name.clone(), id, has_lock).await?;
         if let Some(sites) = self.site_numbers() {
-            let change = SettingsChange::Sharing(SharingChange::Sites(Some(sites)));
+            let change = SettingsChange::Sharing(FeatureChange::Sites(Some(sites)));
             // The bucket exists. If this fails, the worker for sites repeats it.
             drop(self.core.change_settings(&name, id, change).await);
         }
@@ -219,7 +219,7 @@ impl Store {
             check_length(rules.as_ref())?;
         }
         match &change {
-            SettingsChange::Sharing(SharingChange::Sites(_)) => {
+            SettingsChange::Sharing(FeatureChange::Sites(_)) => {
                 format_level::SITES.check(&self.core.map.topology())?
             }
             SettingsChange::Sharing(_) => format_level::SHARING.check(&self.core.map.topology())?,

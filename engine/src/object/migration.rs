@@ -5,7 +5,7 @@ use super::overlay::{self, Side};
 use super::remote_objects::{listing_of, page_of};
 use super::store::Store;
 use crate::api::{
-    BucketInfo, BucketRemote, ListEntry, ListPage, ListRequest, ObjectError, Origin, RemoteAccess,
+    BucketInfo, BucketRemote, ListEntry, ListPage, ListRequest, MigrationSource, ObjectError, RemoteAccess,
     RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, Versioning,
 };
 use crate::net::message::results::KeyVersions;
@@ -51,9 +51,9 @@ impl MigrationPage {
     }
 }
 
-fn origin_of(bucket: &BucketInfo) -> Result<Origin, ObjectError> {
+fn origin_of(bucket: &BucketInfo) -> Result<MigrationSource, ObjectError> {
     let not_migrated = || ObjectError::Conflict(format!("the bucket {} is not being migrated", bucket.name));
-    bucket.settings.origin().ok_or_else(not_migrated)
+    bucket.settings.migration_source().ok_or_else(not_migrated)
 }
 
 impl Store {
@@ -74,7 +74,7 @@ impl Store {
             }
             Some(BucketRemote::Origin(origin)) => {
                 self.change_access(origin.remote, access).await?;
-                Origin { mirrors, ..origin }
+                MigrationSource { mirrors, ..origin }
             }
             None => {
                 let any = ListRequest { versions: true, max_keys: 1, ..ListRequest::default() };
@@ -82,7 +82,7 @@ impl Store {
                     let why = "the bucket has objects already; a live migration needs an empty one, so go on without --live";
                     return Err(ObjectError::Conflict(why.into()));
                 }
-                Origin {
+                MigrationSource {
                     remote: self.add_remote(&bucket.name, false, access).await?,
                     mirrors,
                     has_all_keys: false,
@@ -149,7 +149,7 @@ impl Store {
     pub async fn note_all_keys(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
         self.change_remote(
             bucket,
-            Some(BucketRemote::Origin(Origin { has_all_keys: true, ..origin_of(bucket)? })),
+            Some(BucketRemote::Origin(MigrationSource { has_all_keys: true, ..origin_of(bucket)? })),
         )
         .await
     }
@@ -182,7 +182,7 @@ impl Store {
     pub(super) async fn list_over_origin(
         &self,
         bucket: BucketId,
-        origin: Origin,
+        origin: MigrationSource,
         request: &ListRequest,
     ) -> Result<ListPage, ObjectError> {
         let remote = &self.core.remote(origin.remote).await?;

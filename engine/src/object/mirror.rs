@@ -9,8 +9,8 @@ use super::get::{CopySource, Found};
 use super::remote_objects;
 use super::store::Store;
 use crate::api::{
-    ACL, BucketInfo, EncryptionScheme, ObjectError, Origin, REPLICATION_TO, RemoteCondition, RemoteRequest,
-    RemoteWrite, STORAGE_CLASS, VersionId, Versioning,
+    ACL, BucketInfo, EncryptionScheme, MigrationSource, ObjectError, REPLICATION_TO, RemoteCondition,
+    RemoteRequest, RemoteWrite, STORAGE_CLASS, VersionId, Versioning,
 };
 use crate::core::Core;
 use crate::core::remotes::Remote;
@@ -173,7 +173,7 @@ async fn write(store: &Store, remote: &Remote, key: String, found: Found) -> Res
 
 impl Store {
     /// Also that of a change in progress, which partitions may have already.
-    fn newest_origin(&self, bucket: &str) -> Option<Origin> {
-        self.core.root.state.load().buckets.get(bucket)?.newest_settings().origin()
+    fn newest_origin(&self, bucket: &str) -> Option<MigrationSource> {
+        self.core.root.state.load().buckets.get(bucket)?.newest_settings().migration_source()
     }
 }

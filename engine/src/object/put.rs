@@ -16,7 +16,8 @@ use crate::net::message::results::{Committed, Lookup, PartUse};
 use crate::net::message::{PartitionOp, Refusal, TypedRequest, partition_op};
 use crate::partition::borrowing::new_loan;
 use crate::records::manifest::{
-    Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Gap, Manifest, Part, PartRecord, Sharing, UploadRecord,
+    Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Gap, Manifest, ManifestExtensions, Part, PartRecord,
+    UploadRecord,
 };
 use crate::records::packages;
 use crate::stats::counters::count;
@@ -90,7 +91,7 @@ impl Store {
             part_checksums: Vec::new(),
             body: stored.part().map_or(Body::Inline, Body::of_part),
             former_part: FormerPart::default(),
-            sharing: Sharing::default(),
+            sharing: ManifestExtensions::default(),
         };
         let outcome = self.commit_version(request, &owner, manifest, &stored).await?;
         count(&core.counters.bytes_written, outcome.size);

@@ -7,9 +7,10 @@
 use super::store::Store;
 use super::{gateway, mirror, warmth};
 use crate::api::{
-    BucketInfo, BucketRemote, BucketSettings, BucketSharing, Gateway, INTELLIGENT_TIERING, IdentityChange,
-    IntelligentTiering, LABELLED_CLASSES, NewBucket, ObjectError, Origin, REMOTES_MAX, RemoteAccess,
-    RemoteId, RemoteRequest, RemoteStatus, RemoteUsage, RemoteWrite, SettingsChange, SharingChange,
+    BucketFeatures, BucketInfo, BucketRemote, BucketSettings, FeatureChange, Gateway, INTELLIGENT_TIERING,
+    IdentityChange, IntelligentTiering, LABELLED_CLASSES, MigrationSource, NewBucket, ObjectError,
+    REMOTES_MAX, RemoteAccess, RemoteId, RemoteRequest, RemoteStatus, RemoteUsage, RemoteWrite,
+    SettingsChange,
 };
 use crate::chunk::homes::has_set;
 use crate::core::Core;
@@ -323,7 +324,7 @@ impl Store {
             cache_seconds,
         }));
         let settings = BucketSettings {
-            sharing: Some(Arc::new(BucketSharing { remote, ..BucketSharing::default() })),
+            sharing: Some(Arc::new(BucketFeatures { remote, ..BucketFeatures::default() })),
             ..BucketSettings::default()
         };
         let id = BucketId::from_random(core.env.random_id());
@@ -348,7 +349,7 @@ impl Store {
         }
         self.change_settings(
             bucket,
-            SettingsChange::Sharing(SharingChange::Remote { from: bucket.settings.remote(), to }),
+            SettingsChange::Sharing(FeatureChange::Remote { from: bucket.settings.remote(), to }),
         )
         .await
     }
@@ -482,8 +483,11 @@ impl Store {
             let (failure, usage) = join(failure, core.env.timeout(times::REMOTE_STATUS_TIMEOUT, usage)).await;
             let (usage, of_bucket) = (usage.and_then(Result::ok), user.map(|(_, used)| used));
             // Of a migration that was ended early, only bodies are left.
-            let ended =
-                BucketRemote::Origin(Origin { remote: record.id, mirrors: false, has_all_keys: true });
+            let ended = BucketRemote::Origin(MigrationSource {
+                remote: record.id,
+                mirrors: false,
+                has_all_keys: true,
+            });
             let is_left =
                 !record.is_tier && of_bucket.is_none() && usage.is_some_and(|usage| usage.bodies > 0);
             let (of_bucket, name, address) =

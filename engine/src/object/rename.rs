@@ -11,7 +11,7 @@ use crate::net::message::results::RenameOutcome;
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing::borrow_all;
 use crate::partition::is_always_copied;
-use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, RenameRecord, Sharing};
+use crate::records::manifest::{Body, ChunkOwner, FormerPart, Manifest, ManifestExtensions, RenameRecord};
 use buckets_ring::id::{BucketId, ObjectId};
 use md5::{Digest, Md5};
 use std::sync::Arc;
@@ -162,10 +162,10 @@ impl Store {
             part_checksums,
             body,
             former_part: FormerPart::default(),
-            sharing: Sharing {
+            sharing: ManifestExtensions {
                 part_etags: manifest.sharing.part_etags.clone(),
                 warm_until_unix_ms: manifest.sharing.warm_until_unix_ms,
-                ..Sharing::default()
+                ..ManifestExtensions::default()
             },
             ..manifest.clone()
         };

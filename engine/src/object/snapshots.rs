@@ -2,7 +2,7 @@
 
 use super::store::Store;
 use crate::api::{
-    BucketInfo, BucketSettings, BucketSharing, Difference, DifferencePage, FORK_DEPTH_MAX, Layer, ListEntry,
+    BucketFeatures, BucketInfo, BucketSettings, Difference, DifferencePage, FORK_DEPTH_MAX, Layer, ListEntry,
     ListPage, ListRequest, NewBucket, ObjectError, ObjectSummary, SharedUsage, Snapshot, SnapshotKind,
     SnapshotUsage,
 };
@@ -84,7 +84,7 @@ impl Store {
         let lower = [&[Layer { bucket: source.id, epoch }], source.settings.lower()].concat();
         let settings = BucketSettings {
             encryption: source.settings.encryption.clone(),
-            sharing: Some(Arc::new(BucketSharing { lower, ..BucketSharing::default() })),
+            sharing: Some(Arc::new(BucketFeatures { lower, ..BucketFeatures::default() })),
             ..BucketSettings::default()
         };
         // Before any client can know the bucket: a partition that takes it for an ordinary one would not cover what is deleted.

@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::net::message::results::Lookup;
 use crate::net::message::{PartitionOp, Refusal, TypedRequest, partition_op};
 use crate::records::manifest::{
-    Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, Part, Sharing,
+    Body, BodyPart, Borrowed, ChunkOwner, FormerPart, Loan, Manifest, ManifestExtensions, Part,
 };
 use crate::times;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -149,7 +149,10 @@ pub(crate) async fn borrow_all(
         part_checksums: Vec::new(),
         body: Body::Inline,
         former_part: FormerPart::default(),
-        sharing: Sharing { part_etags: source.sharing.part_etags.clone(), ..Sharing::default() },
+        sharing: ManifestExtensions {
+            part_etags: source.sharing.part_etags.clone(),
+            ..ManifestExtensions::default()
+        },
         ..Manifest::clone(&source)
     };
     if source.size == 0 {
@@ -265,8 +268,11 @@ async fn lent_body(
     let ranges: Vec<Range<u64>> = parts.iter().map(|part| part.range()).collect();
     let is_needed =
         |place: &Range<u64>| ranges.iter().any(|range| range.start < place.end && place.start < range.end);
-    let needed: Vec<BodyPart> =
-        manifest.placed_parts().filter(|(place, _)| is_needed(place)).map(|(_, part)| part.clone()).collect();
+    let needed: Vec<BodyPart> = manifest
+        .parts_with_ranges()
+        .filter(|(place, _)| is_needed(place))
+        .map(|(_, part)| part.clone())
+        .collect();
     if ranges.iter().any(|range| range.end > manifest.size) || needed.iter().any(BodyPart::is_gap) {
         return Ok(None);
     }

@@ -158,8 +158,8 @@ pub(super) async fn record_settings(
     if state.settings.deduplication().is_none() && settings.deduplication().is_some() {
         batch.put(BucketScan::Duplicates.row(bucket), BucketScan::Duplicates.start(bucket, number));
     }
-    if state.settings.origin().is_some() && settings.origin().is_none() {
-        batch.put(BucketScan::Covered.row(bucket), BucketScan::Covered.start(bucket, number));
+    if state.settings.migration_source().is_some() && settings.migration_source().is_none() {
+        batch.put(BucketScan::Whiteouts.row(bucket), BucketScan::Whiteouts.start(bucket, number));
     }
     if state.settings.lifecycle != settings.lifecycle {
         note_rules(&mut batch, core, lead, group, bucket, settings.lifecycle).await?;

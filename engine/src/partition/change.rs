@@ -189,7 +189,7 @@ impl Change {
 
     /// Adds the chunks of parts that were replaced in a version which stays. `row` is a new id: when the version is
     /// removed, its own row gets the other parts. The batch must not change anything else that clients see.
-    pub(super) fn add_replaced_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<BodyPart>) {
+    pub(super) fn add_reparts_with_ranges(&mut self, row: ObjectId, version: ObjectId, parts: Vec<BodyPart>) {
         self.batch.delete(rows::mark_of_move());
         self.add_unneeded_parts(row, version, parts);
     }

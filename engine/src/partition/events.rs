@@ -240,7 +240,7 @@ async fn route_events(
             }
             if let Some(feed) = event.feed {
                 let number = core.partitions.events.next_change(group, lead.term);
-                batch.put(rows::change((event.bucket, feed), number), record.slice(HEAD_BYTES..));
+                batch.put(rows::feed_entry((event.bucket, feed), number), record.slice(HEAD_BYTES..));
             }
             batch.delete(row);
             routed += 1;
@@ -723,7 +723,7 @@ async fn trim_feeds(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
     let is_old = |record: &[u8]| {
         serde_json::from_slice::<EventDetails>(record).is_ok_and(|change| change.unix_ms < oldest_unix_ms)
     };
-    let Range { start, end } = rows::all_changes();
+    let Range { start, end } = rows::all_feed_entries();
     let mut start = Bound::Included(start);
     loop {
         let found = read_rows(core, &lead, group, start, &end, ROWS_AT_ONCE).await?;
@@ -737,7 +737,7 @@ async fn trim_feeds(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         start = match batch.len() {
             // There may be more. From the bucket's first row, each page would have to skip the tombstones of all before it.
             ROWS_AT_ONCE => Bound::Excluded(of_bucket[old - 1].0.clone()),
-            _ => Bound::Included(rows::after_changes(bucket)),
+            _ => Bound::Included(rows::after_feed_entries(bucket)),
         };
         if !batch.is_empty() {
             core.propose(group, lead.term, batch).await?;
@@ -762,15 +762,15 @@ pub(super) async fn read_feed(
         return Ok(FeedPart { changes: Vec::new(), last, has_more: false });
     };
     let view = core.read_view(group, from).await?;
-    let start = Bound::Excluded(rows::change(feed, after));
-    let mut scan = view.scan(start, Bound::Included(rows::change(feed, u128::MAX)));
+    let start = Bound::Excluded(rows::feed_entry(feed, after));
+    let mut scan = view.scan(start, Bound::Included(rows::feed_entry(feed, u128::MAX)));
     let (mut changes, mut bytes, mut last) = (Vec::new(), 0, after);
     while let Some((row, record)) = next_row(core, group, &mut scan).await? {
         if changes.len() == max || bytes >= FEED_PAGE_BYTES {
             return Ok(FeedPart { changes, last, has_more: true });
         }
         let damaged = || ObjectError::Internal("an entry of a change feed is damaged".into());
-        last = rows::parse_change(&row).ok_or_else(damaged)?;
+        last = rows::parse_feed_entry(&row).ok_or_else(damaged)?;
         bytes += record.len();
         changes.push(record);
         core.env.yield_if_needed().await;

@@ -9,7 +9,7 @@ use super::change::Change;
 use super::latch;
 use super::scan::read_page;
 use super::version::Key;
-use crate::api::{BucketSettings, Origin, RemoteId, Versioning};
+use crate::api::{BucketSettings, MigrationSource, RemoteId, Versioning};
 use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::records::manifest::{decode_number, encode_number};
@@ -30,11 +30,16 @@ pub(crate) struct ChangedKey {
 }
 
 /// Adds to a batch that the current object of a key changes, so that it differs from that of the migration's source.
-pub(super) fn note_change(key: &Key<'_>, change: &mut Change, settings: &BucketSettings, source: Origin) {
+pub(super) fn note_change(
+    key: &Key<'_>,
+    change: &mut Change,
+    settings: &BucketSettings,
+    source: MigrationSource,
+) {
     let name = key.key.as_bytes();
     // Such a write may not have taken over the key first.
     if !source.has_all_keys && settings.versioning == Versioning::Off {
-        change.batch.put(rows::covered(key.bucket, name), encode_number(0));
+        change.batch.put(rows::whiteout(key.bucket, name), encode_number(0));
     }
     if source.mirrors {
         let row = rows::to_mirror(key.bucket, name, ObjectId::from_random(key.core.env.random_id()));
@@ -88,7 +93,7 @@ pub(super) async fn mirror_again(
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let (lead, mut change) = (core.lead(group)?, Change::default());
     let open = open_bucket(core, &lead, group, bucket).await?;
-    if let Some(source) = open.settings.origin() {
+    if let Some(source) = open.settings.migration_source() {
         note_change(&Key { core, group, view: &lead.view, bucket, key }, &mut change, &open.settings, source);
     }
     if change.batch.is_empty() { Ok(()) } else { change.commit(core, group, lead.term).await }

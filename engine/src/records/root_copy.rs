@@ -7,7 +7,7 @@
 //! ```
 
 use super::root_state::records::{BucketRecord, encode_bucket};
-use super::root_state::{Change, RootState};
+use super::root_state::{RootState, RowChange};
 use super::rows;
 use crate::api::{BucketDocument, DocumentId};
 use buckets_fields::{BadField, Fields, PutFields};
@@ -65,7 +65,8 @@ impl RootCopy {
     /// What every node has in memory of these rows.
     pub(crate) fn state(&self) -> RootState {
         let shown = self.rows.iter().filter(|(row, _)| rows::is_on_every_node(row));
-        let changes: Vec<Change> = shown.map(|(row, record)| (row.clone(), Some(record.clone()))).collect();
+        let changes: Vec<RowChange> =
+            shown.map(|(row, record)| (row.clone(), Some(record.clone()))).collect();
         RootState::of_rows(self.version, false, &changes)
     }
 

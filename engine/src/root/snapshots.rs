@@ -4,7 +4,7 @@
 //! had begun it ([`crate::core::cuts`]). Any other is removed: by whoever began it, or after a minute by the root group's leader.
 
 use crate::api::{
-    BucketInfo, BucketSharing, ObjectError, SettingsChange, SharingChange, Snapshot, SnapshotKind,
+    BucketFeatures, BucketInfo, FeatureChange, ObjectError, SettingsChange, Snapshot, SnapshotKind,
 };
 use crate::core::Core;
 use crate::net::message::results::{BarrierEnd, BarrierStart, BegunSettings};
@@ -31,7 +31,7 @@ impl Core {
         format_level::SHARING.check(&self.map.topology())?;
         for _ in 0..ATTEMPTS {
             let begin =
-                SharingChange::BeginSnapshot { unix_ms: self.wall_unix_ms(), name: name.to_owned(), kind };
+                FeatureChange::BeginSnapshot { unix_ms: self.wall_unix_ms(), name: name.to_owned(), kind };
             let (name, id) = (bucket.name.clone(), bucket.id);
             let begin =
                 root_op::BeginSettings { name: name.clone(), id, change: SettingsChange::Sharing(begin) };
@@ -70,7 +70,7 @@ impl Core {
         bucket: &BucketInfo,
         epochs: Vec<u64>,
     ) -> Result<(), ObjectError> {
-        let change = SettingsChange::Sharing(SharingChange::RemoveSnapshots(epochs));
+        let change = SettingsChange::Sharing(FeatureChange::RemoveSnapshots(epochs));
         match self.change_settings(&bucket.name, bucket.id, change).await {
             // A later change has begun, which includes this one.
             Err(ObjectError::OperationAborted) => Ok(()),
@@ -124,7 +124,7 @@ pub(crate) fn follow_schedules(core: &Rc<Core>) {
     });
 }
 
-fn scheduled(sharing: &BucketSharing) -> impl DoubleEndedIterator<Item = &Snapshot> {
+fn scheduled(sharing: &BucketFeatures) -> impl DoubleEndedIterator<Item = &Snapshot> {
     sharing
         .snapshots
         .iter()
@@ -132,14 +132,14 @@ fn scheduled(sharing: &BucketSharing) -> impl DoubleEndedIterator<Item = &Snapsh
 }
 
 /// The epochs of the scheduled snapshots that are older than those to keep.
-fn beyond_schedule(sharing: &BucketSharing) -> Vec<u64> {
+fn beyond_schedule(sharing: &BucketFeatures) -> Vec<u64> {
     let keep = sharing.schedule.map_or(usize::MAX, |schedule| schedule.keep.into());
     scheduled(sharing).rev().skip(keep).map(|snapshot| snapshot.epoch).collect()
 }
 
 /// Whether the present period of the schedule has no snapshot. After a clock was set back, that is so only when it has caught up: otherwise the
 /// new snapshots would soon push out all older ones.
-fn is_due(sharing: &BucketSharing, unix_ms: u64) -> bool {
+fn is_due(sharing: &BucketFeatures, unix_ms: u64) -> bool {
     sharing.schedule.is_some_and(|schedule| {
         let period = |unix_ms: u64| unix_ms / 1000 / schedule.every_seconds.max(1);
         scheduled(sharing).next_back().is_none_or(|last| period(last.unix_ms()) < period(unix_ms))

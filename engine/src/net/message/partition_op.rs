@@ -309,7 +309,7 @@ requests! {
         GetSums { bucket: BucketId } -> Vec<EpochSums>,
         /// Asks for a look at where the body of a record is: its lender has moved, or wants it to leave.
         Relocate { owner: ChunkOwner, queue: Option<RemoteId>, due_unix_ms: u64 } -> (),
-        /// Changes [`crate::records::manifest::Sharing::warm_until_unix_ms`]. Fails with `NoSuchVersion`.
+        /// Changes [`crate::records::manifest::ManifestExtensions::warm_until_unix_ms`]. Fails with `NoSuchVersion`.
         KeepWarm { owner: ChunkOwner, until_unix_ms: u64 } -> (),
         /// Takes over a key from the server that its bucket is migrated from.
         TakeOver {

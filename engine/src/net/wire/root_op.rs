@@ -2,8 +2,8 @@
 
 use super::codec::{In, Out, Wire, get, put, values, wire};
 use crate::api::{
-    BucketLock, BucketRemote, BucketSettings, BucketSites, DefaultEncryption, Gateway, IdentityChange,
-    NewBucket, Origin, SettingsChange, SharingChange, SnapshotKind, SnapshotSchedule, Versioning,
+    BucketLock, BucketRemote, BucketSettings, BucketSites, DefaultEncryption, FeatureChange, Gateway,
+    IdentityChange, MigrationSource, NewBucket, SettingsChange, SnapshotKind, SnapshotSchedule, Versioning,
 };
 use crate::net::message::{EndedPhase, Removal, RootOp};
 use crate::records::manifest::{decode_settings, encode_settings};
@@ -82,7 +82,7 @@ wire! {
     struct IdentityChange { name, present, next, needs_no_buckets_of }
     struct NewDisk { uuid, endpoint, capacity_bytes }
     struct NodeLabels { zone, rack }
-    struct Origin { remote, mirrors, has_all_keys }
+    struct MigrationSource { remote, mirrors, has_all_keys }
     struct PlaceMove { partition, place, from, to, bytes }
     struct Rebalancing { generation, is_automatic, moves }
     struct Removal { id, name, attempt }
@@ -102,7 +102,7 @@ wire! { enum SettingsChange "settings change" {
     8 => Sharing(change),
 } }
 
-wire! { enum SharingChange "sharing change" {
+wire! { enum FeatureChange "sharing change" {
     1 => BeginSnapshot { unix_ms, name, kind },
     2 => RemoveSnapshots(epochs),
     3 => Schedule(schedule),

@@ -3,7 +3,7 @@
 use crate::api::{
     ChecksumKind, ChecksumRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders, REPLICATION_TO,
 };
-use crate::records::manifest::{Body, FormerPart, Manifest, SealedKey, Sharing};
+use crate::records::manifest::{Body, FormerPart, Manifest, ManifestExtensions, SealedKey};
 use buckets_fields::{BadField, Fields, PutFields};
 use buckets_ring::id::ObjectId;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -35,7 +35,7 @@ impl SiteVersion {
             parts = starts.map(|start| (PART_BYTES_MAX.min(stored.size - start), Vec::new())).collect();
         }
         let is_own = |(name, _): &&(String, String)| !name.starts_with(REPLICATION_TO);
-        let Sharing { part_etags, changes, .. } = stored.sharing.clone();
+        let ManifestExtensions { part_etags, changes, .. } = stored.sharing.clone();
         let manifest = Manifest {
             is_being_renamed: false,
             headers: stored.headers.iter().filter(is_own).cloned().collect(),
@@ -43,7 +43,7 @@ impl SiteVersion {
             part_checksums: Vec::new(),
             body: if stored.is_delete_marker() { Body::Deleted } else { Body::Inline },
             former_part: FormerPart::default(),
-            sharing: Sharing { part_etags, changes, ..Sharing::default() },
+            sharing: ManifestExtensions { part_etags, changes, ..ManifestExtensions::default() },
             checksum: stored.checksum.clone(),
             ..*stored
         };
@@ -76,7 +76,7 @@ impl SiteVersion {
         let (start, part) = (before.iter().map(|(size, _)| size).sum::<u64>(), rest.first()?.clone());
         let manifest = Manifest {
             size: part.0,
-            sharing: Sharing::default(),
+            sharing: ManifestExtensions::default(),
             headers: self.manifest.headers.clone(),
             encryption: self.manifest.encryption.clone(),
             checksum: self.manifest.checksum.clone(),

@@ -89,8 +89,8 @@ async fn scan_page(
     match scan {
         BucketScan::Preserved => forget_unseen(core, lead, group, &settings, page).await?,
         // The bucket may be migrated once more.
-        BucketScan::Covered if settings.origin().is_some() => {}
-        BucketScan::Covered => page.into_iter().for_each(|(row, _)| change.batch.delete(row)),
+        BucketScan::Whiteouts if settings.migration_source().is_some() => {}
+        BucketScan::Whiteouts => page.into_iter().for_each(|(row, _)| change.batch.delete(row)),
         BucketScan::Removals => forget_removals(core, lead, group, &settings, page).await?,
         BucketScan::Duplicates => {
             for (row, record) in page {

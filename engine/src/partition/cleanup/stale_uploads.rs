@@ -133,7 +133,7 @@ pub(in crate::partition) async fn clean_up_removed_buckets(
                 }
                 release_all_kept(core, group, bucket).await?;
                 while has_rows(core, &lead, group, RowKind::Whiteout, bucket).await? {
-                    forget(core, group, rows::starting_with(rows::covered(bucket, b"")), |_| true).await?;
+                    forget(core, group, rows::starting_with(rows::whiteout(bucket, b"")), |_| true).await?;
                 }
                 let uploads = rows::bucket_start(RowKind::Upload, bucket);
                 let end = rows::after_prefix(&uploads).unwrap_or_default();

@@ -344,7 +344,7 @@ impl KeyCheck<'_> {
             let open = self.open().await?;
             let mut change = Change::default();
             // It may have only some of its versions yet. The last one brings a new check.
-            if open.settings.origin_with_keys().is_some()
+            if open.settings.migration_source_with_keys().is_some()
                 && open.settings.versioning != Versioning::Off
                 && !self.key.is_covered(Epoch::PRESENT).await?
             {

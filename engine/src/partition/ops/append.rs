@@ -14,7 +14,7 @@ use crate::partition::change::Change;
 use crate::partition::transition::{Cause, Transition};
 use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves};
-use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PartRecord, Parts, Sharing};
+use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, ManifestExtensions, PartRecord, Parts};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use std::rc::Rc;
@@ -105,7 +105,7 @@ fn longer(
         checksum,
         part_checksums: Vec::new(),
         body: Body::of_parts(parts),
-        sharing: Sharing { part_etags: Vec::new(), ..before.sharing },
+        sharing: ManifestExtensions { part_etags: Vec::new(), ..before.sharing },
         ..before
     })
 }

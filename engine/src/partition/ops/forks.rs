@@ -97,7 +97,7 @@ pub(super) async fn copy_up(
         return Ok(());
     }
     let mut change = Change::default();
-    change.batch.put(rows::covered(bucket, key.as_bytes()), encode_number(open.settings.epoch().get()));
+    change.batch.put(rows::whiteout(bucket, key.as_bytes()), encode_number(open.settings.epoch().get()));
     // A layer that was given up with its partition no longer covers the key, which the fork may have written meanwhile.
     let has_own = own.current().await?.is_some() || own.newest_noncurrent(&BTreeSet::new()).await?.is_some();
     if let Some(manifest) = copy.filter(|_| !has_own) {

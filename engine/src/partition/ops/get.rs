@@ -249,7 +249,7 @@ async fn named_version(key: Key<'_>, version: VersionId) -> Result<Lookup, Refus
 /// Where a bucket has the objects that it has no rows of.
 fn lower_layer(settings: &BucketSettings) -> Option<LowerLayer> {
     match settings.lower() {
-        [] => settings.origin_with_keys().map(|_| LowerLayer::MigrationSource),
+        [] => settings.migration_source_with_keys().map(|_| LowerLayer::MigrationSource),
         _ => Some(LowerLayer::ForkSource),
     }
 }
@@ -260,7 +260,9 @@ async fn absent(key: Key<'_>) -> Result<Option<Lookup>, Refusal> {
     let layer = lower_layer(&settings);
     let is_covered = layer.is_some() && key.is_covered(Epoch::PRESENT).await?;
     // It may have been inherited since the first read.
-    if (is_covered || layer.is_none() && settings.origin().is_some()) && key.current().await?.is_some() {
+    if (is_covered || layer.is_none() && settings.migration_source().is_some())
+        && key.current().await?.is_some()
+    {
         return Ok(None);
     }
     let shown = layer.filter(|_| !is_covered);

@@ -98,7 +98,7 @@ pub(in crate::partition) async fn run(
     } else {
         // From the end of a migration on, these rows are removed.
         let settings = state_of(core, &view, group, bucket).await?.settings;
-        if settings.lower().is_empty() && settings.origin().is_none() {
+        if settings.lower().is_empty() && settings.migration_source().is_none() {
             bucket_exists(core, group, &view, bucket).await?;
             return Err(ObjectError::Unavailable(
                 "the migration of the bucket has just ended; retry the request".into(),
@@ -114,7 +114,7 @@ fn row_from(kind: RowKind, bucket: BucketId, key: &[u8]) -> Bytes {
     match kind {
         RowKind::Object => rows::object(bucket, key),
         RowKind::Preserved => rows::preserved_from(bucket, key),
-        _ => rows::covered(bucket, key),
+        _ => rows::whiteout(bucket, key),
     }
 }
 

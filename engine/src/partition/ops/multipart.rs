@@ -27,7 +27,8 @@ use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{
-    Body, BodyPart, ChunkOwner, FormerPart, Manifest, ManifestSummary, PartRecord, Sharing, UploadRecord,
+    Body, BodyPart, ChunkOwner, FormerPart, Manifest, ManifestExtensions, ManifestSummary, PartRecord,
+    UploadRecord,
 };
 use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
@@ -191,7 +192,7 @@ pub(in crate::partition) async fn complete(
         part_checksums: Vec::new(),
         body: Body::of_parts(numbered.filter(|part| !part.is_gap()).collect()),
         former_part: FormerPart::default(),
-        sharing: Sharing::default(),
+        sharing: ManifestExtensions::default(),
     };
     check_lenders(manifest.parts())?;
     keep_part_etags(core, &mut manifest, &chosen);
@@ -314,7 +315,7 @@ fn answered(manifest: &Manifest) -> Manifest {
         part_checksums: Vec::new(),
         body: Body::of_parts(Vec::new()),
         former_part: FormerPart::default(),
-        sharing: Sharing::default(),
+        sharing: ManifestExtensions::default(),
     }
 }
 

@@ -24,7 +24,7 @@ pub(in crate::partition) async fn before_write(
 ) -> Result<(), Refusal> {
     let Some((bucket, keys)) = written_keys(op) else { return Ok(()) };
     let settings = state_of(core, &core.lead(group)?.view, group, bucket).await?.settings;
-    let is_overlay = settings.origin().is_some() || !settings.lower().is_empty();
+    let is_overlay = settings.migration_source().is_some() || !settings.lower().is_empty();
     match is_overlay {
         true => Box::pin(copy_up_keys(core, group, bucket, &settings, keys.collect(), op)).await,
         false => Ok(()),
@@ -55,10 +55,10 @@ async fn copy_up_keys(
     keys: BTreeSet<&String>,
     op: &PartitionOp,
 ) -> Result<(), Refusal> {
-    if settings.origin().is_some() && matches!(op, PartitionOp::BeginRename { .. }) {
+    if settings.migration_source().is_some() && matches!(op, PartitionOp::BeginRename { .. }) {
         return Err(ObjectError::not_while_migrated("renames").into());
     }
-    let is_migrated = settings.origin_with_keys().is_some();
+    let is_migrated = settings.migration_source_with_keys().is_some();
     // A deletion has an event only if there was an object.
     let needs_no_object = settings.versioning == Versioning::Off
         && settings.notification.is_none()

@@ -59,8 +59,8 @@ pub(in crate::partition) async fn take_over(
     let lead = core.lead(group)?;
     let own = Key { core, group, view: &lead.view, bucket, key };
     let settings = state_of(core, &lead.view, group, bucket).await?.settings;
-    let Some(origin) = settings.origin_with_keys() else { return Ok(KeyVersions::MayExist) };
-    let _one_at_a_time = latch(core, group, rows::covered(bucket, key.as_bytes())).await?;
+    let Some(origin) = settings.migration_source_with_keys() else { return Ok(KeyVersions::MayExist) };
+    let _one_at_a_time = latch(core, group, rows::whiteout(bucket, key.as_bytes())).await?;
     if own.is_covered(Epoch::PRESENT).await? {
         return Ok(KeyVersions::MayExist);
     }
@@ -242,7 +242,7 @@ async fn add(
     let Key { core, group, bucket, key, .. } = own;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, lead, group, bucket).await?;
-    if open.settings.origin_with_keys().is_none() || own.is_covered(Epoch::PRESENT).await? {
+    if open.settings.migration_source_with_keys().is_none() || own.is_covered(Epoch::PRESENT).await? {
         return Ok(false);
     }
     let (mut change, newest) = (Change::default(), own.newest_noncurrent(&BTreeSet::new()).await?);
@@ -291,7 +291,7 @@ async fn add(
     }
     own.apply(&mut change, lead, &open, Transition::add(added, has_newest, Cause::Migration)).await?;
     if is_last {
-        change.batch.put(rows::covered(bucket, key.as_bytes()), encode_number(0));
+        change.batch.put(rows::whiteout(bucket, key.as_bytes()), encode_number(0));
     }
     if !change.batch.is_empty() {
         change.commit(core, group, lead.term).await?;

@@ -103,7 +103,7 @@ pub(super) async fn rewrite_parts<'a, P: Clone + Into<BodyPart> + 'a>(
         {
             key.update_small_body(change, was_to_be_packed, &version.manifest);
         }
-        change.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
+        change.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
         Ok(used)
     };
     commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await

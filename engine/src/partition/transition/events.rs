@@ -56,8 +56,8 @@ fn kinds(step: &Step, cause: Cause, versioning: Versioning) -> [Option<EventKind
             Cause::Edit(Attribute::Tags) => Some(tagging(&after.manifest)),
             Cause::Edit(Attribute::Acl) => Some(EventKind::Acl),
             Cause::Merge(_) => {
-                let former = before.manifest.sharing.stamps();
-                let merged = after.manifest.sharing.stamps();
+                let former = before.manifest.stamps();
+                let merged = after.manifest.stamps();
                 let tags = (merged.tags != former.tags).then(|| tagging(&after.manifest));
                 return [tags, (merged.acl != former.acl).then_some(EventKind::Acl)];
             }

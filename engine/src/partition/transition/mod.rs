@@ -149,7 +149,7 @@ impl Key<'_> {
         bodies::derive(self, change, &mut transition, preserved.as_deref()).await?;
         version_rows::derive(self, change, &transition);
         events::derive(self, change, settings, &transition);
-        if let Some(source) = settings.origin()
+        if let Some(source) = settings.migration_source()
             && transition.is_mirrored()
         {
             mirrored::note_change(self, change, settings, source);

@@ -63,7 +63,7 @@ pub(super) async fn derive(
         Cause::Merge(_) => {
             for step in &transition.steps {
                 let Step { before: Some(before), after: Some(after), .. } = step else { continue };
-                if before.manifest.sharing.stamps() != after.manifest.sharing.stamps() {
+                if before.manifest.stamps() != after.manifest.stamps() {
                     tell(change, SiteChangeKind::Changed(after.manifest.order().get()));
                 }
             }
@@ -143,7 +143,7 @@ async fn note_removal(
     version: &Manifest,
 ) -> Result<RemovedVersion, Refusal> {
     let Manifest { order, is_null, .. } = *version;
-    let lock = version.sharing.stamps().lock;
+    let lock = version.stamps().lock;
     let removal = RemovedVersion { order, is_null, lock, unix_ms: key.core.wall_unix_ms() };
     let removal = key.removal(removal.row_order()).await?.map_or(removal, |known| removal.with(known));
     key.put_removal(change, &removal);

@@ -198,8 +198,10 @@ impl Key<'_> {
         ended: &[ObjectId],
     ) -> Result<(), Refusal> {
         let places: Vec<Range<u64>> = match kept.remote() {
-            Some(body) => body.placed().map(|(place, ..)| place).collect(),
-            None => kept.placed_parts().filter(|(_, part)| !part.is_gap()).map(|(place, _)| place).collect(),
+            Some(body) => body.extents_with_ranges().map(|(place, ..)| place).collect(),
+            None => {
+                kept.parts_with_ranges().filter(|(_, part)| !part.is_gap()).map(|(place, _)| place).collect()
+            }
         };
         let Some(needed) = self.needed_parts(kept.object, &places, ended).await? else {
             self.free_kept(change, &kept);

@@ -48,7 +48,7 @@ impl Key<'_> {
 
     /// Whether this fork has covered the object of its source before an epoch.
     pub(in crate::partition) async fn is_covered(&self, before: Epoch) -> Result<bool, Refusal> {
-        let Some(since) = self.read(&rows::covered(self.bucket, self.key.as_bytes())).await? else {
+        let Some(since) = self.read(&rows::whiteout(self.bucket, self.key.as_bytes())).await? else {
             return Ok(false);
         };
         Ok(Epoch::from(decoded(decode_number("covered key", &since))?) < before)

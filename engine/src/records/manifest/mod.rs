@@ -3,23 +3,28 @@
 //! What must hold: a record starts with its format version, so that old records stay readable; a record is decoded only
 //! if every length in it is valid; encoding is deterministic, so that replicas that apply the same batch have the same bytes.
 
+mod extensions;
+mod loans;
 mod part;
 mod remote;
-mod sharing;
 mod sites;
 mod v1;
 
+pub use extensions::ManifestExtensions;
+pub(crate) use loans::{ExpectedLender, SHARED_PARTS};
+pub use loans::{Lending, Loan};
 pub use part::{BodyPart, Borrowed, Gap, Part, Parts, Placement};
 pub use remote::{Extent, RemoteBody, RemoteForm};
 pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix};
-pub(crate) use sharing::{ExpectedLender, SHARED_PARTS};
-pub use sharing::{Lending, Loan, Sharing};
 pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
+
+// The former name of a public type.
+pub use extensions::ManifestExtensions as Sharing;
 
 use crate::api::{
     ACL, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagKind, EncryptionScheme, Epoch,
-    ObjectHeaders, ObjectInfo, ObjectLock, Order, PutOutcome, Requester, SeenVersion, StoredPart, TAGGING,
-    VersionId, Versioning, Warm,
+    ObjectHeaders, ObjectInfo, ObjectLock, Order, PutOutcome, Requester, RestoreStatus, SeenVersion,
+    StoredPart, TAGGING, VersionId, Versioning,
 };
 use crate::digest::ChecksumHasher;
 use crate::records::packages;
@@ -81,8 +86,8 @@ pub struct Manifest {
     pub body: Body,
     /// Empty unless the body has moved from its chunks to a pack, and perhaps from there to the index.
     pub former_part: FormerPart,
-    /// What snapshots and copies need.
-    pub sharing: Sharing,
+    /// The fields that most versions do not have.
+    pub sharing: ManifestExtensions,
 }
 
 /// What is needed to read a body that was copied from its part as it was stored.
@@ -165,7 +170,7 @@ impl Manifest {
             part_checksums: Vec::new(),
             body: Body::Deleted,
             former_part: FormerPart::default(),
-            sharing: Sharing::default(),
+            sharing: ManifestExtensions::default(),
         }
     }
 
@@ -183,16 +188,6 @@ impl Manifest {
     pub(crate) fn set_order(&mut self, order: Order) {
         debug_assert_ne!(order, Order::UNKNOWN);
         self.order = order.get();
-    }
-
-    /// The epoch of its bucket when it became current, or was last changed after a snapshot.
-    pub(crate) fn epoch(&self) -> Epoch {
-        Epoch::from(self.sharing.epoch)
-    }
-
-    pub(crate) fn set_epoch(&mut self, epoch: Epoch) {
-        debug_assert_ne!(epoch, Epoch::PRESENT);
-        self.sharing.epoch = epoch.get();
     }
 
     /// Whether this version is a delete marker.
@@ -235,7 +230,7 @@ impl Manifest {
             checksum: self.checksum.clone(),
             parts: self.uploaded_parts(),
             seen: self.seen(),
-            warm: (self.sharing.warm_until_unix_ms > 0).then(|| Warm {
+            warm: (self.sharing.warm_until_unix_ms > 0).then(|| RestoreStatus {
                 until_unix_ms: self.sharing.warm_until_unix_ms,
                 is_on_its_way: self.parts().iter().any(|part| part.remote().is_some()),
             }),
@@ -422,7 +417,7 @@ pub struct ManifestSummary {
     pub modified_unix_ms: u64,
     /// Algorithm and kind of the checksum of the whole object.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// See [`Sharing::epoch`].
+    /// See [`ManifestExtensions::epoch`].
     pub epoch: u64,
 }
 

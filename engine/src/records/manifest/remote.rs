@@ -88,8 +88,8 @@ impl RemoteBody {
         if let RemoteForm::Encrypted(_) = self.form { packages::stored_len(self.stored_len()) } else { 0 }
     }
 
-    /// The extents, each with its place in the plain body, and with where its stored bytes begin.
-    pub(crate) fn placed(&self) -> impl Iterator<Item = (Range<u64>, u64, Extent)> {
+    /// The extents, each with its range in the plain body, and with where its stored bytes begin.
+    pub(crate) fn extents_with_ranges(&self) -> impl Iterator<Item = (Range<u64>, u64, Extent)> {
         self.extents.iter().scan((0, 0), |(plain_end, stored_end), extent| {
             let (plain, stored) = (*plain_end, *stored_end);
             (*plain_end, *stored_end) = (plain + extent.body_len(), stored + extent.size);

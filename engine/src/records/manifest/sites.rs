@@ -11,7 +11,7 @@ impl Manifest {
         let mut digest = Xxh3::new();
         digest.update(&[self.is_null.into(), self.is_delete_marker().into()]);
         digest.update(if self.is_null { &[0; 16] } else { self.object.as_bytes() });
-        for number in [self.order, self.modified_unix_ms].into_iter().chain(self.sharing.stamps().numbers()) {
+        for number in [self.order, self.modified_unix_ms].into_iter().chain(self.stamps().numbers()) {
             digest.update(&number.to_le_bytes());
         }
         digest.digest()

@@ -1,14 +1,16 @@
 //! The first format. Integers are little-endian, strings are length-prefixed; see `docs/formats/records.md`.
 
+mod bucket_features;
+mod extensions;
+mod loans;
 mod remote;
-mod sharing;
 
-pub(super) use sharing::{encode_loan, loan};
+pub(super) use loans::{encode_loan, loan};
 
 use super::{
     Body, BodyPart, BucketState, ChunkOwner, ETag, ETagKind, FormerPart, Gap, GarbageRecord, Manifest,
-    ManifestSummary, PackEntry, PackedAt, Part, PartRecord, Placement, RenameRecord, RepairRecord,
-    RepairWork, SealedKey, Sharing, UploadRecord,
+    ManifestExtensions, ManifestSummary, PackEntry, PackedAt, Part, PartRecord, Placement, RenameRecord,
+    RepairRecord, RepairWork, SealedKey, UploadRecord,
 };
 use crate::api::{
     BucketLock, BucketSettings, Checksum, ChecksumAlgorithm, ChecksumKind, DefaultEncryption,
@@ -34,11 +36,11 @@ const HAS_COMPRESSED_LEN: u8 = 1 << 2;
 const HAS_ENCRYPTED_AS: u8 = 1 << 3;
 /// Flag of a manifest: its body is inline or in a pack, and it has the checksum of the part in which that was uploaded.
 const HAS_PART_CHECKSUM: u8 = 1 << 4;
-/// Flags of a manifest: it has the epoch of its [`Sharing`], and the other fields.
+/// Flags of a manifest: it has the epoch of its [`ManifestExtensions`], and the other fields.
 const HAS_EPOCH: u8 = 1 << 5;
-const HAS_SHARING: u8 = 1 << 6;
-/// Flag of a manifest: it has [`Sharing::warm_until_unix_ms`].
-const IS_WARM: u8 = 1 << 7;
+const HAS_EXTENSIONS: u8 = 1 << 6;
+/// Flag of a manifest: it has [`ManifestExtensions::warm_until_unix_ms`].
+const HAS_RESTORE_EXPIRY: u8 = 1 << 7;
 /// Flag of a part: it has the length of its plain body.
 const HAS_PLAIN_LEN: u8 = 1 << 1;
 /// The flags of a borrowed part.
@@ -59,8 +61,8 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
         | encrypted_as.map_or(0, |_| HAS_ENCRYPTED_AS)
         | part_checksum.map_or(0, |_| HAS_PART_CHECKSUM)
         | if manifest.sharing.epoch > 0 { HAS_EPOCH } else { 0 }
-        | if sharing::has_more_than_epoch(&manifest.sharing) { HAS_SHARING } else { 0 }
-        | if manifest.sharing.warm_until_unix_ms > 0 { IS_WARM } else { 0 };
+        | if extensions::has_more_than_epoch(&manifest.sharing) { HAS_EXTENSIONS } else { 0 }
+        | if manifest.sharing.warm_until_unix_ms > 0 { HAS_RESTORE_EXPIRY } else { 0 };
     out.put_u8(u8::from(manifest.is_null) | u8::from(manifest.is_being_renamed) << 1 | former);
     out.put_u8(match &manifest.body {
         Body::Inline => BODY_INLINE,
@@ -80,10 +82,10 @@ pub(super) fn encode_manifest(manifest: &Manifest) -> Bytes {
     put_headers(&mut out, &manifest.headers);
     put_lock(&mut out, &manifest.lock);
     put_sealed_key(&mut out, manifest.encryption.as_ref());
-    if former & HAS_SHARING != 0 {
-        sharing::put_sharing(&mut out, &manifest.sharing);
+    if former & HAS_EXTENSIONS != 0 {
+        extensions::put(&mut out, &manifest.sharing);
     }
-    if former & IS_WARM != 0 {
+    if former & HAS_RESTORE_EXPIRY != 0 {
         out.put_u64_le(manifest.sharing.warm_until_unix_ms);
     }
     compressed_len.iter().for_each(|len| out.put_u32_le(*len));
@@ -208,8 +210,9 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
         summary;
     let checksum = checksum.map(|(algorithm, kind)| Checksum { algorithm, kind, value: value.to_vec() });
     let (headers, lock, encryption) = (headers(fields)?, lock(fields)?, sealed_key(fields)?);
-    let sharing = if flags & HAS_SHARING != 0 { sharing::sharing(fields)? } else { Sharing::default() };
-    let warm_until_unix_ms = if flags & IS_WARM != 0 { fields.u64()? } else { 0 };
+    let sharing =
+        if flags & HAS_EXTENSIONS != 0 { extensions::get(fields)? } else { ManifestExtensions::default() };
+    let warm_until_unix_ms = if flags & HAS_RESTORE_EXPIRY != 0 { fields.u64()? } else { 0 };
     let compressed_len = if flags & HAS_COMPRESSED_LEN != 0 { Some(fields.u32()?) } else { None };
     let encrypted_as =
         if flags & HAS_ENCRYPTED_AS != 0 { Some(ObjectId::from_bytes(fields.array()?)) } else { None };
@@ -256,7 +259,7 @@ pub(super) fn manifest(fields: &mut Fields<'_>) -> Result<Manifest, BadField> {
         part_checksums,
         body,
         former_part: FormerPart { compressed_len, encrypted_as },
-        sharing: Sharing { epoch, warm_until_unix_ms, ..sharing },
+        sharing: ManifestExtensions { epoch, warm_until_unix_ms, ..sharing },
     })
 }
 
@@ -381,7 +384,7 @@ pub(super) fn bucket_state(fields: &mut Fields<'_>) -> Result<BucketState, BadFi
 /// They come last in their records.
 pub(super) fn put_settings(out: &mut BytesMut, settings: &BucketSettings) {
     put_first_settings(out, settings);
-    settings.sharing.iter().for_each(|of_bucket| sharing::put_bucket_sharing(out, of_bucket));
+    settings.sharing.iter().for_each(|of_bucket| bucket_features::put(out, of_bucket));
 }
 
 fn put_first_settings(out: &mut BytesMut, settings: &BucketSettings) {
@@ -445,7 +448,7 @@ pub(super) fn settings(fields: &mut Fields<'_>) -> Result<BucketSettings, BadFie
         }
         number => return Err(BadField::Unknown { what: "default retention", number }),
     };
-    let sharing = if fields.is_empty() { None } else { Some(sharing::bucket_sharing(fields)?.into()) };
+    let sharing = if fields.is_empty() { None } else { Some(bucket_features::get(fields)?.into()) };
     Ok(BucketSettings { versioning, lock, encryption, lifecycle, notification, feed, sharing })
 }
 
@@ -637,7 +640,7 @@ fn put_part<'a>(out: &mut BytesMut, part: &'a BodyPart, last_lender: &mut Option
         BodyPart::Borrowed(part) => {
             out.put_u64_le(part.len);
             out.put_u8(BORROWED);
-            sharing::put_borrowed(out, part, last_lender);
+            loans::put_borrowed(out, part, last_lender);
         }
         BodyPart::Gap(gap) => put_gap(out, gap.len),
     }
@@ -703,7 +706,7 @@ fn part(fields: &mut Fields<'_>, last_lender: &mut Option<ChunkOwner>) -> Result
     let size = fields.u64()?;
     let flags = fields.u8()?;
     if flags == BORROWED {
-        return sharing::borrowed(fields, object, number, size, last_lender).map(BodyPart::Borrowed);
+        return loans::borrowed(fields, object, number, size, last_lender).map(BodyPart::Borrowed);
     }
     if flags > 15 {
         return Err(BadField::Invalid("the flags of a part"));

@@ -60,7 +60,7 @@ const PAGE_BYTES: usize = 256 << 10;
 const CHANGES_BYTES_MAX: usize = 4 << 20;
 
 /// A row and its record; `None` if it was removed.
-pub(crate) type Change = (Bytes, Option<Bytes>);
+pub(crate) type RowChange = (Bytes, Option<Bytes>);
 
 /// The state that a node has, in a request for newer changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,7 +83,7 @@ pub struct RootUpdate {
     /// See [`RootState::is_partial`].
     pub is_partial: bool,
     /// The changed rows.
-    pub changes: Vec<Change>,
+    pub changes: Vec<RowChange>,
     /// If there is more: the first row of the next page.
     pub next: Option<Bytes>,
 }
@@ -103,7 +103,7 @@ impl RootState {
     }
 
     /// The state that the rows of an index contain.
-    pub(crate) fn of_rows(version: u64, is_partial: bool, changes: &[Change]) -> RootState {
+    pub(crate) fn of_rows(version: u64, is_partial: bool, changes: &[RowChange]) -> RootState {
         let mut state = RootState { version, is_partial, recent_since: version, ..RootState::default() };
         state.set(changes);
         state
@@ -174,7 +174,7 @@ impl RootState {
         if remembers && from.is_none() && !is_partial && !self.is_partial {
             let changed = self.recent.iter().filter(|(version, _)| version > known);
             let changed: BTreeSet<&Bytes> = changed.filter_map(|(_, row)| row.as_ref()).collect();
-            let changes: Vec<Change> =
+            let changes: Vec<RowChange> =
                 changed.into_iter().map(|row| (row.clone(), self.record(row))).collect();
             if changes.iter().map(bytes_of).sum::<usize>() <= CHANGES_BYTES_MAX {
                 return Some(RootUpdate { since: *known, changes, ..update });
@@ -236,7 +236,7 @@ impl RootState {
         }
     }
 
-    fn set(&mut self, changes: &[Change]) {
+    fn set(&mut self, changes: &[RowChange]) {
         for (row, record) in changes {
             let Some(kind) = RowKind::of(row) else { continue };
             let name = String::from_utf8_lossy(&row[1..]).into_owned();
@@ -306,7 +306,7 @@ impl RootState {
     }
 }
 
-fn bytes_of((row, record): &Change) -> usize {
+fn bytes_of((row, record): &RowChange) -> usize {
     row.len() + record.as_ref().map_or(0, Bytes::len)
 }
 
@@ -370,7 +370,7 @@ mod tests {
     use crate::api::{AccountId, BucketInfo, BucketSettings};
     use buckets_ring::id::BucketId;
 
-    fn bucket(number: u64, created_unix_ms: u64) -> Change {
+    fn bucket(number: u64, created_unix_ms: u64) -> RowChange {
         let info = BucketInfo {
             id: BucketId::from_random([3; 16]),
             name: format!("bucket-{number}"),
@@ -384,16 +384,16 @@ mod tests {
         (rows::root_bucket(&record.info.name), Some(encode_bucket(&record)))
     }
 
-    fn user(number: u64) -> Change {
+    fn user(number: u64) -> RowChange {
         (rows::root_identity(&format!("user-{number}")), Some(Bytes::from_static(b"record")))
     }
 
-    fn job(number: u64, record: &'static str) -> Change {
+    fn job(number: u64, record: &'static str) -> RowChange {
         (rows::root_job(&number.to_string()), Some(Bytes::from_static(record.as_bytes())))
     }
 
     /// Makes one change, as the leader does.
-    fn change(state: &mut RootState, change: Change) {
+    fn change(state: &mut RootState, change: RowChange) {
         let (since, version) = (state.version, state.version + 2);
         let update = RootUpdate { since, version, is_partial: false, changes: vec![change], next: None };
         *state = state.updated(&update).unwrap();
@@ -445,7 +445,7 @@ mod tests {
 
     #[test]
     fn large_states_are_sent_in_pages_while_they_change() {
-        let rows: Vec<Change> =
+        let rows: Vec<RowChange> =
             (0..5000).map(|number| bucket(number, 1)).chain((0..3000).map(user)).collect();
         let rows = [rows, (0..100).map(|number| job(number, "job")).collect()].concat();
         let rows = [rows, vec![(rows::root_key(), Some(Bytes::from_static(b"key")))]].concat();
@@ -465,7 +465,7 @@ mod tests {
 
     #[test]
     fn pages_are_discarded_if_their_sender_restarts() {
-        let rows: Vec<Change> = (0..5000).map(|number| bucket(number, 1)).collect();
+        let rows: Vec<RowChange> = (0..5000).map(|number| bucket(number, 1)).collect();
         let mut leader = RootState::of_rows(5, false, &rows);
         let mut held = RootState::default();
         catch_up(&mut held, &mut leader, |leader| *leader = RootState::default());
@@ -489,7 +489,7 @@ mod tests {
         let mut leader = RootState::of_rows(5, false, &[bucket(1, 1), user(1)]);
         let mut held = leader.clone();
         let policy = Bytes::from(vec![b'p'; 10 << 10]);
-        let changes: Vec<Change> = (0..900).map(|number| (user(number).0, Some(policy.clone()))).collect();
+        let changes: Vec<RowChange> = (0..900).map(|number| (user(number).0, Some(policy.clone()))).collect();
         leader = leader
             .updated(&RootUpdate { since: 5, version: 7, is_partial: false, changes, next: None })
             .unwrap();

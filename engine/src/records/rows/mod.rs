@@ -4,15 +4,25 @@
 //! range scan; the first byte is the kind; all rows of an object are in one partition.
 //! `kind.rs` lists the kinds.
 
+mod bucket_scan;
 mod kind;
+mod loans;
 mod remote;
-mod sharing;
+mod snapshots;
 mod sums;
 
+pub(crate) use bucket_scan::BucketScan;
 pub(crate) use kind::{Counted, KeyInRow, KeyInValue, RowKind, Split};
-pub(crate) use remote::*;
-pub(crate) use sharing::*;
-pub(crate) use sums::sums_of;
+pub(crate) use loans::{kept_of, loan, loans_of, new_loan, parse_loan, parse_new_loan, to_deduplicate};
+pub(crate) use remote::{Queued, orders_of, to_mirror, within_key};
+pub(crate) use snapshots::{parse_preserved, preserved, preserved_from, whiteout};
+pub(crate) use sums::{mirror_sums, parse_sums_epoch, preserved_sums, remote_sums, shared_sums, sums_of};
+
+// The former names of public items.
+pub use self::{
+    after_feed_entries as after_changes, all_feed_entries as all_changes, feed_entry as change,
+    parse_feed_entry as parse_change,
+};
 
 use crate::api::Order;
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
@@ -395,22 +405,22 @@ pub fn all_notifications() -> Range<Bytes> {
 }
 
 /// An entry of a bucket's change feed.
-pub fn change((bucket, feed): (BucketId, u64), number: u128) -> Bytes {
+pub fn feed_entry((bucket, feed): (BucketId, u64), number: u128) -> Bytes {
     row(RowKind::FeedEntry, bucket, &[&feed.to_be_bytes(), &number.to_be_bytes()])
 }
 
 /// The number of a change feed's entry.
-pub fn parse_change(row: &[u8]) -> Option<u128> {
+pub fn parse_feed_entry(row: &[u8]) -> Option<u128> {
     row.get(25..)?.try_into().ok().map(u128::from_be_bytes)
 }
 
 /// The change feeds of all buckets.
-pub fn all_changes() -> Range<Bytes> {
+pub fn all_feed_entries() -> Range<Bytes> {
     RowKind::FeedEntry.all()
 }
 
 /// The end of a bucket's change feeds.
-pub fn after_changes(bucket: BucketId) -> Bytes {
+pub fn after_feed_entries(bucket: BucketId) -> Bytes {
     row(RowKind::FeedEntry, bucket, &[&[0xff; 25]])
 }
 
@@ -682,7 +692,7 @@ mod tests {
             null_version(bucket, key),
             deleted_damage(bucket, key),
             being_renamed(bucket, key),
-            covered(bucket, key),
+            whiteout(bucket, key),
             expiry_check(5, bucket, key),
             completed(upload_id, bucket, key),
             renamed([0; 16], bucket, key),

@@ -1,7 +1,7 @@
 //! Keys of the rows of storage classes and remote stores.
 
-use super::{RowKind, escaped_row, preserved_sums, version_order};
-use crate::api::{Epoch, Order, RemoteId};
+use super::{RowKind, escaped_row, version_order};
+use crate::api::{Order, RemoteId};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
@@ -56,17 +56,7 @@ pub(crate) fn to_mirror(bucket: BucketId, key: &[u8], change: ObjectId) -> Bytes
     escaped_row(RowKind::ToMirror, bucket, key, change.as_bytes())
 }
 
-/// The number of the records and the rows `E` of a remote store, and the length of the bodies in these records.
-pub(crate) fn remote_sums(remote: RemoteId) -> Bytes {
-    preserved_sums(remote.bucket(), Epoch::FIRST)
-}
-
-/// The number of its rows `F`.
-pub(crate) fn mirror_sums(remote: RemoteId) -> Bytes {
-    preserved_sums(remote.bucket_of_changes(), Epoch::FIRST)
-}
-
-/// The rows `w` of a version. A migrated version has two: older releases know only the first, which another key may overwrite or delete.
+/// The rows [`RowKind::VersionOrder`] of a version. A migrated version has two: older releases know only the first, which another key may overwrite or delete.
 pub(crate) fn orders_of(
     bucket: BucketId,
     key: &[u8],

@@ -1,13 +1,36 @@
-//! What each row adds to the rows with sums. A half that takes rows counts them with this.
+//! The rows with sums, and what each other row adds to them. A half that takes rows counts them with this.
 
-use super::{
-    Counted, Queued, mirror_sums, parse_bucket, parse_preserved, preserved_sums, remote_sums, shared_sums,
-    usage,
-};
-use crate::api::RemoteId;
-use crate::records::manifest::{BodyPart, Manifest, PartRecord, decode_number};
+use super::{Counted, Queued, RowKind, parse_bucket, parse_preserved, row, usage};
+use crate::api::{Epoch, RemoteId};
+use crate::records::manifest::{BodyPart, Manifest, PartRecord, SHARED_PARTS, decode_number};
 use buckets_meta::Sums;
+use buckets_ring::id::BucketId;
 use bytes::Bytes;
+
+/// The number and the length of the objects that are preserved with this epoch.
+pub(crate) fn preserved_sums(bucket: BucketId, until: Epoch) -> Bytes {
+    row(RowKind::Sums, bucket, &[&until.get().to_be_bytes()])
+}
+
+/// The borrowed and the kept bytes of the partition.
+pub(crate) fn shared_sums() -> Bytes {
+    preserved_sums(SHARED_PARTS, Epoch::FIRST)
+}
+
+/// The epoch of such a row.
+pub(crate) fn parse_sums_epoch(row: &[u8]) -> Option<Epoch> {
+    Some(u64::from_be_bytes(row.get(17..)?.try_into().ok()?).into())
+}
+
+/// The number of the records and the bodies to erase of a remote store, and the length of the bodies in these records.
+pub(crate) fn remote_sums(remote: RemoteId) -> Bytes {
+    preserved_sums(remote.bucket(), Epoch::FIRST)
+}
+
+/// The number of the changes that wait to be mirrored to a remote store.
+pub(crate) fn mirror_sums(remote: RemoteId) -> Bytes {
+    preserved_sums(remote.bucket_of_changes(), Epoch::FIRST)
+}
 
 /// The rows with sums in which a row counts, each with what it adds.
 ///

@@ -3,16 +3,16 @@
 //! What must hold: while a bucket is migrated, it keeps versions exactly as its former server does, and nothing but a version refers to a body
 //! that is still there. So a mirrored write never replaces bytes that are needed.
 
-use crate::api::{BucketRemote, BucketSettings, ObjectError, SettingsChange, SharingChange, Versioning};
+use crate::api::{BucketRemote, BucketSettings, FeatureChange, ObjectError, SettingsChange, Versioning};
 
 /// Fails if a bucket with these settings cannot have this change.
 pub(super) fn check_change(present: &BucketSettings, change: &SettingsChange) -> Result<(), ObjectError> {
     let is_gateway = present.gateway().is_some();
     let what = match change {
-        SettingsChange::Sharing(SharingChange::Remote { from, .. }) if *from != present.remote() => {
+        SettingsChange::Sharing(FeatureChange::Remote { from, .. }) if *from != present.remote() => {
             return Err(ObjectError::OperationAborted);
         }
-        SettingsChange::Sharing(SharingChange::Remote { from: None, .. }) => {
+        SettingsChange::Sharing(FeatureChange::Remote { from: None, .. }) => {
             return check_may_migrate(present);
         }
         _ if present.remote().is_none() => return Ok(()),
@@ -22,10 +22,10 @@ pub(super) fn check_change(present: &BucketSettings, change: &SettingsChange) ->
         SettingsChange::SuspendVersioning { .. } if present.versioning != Versioning::Suspended => {
             "a change of versioning"
         }
-        SettingsChange::Sharing(SharingChange::BeginSnapshot { .. } | SharingChange::Schedule(Some(_))) => {
+        SettingsChange::Sharing(FeatureChange::BeginSnapshot { .. } | FeatureChange::Schedule(Some(_))) => {
             "snapshots or forks"
         }
-        SettingsChange::Sharing(SharingChange::Deduplication(true)) if is_gateway => "deduplication",
+        SettingsChange::Sharing(FeatureChange::Deduplication(true)) if is_gateway => "deduplication",
         SettingsChange::Encryption(Some(_)) if is_gateway => "a default encryption",
         SettingsChange::Lifecycle(Some(_)) if is_gateway => "lifecycle rules",
         SettingsChange::Notification { rules: Some(_), .. } if is_gateway => "notifications",
@@ -42,7 +42,7 @@ fn check_may_migrate(present: &BucketSettings) -> Result<(), ObjectError> {
         let why = "a bucket that other sites have cannot be the destination of a live migration: migrate without `--live`";
         return Err(ObjectError::Conflict(why.into()));
     }
-    let is_in_use = |of: &crate::api::BucketSharing| {
+    let is_in_use = |of: &crate::api::BucketFeatures| {
         !of.lower.is_empty() || !of.snapshots.is_empty() || of.schedule.is_some()
     };
     match present.sharing.as_deref().is_some_and(is_in_use) {

@@ -3,8 +3,8 @@
 //! What must hold: a fork's snapshot is complete, and stays as long as the fork does. A snapshot's bucket stays as long as the snapshot does.
 
 use crate::api::{
-    AccountId, BucketSettings, BucketSharing, ObjectError, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX,
-    SharingChange, Snapshot, SnapshotSchedule,
+    AccountId, BucketFeatures, BucketSettings, FeatureChange, ObjectError, SNAPSHOT_NAME_BYTES_MAX,
+    SNAPSHOTS_MAX, Snapshot, SnapshotSchedule,
 };
 use crate::records::root_state::RootState;
 use crate::records::root_state::records::BucketRecord;
@@ -19,27 +19,27 @@ const KEEP_MAX: u16 = 400;
 pub(super) fn changed(
     state: &RootState,
     record: &BucketRecord,
-    change: SharingChange,
+    change: FeatureChange,
     number: u64,
 ) -> Result<BucketSettings, ObjectError> {
     let mut settings = record.newest_settings().clone();
     let sharing = Arc::make_mut(settings.sharing.get_or_insert_default());
     let invalid = |why: String| Err(ObjectError::Conflict(why));
     match change {
-        SharingChange::BeginSnapshot { .. } if record.deleting.is_some() => {
+        FeatureChange::BeginSnapshot { .. } if record.deleting.is_some() => {
             return Err(ObjectError::OperationAborted);
         }
-        SharingChange::BeginSnapshot { .. } if sharing.snapshots.len() >= SNAPSHOTS_MAX => {
+        FeatureChange::BeginSnapshot { .. } if sharing.snapshots.len() >= SNAPSHOTS_MAX => {
             return invalid(format!(
                 "the bucket has {SNAPSHOTS_MAX} snapshots, which is the maximum: remove one first"
             ));
         }
-        SharingChange::BeginSnapshot { name, .. } if !is_name(&name) => {
+        FeatureChange::BeginSnapshot { name, .. } if !is_name(&name) => {
             return invalid(format!(
                 "the name of a snapshot has at most {SNAPSHOT_NAME_BYTES_MAX} bytes, no control characters, and not only digits"
             ));
         }
-        SharingChange::BeginSnapshot { unix_ms, name, kind } => {
+        FeatureChange::BeginSnapshot { unix_ms, name, kind } => {
             // The last digits differ between snapshots of one millisecond, also if the earlier one is removed.
             let after_last = sharing.snapshots.last().map_or(0, |last| last.version + 1);
             let version =
@@ -47,7 +47,7 @@ pub(super) fn changed(
             sharing.snapshots.push(Snapshot { epoch: number, version, name, kind, is_complete: false });
             sharing.epoch = number;
         }
-        SharingChange::RemoveSnapshots(epochs) => {
+        FeatureChange::RemoveSnapshots(epochs) => {
             let forks = state.forks_of(record.info.id);
             if let Some(forks) = epochs.iter().find_map(|epoch| forks.get(epoch)) {
                 let why = format!("The snapshot has the fork {}. Remove that first.", forks[0]);
@@ -55,20 +55,20 @@ pub(super) fn changed(
             }
             sharing.snapshots.retain(|snapshot| !epochs.contains(&snapshot.epoch));
         }
-        SharingChange::Schedule(Some(SnapshotSchedule { every_seconds, keep }))
+        FeatureChange::Schedule(Some(SnapshotSchedule { every_seconds, keep }))
             if every_seconds < EVERY_SECONDS_MIN || !(1..=KEEP_MAX).contains(&keep) =>
         {
             return invalid(format!(
                 "a schedule takes a snapshot once a minute at most, and keeps 1 to {KEEP_MAX} of them"
             ));
         }
-        SharingChange::Schedule(schedule) => sharing.schedule = schedule,
-        SharingChange::Deduplication(is_on) => sharing.deduplication = is_on.then_some(record.info.owner),
-        SharingChange::Remote { to, .. } => sharing.remote = to,
-        SharingChange::Sites(Some(_)) if !record.newest_settings().may_have_sites() => {
+        FeatureChange::Schedule(schedule) => sharing.schedule = schedule,
+        FeatureChange::Deduplication(is_on) => sharing.deduplication = is_on.then_some(record.info.owner),
+        FeatureChange::Remote { to, .. } => sharing.remote = to,
+        FeatureChange::Sites(Some(_)) if !record.newest_settings().may_have_sites() => {
             return invalid("other sites cannot have a fork, or a bucket with a remote store".into());
         }
-        SharingChange::Sites(sites) => sharing.sites = sites,
+        FeatureChange::Sites(sites) => sharing.sites = sites,
     }
     Ok(settings)
 }
@@ -91,7 +91,7 @@ pub(super) fn with_complete_snapshot(
         *shown = settings;
     }
     for settings in record.changing.iter_mut().map(|(_, settings)| settings).chain([shown]) {
-        let BucketSharing { epoch, snapshots, .. } = Arc::make_mut(settings.sharing.get_or_insert_default());
+        let BucketFeatures { epoch, snapshots, .. } = Arc::make_mut(settings.sharing.get_or_insert_default());
         *epoch = number.max(*epoch);
         snapshots.retain(|snapshot| snapshot.epoch != number);
         snapshots.insert(snapshots.partition_point(|snapshot| snapshot.epoch < number), complete.clone());

@@ -11,7 +11,7 @@ use buckets_s3_core::server::call::Call;
 pub(super) async fn with_jobs(call: &Call<'_>, mut info: ServerInfo) -> ServerInfo {
     for job in batch_jobs::list_allowed(call).await.unwrap_or_default() {
         let bucket = call.store.cached_bucket(&job.task.objects.bucket);
-        let origin = bucket.and_then(|bucket| bucket.settings.origin());
+        let origin = bucket.and_then(|bucket| bucket.settings.migration_source());
         info.attention.extend(concern(&job, origin.is_some_and(|origin| job_id(origin) == job.id)));
     }
     info.attention.sort_by_key(|concern| concern.severity);

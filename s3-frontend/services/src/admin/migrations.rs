@@ -26,13 +26,13 @@ use std::sync::Arc;
 pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<LiveMigration>> {
     check_deployment(call, Action::ListTier)?;
     let buckets = call.store.buckets().await?;
-    let has_any = buckets.iter().any(|bucket| bucket.settings.origin().is_some());
+    let has_any = buckets.iter().any(|bucket| bucket.settings.migration_source().is_some());
     let statuses = if has_any { call.store.remote_statuses(true).await } else { Vec::new() };
     let mut jobs: Vec<JobRecord> =
         call.store.jobs().values().filter_map(|record| JobRecord::decode(record)).collect();
     jobs.retain(|job| job.shown.task.action == BatchAction::Migrate {});
     let of = |bucket: &Arc<BucketInfo>| {
-        let origin = bucket.settings.origin();
+        let origin = bucket.settings.migration_source();
         let job = jobs.iter().find(|job| match origin {
             Some(origin) => job.shown.id == job_id(origin),
             None => job.buckets.get(&bucket.name) == Some(&bucket.id.to_string()),
@@ -85,7 +85,8 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             let access = RemoteAccess { address: location.to_address(), keys: keys.to_text() };
             let present = migrated_bucket(call, &bucket).await?;
             // Whoever only forgets to ask for it again must not lose the way back.
-            let mirror = mirror || present.info.settings.origin().is_some_and(|origin| origin.mirrors);
+            let mirror =
+                mirror || present.info.settings.migration_source().is_some_and(|origin| origin.mirrors);
             // The former server decides which objects the bucket shows, and a mirror gets all that is written.
             call.check_all_objects(Action::PutObject, &present)?;
             if mirror {
@@ -120,7 +121,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
                 record.end(BatchState::Cancelled, None, call.context.unix_ms);
                 !is_done
             };
-            if let Some(origin) = present.info.settings.origin() {
+            if let Some(origin) = present.info.settings.migration_source() {
                 update(&call.store, &job_id(origin), cancel).await?;
             }
             Ok(())
@@ -148,7 +149,7 @@ async fn newest(call: &Call<'_>, name: &str) -> AdminResult<Arc<BucketInfo>> {
 
 /// Gives the job of a migration this state, unless it is done. It goes on where it was.
 async fn run_job(call: &Call<'_>, bucket: &BucketInfo, state: BatchState) -> AdminResult<()> {
-    let id = job_id(bucket.settings.origin().ok_or(ObjectError::OperationAborted)?);
+    let id = job_id(bucket.settings.migration_source().ok_or(ObjectError::OperationAborted)?);
     if batch_jobs::list(call).iter().any(|job| job.id == id) {
         let resume = |JobRecord { shown, .. }: &mut JobRecord| {
             let is_done = shown.state == BatchState::Done;
@@ -158,7 +159,7 @@ async fn run_job(call: &Call<'_>, bucket: &BucketInfo, state: BatchState) -> Adm
         update(&call.store, &id, resume).await?;
         return Ok(());
     }
-    if bucket.settings.origin().is_some_and(|origin| origin.has_all_keys) {
+    if bucket.settings.migration_source().is_some_and(|origin| origin.has_all_keys) {
         return Ok(());
     }
     let objects = Objects { bucket: bucket.name.clone(), prefix: String::new() };

@@ -11,8 +11,8 @@ use buckets_admin_api::{
     Snapshots,
 };
 use buckets_engine::api::{
-    self, ACL, Created, Deletion, Difference, EncryptionScheme, ObjectInfo, ObjectLock, PutRequest,
-    REPLICATION_TO, SettingsChange, SharingChange, SnapshotUsage, UploadSettings, WriteCondition,
+    self, ACL, Created, Deletion, Difference, EncryptionScheme, FeatureChange, ObjectInfo, ObjectLock,
+    PutRequest, REPLICATION_TO, SettingsChange, SnapshotUsage, UploadSettings, WriteCondition,
 };
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
@@ -71,7 +71,7 @@ pub(super) async fn set_deduplication(call: &Call<'_>, is_on: bool) -> AdminResu
     let (name, bucket) = changed_bucket(call, Action::ConfigUpdate).await?;
     if is_on || bucket.info.settings.sharing.is_some() {
         call.store
-            .change_settings(&bucket.info, SettingsChange::Sharing(SharingChange::Deduplication(is_on)))
+            .change_settings(&bucket.info, SettingsChange::Sharing(FeatureChange::Deduplication(is_on)))
             .await?;
     }
     tracing::info!(
@@ -108,7 +108,7 @@ pub(super) async fn answer(call: &Call<'_>, request: SnapshotRequest) -> AdminRe
                 keep,
             });
             call.store
-                .change_settings(info, SettingsChange::Sharing(SharingChange::Schedule(schedule)))
+                .change_settings(info, SettingsChange::Sharing(FeatureChange::Schedule(schedule)))
                 .await?;
             tracing::info!(
                 by = call.caller_name(),

@@ -10,7 +10,7 @@ use super::objects::{Found, Item};
 use super::progress::Progress;
 use super::record::{ERROR_CHARS_MAX, Migrated, Phase, Position};
 use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult};
-use buckets_engine::api::{BucketInfo, ObjectError, Origin, Versioning};
+use buckets_engine::api::{BucketInfo, MigrationSource, ObjectError, Versioning};
 use buckets_engine::object::{MigrationPage, MigrationPass};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ const LOOKS_MAX: u32 = 10;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// A migration has one job. A later migration of the same bucket has another one.
-pub(crate) fn job_id(origin: Origin) -> String {
+pub(crate) fn job_id(origin: MigrationSource) -> String {
     format!("{:08x}", origin.remote.0 as u32)
 }
 
@@ -42,7 +42,8 @@ impl Job<'_> {
     /// The bucket, if this is still its job.
     async fn migrated_bucket(&self) -> Result<Arc<BucketInfo>, ObjectError> {
         let bucket = self.shared.store.bucket(&self.task().objects.bucket).await?;
-        match bucket.settings.origin().is_some_and(|origin| job_id(origin) == self.record.shown.id) {
+        match bucket.settings.migration_source().is_some_and(|origin| job_id(origin) == self.record.shown.id)
+        {
             true => Ok(bucket),
             false => Err(ObjectError::Conflict("this migration was finished".into())),
         }
@@ -109,7 +110,9 @@ impl Job<'_> {
                 migrated.bodies = store.left_to_migrate(&bucket).await?.bodies;
             }
             Phase::Bodies => {
-                if failed == 0 && bucket.settings.origin().is_some_and(|origin| !origin.has_all_keys) {
+                if failed == 0
+                    && bucket.settings.migration_source().is_some_and(|origin| !origin.has_all_keys)
+                {
                     store.note_all_keys(&bucket).await?;
                 }
                 migrated.bodies = self.wait_for_bodies(&bucket, migrated.bodies, progress).await?;

@@ -8,7 +8,7 @@ use super::link::{self, Link};
 use super::state::SiteState;
 use super::{compare, denials, held, identities, survey};
 use buckets_engine::api::{
-    BucketInfo, IdentityRecords, ObjectError, SITE_QUEUE, SettingsChange, SharingChange, heard_record,
+    BucketInfo, FeatureChange, IdentityRecords, ObjectError, SITE_QUEUE, SettingsChange, heard_record,
 };
 use buckets_engine::core::Next;
 use buckets_s3_core::server::Shared;
@@ -118,7 +118,7 @@ async fn set_sites(shared: &Shared, buckets: &[Arc<BucketInfo>], group: &Group) 
         .iter()
         .filter(|bucket| bucket.settings.may_have_sites() && bucket.settings.sites() != wanted.as_ref())
     {
-        let change = SettingsChange::Sharing(SharingChange::Sites(wanted.clone()));
+        let change = SettingsChange::Sharing(FeatureChange::Sites(wanted.clone()));
         result = result.and(shared.store.change_settings(bucket, change).await);
     }
     result

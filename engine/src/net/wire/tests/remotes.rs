@@ -2,11 +2,13 @@
 
 use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest, owner};
 use crate::api::{
-    BucketRemote, BucketSettings, BucketSharing, Created, Gateway, ObjectError, Origin, RemoteId,
-    RemoteVersion, SettingsChange, SharingChange, WriteCondition,
+    BucketFeatures, BucketRemote, BucketSettings, Created, FeatureChange, Gateway, MigrationSource,
+    ObjectError, RemoteId, RemoteVersion, SettingsChange, WriteCondition,
 };
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Refusal, Request, RootOp};
-use crate::records::manifest::{Body, Borrowed, ChunkOwner, Extent, Loan, Manifest, RemoteForm, Sharing};
+use crate::records::manifest::{
+    Body, Borrowed, ChunkOwner, Extent, Loan, Manifest, ManifestExtensions, RemoteForm,
+};
 use crate::records::packages;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::{BucketId, GroupId};
@@ -17,7 +19,7 @@ const REMOTE: RemoteId = RemoteId(1 << 50);
 const GATEWAY: BucketRemote =
     BucketRemote::Gateway(Gateway { remote: REMOTE, cache_bytes: 1 << 40, cache_seconds: 60 });
 const ORIGIN: BucketRemote =
-    BucketRemote::Origin(Origin { remote: REMOTE, mirrors: true, has_all_keys: false });
+    BucketRemote::Origin(MigrationSource { remote: REMOTE, mirrors: true, has_all_keys: false });
 
 fn manifests() -> [Manifest; 3] {
     let transformed =
@@ -40,7 +42,7 @@ fn manifests() -> [Manifest; 3] {
             offset: 9,
             shown_sizes: Vec::new(),
         }),
-        sharing: Sharing { warm_until_unix_ms: 1 << 40, ..Sharing::default() },
+        sharing: ManifestExtensions { warm_until_unix_ms: 1 << 40, ..ManifestExtensions::default() },
         ..manifest()
     };
     let in_tier =
@@ -74,10 +76,10 @@ pub(super) fn requests() -> Vec<Request> {
         loan: loan(),
     });
     let with_settings = [GATEWAY, ORIGIN].map(|remote| {
-        let sharing = Some(Arc::new(BucketSharing { remote: Some(remote), ..BucketSharing::default() }));
+        let sharing = Some(Arc::new(BucketFeatures { remote: Some(remote), ..BucketFeatures::default() }));
         PartitionOp::BeginCut { bucket: BUCKET, number: 5, settings: BucketSettings { sharing, ..SETTINGS } }
     });
-    let change = SettingsChange::Sharing(SharingChange::Remote { from: Some(GATEWAY), to: Some(ORIGIN) });
+    let change = SettingsChange::Sharing(FeatureChange::Remote { from: Some(GATEWAY), to: Some(ORIGIN) });
     let of_root = [
         RootOp::BeginSettings { name: "photos".to_owned(), id: BUCKET, change },
         RootOp::ChangeTopology(Box::new(Change::AddClassSet {

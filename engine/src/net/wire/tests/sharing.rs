@@ -2,12 +2,12 @@
 
 use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest, owner, part};
 use crate::api::{
-    AccountId, BucketSettings, BucketSharing, Layer, ListRequest, NewBucket, ObjectError, SettingsChange,
-    SharingChange, Snapshot, SnapshotKind, SnapshotSchedule,
+    AccountId, BucketFeatures, BucketSettings, FeatureChange, Layer, ListRequest, NewBucket, ObjectError,
+    SettingsChange, Snapshot, SnapshotKind, SnapshotSchedule,
 };
 use crate::net::message::{Answer, LayerRows, PartitionOp, ReadFrom, Refusal, Reply, Request, RootOp};
 use crate::records::manifest::{
-    Body, BodyPart, Borrowed, ChunkOwner, Gap, Lending, Loan, Manifest, Part, Sharing,
+    Body, BodyPart, Borrowed, ChunkOwner, Gap, Lending, Loan, Manifest, ManifestExtensions, Part,
 };
 use buckets_ring::id::GroupId;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ fn settings() -> BucketSettings {
     let kinds = [SnapshotKind::Manual, SnapshotKind::Scheduled, SnapshotKind::OfFork];
     let snapshot =
         |(kind, epoch)| Snapshot { epoch, version: epoch << 60, name: key(), kind, is_complete: epoch < 3 };
-    let sharing = BucketSharing {
+    let sharing = BucketFeatures {
         epoch: 4,
         snapshots: kinds.into_iter().zip(1..).map(snapshot).collect(),
         schedule: Some(SCHEDULE),
@@ -47,7 +47,7 @@ fn borrowing() -> Manifest {
         size: parts.iter().map(BodyPart::body_len).sum(),
         part_checksums: Vec::new(),
         body: Body::of_parts(parts),
-        sharing: Sharing {
+        sharing: ManifestExtensions {
             epoch: 5,
             lending: Lending::OnlyLent,
             part_etags: vec![plain.etag],
@@ -85,10 +85,10 @@ pub(super) fn requests() -> Vec<Request> {
         PartitionOp::GetSums { bucket },
     ];
     let changes = [
-        SharingChange::BeginSnapshot { unix_ms: 1 << 40, name: key(), kind: SnapshotKind::Scheduled },
-        SharingChange::RemoveSnapshots(vec![1, 1 << 40]),
-        SharingChange::Schedule(Some(SCHEDULE)),
-        SharingChange::Deduplication(true),
+        FeatureChange::BeginSnapshot { unix_ms: 1 << 40, name: key(), kind: SnapshotKind::Scheduled },
+        FeatureChange::RemoveSnapshots(vec![1, 1 << 40]),
+        FeatureChange::Schedule(Some(SCHEDULE)),
+        FeatureChange::Deduplication(true),
     ];
     let changes = changes.map(|change| RootOp::BeginSettings {
         name: name(),

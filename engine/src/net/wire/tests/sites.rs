@@ -2,11 +2,11 @@
 
 use super::{BUCKET, OBJECT, SETTINGS, digest, encode_answer, encode_request, key, manifest};
 use crate::api::{
-    BucketSettings, BucketSharing, BucketSites, ChangeStamps, Deletion, LockStamps, ObjectLock,
-    RemovedVersion, SettingsChange, SharingChange, SiteBacklog, WriteCondition,
+    BucketFeatures, BucketSettings, BucketSites, ChangeStamps, Deletion, FeatureChange, LockStamps,
+    ObjectLock, RemovedVersion, SettingsChange, SiteBacklog, WriteCondition,
 };
 use crate::net::message::{Answer, PartitionOp, ReadFrom, Reply, Request, RootOp, SiteOp};
-use crate::records::manifest::{BodyPart, Gap, Manifest, PartRecord, Sharing, UploadRecord};
+use crate::records::manifest::{BodyPart, Gap, Manifest, ManifestExtensions, PartRecord, UploadRecord};
 use buckets_ring::id::{GroupId, UploadId};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -33,7 +33,10 @@ pub(super) fn requests() -> Vec<Request> {
         part: BodyPart::Gap(Gap { object: OBJECT, number: 1, len: 0 }),
     });
     let changes = Some(Box::new(ChangeStamps { tags: 5, acl: 6, lock: LOCK }));
-    let changed = Box::new(Manifest { sharing: Sharing { changes, ..Sharing::default() }, ..manifest() });
+    let changed = Box::new(Manifest {
+        sharing: ManifestExtensions { changes, ..ManifestExtensions::default() },
+        ..manifest()
+    });
     let of_bucket = [
         SiteOp::ListEntries { key: key(), of_removals: true, from: 1 << 62 },
         SiteOp::GetEntry { key: key(), place: u64::MAX },
@@ -51,7 +54,7 @@ pub(super) fn requests() -> Vec<Request> {
         SiteOp::MergeRemoval { key: key(), from: 2, removed: REMOVED },
     ];
     let sites = Some(BucketSites { own: 1, others: vec![2, 254], forgets_before_unix_ms: 1 << 40 });
-    let sharing = Some(Arc::new(BucketSharing { sites: sites.clone(), ..BucketSharing::default() }));
+    let sharing = Some(Arc::new(BucketFeatures { sites: sites.clone(), ..BucketFeatures::default() }));
     let settings = PartitionOp::SetSettings {
         bucket: BUCKET,
         number: 5,
@@ -70,7 +73,7 @@ pub(super) fn requests() -> Vec<Request> {
         op,
         from: ReadFrom::NewestLog,
     });
-    let change = SettingsChange::Sharing(SharingChange::Sites(sites));
+    let change = SettingsChange::Sharing(FeatureChange::Sites(sites));
     of_partitions
         .chain([Request::Root(RootOp::BeginSettings { name: "photos".to_owned(), id: BUCKET, change })])
         .collect()

@@ -68,8 +68,7 @@ pub(super) async fn version(
     let null = if manifest.is_null { key.version(VersionId::Null).await? } else { None };
     let removed = key.removal(if manifest.is_null { Order::NULL_REMOVAL } else { manifest.order() }).await?;
     let own = key.at_order(manifest.order()).await?;
-    let covering =
-        removed.filter(|removed| removed.covers(manifest.order(), &manifest.sharing.stamps().lock));
+    let covering = removed.filter(|removed| removed.covers(manifest.order(), &manifest.stamps().lock));
     let is_outdated =
         covering.is_some() || null.as_ref().is_some_and(|null| null.manifest.order() > manifest.order());
     // Comparisons leave out the removals of keys that neither site has, so the sender may never have heard of this one.
@@ -160,8 +159,8 @@ async fn merged(
         let rank = |marker: &Manifest| (marker.modified_unix_ms, marker.digest_for_sites());
         return Ok((rank(other) > rank(own)).then(|| other.clone()));
     }
-    let mine = own.sharing.stamps();
-    let theirs = other.sharing.stamps();
+    let mine = own.stamps();
+    let theirs = other.stamps();
     let merged = ChangeStamps {
         tags: mine.tags.max(theirs.tags),
         acl: mine.acl.max(theirs.acl),
@@ -209,7 +208,7 @@ pub(super) async fn removal(
         false => key.at_order(removed.order()).await?.filter(|own| !own.manifest.is_null),
     };
     if let Some(mut own) = own {
-        let stamps = own.manifest.sharing.stamps().lock;
+        let stamps = own.manifest.stamps().lock;
         if !removed.covers(own.manifest.order(), &stamps) {
             return commit(key, lead, &mut change).await;
         }

@@ -200,7 +200,9 @@ impl ReadCheck<'_> {
             return remote.ask(core, read).await.map(drop);
         }
         let bytes = body.tier_bytes();
-        let extents = body.placed().filter(|(place, ..)| place.start < range.end && range.start < place.end);
+        let extents = body
+            .extents_with_ranges()
+            .filter(|(place, ..)| place.start < range.end && range.start < place.end);
         let numbers = extents.flat_map(|(_, start, extent)| {
             let stored = packages::stored_range(&(start..start + extent.size), bytes);
             stored.start / PIECE_BYTES..stored.end.div_ceil(PIECE_BYTES)

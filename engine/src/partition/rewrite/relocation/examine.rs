@@ -60,7 +60,7 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
         later.as_ref().filter(|(_, until)| *until <= core.wall_unix_ms()).map(|(place, _)| place.clone());
     // What is only kept for others has no class.
     let wanted = is_version.then(|| place.clone().unwrap_or(Place::Standard));
-    match misplaced_parts(core, &owner, &manifest, wanted.as_ref()).await? {
+    match misparts_with_ranges(core, &owner, &manifest, wanted.as_ref()).await? {
         Some(_) if matches!(manifest.body, Body::Renamed(_)) => {
             borrow_kept(core, group, &owner, manifest).await?
         }
@@ -106,7 +106,7 @@ async fn examine_upload(
 }
 
 /// Where the first piece has to go that is not in its place, and the parts with pieces that have to go there.
-async fn misplaced_parts(
+async fn misparts_with_ranges(
     core: &Rc<Core>,
     owner: &ChunkOwner,
     manifest: &Manifest,

@@ -243,7 +243,7 @@ pub(super) async fn replace(
     }
     key.rewrite_home(change, &home);
     if !former.is_empty() {
-        change.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
+        change.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
     }
     Ok(used)
 }
@@ -269,7 +269,11 @@ async fn replace_in_upload(
     let number = found.part().number();
     let former = std::mem::replace(found.part_mut(), new.clone().with_number(number));
     found.rewrite(change, key, owner);
-    change.add_replaced_parts(ObjectId::from_random(key.core.env.random_id()), owner.version, vec![former]);
+    change.add_reparts_with_ranges(
+        ObjectId::from_random(key.core.env.random_id()),
+        owner.version,
+        vec![former],
+    );
     Ok(vec![new.clone()])
 }
 

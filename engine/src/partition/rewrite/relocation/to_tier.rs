@@ -236,7 +236,7 @@ async fn refer_to(
     intent: Queued,
     moved: &[(&ChunkOwner, Piece)],
 ) -> Result<bool, Refusal> {
-    let places = record.remote().into_iter().flat_map(|body| body.placed());
+    let places = record.remote().into_iter().flat_map(|body| body.extents_with_ranges());
     let loans: Vec<_> = moved
         .iter()
         .zip(places)

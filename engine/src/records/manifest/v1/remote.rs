@@ -1,6 +1,6 @@
 //! The fields of bodies in remote stores, and of buckets that use one, from format level 5 on.
 
-use crate::api::{BucketRemote, Gateway, Origin, RemoteId};
+use crate::api::{BucketRemote, Gateway, MigrationSource, RemoteId};
 use crate::records::manifest::{Extent, RemoteBody, RemoteForm};
 use crate::records::packages;
 use buckets_fields::{BadField, Fields, PutFields};
@@ -63,7 +63,7 @@ pub(super) fn put_of_bucket(out: &mut BytesMut, remote: BucketRemote) {
             out.put_u64_le(cache_bytes);
             out.put_u64_le(cache_seconds);
         }
-        BucketRemote::Origin(Origin { mirrors, has_all_keys, .. }) => {
+        BucketRemote::Origin(MigrationSource { mirrors, has_all_keys, .. }) => {
             out.put_bool(mirrors);
             out.put_bool(has_all_keys);
         }
@@ -78,8 +78,10 @@ pub(super) fn of_bucket(fields: &mut Fields<'_>) -> Result<BucketRemote, BadFiel
             cache_bytes: fields.u64()?,
             cache_seconds: fields.u64()?,
         }),
-        false => {
-            BucketRemote::Origin(Origin { remote, mirrors: fields.bool()?, has_all_keys: fields.bool()? })
-        }
+        false => BucketRemote::Origin(MigrationSource {
+            remote,
+            mirrors: fields.bool()?,
+            has_all_keys: fields.bool()?,
+        }),
     })
 }

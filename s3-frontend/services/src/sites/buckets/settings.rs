@@ -6,8 +6,8 @@ use crate::sites::state::SiteState;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::{
-    BucketDocument, BucketInfo, BucketLock, DefaultEncryption, DefaultRetention, DocumentId, ObjectError,
-    RetentionMode, RetentionPeriod, SettingsChange, SharingChange, Versioning,
+    BucketDocument, BucketInfo, BucketLock, DefaultEncryption, DefaultRetention, DocumentId, FeatureChange,
+    ObjectError, RetentionMode, RetentionPeriod, SettingsChange, Versioning,
 };
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::notification::{NotificationRules, target_of};
@@ -216,7 +216,7 @@ pub(super) async fn set(
             let (kms_key_id, bucket_key, has_two_layers) = read(value)?;
             SettingsChange::Encryption(Some(DefaultEncryption { kms_key_id, bucket_key, has_two_layers }))
         }
-        (DEDUPLICATION, ..) => SettingsChange::Sharing(SharingChange::Deduplication(value.is_some())),
+        (DEDUPLICATION, ..) => SettingsChange::Sharing(FeatureChange::Deduplication(value.is_some())),
         (_, Some(BucketDocument::Lifecycle), _) => SettingsChange::Lifecycle(value.map(text_of).transpose()?),
         (_, Some(BucketDocument::Notification), _) => {
             let theirs = value.map(rules_of).transpose()?.unwrap_or_default();

@@ -1,6 +1,6 @@
-//! Snapshots, forks and deduplication of buckets.
+//! Snapshots of buckets, and the forks that are made from them.
 
-use super::{AccountId, BucketRemote, BucketSites, Epoch};
+use super::Epoch;
 use buckets_ring::id::BucketId;
 
 /// The most snapshots of one bucket. Every node and every partition has their list.
@@ -9,46 +9,6 @@ pub const SNAPSHOTS_MAX: usize = 500;
 pub const SNAPSHOT_NAME_BYTES_MAX: usize = 64;
 /// The longest chain of forks of forks. A read asks each of them in turn.
 pub const FORK_DEPTH_MAX: usize = 8;
-
-/// The settings of a bucket that has, or has had, snapshots, deduplication, a remote store or other sites, or is a fork.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BucketSharing {
-    /// That of the last snapshot that was begun; 0 before the first. Each current version notes the epoch in which it became that.
-    pub epoch: u64,
-    /// The oldest first. Also those that are being taken.
-    pub snapshots: Vec<Snapshot>,
-    /// When snapshots are taken without a command.
-    pub schedule: Option<SnapshotSchedule>,
-    /// Of a fork: the snapshot that it was made from, and then what is below that one.
-    pub lower: Vec<Layer>,
-    /// The account within which equal parts are stored once, if that is switched on.
-    pub deduplication: Option<AccountId>,
-    /// Of a gateway bucket, and of one that is being migrated.
-    pub remote: Option<BucketRemote>,
-    /// While other sites have it, too.
-    pub sites: Option<BucketSites>,
-}
-
-impl BucketSharing {
-    /// The snapshots that can be read, the oldest first.
-    pub fn complete_snapshots(&self) -> impl Iterator<Item = &Snapshot> {
-        self.snapshots.iter().filter(|snapshot| snapshot.is_complete)
-    }
-
-    /// A snapshot by its epoch.
-    pub fn snapshot(&self, epoch: u64) -> Option<&Snapshot> {
-        self.snapshots().get(epoch.into())
-    }
-
-    /// The snapshot with this version, or the only one with this name.
-    pub fn snapshot_named(&self, text: &str) -> Option<&Snapshot> {
-        self.snapshots().named(text)
-    }
-
-    pub(super) fn snapshots(&self) -> Snapshots<'_> {
-        Snapshots { epoch: self.epoch.into(), all: &self.snapshots }
-    }
-}
 
 /// The snapshots of a bucket, also those that are being taken.
 #[derive(Clone, Copy, Debug, Default)]
@@ -149,35 +109,6 @@ pub struct Layer {
     pub epoch: u64,
 }
 
-/// A change of a [`BucketSharing`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SharingChange {
-    /// Begins a snapshot, and with it an epoch. `Store::take_snapshot` does all that is needed.
-    BeginSnapshot {
-        /// The time.
-        unix_ms: u64,
-        /// See [`Snapshot::name`].
-        name: String,
-        /// See [`Snapshot::kind`].
-        kind: SnapshotKind,
-    },
-    /// Removes the snapshots with these epochs. Refused if one of them has a fork.
-    RemoveSnapshots(Vec<u64>),
-    /// `None` ends the schedule; its snapshots stay.
-    Schedule(Option<SnapshotSchedule>),
-    /// Switches deduplication on or off. What is shared already stays so.
-    Deduplication(bool),
-    /// Changes [`BucketSharing::remote`], if that is still `from`.
-    Remote {
-        /// What the caller has seen.
-        from: Option<BucketRemote>,
-        /// What it becomes.
-        to: Option<BucketRemote>,
-    },
-    /// Changes [`BucketSharing::sites`]. Refused for forks, and for buckets with a remote store.
-    Sites(Option<BucketSites>),
-}
-
 /// What was replaced or deleted after a snapshot and before the next one, and is stored only for it and earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotUsage {
@@ -185,22 +116,6 @@ pub struct SnapshotUsage {
     pub objects: u64,
     /// Their length.
     pub bytes: u64,
-}
-
-/// How the length of the stored bodies differs from the usage of all buckets.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SharedUsage {
-    /// What objects and uploads have only by a reference.
-    pub borrowed_bytes: u64,
-    /// What is stored only because others refer to it, or snapshots see it.
-    pub kept_bytes: u64,
-}
-
-impl SharedUsage {
-    /// The length of what is stored for buckets with this usage, before compression and erasure coding.
-    pub fn stored_bytes(&self, used_bytes: u64) -> u64 {
-        used_bytes.saturating_add(self.kept_bytes).saturating_sub(self.borrowed_bytes)
-    }
 }
 
 /// How an object differs from a snapshot.
@@ -236,12 +151,12 @@ mod tests {
             kind: SnapshotKind::Manual,
             is_complete: epoch != 9,
         };
-        let snapshots = vec![snapshot(3, "a"), snapshot(5, "b"), snapshot(7, "b"), snapshot(9, "a")];
-        let sharing = BucketSharing { snapshots, ..BucketSharing::default() };
-        let found = ["a", "b", "700", "900", ""].map(|text| Some(sharing.snapshot_named(text)?.epoch));
+        let snapshots = [snapshot(3, "a"), snapshot(5, "b"), snapshot(7, "b"), snapshot(9, "a")];
+        let snapshots = Snapshots { epoch: 9.into(), all: &snapshots };
+        let found = ["a", "b", "700", "900", ""].map(|text| Some(snapshots.named(text)?.epoch));
         assert_eq!(found, [Some(3), None, Some(7), None, None]);
         let seen = [(0, 2), (0, 3), (3, 4), (3, 5), (9, 9)]
-            .map(|(from, until)| sharing.snapshots().sees(from.into(), until.into()));
+            .map(|(from, until)| snapshots.sees(from.into(), until.into()));
         assert_eq!(seen, [false, true, false, true, false]);
     }
 }

@@ -1,37 +1,13 @@
-//! What records say about bytes that several of them share.
+//! Loans, and the records of bodies that are lent.
 
 use super::{BadRecord, Body, BodyPart, Borrowed, ChunkOwner, Manifest, decode_versioned, v1};
-use crate::api::{ChangeStamps, ETag, Epoch};
+use crate::api::{ETag, Epoch};
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
 use std::ops::Range;
 
 /// The bucket of parts that belong to no key of a client: those that were spread or deduplicated. Ids of other buckets are random.
 pub(crate) const SHARED_PARTS: BucketId = BucketId(uuid::Uuid::from_u128(1));
-
-/// The fields of a manifest that most do not have.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sharing {
-    /// The number of the [`Epoch`] of its bucket when it became current, or was last changed after a snapshot.
-    pub epoch: u64,
-    /// Whether others refer to its body.
-    pub lending: Lending,
-    /// The ETags of the parts that clients see, or none. With them, such a part can be copied without reading it.
-    pub part_etags: Vec<ETag>,
-    /// The bucket and the version for which the data key was encrypted, if this is a copy of that version with the same key.
-    pub sealed_for: Option<(BucketId, ObjectId)>,
-    /// Until then its body belongs on the disks, whatever its storage class; 0 for most. In the cache of a gateway bucket: until then it is served
-    /// without a question.
-    pub warm_until_unix_ms: u64,
-    /// If it has changed while other sites had its bucket.
-    pub changes: Option<Box<ChangeStamps>>,
-}
-
-impl Sharing {
-    pub(crate) fn stamps(&self) -> ChangeStamps {
-        self.changes.as_deref().copied().unwrap_or_default()
-    }
-}
 
 /// Whether a body has rows [`Loan`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -152,8 +128,8 @@ impl Manifest {
         self.headers.iter().find(|(name, _)| name == DIGEST).map(|(_, digest)| digest.as_str())
     }
 
-    /// Its parts, each with its place in the plain body.
-    pub(crate) fn placed_parts(&self) -> impl Iterator<Item = (Range<u64>, &BodyPart)> {
+    /// Its parts, each with its range in the plain body.
+    pub(crate) fn parts_with_ranges(&self) -> impl Iterator<Item = (Range<u64>, &BodyPart)> {
         self.parts().iter().scan(0, |end, part| {
             let start = *end;
             *end += part.body_len();
@@ -163,9 +139,9 @@ impl Manifest {
 
     /// The parts that have bytes of a range, each with the range within it.
     pub(crate) fn parts_in(&self, range: Range<u64>) -> impl Iterator<Item = (Range<u64>, &BodyPart)> {
-        self.placed_parts().filter_map(move |(place, part)| {
-            let (from, to) = (range.start.max(place.start), range.end.min(place.end));
-            (from < to).then(|| (from - place.start..to - place.start, part))
+        self.parts_with_ranges().filter_map(move |(whole, part)| {
+            let (from, to) = (range.start.max(whole.start), range.end.min(whole.end));
+            (from < to).then(|| (from - whole.start..to - whole.start, part))
         })
     }
 
@@ -182,12 +158,6 @@ impl Manifest {
                 self.parts().iter().filter(|part| part.is_gap()).map(BodyPart::body_len).sum(),
             ),
         }
-    }
-
-    /// What its data key was encrypted for, if it is a version of this key.
-    pub(crate) fn sealed_owner(&self, bucket: BucketId, key: &str) -> ChunkOwner {
-        let (bucket, version) = self.sharing.sealed_for.unwrap_or((bucket, self.object));
-        ChunkOwner::of_version(bucket, key, version)
     }
 }
 

@@ -1,0 +1,151 @@
+//! Why operations fail.
+
+use super::{BodyError, ChecksumAlgorithm, VersionId};
+
+/// Why an operation failed. The front end maps each to an S3 error code.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectError {
+    /// No bucket of that name.
+    #[error("the bucket does not exist")]
+    NoSuchBucket,
+    /// CreateBucket of an existing name.
+    #[error("the bucket exists already")]
+    BucketExists,
+    /// CreateBucket beyond the limit.
+    #[error("the maximum number of buckets is reached")]
+    TooManyBuckets,
+    /// DeleteBucket of a bucket that holds objects.
+    #[error("the bucket is not empty")]
+    BucketNotEmpty,
+    /// The bucket is being removed.
+    #[error("another operation on this bucket is in progress")]
+    OperationAborted,
+    /// No current object of that key.
+    #[error("the key does not exist")]
+    NoSuchKey,
+    /// No such version of that key.
+    #[error("the version does not exist")]
+    NoSuchVersion,
+    /// The bucket has no such snapshot, or not any more.
+    #[error("the snapshot does not exist")]
+    NoSuchSnapshot,
+    /// The current version of the key, or the requested version, is a delete marker.
+    #[error("the version is a delete marker")]
+    DeleteMarker {
+        /// The marker.
+        version: VersionId,
+        /// Its creation time in Unix milliseconds.
+        modified_unix_ms: u64,
+    },
+    /// The body is not encrypted as the request says, or is encrypted with a customer key (SSE-C) that the request does not have.
+    #[error("the key is not the one that the body was encrypted with")]
+    WrongKey,
+    /// No master key is configured, or not the one that encrypted the data.
+    #[error("the master key is not configured")]
+    NoMasterKey,
+    /// The key service does not have the key that the client has named, or does not give it.
+    #[error("the key service does not provide the key: {0}")]
+    KeyRefused(String),
+    /// The version is under retention or legal hold.
+    #[error("the version is locked")]
+    Locked,
+    /// The request sets a lock in a bucket without object lock.
+    #[error("the bucket has no object lock")]
+    NoObjectLock,
+    /// The other settings of the bucket do not permit this change.
+    #[error("{0}")]
+    InvalidBucketState(String),
+    /// The precondition of the write does not hold.
+    #[error("the condition does not hold")]
+    PreconditionFailed,
+    /// The upload never existed, or was completed or aborted.
+    #[error("the upload does not exist")]
+    NoSuchUpload,
+    /// The part was not uploaded, or its ETag or checksum differs.
+    #[error("part {number} was not uploaded or its ETag or checksum differs")]
+    InvalidPart {
+        /// The part.
+        number: u16,
+    },
+    /// Part numbers are not ascending.
+    #[error("the parts are not in ascending order")]
+    InvalidPartOrder,
+    /// A part other than the last is smaller than 5 MiB.
+    #[error("part {number} has {size} bytes, fewer than {minimum}")]
+    PartTooSmall {
+        /// The part.
+        number: u16,
+        /// Its bytes.
+        size: u64,
+        /// The minimum.
+        minimum: u64,
+    },
+    /// An append does not begin at the end of the object.
+    #[error("the object has another size")]
+    WrongOffset,
+    /// An append to an object with the maximum number of parts.
+    #[error("the object has the maximum number of parts")]
+    TooManyParts,
+    /// The token of a rename was used for another one.
+    #[error("the token was already used for another rename")]
+    OtherRename,
+    /// `Content-MD5` differs from the body's.
+    #[error("the Content-MD5 differs from the body's")]
+    BadDigest,
+    /// `x-amz-checksum-*` differs from the body's.
+    #[error("the {algorithm:?} checksum differs from the body's")]
+    BadChecksum {
+        /// The algorithm.
+        algorithm: ChecksumAlgorithm,
+    },
+    /// More than 5 GiB in one part or PutObject, or 48.8 TiB in one object.
+    #[error("the object is larger than allowed")]
+    TooLarge,
+    /// The body could not be read.
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    /// A limit is reached; the client should retry later (503 SlowDown).
+    #[error("too many requests at once")]
+    SlowDown,
+    /// No quorum, no leader, or too many disks out of service (503 ServiceUnavailable).
+    #[error("unavailable: {0}")]
+    Unavailable(String),
+    /// The disks are full (507).
+    #[error("no space left on the disks")]
+    NoSpace,
+    /// An administrative request that does not fit the present state.
+    #[error("{0}")]
+    Conflict(String),
+    /// This bucket cannot do that, or the store behind it cannot (501).
+    #[error("{0}")]
+    Unsupported(String),
+    /// A bug (500).
+    #[error("internal error: {0}")]
+    Internal(String),
+}
+
+impl ObjectError {
+    /// The refusal to remove a bucket that has snapshots.
+    pub fn has_snapshots() -> ObjectError {
+        let why = "The bucket has snapshots. Remove its forks and its snapshots first (`bucketsctl snapshot remove`).";
+        ObjectError::InvalidBucketState(why.into())
+    }
+
+    /// The refusal of what a gateway bucket cannot have or do.
+    pub(crate) fn not_of_gateways(what: &str) -> ObjectError {
+        ObjectError::Unsupported(format!("A gateway bucket does not support {what}."))
+    }
+
+    /// The refusal of what has to wait for the end of a live migration.
+    pub(crate) fn not_while_migrated(what: &str) -> ObjectError {
+        ObjectError::InvalidBucketState(format!(
+            "The bucket is being migrated, which does not allow {what} before `bucketsctl migrate --finish`."
+        ))
+    }
+
+    /// Why an append to a versioned bucket is refused.
+    pub(crate) fn versions_never_change() -> ObjectError {
+        let why = "Versions never change: objects of a versioned bucket cannot be appended to.";
+        ObjectError::InvalidBucketState(why.into())
+    }
+}

@@ -19,6 +19,7 @@ pub mod fuzz;
 mod health;
 pub mod limits;
 pub mod map;
+pub mod marks;
 mod net;
 pub mod node;
 pub mod object;

@@ -4,6 +4,7 @@
 
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::marks::{self, Mark};
 use crate::net::message::results::PartUse;
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing;
@@ -84,6 +85,7 @@ pub(in crate::partition) async fn end_if_unused(
         // As a request, which runs to its end even if a verification is dropped.
         borrowing::ask(core, partition_op::EndLoans { lender: lender.clone(), ids: vec![id] }).await?;
         count(&core.counters.unused_references_removed, 1);
+        marks::reach(Mark::UnusedLoanEnds);
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 
 use super::{KeyCheck, note, subject};
 use crate::api::INTELLIGENT_TIERING;
+use crate::marks::{self, Mark};
 use crate::partition::change::Change;
 use crate::partition::classes::{Place, class_of, set_class, warm_ms};
 use crate::partition::version::FoundVersion;
@@ -48,5 +49,6 @@ impl KeyCheck<'_> {
         self.key.schedule_move(change, manifest);
         self.key.rewrite(change, &version);
         count(&core.counters.versions_transitioned, 1);
+        marks::reach(Mark::VersionTransitions);
     }
 }

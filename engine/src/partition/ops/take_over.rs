@@ -14,6 +14,7 @@ use crate::api::{
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::remotes::{REQUEST_BYTES_MIN, Remote};
+use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
 use crate::net::message::results::KeyVersions;
 use crate::partition::borrowing::new_loan;
@@ -148,6 +149,9 @@ async fn describe(
     let ids @ [usual, of_migration] = ids_for(own, remote, id);
     // The version `null` may have other bytes in each migration. But an older release that continues after a batch knows only the usual id.
     let needs_new_id = id == "null" && is_one_batch || own.kept(usual).await?.is_some();
+    if needs_new_id && id != "null" {
+        marks::reach(Mark::MigratedIdIsInUse);
+    }
     let object = if needs_new_id { of_migration } else { usual };
     let marker =
         Manifest { is_null: id == "null", ..Manifest::delete_marker(object, listed.modified_unix_ms) };

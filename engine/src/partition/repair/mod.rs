@@ -33,6 +33,7 @@ use crate::chunk::{chunk_sizes, copy_chunk, find_unrepairable, is_intact, recons
 use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::map::DiskIndex;
+use crate::marks::{self, Mark};
 use crate::net::message::{ChunkId, Refusal, request};
 use crate::records::manifest::{ChunkOwner, Part, Placement, RepairRecord, RepairWork};
 use crate::records::rows;
@@ -345,6 +346,7 @@ async fn repair(
     tracing::debug!(%group, %object, present = ?written, ?reconstructed, ?chunks, "repaired chunks of a part");
     written.extend(reconstructed);
     let bits = bits_of(written.iter().copied());
+    marks::reach(Mark::ChunksAreRepaired);
     count(&core.counters.chunks_repaired, written.len() as u64);
     count(&core.counters.bytes_repaired, bytes_of(part, bits));
     let written: Vec<(u8, DiskIndex)> =

@@ -13,6 +13,7 @@ use crate::body::block_reader::BlockStream;
 use crate::chunk::{PartStream, Wanted, copy_part};
 use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
+use crate::marks::{self, Mark};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::bucket::state_of;
 use crate::partition::change::Change;
@@ -196,6 +197,7 @@ async fn shared_copy(
     let part = borrowing::borrow(core, (lender, equal), 0..bytes, borrower).await?;
     let part = part.ok_or_else(|| later("was removed meanwhile"))?;
     count(&core.counters.bytes_deduplicated, bytes);
+    marks::reach(Mark::PartIsDeduplicated);
     Ok(part)
 }
 

@@ -18,6 +18,7 @@ use crate::core::Core;
 use crate::core::groups::{Lead, advance_members};
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::map::FormerCode;
+use crate::marks::{self, Mark};
 use crate::net::message::{EndedPhase, Refusal, root_op};
 use crate::partition::moves;
 use crate::partition::references::{self, OnDamage, Page};
@@ -249,6 +250,7 @@ pub(super) async fn write_parts(
     };
     let used = rewrite_parts(core, group, owner, parts.chunks(1), write).await;
     core.map.write_limit.give_back(unwritten);
+    marks::reach(Mark::PartIsRecoded);
     count(&core.counters.bytes_recoded, used?.iter().filter_map(BodyPart::own).map(|part| part.size).sum());
     Ok(())
 }

@@ -8,6 +8,7 @@
 
 use super::{Home, Key};
 use crate::api::ObjectError;
+use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::records::manifest::{Lending, Manifest};
@@ -63,6 +64,7 @@ impl Key<'_> {
             return Ok(false);
         }
         self.remove_kept(change, &kept);
+        marks::reach(Mark::VersionReplacesKeptBody);
         version.sharing.lending = Lending::Lent;
         Ok(true)
     }

@@ -6,6 +6,7 @@ use super::group::Group;
 use super::link::Link;
 use super::message::{AboutKey, AccessStamps, Message};
 use buckets_engine::api::VersionId;
+use buckets_engine::marks::{self, Mark};
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::Shared;
 use futures::future::join_all;
@@ -44,7 +45,10 @@ pub(crate) async fn fetch(
     };
     match shared.env.timeout(SEND_TIMEOUT, channel.ask::<()>(&message(AboutKey::Send(order)))).await {
         Some(Err(failure)) if failure.is_lasting => Ok(false),
-        Some(Ok(())) => Ok(true),
+        Some(Ok(())) => {
+            marks::reach(Mark::ObjectIsFetchedFromSite);
+            Ok(true)
+        }
         Some(Err(_)) | None => {
             Err(Code::ServiceUnavailable
                 .with_message("The object is on its way from another site. Try again."))

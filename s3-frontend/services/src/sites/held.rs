@@ -13,6 +13,7 @@ use super::message::Failure;
 use super::send::Sender;
 use super::state::SiteState;
 use buckets_engine::api::{IdentityRecords, ObjectError};
+use buckets_engine::marks::{self, Mark};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
 use serde::{Deserialize, Serialize};
@@ -75,6 +76,7 @@ pub(super) async fn hold(shared: &Shared, site: u8, bucket: &str, held: &Held) -
     if records.get(&name).is_some_and(|record| decode(record).since_unix_ms <= held.since_unix_ms) {
         return Ok(());
     }
+    marks::reach(Mark::BucketIsHeld);
     shared.store.change_identities(vec![record_change(&records, &name, Some(to_json(held).into()))]).await
 }
 

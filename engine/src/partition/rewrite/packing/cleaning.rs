@@ -15,6 +15,7 @@ use super::{CLASS, CLEANING, Packer, Rounds, is_no_space, owner_of};
 use crate::api::ObjectError;
 use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
+use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::holders::are_holders_there;
@@ -233,6 +234,7 @@ impl Packer<'_> {
         }
         change.commit(self.core, self.group, self.lead.term).await?;
         count(&self.core.counters.packs_removed, 1);
+        marks::reach(Mark::PackIsRemoved);
         Ok(())
     }
 

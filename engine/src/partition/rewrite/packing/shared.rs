@@ -7,6 +7,7 @@
 //! - A holder passes its rows `y` on to the owner, and then deletes them. It may do so twice, so the size of the pack only says
 //!   when to empty it.
 
+use crate::marks::{self, Mark};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -39,6 +40,7 @@ pub(super) async fn pass_on_released(
     let mut by_owner: BTreeMap<GroupId, Vec<(Bytes, Bytes)>> = BTreeMap::new();
     for (row, bytes) in released {
         if let Some(pack) = rows::parse_released(&row) {
+            marks::reach(Mark::PackIsSharedByHalves);
             by_owner.entry(group_of_pack(core, pack)).or_default().push((row, bytes));
         }
     }

@@ -5,6 +5,7 @@ use crate::api::{ObjectError, RemoteId};
 use crate::chunk::Located;
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::marks::{self, Mark};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing::{self, borrow_all};
 use crate::partition::change::Change;
@@ -206,6 +207,7 @@ async fn borrow_kept(
     owner: &ChunkOwner,
     renamed: Manifest,
 ) -> Result<(), Refusal> {
+    marks::reach(Mark::RenamedBodyMoves);
     let Some(copy) = borrow_all(core, (owner.clone(), Arc::new(renamed.clone())), owner).await? else {
         return Ok(());
     };

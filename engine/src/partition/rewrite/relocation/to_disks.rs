@@ -10,6 +10,7 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::digest::BodyDigest;
+use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
 use crate::partition::change::Change;
 use crate::partition::classes::Place;
@@ -74,6 +75,7 @@ pub(super) async fn move_upload(core: &Rc<Core>, group: GroupId, body: &Misplace
             parts: vec![Some(part.clone())],
         };
         move_body(core, group, &of_part).await?;
+        marks::reach(Mark::UploadLeavesTier);
     }
     Ok(())
 }
@@ -93,6 +95,7 @@ async fn commit(
     };
     let used =
         commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await?;
+    marks::reach(Mark::BodyMovesToDisks);
     count(&core.counters.bytes_moved_to_disks, used.iter().map(BodyPart::body_len).sum());
     Ok(used.len() == copies.len())
 }

@@ -7,12 +7,13 @@
 use super::change::Change;
 use super::events::wait_until_routed;
 use super::lock_clock;
-use super::scan::{decoded, next_row, read_row};
+use super::scan::{decoded, next_row, read_page, read_row};
 use crate::api::{
     BucketSettings, DocumentId, EncryptionScheme, ObjectError, SiteChange, SiteChangeKind, Usage, Versioning,
 };
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
+use crate::marks::{self, Mark};
 use crate::net::message::{ReadFrom, Refusal, USAGES_MAX, root_op};
 use crate::records::manifest::{BucketState, SealedKey};
 use crate::records::rows::{self, BucketScan, RowKind};
@@ -158,6 +159,11 @@ pub(super) async fn record_settings(
     if state.settings.deduplication().is_none() && settings.deduplication().is_some() {
         batch.put(BucketScan::Duplicates.row(bucket), BucketScan::Duplicates.start(bucket, number));
     }
+    let former_server = |settings: &BucketSettings| settings.migration_source().map(|source| source.remote);
+    if former_server(&settings).is_some_and(|new| Some(new) != former_server(&state.settings)) {
+        forget_migrated_keys(core, lead, group, bucket).await?;
+        batch.delete(BucketScan::Whiteouts.row(bucket));
+    }
     if state.settings.migration_source().is_some() && settings.migration_source().is_none() {
         batch.put(BucketScan::Whiteouts.row(bucket), BucketScan::Whiteouts.start(bucket, number));
     }
@@ -190,6 +196,30 @@ pub(super) async fn record_settings(
     core.partitions.latches.writes_ended(group, bucket).await;
     if !had_objects && ask_to_compare(core, lead, group, bucket, &new_sites, &mut change).await? {
         change.commit(core, group, lead.term).await?;
+    }
+    Ok(())
+}
+
+/// Removes the whiteouts that an earlier migration of the bucket has left, if the scan after its end has not yet. A new migration would take
+/// their keys for deleted, and leave them out.
+async fn forget_migrated_keys(
+    core: &Rc<Core>,
+    lead: &Lead,
+    group: GroupId,
+    bucket: BucketId,
+) -> Result<(), Refusal> {
+    let all = RowKind::Whiteout.in_bucket(bucket);
+    let mut next = Some(all.start);
+    while let Some(from) = next {
+        let page;
+        (page, next) = read_page(core, lead, group, from..all.end.clone(), core.limits.page_rows_max).await?;
+        let mut batch = WriteBatch::new();
+        page.into_iter().for_each(|(row, _)| batch.delete(row));
+        if !batch.is_empty() {
+            marks::reach(Mark::MigrationFollowsMigration);
+            // Only in this term: under a later leader, the new migration may have begun.
+            core.propose(group, lead.term, batch).await?;
+        }
     }
     Ok(())
 }

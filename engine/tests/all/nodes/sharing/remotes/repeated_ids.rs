@@ -59,8 +59,8 @@ fn a_second_migration_leaves_the_copies_of_the_first_alone() {
                 check(&store, "archive", "first", Some(LARGE)).await;
                 let version = store.head(BUCKET, "key", None).await.unwrap().version;
                 store.delete(BUCKET, "key", version, WriteCondition::Always).await.unwrap();
-                // The migration forgets its keys.
-                env.sleep(Duration::from_secs(30)).await;
+                // The second migration begins before the first one has forgotten its keys, or afterwards.
+                env.sleep(Duration::from_secs(if id.is_some() { 30 } else { 0 })).await;
             }
             check_clean(&verify(&store).await);
             for (name, content) in rounds {

@@ -70,7 +70,7 @@ pub struct Report {
     pub has_bug: Cell<bool>,
 }
 
-struct SharedReport(Rc<Report>, Env);
+pub struct SharedReport(pub Rc<Report>, pub Env);
 
 impl NodeAdmin for SharedReport {
     fn ready(&self) -> Result<(), String> {
@@ -435,11 +435,10 @@ fn format_disks(simulation: &Simulation, node: &SimNode, coding: Coding, level: 
     })
 }
 
-/// Starts a node with one core, and waits until it takes requests.
-fn start_engine(machines: &Machines) -> Store {
-    let Machines { server_node: node, assembly, has_master_key, events_waiting_max, .. } = machines;
-    let master_keys = if *has_master_key { vec![[9; 32]] } else { Vec::new() };
-    let options = NodeOptions {
+/// The options of a small node.
+pub fn node_options(has_master_key: bool, events_waiting_max: usize) -> NodeOptions {
+    let master_keys = if has_master_key { vec![[9; 32]] } else { Vec::new() };
+    NodeOptions {
         cache_bytes: Some(1 << 20),
         disk_sizes: DiskSizes::Tiny,
         hard_disks: false,
@@ -456,10 +455,16 @@ fn start_engine(machines: &Machines) -> Store {
         master_keys: MasterKeys::new(master_keys).map(|keys| Arc::new(keys.into())),
         key_service: None,
         remotes: None,
-        events_waiting_max: *events_waiting_max,
+        events_waiting_max,
         drops_events: false,
         maintains: true,
-    };
+    }
+}
+
+/// Starts a node with one core, and waits until it takes requests.
+fn start_engine(machines: &Machines) -> Store {
+    let Machines { server_node: node, assembly, has_master_key, events_waiting_max, .. } = machines;
+    let options = node_options(*has_master_key, *events_waiting_max);
     node.run(0, |env| async move {
         let map = Arc::new(NodeMap::new(assembly, None, 1, INLINE_BYTES_DEFAULT).unwrap());
         let setup = node::connect(map, vec![node.waker(0)], &options, None).remove(0);

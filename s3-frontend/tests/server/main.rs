@@ -34,6 +34,7 @@ mod minio_conditions;
 mod minio_events;
 mod minio_policies;
 mod minio_spelling;
+mod model;
 mod multipart;
 mod objects;
 mod permissions;

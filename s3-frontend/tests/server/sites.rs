@@ -18,12 +18,12 @@ use world::{World, name_of};
 const LOCKED: &str = "x-amz-bucket-object-lock-enabled";
 const ALICE: (&str, &str) = ("alice", "secret-of-alice");
 
-fn with_md5(request: Request) -> Request {
+pub fn with_md5(request: Request) -> Request {
     let md5 = STANDARD.encode(Md5::digest(&request.body));
     request.header("content-md5", &md5)
 }
 
-fn tags(target: &str, value: &str) -> Request {
+pub fn tags(target: &str, value: &str) -> Request {
     with_md5(
         Request::new("PUT", target).body(format!(
             "<Tagging><TagSet><Tag><Key>k</Key><Value>{value}</Value></Tag></TagSet></Tagging>"
@@ -31,7 +31,7 @@ fn tags(target: &str, value: &str) -> Request {
     )
 }
 
-fn hold(target: &str, is_on: bool) -> Request {
+pub fn hold(target: &str, is_on: bool) -> Request {
     with_md5(
         Request::new("PUT", target)
             .body(format!("<LegalHold><Status>{}</Status></LegalHold>", if is_on { "ON" } else { "OFF" })),

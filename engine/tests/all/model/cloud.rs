@@ -71,25 +71,30 @@ impl Cloud {
         env.spawn(async move {
             loop {
                 timer.sleep(Duration::from_millis(10)).await;
-                let mut state = cloud.state();
-                let mut waiting = std::mem::take(&mut state.waiting);
-                random.shuffle(&mut waiting);
-                for (request, answer) in waiting {
-                    let fails =
-                        state.mood == Mood::Away || state.mood == Mood::Unreliable && random.one_in(5);
-                    if state.mood == Mood::Hanging || random.one_in(3) {
-                        state.waiting.push((request, answer));
-                    } else if fails {
-                        if state.mood == Mood::Unreliable && random.one_in(2) {
-                            let _ = state.apply(request);
-                        }
-                        answer(Err(ObjectError::Unavailable("it is away".into())));
-                    } else {
-                        answer(state.apply(request));
-                    }
-                }
+                cloud.answer_some(&mut random);
             }
         });
+    }
+
+    /// Answers most of the waiting requests. Returns whether any are left.
+    pub(crate) fn answer_some(&self, random: &mut SimRng) -> bool {
+        let mut state = self.state();
+        let mut waiting = std::mem::take(&mut state.waiting);
+        random.shuffle(&mut waiting);
+        for (request, answer) in waiting {
+            let fails = state.mood == Mood::Away || state.mood == Mood::Unreliable && random.one_in(5);
+            if state.mood == Mood::Hanging || random.one_in(3) {
+                state.waiting.push((request, answer));
+            } else if fails {
+                if state.mood == Mood::Unreliable && random.one_in(2) {
+                    let _ = state.apply(request);
+                }
+                answer(Err(ObjectError::Unavailable("it is away".into())));
+            } else {
+                answer(state.apply(request));
+            }
+        }
+        !state.waiting.is_empty()
     }
 }
 

@@ -58,12 +58,15 @@ pub struct World {
 }
 
 fn start(machines: &Machines) -> Fixture {
+    machines.start(options_of_site(&machines.server_node))
+}
+
+/// The options of a server that reaches other sites from this node, until the node crashes.
+pub fn options_of_site(node: &SimNode) -> Options {
     let (sender, mut requests) = unbounded();
     let replication = Some(Replication { targets: BTreeMap::new(), http: Arc::new(Outgoing(sender)) });
-    let fixture =
-        machines.start(Options { replication, accepts_sse_c_over_http: true, ..Options::default() });
-    let node = machines.server_node.clone();
-    fixture.env.spawn(async move {
+    let node = node.clone();
+    node.env(0).spawn(async move {
         while let Some((mut request, answer)) = requests.next().await {
             let node = node.clone();
             node.env(0).spawn(async move {
@@ -77,7 +80,7 @@ fn start(machines: &Machines) -> Fixture {
             });
         }
     });
-    fixture
+    Options { replication, accepts_sse_c_over_http: true, ..Options::default() }
 }
 
 pub fn name_of(site: usize) -> String {

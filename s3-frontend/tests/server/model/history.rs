@@ -1,0 +1,212 @@
+//! What one key must hold, and may hold.
+//!
+//! The model knows the versions of a key exactly, until a request ends without an answer, two sites change the key at once, or a lifecycle rule
+//! may remove it. The key is then *in doubt*, and these weaker rules apply until the deployment is quiet and the key is read again:
+//! - Each object in it was written to it.
+//! - An acknowledged version with an id stays, unless a client or a rule may have removed it.
+//! - A version whose removal was acknowledged does not return, unless its lock was changed.
+
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// The id of the version of a bucket without versioning.
+pub const NULL: &str = "null";
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Body(pub Bytes);
+
+impl fmt::Debug for Body {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} bytes {:02x?}", self.0.len(), &self.0[..self.0.len().min(3)])
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Encryption {
+    #[default]
+    None,
+    /// SSE-S3.
+    Managed,
+    /// SSE-C.
+    Customer,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lock {
+    pub has_legal_hold: bool,
+    /// The mode, and the end in the form `20130524T000000Z`.
+    pub retention: Option<(String, String)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Object {
+    pub body: Body,
+    /// The number of the write that has set its metadata.
+    pub write: usize,
+    /// `None` until a response has named it.
+    pub etag: Option<String>,
+    pub tag: Option<String>,
+    /// Whether its access control list lets everybody read it.
+    pub is_public: bool,
+    /// `None` for `STANDARD`.
+    pub class: Option<String>,
+    pub encryption: Encryption,
+    pub lock: Lock,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version {
+    /// `None` until a response has named it.
+    pub id: Option<String>,
+    /// `None` for a delete marker.
+    pub object: Option<Object>,
+}
+
+impl Version {
+    pub fn is_null(&self) -> bool {
+        self.id.as_deref() == Some(NULL)
+    }
+
+    /// Its id, if no other version can get the same.
+    fn unique_id(&self) -> Option<&String> {
+        self.id.as_ref().filter(|_| !self.is_null())
+    }
+
+    fn lock(&self) -> Option<&Lock> {
+        self.object.as_ref().map(|object| &object.lock)
+    }
+}
+
+/// The object that a GET without a version returns.
+pub fn current(versions: &[Version]) -> Option<&Object> {
+    versions.first()?.object.as_ref()
+}
+
+/// At which sites the model knows something exactly.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Known {
+    #[default]
+    Everywhere,
+    /// Only this site has changed it since the sites were last equal.
+    At(usize),
+    Nowhere,
+}
+
+impl Known {
+    pub fn includes(self, site: usize) -> bool {
+        self == Known::Everywhere || self == Known::At(site)
+    }
+
+    /// After an acknowledged change at a site. `is_shared`: whether other sites get it.
+    pub fn after_change(self, site: usize, is_shared: bool) -> Known {
+        match (self.includes(site), is_shared) {
+            (false, _) => Known::Nowhere,
+            (true, true) => Known::At(site),
+            (true, false) => Known::Everywhere,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    /// The newest first. In doubt, they are those that must stay, in no order.
+    pub versions: Vec<Version>,
+    pub known: Known,
+    /// Whether a lifecycle rule may have removed versions.
+    pub may_expire: bool,
+    /// The following fields are about the time since the key was last known everywhere. These are the writes and bodies that it may have.
+    candidates: Vec<(usize, Body)>,
+    removed_ids: BTreeSet<String>,
+    relocked_ids: BTreeSet<String>,
+    /// Whether it has had a current object all the time.
+    was_always_present: bool,
+}
+
+impl History {
+    /// A key that is known everywhere.
+    pub fn of(versions: Vec<Version>) -> History {
+        let mut history = History { was_always_present: current(&versions).is_some(), ..History::default() };
+        versions.iter().flat_map(|version| &version.object).for_each(|object| history.allow(object));
+        History { versions, ..history }
+    }
+
+    fn allow(&mut self, object: &Object) {
+        self.allow_all([(object.write, object.body.clone())]);
+    }
+
+    pub fn allow_all(&mut self, candidates: impl IntoIterator<Item = (usize, Body)>) {
+        for candidate in candidates {
+            if !self.candidates.contains(&candidate) {
+                self.candidates.push(candidate);
+            }
+        }
+    }
+
+    pub fn candidates(&self) -> Vec<(usize, Body)> {
+        self.candidates.clone()
+    }
+
+    /// Notes a request that turns the versions `before` into those `after`, if it has an effect.
+    pub fn note(&mut self, before: &[Version], after: &[Version], is_acknowledged: bool, known: Known) {
+        self.known = known;
+        after.iter().flat_map(|version| &version.object).for_each(|object| self.allow(object));
+        self.was_always_present &= current(after).is_some() && after.len() >= before.len();
+        for old in before {
+            let Some(id) = old.unique_id() else { continue };
+            match after.iter().find(|new| new.id == old.id) {
+                Some(new) if new.lock() == old.lock() => {}
+                Some(_) => drop(self.relocked_ids.insert(id.clone())),
+                None => {
+                    self.versions.retain(|kept| kept.id != old.id);
+                    self.removed_ids.extend(is_acknowledged.then(|| id.clone()));
+                }
+            }
+        }
+        if known != Known::Nowhere {
+            self.versions = after.to_vec();
+        } else if is_acknowledged {
+            let added = after.iter().filter(|new| before.iter().all(|old| old.id != new.id));
+            self.versions.extend(added.cloned());
+        }
+    }
+
+    /// Notes that the bucket was removed at one site, which forgets its removals. Another site may bring the versions back.
+    pub fn forget_removals(&mut self) {
+        self.removed_ids.clear();
+        self.known = Known::Nowhere;
+    }
+
+    /// Fails unless the key may have this object while it is in doubt.
+    pub fn check_candidate(&self, object: &Object) -> Result<(), String> {
+        match self.candidates.iter().any(|(write, body)| *write == object.write && *body == object.body) {
+            true => Ok(()),
+            false => Err(format!("it has {object:?}, but only these were written: {:?}", self.candidates)),
+        }
+    }
+
+    /// Fails if a key in doubt has lost a version, or has one again. No change may be on its way from another site.
+    pub fn check_nothing_is_lost(&self, found: &[Version]) -> Result<(), String> {
+        for version in &self.versions {
+            let Some(id) = version.unique_id() else { continue };
+            let is_held =
+                version.lock().is_some_and(|lock| lock.has_legal_hold) && !self.relocked_ids.contains(id);
+            let body = |of: &Version| of.object.as_ref().map(|object| object.body.clone());
+            match found.iter().find(|found| found.id == version.id) {
+                Some(found) if body(found) != body(version) => {
+                    return Err(format!("{version:?} has become {found:?}"));
+                }
+                None if is_held || !self.may_expire => return Err(format!("{version:?} is lost")),
+                _ => {}
+            }
+        }
+        let mut ids = found.iter().filter_map(Version::unique_id);
+        if let Some(id) = ids.find(|id| self.removed_ids.contains(*id) && !self.relocked_ids.contains(*id)) {
+            return Err(format!("the removed version {id} is back"));
+        }
+        match self.was_always_present && !self.may_expire && current(found).is_none() {
+            true => Err("nobody has deleted it, but it is gone".to_owned()),
+            false => Ok(()),
+        }
+    }
+}

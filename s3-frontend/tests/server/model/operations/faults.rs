@@ -1,0 +1,131 @@
+//! Faults of nodes, disks, links and remote stores, and the passing of time. A fault lasts until a step or a failing read ends it.
+
+use crate::model::run::Run;
+use crate::model::state::Target;
+use crate::model::stores::Mood;
+use buckets_env::sim::{Fault, SimDisk, SimNode};
+use buckets_ring::topology::MemberState;
+use std::time::Duration;
+
+/// The node that fails next. While one of a site is away, that one is chosen again.
+fn victim(run: &mut Run, site: usize) -> (usize, SimNode) {
+    let any = run.below(run.setup.nodes);
+    let number = run.sites[site].avoided.unwrap_or(any);
+    run.begin_fault(site);
+    (number, run.sites[site].nodes[number].machine.clone())
+}
+
+fn stop(run: &mut Run, site: usize) -> usize {
+    let (number, machine) = victim(run, site);
+    match run.random.one_in(2) {
+        true => machine.crash(),
+        false => machine.kill(),
+    }
+    number
+}
+
+/// A power failure or a killed process. The node starts again at once.
+pub fn restart(run: &mut Run, target: &Target) -> Option<()> {
+    let node = stop(run, target.site);
+    run.sites[target.site].start(node);
+    Some(())
+}
+
+pub fn stop_node(run: &mut Run, target: &Target) -> Option<()> {
+    run.sites[target.site].avoided = Some(stop(run, target.site));
+    Some(())
+}
+
+/// The power fails during one of the next writes to a disk, which is mostly within a later step.
+pub fn crash_soon(run: &mut Run, target: &Target) -> Option<()> {
+    let (_, machine) = victim(run, target.site);
+    machine.crash_at_io(1 + run.random.below(12));
+    Some(())
+}
+
+pub fn crash_site(run: &mut Run, target: &Target) -> Option<()> {
+    run.begin_fault(target.site);
+    run.sites[target.site].nodes.iter().for_each(|node| node.machine.crash());
+    Some(())
+}
+
+pub fn isolate_node(run: &mut Run, target: &Target) -> Option<()> {
+    (run.setup.nodes > 1).then_some(())?;
+    let (number, machine) = victim(run, target.site);
+    let site = &mut run.sites[target.site];
+    site.avoided = Some(number);
+    let others = site.nodes.iter().enumerate().filter(|(other, _)| *other != number);
+    run.simulation.partition(&[&machine], &Vec::from_iter(others.map(|(_, node)| &node.machine)));
+    Some(())
+}
+
+/// Pauses a process for longer than the others wait for it.
+pub fn pause_node(run: &mut Run, target: &Target) -> Option<()> {
+    (run.setup.nodes > 1).then_some(())?;
+    let (number, machine) = victim(run, target.site);
+    machine.pause(Duration::from_millis(1900));
+    run.sites[target.site].avoided = Some(number);
+    Some(())
+}
+
+fn some_disk(run: &mut Run, site: usize) -> SimDisk {
+    let (number, machine) = victim(run, site);
+    let disks = run.sites[site].nodes[number].disks.clone();
+    machine.disk(run.random.pick(&disks).path())
+}
+
+pub fn fail_disk(run: &mut Run, target: &Target) -> Option<()> {
+    let fault = *run.random.pick(&[Fault::Write, Fault::Flush]);
+    some_disk(run, target.site).inject_fault(fault, run.random.below(8));
+    Some(())
+}
+
+/// Replaces a disk with an empty one, once the others have all their chunks.
+pub fn lose_disk(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
+    (run.setup.nodes > 1).then_some(())?;
+    run.check_verify_is_clean(site);
+    let node = stop(run, site);
+    let topology = run.sites[site].topology();
+    let own = topology
+        .disks()
+        .map(|(.., disk)| disk)
+        .filter(|disk| run.sites[site].nodes[node].disks.contains(&disk.endpoint));
+    let disk = run.pick(&Vec::from_iter(own.filter(|disk| disk.state == MemberState::Active)))?;
+    run.sites[site].replace_disk(node, &disk.endpoint, disk.uuid);
+    run.sites[site].start(node);
+    Some(())
+}
+
+pub fn fail_stores(run: &mut Run, target: &Target) -> Option<()> {
+    let mood = *run.random.pick(&[
+        Mood::Unreliable,
+        Mood::Unreliable,
+        Mood::Unreliable,
+        Mood::Away,
+        Mood::Full,
+        Mood::Hanging,
+    ]);
+    run.begin_fault(target.site);
+    run.sites[target.site].stores.set_mood(mood);
+    Some(())
+}
+
+pub fn end_faults(run: &mut Run, target: &Target) -> Option<()> {
+    run.end_faults(target.site);
+    Some(())
+}
+
+/// Long enough for bodies to move or to be packed, and sometimes for garbage to be freed.
+pub fn wait(run: &mut Run, _: &Target) -> Option<()> {
+    let ms = *run.random.pick(&[300, 1500, 1500, 4000, 4000, 13_000]);
+    run.wait(ms);
+    Some(())
+}
+
+/// Long enough for rules to apply, and for unused loans to be looked for.
+pub fn wait_days(run: &mut Run, _: &Target) -> Option<()> {
+    run.has_short_days().then_some(())?;
+    let days = *run.random.pick(&[1.0, 2.2]);
+    run.wait_days(days);
+    Some(())
+}

@@ -1,0 +1,130 @@
+//! Live migrations. The former server uses the same few ids for the versions of all keys, and again in each migration.
+
+use super::objects::delete;
+use super::sharing::has_sharing;
+use crate::client::Request;
+use crate::model::history::{Encryption, History, NULL, Object, Version, current};
+use crate::model::reading::WRITE;
+use crate::model::run::{Run, admin, describe, json_of};
+use crate::model::state::{Migration, Target, Versioning, key_name};
+use crate::model::stores::{keys, location};
+use buckets_admin_api::{FormerServer, LiveMigration, MIGRATIONS_PATH};
+use buckets_engine::api::RemoteWrite;
+use serde_json::json;
+
+/// The ids of the first, second and third version of a key: UUIDs that differ in one half only, and ids that are no UUIDs.
+const IDS: [[&str; 3]; 2] = [
+    [
+        "0b0e5f0c-7f6a-4c1e-9d55-3a1f2b3c4d5e",
+        "1b0e5f0c-7f6a-4c1e-9d55-3a1f2b3c4d5e",
+        "2b0e5f0c-7f6a-4c1e-9d55-3a1f2b3c4d5e",
+    ],
+    ["first", "second", "third"],
+];
+
+pub fn begin_request(target: &Target, migration: Migration, paused: bool) -> Request {
+    let mirror = migration == Migration::Mirrored;
+    let location = location(&target.bucket);
+    let begin = json!({ "bucket": target.bucket, "location": location, "keys": keys(), "mirror": mirror, "paused": paused });
+    admin(MIGRATIONS_PATH, json!({ "begin": begin }))
+}
+
+fn former_server(run: &mut Run, target: &Target) -> Option<FormerServer> {
+    let all: Vec<LiveMigration> = json_of(run.get(target.site, MIGRATIONS_PATH));
+    all.into_iter().find(|migration| migration.bucket == target.bucket)?.from
+}
+
+/// Gives the former server of a bucket new objects, and returns the versions of each key.
+fn fill_former_server(run: &mut Run, target: &Target) -> Vec<(String, Vec<Version>)> {
+    let is_versioned = run.state.bucket(target).versioning != Versioning::Off;
+    let ids = run.random.pick(&[Some(IDS[0]), Some(IDS[0]), Some(IDS[1]), None]).filter(|_| is_versioned);
+    let server = run.sites[target.site].stores.named(&target.bucket);
+    let mut server = server.state();
+    server.objects.clear();
+    server.is_versioned = is_versioned;
+    let mut all = Vec::new();
+    for key in (0..run.setup.keys).map(key_name) {
+        let count =
+            if is_versioned { [1, 1, 2, 3, 0][run.below(5)] } else { usize::from(!run.random.one_in(5)) };
+        let mut versions = Vec::new();
+        for number in 0..count {
+            let body = run.some_body();
+            let is_marker = number > 0 && run.random.one_in(5);
+            let object = (!is_marker).then(|| run.state.new_object(target.site, body));
+            let headers =
+                Vec::from_iter(object.iter().map(|object| (WRITE.to_owned(), object.write.to_string())));
+            let write = RemoteWrite { key: key.clone(), headers, ..RemoteWrite::default() };
+            server.store(write, object.as_ref().map(|object| object.body.0.clone()));
+            if let Some(ids) = ids {
+                server.objects.get_mut(&key).unwrap()[number].version = Some(ids[number].to_owned());
+            }
+            versions.insert(0, Version { id: (!is_versioned).then(|| NULL.to_owned()), object });
+        }
+        all.push((key, versions));
+    }
+    all
+}
+
+/// Finishes the migration of a bucket if it has one. Otherwise empties the bucket, and begins one.
+pub fn migrate(run: &mut Run, target: &Target) -> Option<()> {
+    if run.state.bucket(target).migration.is_some() {
+        return finish(run, target);
+    }
+    let is_possible = run.state.bucket(target).fork.is_none() && !run.state.are_sites_joined;
+    (is_possible && has_sharing(run, target.site)).then_some(())?;
+    run.become_quiet();
+    run.remove_snapshots(target);
+    run.remove_versions(target);
+    let keys = fill_former_server(run, target);
+    let migration = if run.random.one_in(3) { Migration::Mirrored } else { Migration::Plain };
+    let request = begin_request(target, migration, run.random.one_in(2));
+    run.insist(target.site, &request).expect(204);
+    let bucket = run.state.bucket(target);
+    bucket.migration = Some(migration);
+    for (key, versions) in keys {
+        bucket.keys.insert(key.clone(), History::of(versions));
+        bucket.history(&key);
+    }
+    if run.random.one_in(3) { finish(run, target) } else { Some(()) }
+}
+
+/// Afterwards the former server loses its objects. With a mirror, it must have had the current ones.
+pub fn finish(run: &mut Run, target: &Target) -> Option<()> {
+    let migration = run.state.bucket(target).migration?;
+    run.let_work_finish(target.site);
+    // Objects with SSE-C are never mirrored.
+    for key in Vec::from_iter(run.state.bucket(target).keys.keys().map(|key| target.with_key(key))) {
+        let has_customer_key = |object: &Object| object.encryption == Encryption::Customer;
+        while migration == Migration::Mirrored
+            && current(&run.versions_of(&key)).is_some_and(has_customer_key)
+        {
+            delete(run, &key);
+        }
+    }
+    run.eventually("a migration ends", |run| {
+        let Some(former) = former_server(run, target) else { return Ok(()) };
+        run.insist(target.site, &begin_request(target, migration, false));
+        if former.left.is_none_or(|left| left.changes > 0) {
+            return Err(format!("{former:?}"));
+        }
+        let request = admin(MIGRATIONS_PATH, json!({ "finish": { "bucket": target.bucket } }));
+        match run.insist(target.site, &request) {
+            reply if reply.status == 204 => Ok(()),
+            reply => Err(describe(&request, Some(&reply))),
+        }
+    });
+    let server = run.sites[target.site].stores.named(&target.bucket);
+    let bucket = run.state.bucket(target);
+    bucket.migration = None;
+    for (key, history) in bucket
+        .keys
+        .iter()
+        .filter(|(key, _)| migration == Migration::Mirrored && bucket.knows(key, target.site))
+    {
+        let object = current(&history.versions);
+        let is_mirrored = server.state().body(key) == object.map(|object| object.body.0.clone());
+        assert!(is_mirrored, "{} was not mirrored: {object:?}", target.with_key(key));
+    }
+    server.state().objects.clear();
+    Some(())
+}

@@ -1,0 +1,71 @@
+//! Checks that no permission is wider than it was set.
+//!
+//! What must hold:
+//! - A permission that was taken away is gone at its site. At other sites, it is gone for the objects that were written there afterwards.
+//! - An object of a snapshot is only read by those who may read it there, and may read the current object of its key.
+
+use super::history::{Known, Object, current};
+use super::reading::WRITE;
+use super::run::{Caller, Run};
+use super::state::{Grant, Snapshot, Target};
+use crate::client::Request;
+
+/// A user who may read all objects but those with the tag [`SECRET`].
+pub const READER: &str = "reader";
+pub const SECRET: &str = "secret";
+
+/// Whether a site must refuse the object of a write because of this permission.
+fn is_closed(run: &Run, grant: Grant, known: Known, site: usize, write: usize) -> bool {
+    let Grant::ClosedSince(since) = grant else { return false };
+    known.includes(site) || write >= since && known == Known::At(run.state.writes[write])
+}
+
+/// Reads a key without a signature and as [`READER`]. Returns whether any of the two was allowed to.
+pub fn check_readers(run: &mut Run, target: &Target, snapshot: Option<&Snapshot>) -> bool {
+    let Some((reader, reader_known)) = run.state.reader else { return false };
+    let suffix = snapshot.map(|snapshot| format!("--snapshot-{}", snapshot.version)).unwrap_or_default();
+    let request = Request::new("GET", &format!("/{}{suffix}/{}", target.bucket, target.key));
+    let mut is_any_allowed = false;
+    for caller in [Caller::Anonymous, Caller::User(READER)] {
+        let Some(reply) = run.try_read(target.site, caller, &request).filter(|reply| reply.status == 200)
+        else {
+            continue;
+        };
+        is_any_allowed = true;
+        let write: usize = reply.header(WRITE).unwrap().parse().unwrap();
+        let is_known = run.state.knows(target);
+        let live = current(&run.state.history(target).versions).filter(|_| is_known).cloned();
+        let past = snapshot.and_then(|snapshot| snapshot.objects.get(&target.key));
+        let mut deciding = live.iter().chain(past);
+        let bucket = &run.state.buckets[&target.bucket];
+        let is_denied = if caller == Caller::Anonymous {
+            let is_private = !run.state.public_writes.contains(&write)
+                || is_known && live.is_none()
+                || deciding.any(|object| !object.is_public);
+            // The policy of a bucket that was removed meanwhile is that of another bucket.
+            let known = if bucket.was_removed { Known::Nowhere } else { bucket.known };
+            is_private && is_closed(run, bucket.policy, known, target.site, write)
+        } else {
+            let is_secret = |object: &Object| object.tag.as_deref() == Some(SECRET);
+            // The policy for everybody does not outweigh the user's own, but a disabled user is refused in any case.
+            deciding.any(is_secret) || is_closed(run, reader, reader_known, target.site, write)
+        };
+        assert!(
+            !is_denied,
+            "{caller:?} has read write {write} of {target}, snapshot {snapshot:?}; it has {live:?}"
+        );
+    }
+    is_any_allowed
+}
+
+/// Reads a key that was just written at the other sites: at once, which fetches it, and after it was pushed.
+pub fn check_no_site_allows_more(run: &mut Run, target: &Target) {
+    if run.state.reader.is_none() || !run.state.is_shared(&target.bucket) || run.are_sites_cut {
+        return;
+    }
+    let pause_ms = *run.random.pick(&[0, 60, 300]);
+    run.wait(pause_ms);
+    for site in run.state.used_sites().filter(|site| *site != target.site) {
+        check_readers(run, &target.at_site(site), None);
+    }
+}

@@ -1,0 +1,246 @@
+//! Ends all faults, waits until the sites have sent everything, and checks that they are equal.
+//!
+//! What must hold: a site may refuse the changes of a bucket only because of a snapshot or a lock. Its status then names that bucket, the objects
+//! and rules of other buckets go on, and the sites become equal once the cause is removed.
+
+use super::history::{Encryption, Known, Object, Version};
+use super::reading::Listed;
+use super::run::{Caller, Run, admin, json_of};
+use super::state::{Grant, Target, Versioning, key_name};
+use crate::client::Request;
+use crate::sites::with_md5;
+use buckets_admin_api::{IDENTITIES_PATH, OtherSite, SITES_PATH, Sites};
+use serde_json::json;
+use std::time::Duration;
+
+/// The group whose members change.
+pub const GROUP: &str = "team";
+/// Sites that are not equal after this time may be waiting for an operator.
+const HELD_AFTER: Duration = Duration::from_secs(30);
+/// A bucket that no operation uses.
+const BYSTANDER: &str = "bystander";
+
+pub fn rules_request(bucket: &str, rules: &str) -> Request {
+    let body = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
+    with_md5(Request::new("PUT", &format!("/{bucket}?lifecycle")).body(body))
+}
+
+/// Versions without what each site decides for itself.
+fn as_shared(versions: &[Version]) -> Vec<Version> {
+    let shared = |object: &Object| Object { class: None, encryption: Encryption::None, ..object.clone() };
+    versions
+        .iter()
+        .map(|version| Version { id: version.id.clone(), object: version.object.as_ref().map(shared) })
+        .collect()
+}
+
+impl Run {
+    /// Afterwards the model knows all buckets and keys everywhere, except the keys that a rule may remove.
+    pub fn settle(&mut self) {
+        self.simulation.heal_all();
+        self.are_sites_cut = false;
+        self.become_quiet();
+        if self.state.are_sites_joined {
+            self.wait_for_sites();
+            self.compare_identities();
+        }
+        for bucket in Vec::from_iter(self.state.buckets.keys().cloned()) {
+            let site = self.state.buckets[&bucket].fork.as_ref().map_or(0, |fork| fork.site);
+            let target = Target { site, bucket, key: key_name(0) };
+            if self.state.bucket(&target).known != Known::Everywhere {
+                self.compare_settings(&target);
+            }
+            for (key, history) in self.state.bucket(&target).keys.clone() {
+                match history.known {
+                    Known::Everywhere => {}
+                    _ if self.state.is_shared(&target.bucket) => self.compare_key(&target.with_key(&key)),
+                    _ => drop(self.check_key(&target.with_key(&key))),
+                }
+            }
+        }
+    }
+
+    /// What each site says about those that lack something.
+    fn lagging_sites(&mut self) -> Vec<OtherSite> {
+        let all =
+            self.state.used_sites().flat_map(|site| json_of::<Sites>(self.get(site, SITES_PATH)).others);
+        all.filter(|other| !other.has_all() || !other.problems.is_empty()).collect()
+    }
+
+    fn wait_for_sites(&mut self) {
+        let mut began = self.simulation.now();
+        let mut was_calm = false;
+        self.eventually("the sites have sent everything", |run| {
+            let lagging = run.lagging_sites();
+            // What a site has just got, it may have to pass on.
+            if std::mem::replace(&mut was_calm, lagging.is_empty()) && lagging.is_empty() {
+                return Ok(());
+            }
+            let has_problem = lagging.iter().any(|other| !other.problems.is_empty());
+            if has_problem && run.simulation.now().since(began) > HELD_AFTER {
+                run.act_as_operator(&lagging);
+                began = run.simulation.now();
+            }
+            run.wait(1000);
+            Err(format!("{lagging:#?}"))
+        });
+    }
+
+    /// Removes the causes for which sites refuse changes, as far as their status names them.
+    fn act_as_operator(&mut self, lagging: &[OtherSite]) {
+        let problems =
+            lagging.iter().flat_map(|other| &other.problems).fold(String::new(), |all, one| all + one);
+        self.tell(|| format!("the sites have problems: {problems}"));
+        if problems.contains(GROUP) {
+            // A user who has joined the group while it was removed is refused until it is back.
+            self.insist(0, &admin(IDENTITIES_PATH, json!({ "addToGroup": { "group": GROUP, "users": [] } })));
+        }
+        let held =
+            self.state.buckets.iter().filter(|(name, bucket)| bucket.may_be_held && problems.contains(*name));
+        let held = Vec::from_iter(held.map(|(name, _)| name.clone()));
+        if held.is_empty() {
+            return;
+        }
+        self.check_other_buckets_go_on();
+        for (bucket, site) in held
+            .iter()
+            .flat_map(|bucket| (0..self.setup.sites).map(move |site| (bucket, site)))
+            .collect::<Vec<_>>()
+        {
+            let target = Target { site, bucket: bucket.clone(), key: key_name(0) };
+            if self.state.bucket(&target).was_removed {
+                self.remove_snapshots(&target);
+            }
+            for key in Vec::from_iter(self.state.bucket(&target).keys.keys().cloned()) {
+                self.unlock_null_version(&target.with_key(&key));
+            }
+        }
+    }
+
+    /// Checks that a new object reaches all sites, and expires there.
+    fn check_other_buckets_go_on(&mut self) {
+        let path = format!("/{BYSTANDER}");
+        let rule = "<Rule><Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration></Rule>";
+        self.insist(0, &Request::new("PUT", &path));
+        self.insist(0, &Request::new("PUT", &format!("{path}/key"))).expect(200);
+        let wait_for_keys = |run: &mut Run, what: &str, count: usize| {
+            for site in run.state.used_sites() {
+                run.eventually(what, |run| match run.get(site, &path).elements("Key") {
+                    keys if keys.len() == count => Ok(()),
+                    keys => Err(format!("site {site} has {keys:?}")),
+                });
+            }
+        };
+        wait_for_keys(self, "an object is copied while another bucket is held", 1);
+        if self.has_short_days() {
+            self.insist(0, &rules_request(BYSTANDER, rule)).expect(200);
+            wait_for_keys(self, "an object expires while another bucket is held", 0);
+            self.insist(0, &Request::new("DELETE", &format!("{path}?lifecycle"))).expect(204);
+        }
+        self.insist(0, &Request::new("DELETE", &format!("{path}/key"))).expect(204);
+        wait_for_keys(self, "a deletion is copied while another bucket is held", 0);
+    }
+
+    /// Whether a run can afford to wait for days.
+    pub fn has_short_days(&self) -> bool {
+        self.setup.day <= 60
+    }
+
+    /// Sends a request to all sites, and returns the status and the body that all answer with.
+    fn read_everywhere(&mut self, request: &Request) -> (u16, String) {
+        let sites = 0..self.setup.sites;
+        let answer = |site| {
+            let reply = self.read(site, request);
+            (reply.status, if reply.status == 200 { reply.text() } else { String::new() })
+        };
+        let mut answers = Vec::from_iter(sites.map(answer));
+        answers.dedup();
+        assert_eq!(answers.len(), 1, "the sites differ in {}: {answers:#?}", request.target);
+        answers.remove(0)
+    }
+
+    fn compare_identities(&mut self) {
+        if let Some((grant, known)) = self.state.reader {
+            let grant = if known == Known::Nowhere { Grant::MayBeOpen } else { grant };
+            self.state.reader = Some((grant, Known::Everywhere));
+        }
+        if self.state.users == 0 && self.state.reader.is_none() {
+            return;
+        }
+        for name in ["export", "listUsers", "listGroups", "listPolicies"] {
+            self.read_everywhere(&admin(IDENTITIES_PATH, json!({ name: {} })));
+        }
+        for user in self.state.removed_users.clone() {
+            let site = self.below(self.setup.sites);
+            let reply = self.try_read(site, Caller::User(&user), &Request::new("GET", "/"));
+            reply.map(|reply| reply.expect_error(403, "InvalidAccessKeyId"));
+        }
+    }
+
+    /// Checks that all sites have the same settings of a bucket, and notes them.
+    fn compare_settings(&mut self, target: &Target) {
+        let names = ["versioning", "object-lock", "lifecycle", "policy", "encryption", "tagging"];
+        let [(status, versioning), (lock_status, _), (_, rules), (_, policy), ..] = names
+            .map(|name| self.read_everywhere(&Request::new("GET", &format!("/{}?{name}", target.bucket))));
+        let versioning = match versioning {
+            text if text.contains("Enabled") => Versioning::Enabled,
+            text if text.contains("Suspended") => Versioning::Suspended,
+            _ => Versioning::Off,
+        };
+        let writes = self.state.writes.len();
+        let bucket = self.state.bucket(target);
+        let found = (status == 200, versioning, lock_status == 200);
+        if bucket.known != Known::Nowhere && !bucket.was_removed {
+            assert_eq!(
+                found,
+                (bucket.exists, bucket.versioning, bucket.has_lock),
+                "the settings of {target}"
+            );
+            assert!(bucket.policy == Grant::MayBeOpen || policy.is_empty(), "{target} has a policy again");
+        }
+        (bucket.exists, bucket.versioning, bucket.has_lock) = found;
+        bucket.policy = if policy.is_empty() { Grant::ClosedSince(writes) } else { Grant::MayBeOpen };
+        bucket.expiring.retain(|prefix| rules.contains(&format!("<ID>expire {prefix}</ID>")));
+        if bucket.was_removed {
+            bucket.uploads.clear();
+            bucket.keys.values_mut().for_each(|history| history.forget_removals());
+        }
+        bucket.known = Known::Everywhere;
+        bucket.was_removed = false;
+        bucket.may_be_held = false;
+    }
+
+    /// Checks that all sites have the same versions of a key, and have lost none.
+    fn compare_key(&mut self, target: &Target) {
+        let history = self.state.history(target).clone();
+        let mut first: Option<(Vec<Version>, Vec<Listed>)> = None;
+        for target in self.state.used_sites().map(|site| target.at_site(site)) {
+            let found = self.check_key(&target);
+            match history.known {
+                Known::Nowhere => {
+                    history.check_nothing_is_lost(&found).unwrap_or_else(|why| panic!("{target}: {why}"))
+                }
+                _ => self.expect_versions(&target, &history.versions, &found),
+            }
+            if self.state.bucket(&target).may_expire(&target.key) {
+                continue;
+            }
+            let mut listed = self.list_versions(&target, &target.key);
+            listed.iter_mut().for_each(|entry| entry.class = None);
+            let (versions, first_listed) = first.get_or_insert((found.clone(), listed.clone()));
+            assert_eq!(as_shared(&found), as_shared(versions), "{target} differs from site 0");
+            assert_eq!(listed, *first_listed, "{target} differs from site 0");
+            // A site encrypts what it gets if the bucket does so by then.
+            for (version, other) in
+                versions.iter_mut().zip(found).filter(|(version, other)| version != &other)
+            {
+                if other.object.is_some_and(|other| other.encryption == Encryption::None) {
+                    version.object.as_mut().unwrap().encryption = Encryption::None;
+                }
+            }
+        }
+        if let Some((versions, _)) = first {
+            self.end_doubt(target, &versions);
+        }
+    }
+}

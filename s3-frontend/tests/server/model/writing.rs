@@ -1,0 +1,190 @@
+//! Compares the response to a write with what the model predicts, and notes its effect.
+
+use super::history::{Body, Encryption, Known, Lock, Object, Version, current};
+use super::permissions::check_no_site_allows_more;
+use super::reading::{CLASS, ENCRYPTION, WRITE, encryption_of, plain_etag, with_key};
+use super::run::{Run, code_of, describe};
+use super::setup::BODY_SIZES;
+use super::state::{INTELLIGENT, SET_CLASS, TIER, Target, Tier};
+use crate::client::{Reply, Request, amz_date};
+use buckets_env::sim::SimRng;
+
+/// So few bodies of each size that many objects are equal.
+const BODIES_PER_SIZE: u64 = 3;
+
+/// What a request does to one key if it succeeds.
+#[derive(Clone, Debug)]
+pub struct Effect {
+    pub target: Target,
+    pub before: Vec<Version>,
+    pub after: Vec<Version>,
+}
+
+/// A request, and what the model predicts for it.
+pub struct Write {
+    pub request: Request,
+    /// Those that it may get while its keys are known.
+    pub statuses: Vec<u16>,
+    pub effects: Vec<Effect>,
+    /// Whether its response describes a new version of the first key.
+    pub adds_version: bool,
+    /// Whether it depends on a key in doubt beside those that it changes. Then it may be refused.
+    pub has_uncertain_source: bool,
+}
+
+impl Write {
+    /// A request that changes or removes versions.
+    pub fn changing(request: Request, status: u16, effects: Vec<Effect>) -> Write {
+        Write { request, statuses: vec![status], effects, adds_version: false, has_uncertain_source: false }
+    }
+}
+
+/// Random bytes, or for one of the seeds bytes that can be compressed.
+pub fn body_of(seed: u64, size: usize) -> Body {
+    let mut bytes = vec![0; size];
+    let random_bytes = if seed == 0 { size.min(50) } else { size };
+    SimRng::new(seed * 1_000_000 + size as u64).fill(&mut bytes[..random_bytes]);
+    Body(bytes.into())
+}
+
+/// Adds the headers that give a new object these attributes.
+pub fn with_attributes(request: Request, object: &Object) -> Request {
+    let mut request = with_key(request, object.encryption).header(WRITE, &object.write.to_string());
+    let headers = [
+        ("x-amz-tagging", object.tag.as_ref().map(|tag| format!("k={tag}"))),
+        (CLASS, object.class.clone()),
+        (ENCRYPTION, (object.encryption == Encryption::Managed).then(|| "AES256".to_owned())),
+        ("x-amz-object-lock-legal-hold", object.lock.has_legal_hold.then(|| "ON".to_owned())),
+    ];
+    request.headers.extend(headers.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+    request
+}
+
+impl Run {
+    pub fn some_body(&mut self) -> Body {
+        let sizes = (0..BODY_SIZES.len()).filter(|bit| self.setup.sizes >> bit & 1 == 1);
+        let size = BODY_SIZES[*self.random.pick(&Vec::from_iter(sizes))];
+        body_of(self.random.below(BODIES_PER_SIZE), size)
+    }
+
+    /// The storage classes that have a place at a site.
+    pub fn classes_at(&self, site: usize) -> Vec<&'static str> {
+        let known = &self.state.sites[site];
+        let all = [
+            (TIER, known.tier == Tier::Open),
+            (INTELLIGENT, known.intelligent_since.is_some()),
+            (SET_CLASS, self.sites[site].set_of(SET_CLASS).is_some()),
+        ];
+        all.into_iter().filter(|(_, exists)| *exists).map(|(class, _)| class).collect()
+    }
+
+    /// A new object with a random body, tag and class.
+    pub fn some_object(&mut self, site: usize) -> Object {
+        let body = self.some_body();
+        let classes = self.classes_at(site);
+        let class = self.pick(&classes).filter(|_| self.random.one_in(2));
+        let tag = self.random.one_in(5).then(|| "first".to_owned());
+        Object { class: class.map(str::to_owned), tag, ..self.state.new_object(site, body) }
+    }
+
+    /// A request that writes a new version of a key. Without an object, it deletes the key.
+    pub fn write_of(&mut self, target: &Target, request: Request, object: Option<Object>) -> Write {
+        // A key of a former server is not read first, so that it is also replaced before it was taken over.
+        let before = match self.state.knows(target) {
+            true => self.state.history(target).versions.clone(),
+            false => self.versions_of(target),
+        };
+        let status = if object.is_some() { 200 } else { 204 };
+        let after = self.state.bucket(target).versioning.after_write(&before, object);
+        let effect = Effect { target: target.clone(), before, after };
+        Write { adds_version: true, ..Write::changing(request, status, vec![effect]) }
+    }
+
+    /// Sends a write. Returns its response if it has succeeded.
+    pub fn perform(&mut self, write: Write) -> Option<Reply> {
+        let target = write.effects[0].target.clone();
+        let reply = self.send(target.site, &write.request);
+        let is_answered = reply.is_some();
+        let reply = self.conclude(write, reply);
+        if reply.is_some() {
+            check_no_site_allows_more(self, &target);
+        } else if !is_answered && self.random.one_in(2) {
+            self.become_quiet();
+        }
+        reply
+    }
+
+    /// Checks the response to a write, and notes what may have changed. Returns the response if the write has succeeded.
+    pub fn conclude(&mut self, mut write: Write, reply: Option<Reply>) -> Option<Reply> {
+        let is_known = write.effects.iter().all(|effect| self.state.knows(&effect.target));
+        if let Some(reply) = &reply {
+            let what = describe(&write.request, Some(reply));
+            let is_refused = reply.status >= 300;
+            // A node that was away may not know a new class yet.
+            let is_stale =
+                self.is_disturbed && self.setup.nodes > 1 && code_of(reply) == "InvalidStorageClass";
+            let may_differ = !is_known || is_refused && (write.has_uncertain_source || is_stale);
+            let Write { statuses, effects, .. } = &write;
+            assert!(
+                may_differ || statuses.contains(&reply.status),
+                "{what}, instead of {statuses:?} for {effects:?}"
+            );
+            if is_refused {
+                return None;
+            }
+            if write.adds_version {
+                name_new_version(&mut write.effects[0], reply, is_known);
+            }
+        }
+        for Effect { target, before, after } in &write.effects {
+            let is_shared = self.state.is_shared(&target.bucket);
+            let history = self.state.history(target);
+            let is_exact = is_known && reply.is_some();
+            let known =
+                if is_exact { history.known.after_change(target.site, is_shared) } else { Known::Nowhere };
+            history.note(before, after, reply.is_some(), known);
+        }
+        reply
+    }
+
+    /// The statuses with which the removal of a version may end.
+    pub fn statuses_of_removal(&self, site: usize, version: &Version, bypasses_governance: bool) -> Vec<u16> {
+        let Some(Object { lock: Lock { has_legal_hold, retention }, .. }) = &version.object else {
+            return vec![204];
+        };
+        match retention {
+            _ if *has_legal_hold => vec![403],
+            None => vec![204],
+            Some((mode, _)) if mode == "GOVERNANCE" && bypasses_governance => vec![204],
+            Some((_, until)) if *until > amz_date(self.unix_seconds(site) + 45) => vec![403],
+            // The clock of locks may be behind the wall clock, and the request may take its time.
+            Some(_) => vec![204, 403],
+        }
+    }
+}
+
+/// Takes the id, the ETag and the encryption of a new version from the response to its write.
+fn name_new_version(effect: &mut Effect, reply: &Reply, is_known: bool) {
+    let id = reply.header("x-amz-version-id");
+    let has_object = current(&effect.after).is_some() && reply.status == 200;
+    let Some(new) = effect.after.first_mut().filter(|new| has_object || new.object.is_none()) else { return };
+    if is_known && (id.is_some() || new.id.is_some()) {
+        assert_eq!(
+            id.is_none_or(|id| id == "null"),
+            new.is_null(),
+            "{} has got the version {id:?}",
+            effect.target
+        );
+    }
+    new.id = id.map(str::to_owned).or(new.id.take());
+    let Some(object) = &mut new.object else { return };
+    object.etag = reply
+        .header("etag")
+        .map(str::to_owned)
+        .or_else(|| reply.element("ETag"))
+        .map(|etag| plain_etag(&etag));
+    // The bucket or the source of a copy may ask for it.
+    if object.encryption == Encryption::None {
+        object.encryption = encryption_of(reply);
+    }
+}

@@ -8,13 +8,13 @@ use crate::api::{
 };
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
-use crate::core::invariants::{expect_stored, require};
+use crate::core::invariants::{Violation, expect_stored, require};
 use crate::net::message::Refusal;
 use crate::records::manifest::{
     Body, BodyPart, ChunkOwner, GarbageRecord, Lending, Manifest, PackedAt, Part, Placement, RepairRecord,
     RepairWork, encode_number,
 };
-use crate::records::rows;
+use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
 use buckets_index::WriteBatch;
 use buckets_meta::{SUMS, SumChange, parse_sums};
@@ -55,6 +55,8 @@ pub(super) struct Change {
     released: BTreeMap<ObjectId, (ObjectId, u64)>,
     /// The garbage rows in the batch.
     garbage: Vec<ObjectId>,
+    /// The parts with chunks in these rows.
+    freed_parts: Vec<ObjectId>,
     /// New parts in the batch, and the records that refer to them.
     new_parts: Vec<(Part, ChunkOwner)>,
     /// Size of the inline bodies in the batch, with their [`row_bytes`].
@@ -184,6 +186,7 @@ impl Change {
     fn put_garbage(&mut self, object: ObjectId, record: &GarbageRecord) {
         self.batch.put(rows::garbage(object), record.encode());
         self.garbage.push(object);
+        self.freed_parts.extend(record.parts.iter().filter_map(BodyPart::own).map(|part| part.object));
         self.count_borrowed(&record.parts, -1);
     }
 
@@ -229,8 +232,20 @@ impl Change {
         self.new_parts.extend(parts.map(|part| (part.clone(), owner())));
     }
 
+    /// The invariants of every batch.
+    fn check(&mut self) -> Result<(), Violation> {
+        self.freed_parts.sort_unstable();
+        let is_freed = |(part, _): &(Part, ChunkOwner)| self.freed_parts.binary_search(&part.object).is_ok();
+        require("no new part is garbage", !self.new_parts.iter().any(is_freed))?;
+        // Only stored records can have the same ids, and their deletion must not be refused.
+        let rows = &self.garbage;
+        let are_distinct = rows.len() < 2 || rows.iter().collect::<BTreeSet<_>>().len() == rows.len();
+        expect_stored("no garbage row of a batch overwrites another", are_distinct)
+    }
+
     /// Replicates a change that was decided in `term`. Afterwards the change is empty.
     pub(super) async fn commit(&mut self, core: &Rc<Core>, group: GroupId, term: u64) -> Result<(), Refusal> {
+        let checked = self.check();
         let next = Change::requested_by(self.requester.clone());
         let Change {
             mut batch,
@@ -246,11 +261,7 @@ impl Change {
             removes_damage,
             ..
         } = std::mem::replace(self, next);
-        // Only stored records can have the same id, and their deletion must not be refused.
-        core.enforce(
-            expect_stored("no garbage row of a batch overwrites another", are_distinct(&garbage)),
-            &group,
-        )?;
+        core.enforce(checked, &group)?;
         for (pack, (version, bytes)) in released {
             batch.put(rows::released(pack, version), encode_number(bytes));
         }
@@ -341,10 +352,6 @@ impl Change {
     }
 }
 
-fn are_distinct(ids: &[ObjectId]) -> bool {
-    ids.len() < 2 || ids.iter().collect::<BTreeSet<_>>().len() == ids.len()
-}
-
 async fn sum_change(
     core: &Rc<Core>,
     group: GroupId,
@@ -360,6 +367,11 @@ async fn sum_change(
             value.as_deref().and_then(parse_sums).unwrap_or_default()
         }
     };
+    // A deletion cannot have caused that: it takes away what its versions have added.
+    let is_negative = |(known, added): (u64, i64)| added < 0 && known.checked_add_signed(added).is_none();
+    let is_usage = RowKind::of(&row) == Some(RowKind::Usage);
+    let holds = !(is_usage && known.into_iter().zip(added).any(is_negative));
+    core.enforce(expect_stored("the usage of a bucket counts all its versions", holds), &group)?;
     Ok(change.add(known, added))
 }
 
@@ -390,4 +402,46 @@ pub(super) fn repair_work(core: &Core, part: &Part, chunks: u32, is_damaged: boo
     };
     let lost = (0u8..).zip(disks).filter(is_lost).count() as u8;
     RepairWork { lost_chunks: lost.max(is_damaged.into()), bytes: bytes_of(part, chunks) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn part(number: u8) -> BodyPart {
+        let placement = Placement {
+            partition: 0,
+            generation: 1,
+            k: 1,
+            m: 1,
+            narrowed_by: 0,
+            block_bytes: 4096,
+            disks: vec![0, 1],
+            missing: 0,
+        };
+        let object = ObjectId::from_bytes([number; 16]);
+        Part {
+            object,
+            number: 0,
+            size: 1,
+            encrypted_as: None,
+            uncompressed_len: None,
+            joined_sizes: Vec::new(),
+            placement,
+        }
+        .into()
+    }
+
+    #[test]
+    fn a_batch_neither_frees_its_new_parts_nor_overwrites_its_garbage() {
+        let version = ObjectId::from_bytes([9; 16]);
+        let mut change = Change::default();
+        change.add_parts(&[part(1)], || ChunkOwner::of_version(BucketId::PACKS, "key", version));
+        change.add_garbage(version, &[part(3), part(2)]);
+        assert_eq!(change.check(), Ok(()));
+        change.add_garbage(version, &[part(4)]);
+        assert_eq!(change.check(), Err(Violation::Stored("no garbage row of a batch overwrites another")));
+        change.add_garbage(part(1).id(), &[part(1)]);
+        assert_eq!(change.check(), Err(Violation::Introduced("no new part is garbage")));
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::get::get_home;
 use crate::api::ObjectError;
+use crate::core::invariants::require;
 use crate::core::{Core, View};
 use crate::net::message::results::{NewLoan, WithBody};
 use crate::net::message::{ReadFrom, Refusal};
@@ -61,6 +62,8 @@ pub(in crate::partition) async fn lend_new(
     abandoned_parts::check_not_abandoned(core, group, &lead, body.parts()).await?;
     moves::check_new_parts(core, &lead, group, body.parts()).await?;
     let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
+    core.enforce(require("the parts of a lent body add up to its size", body.has_all_bytes()), &key)?;
+    core.enforce(require("a loan lies within its body", body.has_range(&loan.range)), &key)?;
     let mut change = with_new_loan(core, lender, id);
     change.add_parts(body.parts(), || lender.clone());
     key.lend_new(&mut change, body, &[(id, loan.clone())]);

@@ -22,6 +22,7 @@ use crate::body::block_reader::BlockReader;
 use crate::chunk::{PartStream, drop_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::core::invariants::require;
 use crate::net::message::results::NewLoan;
 use crate::net::message::{Refusal, partition_op};
 use crate::records::manifest::{Body, BodyPart, Borrowed, ChunkOwner, Manifest, Part, Parts};
@@ -92,6 +93,11 @@ pub(super) async fn rewrite_parts<'a, P: Clone + Into<BodyPart> + 'a>(
         let (mut former, mut used) = (Vec::new(), Vec::new());
         for (run, copy) in copied.iter().zip(&copies) {
             if let Some(replaced) = replace_run(&mut found, run, copy) {
+                let is_whole = is_as_long(&replaced, copy);
+                core.enforce(
+                    require("a copy is as long as the parts that it replaces", is_whole),
+                    &owner.version,
+                )?;
                 former.extend(replaced);
                 used.push(copy.clone());
             }
@@ -107,6 +113,14 @@ pub(super) async fn rewrite_parts<'a, P: Clone + Into<BodyPart> + 'a>(
         Ok(used)
     };
     commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await
+}
+
+fn is_as_long(replaced: &[BodyPart], copy: &BodyPart) -> bool {
+    match (replaced, copy) {
+        // Such a copy takes over what the part says about compression and encryption.
+        ([BodyPart::Own(part)], BodyPart::Own(copy)) => part.size == copy.size,
+        _ => replaced.iter().map(BodyPart::body_len).sum::<u64>() == copy.body_len(),
+    }
 }
 
 /// Returns what the record had instead of the copy; `None` if it does not have the run any more.

@@ -4,7 +4,7 @@ use super::{Cause, Step, Transition};
 use crate::api::{BucketSettings, Versioning};
 use crate::core::invariants::{Violation, expect_stored, require};
 use crate::partition::version::FoundVersion;
-use crate::records::manifest::{Body, BodyPart, Lending, Manifest};
+use crate::records::manifest::{Body, Lending, Manifest};
 
 /// Returns the first violation that the transition would introduce, or else the first one that is stored.
 pub(super) fn check(transition: &Transition, settings: &BucketSettings) -> Result<(), Violation> {
@@ -13,7 +13,7 @@ pub(super) fn check(transition: &Transition, settings: &BucketSettings) -> Resul
         match (&step.before, &step.after) {
             (None, Some(new)) => check_new(new, step, transition.cause, settings)?,
             (Some(before), Some(after)) => check_changed(before, after, transition.cause)?,
-            (Some(removed), None) => check_removed(&removed.manifest, transition, settings)?,
+            (Some(removed), None) => check_removed(&removed.manifest, transition.cause, settings)?,
             (None, None) => require("a step has a version", false)?,
         }
     }
@@ -66,7 +66,7 @@ fn check_new(
     settings: &BucketSettings,
 ) -> Result<(), Violation> {
     let version = &new.manifest;
-    require("the parts of a version add up to its size", has_all_bytes(version))?;
+    require("the parts of a version add up to its size", version.has_all_bytes())?;
     require("only a lender has its body in a remote store", !matches!(version.body, Body::Remote(_)))?;
     require("a new version is not being renamed", !version.is_being_renamed)?;
     require("a new version belongs to the present epoch", version.epoch() == settings.epoch())?;
@@ -92,7 +92,7 @@ fn check_changed(before: &FoundVersion, after: &FoundVersion, cause: Cause) -> R
         require("an append adds one part to an object", only_adds && after.order() >= before.order())?;
         let invariant = "the parts of a version add up to its size";
         // A stored violation is reported after all that would be introduced.
-        return require(invariant, has_all_bytes(after) || !has_all_bytes(before));
+        return require(invariant, after.has_all_bytes() || !before.has_all_bytes());
     }
     require("a version keeps its order", before.order() == after.order())?;
     // The rules of two sites may have written the same delete marker with different ids.
@@ -104,38 +104,20 @@ fn check_changed(before: &FoundVersion, after: &FoundVersion, cause: Cause) -> R
     require("a version keeps its content", is_same || are_markers)
 }
 
-fn check_removed(
-    removed: &Manifest,
-    transition: &Transition,
-    settings: &BucketSettings,
-) -> Result<(), Violation> {
+fn check_removed(removed: &Manifest, cause: Cause, settings: &BucketSettings) -> Result<(), Violation> {
     let is_held = settings.lock.is_some() && removed.lock.legal_hold == Some(true);
     require("a version under a legal hold is not removed", !is_held)?;
-    let is_replaceable = removed.is_null || matches!(transition.cause, Cause::Remove(_));
-    require("only a version `null` is replaced", is_replaceable || settings.versioning == Versioning::Off)?;
-    let first_part =
-        |version: &Manifest| version.parts().iter().find(|part| !part.is_gap()).map(BodyPart::id);
-    let is_shared = |new| first_part(removed).is_some() && first_part(new) == first_part(removed);
-    require("a new version has no part that becomes garbage", !transition.written().any(is_shared))
+    let is_replaceable = removed.is_null || matches!(cause, Cause::Remove(_));
+    require("only a version `null` is replaced", is_replaceable || settings.versioning == Versioning::Off)
 }
 
 fn check_stored(version: &Manifest, settings: &BucketSettings) -> Result<(), Violation> {
-    expect_stored("the parts of a version add up to its size", has_all_bytes(version))?;
+    expect_stored("the parts of a version add up to its size", version.has_all_bytes())?;
     expect_stored(
         "a body that is only kept for loans is no version",
         version.sharing.lending != Lending::OnlyLent,
     )?;
     expect_stored("no version belongs to a future epoch", version.epoch() <= settings.epoch())
-}
-
-fn has_all_bytes(version: &Manifest) -> bool {
-    match &version.body {
-        Body::Chunked(parts) => {
-            parts.all.iter().map(BodyPart::body_len).fold(0, u64::saturating_add) == version.size
-        }
-        Body::Deleted => version.size == 0,
-        Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Remote(_) => true,
-    }
 }
 
 #[cfg(test)]

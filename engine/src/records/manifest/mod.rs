@@ -350,6 +350,17 @@ impl Manifest {
         }
     }
 
+    /// Whether its parts add up to its size, if it has any.
+    pub(crate) fn has_all_bytes(&self) -> bool {
+        match &self.body {
+            Body::Chunked(parts) => {
+                parts.all.iter().map(BodyPart::body_len).fold(0, u64::saturating_add) == self.size
+            }
+            Body::Deleted => self.size == 0,
+            Body::Inline | Body::Packed(_) | Body::Renamed(_) | Body::Remote(_) => true,
+        }
+    }
+
     /// The parts with chunks.
     pub(crate) fn own_parts(&self) -> impl Iterator<Item = &Part> {
         self.parts().iter().filter_map(BodyPart::own)

@@ -10,6 +10,7 @@ use crate::body::block_reader::BlockStream;
 use crate::chunk::{Located, RemotePart, StoredStream};
 use crate::core::Core;
 use crate::core::groups::Lead;
+use crate::core::invariants::Violation;
 use crate::net::message::results::WithBody;
 use crate::net::message::{Refusal, SmallBody, partition_op};
 use crate::partition::borrowing::{self, LENDERS_MAX, too_many_lenders};
@@ -212,6 +213,7 @@ pub(super) async fn replace(
         return Ok(Vec::new());
     };
     let manifest = home.manifest_mut();
+    let was_whole = manifest.has_all_bytes();
     let (mut was_to_be_packed, mut former, mut used) = (manifest.is_to_be_packed(), Vec::new(), Vec::new());
     for (piece, new) in moved {
         match &piece.replaces {
@@ -238,6 +240,8 @@ pub(super) async fn replace(
     if used.is_empty() {
         return Ok(used);
     }
+    let is_whole = home.manifest().has_all_bytes();
+    core.enforce(Violation::unless("a body that moves keeps its length", is_whole, || was_whole), &key)?;
     if let Home::Version(version) = &home {
         key.update_small_body(change, was_to_be_packed, &version.manifest);
     }

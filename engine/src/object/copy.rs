@@ -9,7 +9,7 @@ use crate::api::{
     UploadPartRequest,
 };
 use crate::partition::borrowing::{borrow, borrow_all};
-use crate::partition::classes::Place;
+use crate::partition::classes::Location;
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{BodyPart, Borrowed, ChunkOwner, Manifest, PartRecord, SealedKey};
 use crate::stats::counters::count;
@@ -76,7 +76,7 @@ impl Store {
         });
         let place = |headers: &ObjectHeaders| {
             let (_, class) = headers.iter().find(|(name, _)| name == STORAGE_CLASS)?;
-            (class == INTELLIGENT_TIERING || Place::of_class(&self.core, class).is_some())
+            (class == INTELLIGENT_TIERING || Location::of_class(&self.core, class).is_some())
                 .then(|| class.clone())
         };
         let is_gateway = self.look_at_bucket(&request.bucket, |bucket| bucket.settings.gateway().is_some());

@@ -16,7 +16,7 @@ use crate::chunk::homes::has_set;
 use crate::core::Core;
 use crate::core::remotes::Remote;
 use crate::net::message::root_op;
-use crate::partition::classes::Place;
+use crate::partition::classes::Location;
 use crate::records::format_level;
 use crate::records::manifest::piece_key;
 use crate::records::remote::{INTELLIGENT_RECORD, RemoteRecord};
@@ -75,12 +75,12 @@ fn conflict<T>(why: String) -> Result<T, ObjectError> {
 impl Store {
     /// Whether new objects may have this storage class, as far as this node knows.
     pub fn has_class(&self, class: &str) -> bool {
-        LABELLED_CLASSES.contains(&class) || Place::of_class(&self.core, class).is_some()
+        LABELLED_CLASSES.contains(&class) || Location::of_class(&self.core, class).is_some()
     }
 
     /// Whether objects can be moved to it.
     pub fn has_place_for(&self, class: &str) -> bool {
-        Place::of_class(&self.core, class).is_some()
+        Location::of_class(&self.core, class).is_some()
             || class == INTELLIGENT_TIERING && self.intelligent_tiering().is_some()
     }
 
@@ -104,7 +104,7 @@ impl Store {
             Some(IntelligentTiering { days: 0, .. }) => {
                 return conflict("objects stay on the disks for one day at least".into());
             }
-            Some(IntelligentTiering { class, .. }) if Place::of_class(&self.core, class).is_none() => {
+            Some(IntelligentTiering { class, .. }) if Location::of_class(&self.core, class).is_none() => {
                 return conflict(format!("no set and no tier takes objects of the class {class}"));
             }
             _ => {}

@@ -9,7 +9,7 @@ use crate::api::{INTELLIGENT_TIERING, ObjectError, VersionId};
 use crate::core::Core;
 use crate::net::message::partition_op;
 use crate::partition::borrowing;
-use crate::partition::classes::{Place, class_of, destination, warm_ms};
+use crate::partition::classes::{Location, class_of, destination, warm_ms};
 use crate::records::lifecycle_rules::days_after;
 use crate::records::manifest::ChunkOwner;
 use futures::{StreamExt, stream};
@@ -32,8 +32,10 @@ impl Store {
     ) -> Result<Option<bool>, ObjectError> {
         let (core, id) = (&self.core, self.own_bucket(bucket, "RestoreObject").await?);
         let Found { manifest, bucket: found_in, .. } = self.find(bucket, key, version, false).await?;
-        if !matches!(class_of(&manifest).and_then(|class| Place::of_class(core, class)), Some(Place::Tier(_)))
-        {
+        if !matches!(
+            class_of(&manifest).and_then(|class| Location::of_class(core, class)),
+            Some(Location::Tier(_))
+        ) {
             return Ok(None);
         }
         if found_in != id {

@@ -4,9 +4,9 @@
 //! writes. Settings are read while the key's latch is held, so that no write uses settings that were replaced before an
 //! earlier write to the key.
 
-use super::change::Change;
 use super::events::wait_until_routed;
 use super::lock_clock;
+use super::proposal::Proposal;
 use super::scan::{decoded, next_row, read_page, read_row};
 use crate::api::{
     BucketSettings, DocumentId, EncryptionScheme, ObjectError, SiteChange, SiteChangeKind, Usage, Versioning,
@@ -189,13 +189,13 @@ pub(super) async fn record_settings(
         core.partitions.latches.writes_ended(group, bucket).await;
         return Ok(());
     }
-    let mut change = Change::default();
-    change.batch = batch;
-    let had_objects = ask_to_compare(core, lead, group, bucket, &new_sites, &mut change).await?;
-    change.commit(core, group, lead.term).await?;
+    let mut proposal = Proposal::default();
+    proposal.batch = batch;
+    let had_objects = ask_to_compare(core, lead, group, bucket, &new_sites, &mut proposal).await?;
+    proposal.commit(core, group, lead.term).await?;
     core.partitions.latches.writes_ended(group, bucket).await;
-    if !had_objects && ask_to_compare(core, lead, group, bucket, &new_sites, &mut change).await? {
-        change.commit(core, group, lead.term).await?;
+    if !had_objects && ask_to_compare(core, lead, group, bucket, &new_sites, &mut proposal).await? {
+        proposal.commit(core, group, lead.term).await?;
     }
     Ok(())
 }
@@ -231,7 +231,7 @@ async fn ask_to_compare(
     group: GroupId,
     bucket: BucketId,
     sites: &[u8],
-    change: &mut Change,
+    proposal: &mut Proposal,
 ) -> Result<bool, Refusal> {
     let has_objects = has_rows(core, lead, group, RowKind::Object, bucket).await?
         || has_rows(core, lead, group, RowKind::Version, bucket).await?;
@@ -242,7 +242,7 @@ async fn ask_to_compare(
             kind: SiteChangeKind::Unknown,
             unix_ms: core.wall_unix_ms(),
         };
-        change.tell_sites(sites.iter().copied(), &all);
+        proposal.tell_sites(sites.iter().copied(), &all);
     }
     Ok(has_objects)
 }

@@ -7,7 +7,7 @@
 //! - A version that borrows is looked at when it is written, and whenever its lender has moved: the two may have different classes.
 //! - A record may keep the class of a removed tier or set, because nothing finds those without a body there. Clients see `STANDARD` instead.
 
-use super::change::Change;
+use super::proposal::Proposal;
 use crate::api::{
     CLASS_BODY_BYTES_MIN, INTELLIGENT_TIERING, LABELLED_CLASSES, ObjectHeaders, RemoteId, STORAGE_CLASS,
 };
@@ -20,7 +20,7 @@ use buckets_ring::topology::partition_of_class_part;
 
 /// Where bodies can be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Location {
     /// On the sets without a class.
     Standard,
     /// On the sets of this class.
@@ -28,25 +28,27 @@ pub(crate) enum Place {
     Tier(RemoteId),
 }
 
-impl Place {
+impl Location {
     /// `None` if neither a set nor a tier takes objects of this class.
-    pub(crate) fn of_class(core: &Core, class: &str) -> Option<Place> {
+    pub(crate) fn of_class(core: &Core, class: &str) -> Option<Location> {
         if has_set(&core.map.topology(), class) {
-            return Some(Place::Class(class.to_owned()));
+            return Some(Location::Class(class.to_owned()));
         }
         let known = core.known_remotes();
-        known.tier(class).filter(|tier| !tier.record.is_draining).map(|tier| Place::Tier(tier.id()))
+        known.tier(class).filter(|tier| !tier.record.is_draining).map(|tier| Location::Tier(tier.id()))
     }
 
     /// Of the chunks of a record.
-    pub(super) fn of_chunks(core: &Core, owner: &ChunkOwner) -> Place {
+    pub(super) fn of_chunks(core: &Core, owner: &ChunkOwner) -> Location {
         let partition =
             partition_of_class_part(owner.key.as_bytes()).filter(|_| owner.bucket == BucketId::CLASS_PARTS);
-        partition.and_then(|partition| core.map.class_of(partition)).map_or(Place::Standard, Place::Class)
+        partition
+            .and_then(|partition| core.map.class_of(partition))
+            .map_or(Location::Standard, Location::Class)
     }
 
     pub(super) fn queue(&self) -> Option<RemoteId> {
-        if let Place::Tier(remote) = self { Some(*remote) } else { None }
+        if let Location::Tier(remote) = self { Some(*remote) } else { None }
     }
 }
 
@@ -83,23 +85,23 @@ pub(crate) fn warm_ms(core: &Core) -> Option<[u64; 2]> {
 }
 
 /// Where a body belongs in the end, and until when it stays on the sets without a class. `None`: always there.
-pub(crate) fn destination(core: &Core, version: &Manifest) -> Option<(Place, u64)> {
+pub(crate) fn destination(core: &Core, version: &Manifest) -> Option<(Location, u64)> {
     let (class, mut until) = (class_of(version)?, version.sharing.warm_until_unix_ms);
-    let place = match class {
+    let location = match class {
         INTELLIGENT_TIERING => {
             until = until.max(version.modified_unix_ms.saturating_add(warm_ms(core)?[1]));
-            Place::of_class(core, &core.known_remotes().intelligent.as_ref()?.class)?
+            Location::of_class(core, &core.known_remotes().intelligent.as_ref()?.class)?
         }
-        class => Place::of_class(core, class)?,
+        class => Location::of_class(core, class)?,
     };
-    let bytes_min = if matches!(place, Place::Class(_)) { CLASS_BODY_BYTES_MIN } else { 1 };
-    (version.size >= bytes_min).then_some((place, until))
+    let bytes_min = if matches!(location, Location::Class(_)) { CLASS_BODY_BYTES_MIN } else { 1 };
+    (version.size >= bytes_min).then_some((location, until))
 }
 
 /// Adds the row by which a new or changed version is found, if its body may be in the wrong place.
 pub(super) fn schedule(
     core: &Core,
-    change: &mut Change,
+    proposal: &mut Proposal,
     version: &Manifest,
     owner: impl FnOnce() -> ChunkOwner,
 ) {
@@ -108,36 +110,41 @@ pub(super) fn schedule(
     if class.is_none() && !may_be_elsewhere {
         return;
     }
-    let is_there = |place: &Place| {
+    let is_there = |location: &Location| {
         let has_part = |part: &BodyPart| {
-            part.borrowed().is_some_and(|borrowed| Place::of_chunks(core, &borrowed.lender) == *place)
+            part.borrowed().is_some_and(|borrowed| Location::of_chunks(core, &borrowed.lender) == *location)
         };
         !version.parts().is_empty() && version.parts().iter().all(has_part)
     };
     let queue = match destination(core, version) {
-        Some((place, 0)) if is_there(&place) => return,
-        Some((place, _)) => remote.or(place.queue()),
+        Some((location, 0)) if is_there(&location) => return,
+        Some((location, _)) => remote.or(location.queue()),
         // This node may not know the class yet.
         None if may_be_elsewhere
             || class.is_some_and(|class| {
-                !LABELLED_CLASSES.contains(&class) && Place::of_class(core, class).is_none()
+                !LABELLED_CLASSES.contains(&class) && Location::of_class(core, class).is_none()
             }) =>
         {
             remote
         }
         None => return,
     };
-    enqueue(change, &owner(), queue, core.wall_unix_ms());
+    enqueue(proposal, &owner(), queue, core.wall_unix_ms());
 }
 
 /// Adds a row `C`.
-pub(super) fn enqueue(change: &mut Change, owner: &ChunkOwner, queue: Option<RemoteId>, due_unix_ms: u64) {
+pub(super) fn enqueue(
+    proposal: &mut Proposal,
+    owner: &ChunkOwner,
+    queue: Option<RemoteId>,
+    due_unix_ms: u64,
+) {
     let queued = Queued {
         queue,
         due_unix_ms,
         id: rows::within_key(owner.bucket, owner.key.as_bytes(), owner.version),
     };
-    change.batch.put(queued.row(RowKind::ToMove), owner.encode());
+    proposal.batch.put(queued.row(RowKind::ToMove), owner.encode());
 }
 
 /// Gives a version a storage class; `None`: `STANDARD`.

@@ -5,8 +5,8 @@
 //!   bucket with object lock is always versioned, so no write replaces a version.
 //! - A retention ends only when the wall clock has reached its end, too: the lock clock may have started with a wrong time.
 
-use super::change::Change;
 use super::lock_clock::{is_wall_clock_right, now_unix_ms, put_clock};
+use super::proposal::Proposal;
 use crate::api::{BucketSettings, ObjectError, ObjectLock, Retention, RetentionMode};
 use crate::core::Core;
 use crate::core::groups::Lead;
@@ -31,7 +31,7 @@ pub(super) async fn lock_new(
     group: GroupId,
     settings: &BucketSettings,
     manifest: &mut Manifest,
-    change: &mut Change,
+    proposal: &mut Proposal,
 ) -> Result<(), Refusal> {
     let Some(lock) = &settings.lock else {
         let is_unlocked = manifest.lock == ObjectLock::default();
@@ -40,7 +40,7 @@ pub(super) async fn lock_new(
     if manifest.lock == ObjectLock::default() && lock.default.is_none() {
         return Ok(());
     }
-    let now = put_clock(&mut change.batch, core, lead, group).await?;
+    let now = put_clock(&mut proposal.batch, core, lead, group).await?;
     if manifest.lock.retention.is_none()
         && let Some(default) = &lock.default
     {

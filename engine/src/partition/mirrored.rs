@@ -5,10 +5,10 @@
 //! - Such a row is removed only by whoever has read it before the object that it has mirrored. Later changes have rows of their own.
 
 use super::bucket::open_bucket;
-use super::change::Change;
 use super::latch;
+use super::proposal::Proposal;
 use super::scan::read_page;
-use super::version::Key;
+use super::version::KeyTransaction;
 use crate::api::{BucketSettings, MigrationSource, RemoteId, Versioning};
 use crate::core::Core;
 use crate::net::message::Refusal;
@@ -31,20 +31,20 @@ pub(crate) struct ChangedKey {
 
 /// Adds to a batch that the current object of a key changes, so that it differs from that of the migration's source.
 pub(super) fn note_change(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     settings: &BucketSettings,
     source: MigrationSource,
 ) {
     let name = key.key.as_bytes();
     // Such a write may not have taken over the key first.
     if !source.has_all_keys && settings.versioning == Versioning::Off {
-        change.batch.put(rows::whiteout(key.bucket, name), encode_number(0));
+        proposal.batch.put(rows::whiteout(key.bucket, name), encode_number(0));
     }
     if source.mirrors {
         let row = rows::to_mirror(key.bucket, name, ObjectId::from_random(key.core.env.random_id()));
-        change.batch.put(row, encode_number(source.remote.0));
-        change.add_sums(rows::mirror_sums(source.remote), [1, 0]);
+        proposal.batch.put(row, encode_number(source.remote.0));
+        proposal.add_sums(rows::mirror_sums(source.remote), [1, 0]);
     }
 }
 
@@ -91,12 +91,17 @@ pub(super) async fn mirror_again(
     key: &str,
 ) -> Result<(), Refusal> {
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
-    let (lead, mut change) = (core.lead(group)?, Change::default());
+    let (lead, mut proposal) = (core.lead(group)?, Proposal::default());
     let open = open_bucket(core, &lead, group, bucket).await?;
     if let Some(source) = open.settings.migration_source() {
-        note_change(&Key { core, group, view: &lead.view, bucket, key }, &mut change, &open.settings, source);
+        note_change(
+            &KeyTransaction { core, group, view: &lead.view, bucket, key },
+            &mut proposal,
+            &open.settings,
+            source,
+        );
     }
-    if change.batch.is_empty() { Ok(()) } else { change.commit(core, group, lead.term).await }
+    if proposal.batch.is_empty() { Ok(()) } else { proposal.commit(core, group, lead.term).await }
 }
 
 impl ChangedKey {
@@ -107,11 +112,11 @@ impl ChangedKey {
 
     /// Removes its rows.
     pub(crate) async fn end(self, core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
-        let mut change = Change::default();
+        let mut proposal = Proposal::default();
         for (row, remote) in self.rows {
-            change.batch.delete(row);
-            change.add_sums(rows::mirror_sums(remote), [-1, 0]);
+            proposal.batch.delete(row);
+            proposal.add_sums(rows::mirror_sums(remote), [-1, 0]);
         }
-        change.commit(core, group, self.term).await
+        proposal.commit(core, group, self.term).await
     }
 }

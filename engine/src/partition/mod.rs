@@ -11,7 +11,6 @@
 mod abandoned_parts;
 pub(crate) mod borrowing;
 mod bucket;
-mod change;
 pub(crate) mod classes;
 mod cleanup;
 mod events;
@@ -24,6 +23,7 @@ pub(crate) mod mirrored;
 mod moves;
 mod next_check;
 mod ops;
+mod proposal;
 mod references;
 mod refound;
 mod repair;
@@ -47,7 +47,6 @@ use crate::records::manifest::BodyPart;
 use crate::times;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
-use change::Change;
 pub(crate) use cleanup::bucket_scans::tidy_shared_bodies;
 pub(crate) use cleanup::garbage::{collect_garbage, notice_stops, rescan_garbage};
 pub(crate) use cleanup::stale_uploads::expire_uploads;
@@ -62,6 +61,7 @@ pub(crate) use ops::get::get;
 use ops::header_change::set_header;
 pub(crate) use ops::list_together::list_together;
 pub(crate) use ops::rename::{end_renames, forget_renames, rescan_renames};
+use proposal::Proposal;
 pub(crate) use refound::{list_replica, open_refounded};
 pub(crate) use repair::lost_chunks::find_lost_chunks;
 pub(crate) use repair::paged_scan::PagedScan;
@@ -135,8 +135,8 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         Put { bucket, key, manifest, inline, condition, created_by, requester } => {
             core.check_space(group)?;
             let new = NewVersion { manifest: *manifest, inline };
-            let change = Change::requested_by(requester);
-            ops::put::put(core, group, bucket, &key, new, created_by.into(), &condition, change).await
+            let proposal = Proposal::requested_by(requester);
+            ops::put::put(core, group, bucket, &key, new, created_by.into(), &condition, proposal).await
         },
         BeginRename { bucket, rename } => {
             core.check_space(group)?;
@@ -201,15 +201,15 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         },
         ReleaseKept { owner } => Box::pin(ops::rename::release_kept(core, group, &owner)).await,
         Delete { bucket, deletions, requester } => {
-            ops::delete::delete(core, group, bucket, &deletions, Change::requested_by(requester)).await
+            ops::delete::delete(core, group, bucket, &deletions, Proposal::requested_by(requester)).await
         },
         SetHeader { bucket, key, version, header, value, condition, requester } => {
             // Replication removes a notification afterwards, and must be able to do that when the disks are nearly full.
             if !matches!(header, ChangeableHeader::ReplicationTo(_)) {
                 core.check_space(group)?;
             }
-            let (header, change) = ((header, value), Change::requested_by(requester));
-            Box::pin(set_header(core, group, bucket, (&key, version), header, &condition, change)).await
+            let (header, proposal) = ((header, value), Proposal::requested_by(requester));
+            Box::pin(set_header(core, group, bucket, (&key, version), header, &condition, proposal)).await
         },
         SetLock { bucket, key, version, change } => {
             core.check_space(group)?;
@@ -228,9 +228,9 @@ async fn serve_other(core: &Rc<Core>, group: GroupId, op: PartitionOp, from: &Re
         },
         Append { bucket, key, object, offset, record, condition, requester } => {
             core.check_space(group)?;
-            let change = Change::requested_by(requester);
+            let proposal = Proposal::requested_by(requester);
             let appended =
-                ops::append::append(core, group, bucket, &key, object, offset, *record, &condition, change);
+                ops::append::append(core, group, bucket, &key, object, offset, *record, &condition, proposal);
             Box::pin(appended).await
         },
         CompleteUpload { .. } => Box::pin(ops::multipart::complete(core, group, op)).await,

@@ -8,7 +8,7 @@
 //! - The chunks of a moved place are removed from the former disk only when all new disks of the partition are
 //!   complete, and each chunk only after the new disk confirms that it has it. One that neither has whole may be lost, and then keeps no move from ending.
 
-use super::change::check_placement;
+use super::proposal::check_placement;
 use super::references::{self, OnDamage, Page};
 use super::scan::{parts_in, read_record, read_repair, read_row};
 use crate::api::ObjectError;

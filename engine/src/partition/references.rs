@@ -7,9 +7,9 @@
 //!   uploads are scanned first, then versions, then what is kept of renamed versions, because parts only move in this
 //!   order; a version keeps its position in the scan, whether it is current or not.
 
-use super::change::Change;
+use super::proposal::Proposal;
 use super::scan::{decoded, next_row, read_record};
-use super::version::{FoundVersion, Key};
+use super::version::{FoundVersion, KeyTransaction};
 use crate::api::{ObjectError, Order};
 use crate::core::groups::Lead;
 use crate::core::{Core, View, latches};
@@ -85,15 +85,17 @@ impl Found {
     }
 
     /// Writes the record again, with the changed parts.
-    pub(super) fn rewrite(&self, change: &mut Change, key: &Key<'_>, owner: &ChunkOwner) {
+    pub(super) fn rewrite(&self, proposal: &mut Proposal, key: &KeyTransaction<'_>, owner: &ChunkOwner) {
         match (self, owner.upload) {
             (Found::OfUpload(record), Some((upload, number))) => {
-                change.batch.put(rows::part(owner.bucket, upload, number), record.encode());
+                proposal.batch.put(rows::part(owner.bucket, upload, number), record.encode());
             }
             (Found::OfUpload(_), None) => unreachable!("found by its upload"),
-            (Found::OfVersion(version, _), _) => key.rewrite(change, version),
+            (Found::OfVersion(version, _), _) => key.rewrite(proposal, version),
             (Found::Kept(kept, _), _) => {
-                change.batch.put(rows::kept(owner.bucket, owner.key.as_bytes(), kept.object), kept.encode());
+                proposal
+                    .batch
+                    .put(rows::kept(owner.bucket, owner.key.as_bytes(), kept.object), kept.encode());
             }
         }
     }
@@ -130,7 +132,7 @@ pub(super) async fn find(
             return Ok(Some(Found::OfUpload(record)));
         }
     }
-    let key = Key { core, group, view, bucket: owner.bucket, key: &owner.key };
+    let key = KeyTransaction { core, group, view, bucket: owner.bucket, key: &owner.key };
     let position = |version: &Manifest| version.parts().iter().position(|part| part.id() == object);
     let no_version = match key.version_of_write(owner.version).await {
         Ok(Some(version)) => match position(&version.manifest) {

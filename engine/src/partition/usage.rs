@@ -5,7 +5,7 @@
 //! packs with damaged records: the deleted record may have been the last one that kept them.
 
 use super::bucket::open_bucket;
-use super::change::{Change, UsageChange};
+use super::proposal::{Proposal, UsageChange};
 use super::references::{Versions, Walked};
 use super::scan::read_rows;
 use crate::api::{ObjectError, Usage};
@@ -58,10 +58,10 @@ async fn correct_next(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         Err(Refusal::Object(ObjectError::NoSuchBucket)) => None,
         open => Some(open?),
     };
-    let mut change = Change::default();
+    let mut proposal = Proposal::default();
     if let Some(WrongUsage { stored, counted, .. }) = wrong.filter(|_| open.is_some()) {
         let missing = |of: fn(&Usage) -> u64| of(&counted).wrapping_sub(of(&stored)) as i64;
-        *change.usage(bucket) = UsageChange {
+        *proposal.usage(bucket) = UsageChange {
             objects: missing(|usage| usage.objects),
             noncurrent_versions: missing(|usage| usage.noncurrent_versions),
             bytes: missing(|usage| usage.bytes),
@@ -69,13 +69,13 @@ async fn correct_next(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
         };
     }
     for (row, _) in deletions.iter().filter(|(row, _)| rows::parse_bucket(row) == Some(bucket)) {
-        change.batch.delete(row.clone());
+        proposal.batch.delete(row.clone());
     }
     for pack in packs {
         // Cleaning looks only at packs with a row `y`. No version has the id of a pack, so this replaces no other row.
-        change.release(PackedAt { pack, offset: 0 }, pack, 0);
+        proposal.release(PackedAt { pack, offset: 0 }, pack, 0);
     }
-    change.commit(core, group, lead.term).await
+    proposal.commit(core, group, lead.term).await
 }
 
 /// The packs whose records are damaged.

@@ -13,10 +13,10 @@ mod remote;
 mod returning;
 mod sites;
 
-pub(super) use lending::Home;
+pub(super) use lending::OwnerRecord;
 
 use super::bucket::OpenBucket;
-use super::change::Change;
+use super::proposal::Proposal;
 use super::scan::{decoded, is_damage, next_row, read_row, visit_rows};
 use crate::api::{
     EventDetails, EventKind, ObjectError, Order, TAGGING, VersionId, Versioning, WriteCondition,
@@ -34,9 +34,9 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;
 
-/// A key, with the rows to read it from.
+/// The context in which a key is read or changed: its partition, and the rows to read it from.
 #[derive(Clone, Copy)]
-pub(super) struct Key<'a> {
+pub(super) struct KeyTransaction<'a> {
     pub(super) core: &'a Rc<Core>,
     pub(super) group: GroupId,
     pub(super) view: &'a View,
@@ -60,13 +60,13 @@ impl FoundVersion {
     }
 }
 
-impl std::fmt::Display for Key<'_> {
+impl std::fmt::Display for KeyTransaction<'_> {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "key {} of bucket {}", self.key, self.bucket)
     }
 }
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     async fn read(&self, row: &Bytes) -> Result<Option<Bytes>, Refusal> {
         read_row(self.core, self.view, self.group, row).await
     }
@@ -239,7 +239,7 @@ impl Key<'_> {
 
     /// Writes the record of a version. Outside of a transition, that is only for what snapshots, sites and events need not know: where the body
     /// is or belongs, whether it is lent or being renamed, and the status of its replication.
-    pub(super) fn rewrite(&self, change: &mut Change, version: &FoundVersion) {
+    pub(super) fn rewrite(&self, proposal: &mut Proposal, version: &FoundVersion) {
         let row = match version.is_current {
             true => self.current_row(),
             false if version.manifest.sharing.lending == Lending::OnlyLent => {
@@ -247,16 +247,16 @@ impl Key<'_> {
             }
             false => self.noncurrent_row(version.manifest.order()),
         };
-        change.batch.put(row, version.manifest.encode());
+        proposal.batch.put(row, version.manifest.encode());
     }
 
     /// Removes the row of an inline body, or of one that is to be packed. Of a body in a pack, records that the pack need not keep it
     /// for this version.
-    pub(super) fn free_small_body(&self, change: &mut Change, version: &Manifest) {
+    pub(super) fn free_small_body(&self, proposal: &mut Proposal, version: &Manifest) {
         match version.body {
-            _ if version.is_to_be_packed() => change.batch.delete(self.body_row(version.order())),
+            _ if version.is_to_be_packed() => proposal.batch.delete(self.body_row(version.order())),
             Body::Packed(at) => {
-                change.release(at, version.object, self.bytes_in_pack(version));
+                proposal.release(at, version.object, self.bytes_in_pack(version));
             }
             Body::Inline | Body::Chunked(_) | Body::Renamed(_) | Body::Remote(_) | Body::Deleted => {}
         }
@@ -264,11 +264,16 @@ impl Key<'_> {
 
     /// Adds or removes the row of a body in chunks, after an append or a change of the erasure code: whether it is to be packed depends on
     /// the number and size of its parts.
-    pub(super) fn update_small_body(&self, change: &mut Change, was_to_be_packed: bool, version: &Manifest) {
+    pub(super) fn update_small_body(
+        &self,
+        proposal: &mut Proposal,
+        was_to_be_packed: bool,
+        version: &Manifest,
+    ) {
         let row = self.body_row(version.order());
         match (was_to_be_packed, version.is_to_be_packed()) {
-            (true, false) => change.batch.delete(row),
-            (false, true) => change.batch.put(row, Bytes::copy_from_slice(version.object.as_bytes())),
+            (true, false) => proposal.batch.delete(row),
+            (false, true) => proposal.batch.put(row, Bytes::copy_from_slice(version.object.as_bytes())),
             _ => {}
         }
     }
@@ -276,7 +281,7 @@ impl Key<'_> {
     /// Points a version to the copy of its body in a pack. False if it no longer has the body where that was copied from.
     pub(super) async fn move_body(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         copied: &PackEntry,
         from: &Body,
         to: PackedAt,
@@ -286,8 +291,8 @@ impl Key<'_> {
             && let Some(record) = self.read(&row).await?
             && let Some((order, moved)) = Manifest::move_inline_body(&record, copied, to)
         {
-            change.batch.delete(self.body_row(order));
-            change.batch.put(row, moved);
+            proposal.batch.delete(self.body_row(order));
+            proposal.batch.put(row, moved);
             return Ok(true);
         }
         let version = match self.version_with_body(copied.version, |found| found.body == *from).await {
@@ -300,20 +305,20 @@ impl Key<'_> {
             manifest.small_len() == u64::from(copied.len) && !manifest.is_being_renamed
         };
         let Some(mut version) = version.filter(is_same) else { return Ok(false) };
-        self.free_small_body(change, &version.manifest);
-        change.add_former_body(&version.manifest);
+        self.free_small_body(proposal, &version.manifest);
+        proposal.add_former_body(&version.manifest);
         version.manifest.move_to_pack(to);
-        self.rewrite(change, &version);
+        self.rewrite(proposal, &version);
         Ok(true)
     }
 
     /// Moves a body from a pack back to the index.
-    pub(super) fn make_inline(&self, change: &mut Change, mut version: FoundVersion, body: &[u8]) {
-        self.free_small_body(change, &version.manifest);
+    pub(super) fn make_inline(&self, proposal: &mut Proposal, mut version: FoundVersion, body: &[u8]) {
+        self.free_small_body(proposal, &version.manifest);
         version.manifest.body = Body::Inline;
         let row = [&version.manifest.object.as_bytes()[..], body].concat();
-        change.batch.put(self.body_row(version.manifest.order()), row);
-        self.rewrite(change, &version);
+        proposal.batch.put(self.body_row(version.manifest.order()), row);
+        self.rewrite(proposal, &version);
     }
 
     /// What a version takes in a pack: its body, and its entry in the directory.
@@ -324,7 +329,10 @@ impl Key<'_> {
 
 /// The current objects of keys of one bucket, which ascend. If many objects of a bucket expire, their rows are close together, and one scan reads
 /// them in a fraction of the time that a look-up of each takes. Fails if a record is damaged.
-pub(super) async fn current_objects(keys: &[Key<'_>], lead: &Lead) -> Result<Vec<Option<Manifest>>, Refusal> {
+pub(super) async fn current_objects(
+    keys: &[KeyTransaction<'_>],
+    lead: &Lead,
+) -> Result<Vec<Option<Manifest>>, Refusal> {
     let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(Vec::new()) };
     let start = Bound::Included(first.current_row());
     let end = Bytes::from([&last.current_row()[..], &[0]].concat());

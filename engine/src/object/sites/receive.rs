@@ -17,7 +17,7 @@ use crate::net::message::{Refusal, SiteOp, TypedRequest, site_op};
 use crate::object::put::{BodyWriter, Stored, commit, is_compressed, leave_at};
 use crate::object::store::Store;
 use crate::partition::borrowing::find_kept;
-use crate::partition::classes::Place;
+use crate::partition::classes::Location;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PartRecord, SealedKey, UploadRecord};
 use crate::stats::counters::count;
 use buckets_ring::id::{ObjectId, UploadId};
@@ -144,7 +144,7 @@ impl Receiver<'_> {
             ..version.manifest.clone()
         };
         let is_known = |class: &str| {
-            LABELLED_CLASSES.contains(&class) || Place::of_class(&self.store.core, class).is_some()
+            LABELLED_CLASSES.contains(&class) || Location::of_class(&self.store.core, class).is_some()
         };
         manifest.headers.retain(|(name, value)| name != STORAGE_CLASS || is_known(value));
         manifest

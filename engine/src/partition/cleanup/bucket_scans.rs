@@ -12,11 +12,11 @@ use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::net::message::Refusal;
 use crate::partition::bucket::state_of;
-use crate::partition::change::Change;
 use crate::partition::latch;
+use crate::partition::proposal::Proposal;
 use crate::partition::rewrite::deduplication;
 use crate::partition::scan::{Row, read_page, read_row, read_rows};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::{ChunkOwner, Manifest, ManifestSummary};
 use crate::records::rows::{self, BucketScan, RowKind};
 use crate::times;
@@ -85,19 +85,19 @@ async fn scan_page(
     let next_kind = scan.kinds().iter().find(|later| **later > kind);
     let next = next.or_else(|| next_kind.map(|kind| rows::bucket_start(*kind, bucket)));
     let next = next.map(|next| Bytes::from([number, next].concat()));
-    let mut change = Change::default();
+    let mut proposal = Proposal::default();
     match scan {
         BucketScan::Preserved => forget_unseen(core, lead, group, &settings, page).await?,
         // The bucket may be migrated once more.
         BucketScan::Whiteouts if settings.migration_source().is_some() => {}
-        BucketScan::Whiteouts => page.into_iter().for_each(|(row, _)| change.batch.delete(row)),
+        BucketScan::Whiteouts => page.into_iter().for_each(|(row, _)| proposal.batch.delete(row)),
         BucketScan::Removals => forget_removals(core, lead, group, &settings, page).await?,
         BucketScan::Duplicates => {
             for (row, record) in page {
                 if let (Ok(manifest), Some((_, key))) = (Manifest::decode(&record), rows::parse_key(&row)) {
                     let owner =
                         || ChunkOwner::of_version(bucket, &String::from_utf8_lossy(&key), manifest.object);
-                    deduplication::schedule(core, &mut change, &settings, &manifest, owner);
+                    deduplication::schedule(core, &mut proposal, &settings, &manifest, owner);
                 }
             }
         }
@@ -107,13 +107,13 @@ async fn scan_page(
         return Ok(None);
     }
     match &next {
-        Some(next) => change.batch.put(scan.row(bucket), next.clone()),
+        Some(next) => proposal.batch.put(scan.row(bucket), next.clone()),
         None => {
-            change.batch.delete(scan.row(bucket));
-            forget_empty_sums(core, lead, group, bucket, &settings, &mut change.batch).await?;
+            proposal.batch.delete(scan.row(bucket));
+            forget_empty_sums(core, lead, group, bucket, &settings, &mut proposal.batch).await?;
         }
     }
-    change.commit(core, group, lead.term).await.map(|()| next)
+    proposal.commit(core, group, lead.term).await.map(|()| next)
 }
 
 /// Removes those of these rows `I` that all sites know of.
@@ -132,14 +132,14 @@ async fn forget_removals(
     for (bucket, key) in keys {
         latches.push(latch(core, group, rows::object(bucket, &key)).await?);
     }
-    let mut change = Change::default();
+    let mut proposal = Proposal::default();
     for (row, record) in page {
         // That of the version `null` may be a later one by now.
         if read_row(core, &lead.view, group, &row).await? == Some(record) {
-            change.batch.delete(row);
+            proposal.batch.delete(row);
         }
     }
-    if change.batch.is_empty() { Ok(()) } else { change.commit(core, group, lead.term).await }
+    if proposal.batch.is_empty() { Ok(()) } else { proposal.commit(core, group, lead.term).await }
 }
 
 /// Removes those of these rows `O` that no snapshot sees.
@@ -163,10 +163,11 @@ async fn forget_unseen(
             return Ok(());
         }
         let _latch = core.partitions.latches.lock(group, rows::object(bucket, &key)).await;
-        let key = Key { core, group, view: &lead.view, bucket, key: &String::from_utf8_lossy(&key) };
-        let mut change = Change::default();
-        key.forget_preserved(&mut change, until).await?;
-        change.commit(core, group, lead.term).await
+        let key =
+            KeyTransaction { core, group, view: &lead.view, bucket, key: &String::from_utf8_lossy(&key) };
+        let mut proposal = Proposal::default();
+        key.forget_preserved(&mut proposal, until).await?;
+        proposal.commit(core, group, lead.term).await
     });
     // All run to their end: they hold latches.
     forgotten.buffer_unordered(PAGE_ROWS).collect::<Vec<_>>().await.into_iter().collect()

@@ -5,8 +5,8 @@
 use super::{KeyCheck, note, subject};
 use crate::api::INTELLIGENT_TIERING;
 use crate::marks::{self, Mark};
-use crate::partition::change::Change;
-use crate::partition::classes::{Place, class_of, set_class, warm_ms};
+use crate::partition::classes::{Location, class_of, set_class, warm_ms};
+use crate::partition::proposal::Proposal;
 use crate::partition::version::FoundVersion;
 use crate::stats::counters::count;
 
@@ -14,7 +14,7 @@ impl KeyCheck<'_> {
     /// Adds the transition of a version to the change, if one is due. `replaced`: see [`crate::records::lifecycle_rules::Lifecycle::transitions`].
     pub(super) fn transition(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         mut version: FoundVersion,
         replaced: Option<(u64, u32)>,
         next: &mut Option<u64>,
@@ -27,27 +27,27 @@ impl KeyCheck<'_> {
         let (due, later) = steps.split_at(steps.partition_point(|(at, _)| *at <= self.now));
         later.first().iter().for_each(|(at, _)| note(next, *at));
         let Some(&(_, class)) = due.last() else { return };
-        let (present, place) = (class_of(manifest), Place::of_class(core, class));
-        let is_in_tier =
-            present.is_some_and(|present| matches!(Place::of_class(core, present), Some(Place::Tier(_))));
+        let (present, location) = (class_of(manifest), Location::of_class(core, class));
+        let is_in_tier = present
+            .is_some_and(|present| matches!(Location::of_class(core, present), Some(Location::Tier(_))));
         if present == Some(class) {
             // It may have got the class when that was only a label.
-            return self.key.schedule_move(change, manifest);
+            return self.key.schedule_move(proposal, manifest);
         }
         if later.iter().any(|(_, step)| Some(*step) == present)
-            || is_in_tier && !matches!(place, Some(Place::Tier(_)))
+            || is_in_tier && !matches!(location, Some(Location::Tier(_)))
         {
             return;
         }
         let warm = warm_ms(core).filter(|_| class == INTELLIGENT_TIERING);
         // The class may have a place again later.
-        if place.is_none() && warm.is_none() || manifest.is_being_renamed {
+        if location.is_none() && warm.is_none() || manifest.is_being_renamed {
             return note(next, self.now + core.options.day_ms);
         }
         set_class(manifest, Some(class));
         manifest.sharing.warm_until_unix_ms = warm.map_or(0, |[_, most]| self.now + most);
-        self.key.schedule_move(change, manifest);
-        self.key.rewrite(change, &version);
+        self.key.schedule_move(proposal, manifest);
+        self.key.rewrite(proposal, &version);
         count(&core.counters.versions_transitioned, 1);
         marks::reach(Mark::VersionTransitions);
     }

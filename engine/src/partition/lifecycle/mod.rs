@@ -13,13 +13,13 @@
 mod class_changes;
 
 use super::bucket::{OpenBucket, bucket_exists, open_bucket, state_of};
-use super::change::Change;
 use super::events::may_wait_for_copy;
 use super::ops::multipart;
+use super::proposal::Proposal;
 use super::references::Versions;
 use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
 use super::transition::Actor;
-use super::version::{FoundVersion, Key, current_objects};
+use super::version::{FoundVersion, KeyTransaction, current_objects};
 use super::{lock, lock_clock};
 use crate::api::{
     BucketSettings, Deletion, DocumentId, Epoch, Heard, ObjectError, REPLICATION_PENDING, REPLICATION_TO,
@@ -238,7 +238,7 @@ async fn check_keys(
     let mut checks: Vec<KeyCheck<'_>> = Vec::with_capacity(of_keys.len());
     // A key that was written several times can have several rows.
     for rows in of_keys.chunk_by(|(key, _), (next, _)| key == next) {
-        let key = Key { core, group, view: &lead.view, bucket, key: rows[0].0 };
+        let key = KeyTransaction { core, group, view: &lead.view, bucket, key: rows[0].0 };
         checks.push(KeyCheck { key, rows, lead, id, rules: &rules, now, lock_now });
     }
     if versioning == Versioning::Off && checks.len() > 1 && check_together(&checks).await.is_ok() {
@@ -259,7 +259,7 @@ async fn check_keys(
 /// after the other.
 async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
     let Some(first) = checks.first() else { return Ok(()) };
-    let Key { core, group, bucket, .. } = first.key;
+    let KeyTransaction { core, group, bucket, .. } = first.key;
     let mut next = vec![None; checks.len()];
     for (check, next) in checks.iter().zip(&mut next) {
         if check.rules.aborts_uploads(check.key.key) {
@@ -279,27 +279,27 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
     if open.settings.versioning != Versioning::Off {
         return Err(ObjectError::OperationAborted.into());
     }
-    let keys: Vec<Key<'_>> = checks.iter().map(|check| check.key).collect();
+    let keys: Vec<KeyTransaction<'_>> = checks.iter().map(|check| check.key).collect();
     let current = current_objects(&keys, first.lead).await?;
-    let (mut change, mut expired) = (Change::default(), 0);
-    let mut changes = Vec::new();
+    let (mut proposal, mut expired) = (Proposal::default(), 0);
+    let mut proposals = Vec::new();
     for ((check, next), current) in checks.iter().zip(&mut next).zip(current) {
-        expired += u64::from(check.expire_current(&open, current, &mut change, next).await?);
-        check.schedule_next(&mut change, *next);
+        expired += u64::from(check.expire_current(&open, current, &mut proposal, next).await?);
+        check.schedule_next(&mut proposal, *next);
         // The garbage of many keys may exceed the size of a log entry, and what a leader accepts at once.
-        let is_large = change.bytes() >= core.limits.proposal_bytes;
-        if is_large || change.batch.len() >= ENTRY_ROWS {
-            changes.push((std::mem::take(&mut change), std::mem::take(&mut expired)));
+        let is_large = proposal.bytes() >= core.limits.proposal_bytes;
+        if is_large || proposal.batch.len() >= ENTRY_ROWS {
+            proposals.push((std::mem::take(&mut proposal), std::mem::take(&mut expired)));
         }
         if is_large {
-            first.commit_all(std::mem::take(&mut changes)).await?;
+            first.commit_all(std::mem::take(&mut proposals)).await?;
         }
         core.env.yield_if_needed().await;
     }
-    if !change.batch.is_empty() {
-        changes.push((change, expired));
+    if !proposal.batch.is_empty() {
+        proposals.push((proposal, expired));
     }
-    first.commit_all(changes).await?;
+    first.commit_all(proposals).await?;
     drop(open);
     while !latches.is_empty() {
         latches.truncate(latches.len().saturating_sub(LATCHES_PER_SLICE));
@@ -310,7 +310,7 @@ async fn check_together(checks: &[KeyCheck<'_>]) -> Result<(), Refusal> {
 
 /// The check of one key.
 struct KeyCheck<'a> {
-    key: Key<'a>,
+    key: KeyTransaction<'a>,
     /// The rows that scheduled it, each after the key.
     rows: &'a [(&'a str, &'a Bytes)],
     lead: &'a Lead,
@@ -334,7 +334,7 @@ fn note(next: &mut Option<u64>, at: u64) {
 impl KeyCheck<'_> {
     /// Expires what is due and schedules the next check.
     async fn run(&self) -> Result<(), Refusal> {
-        let Key { core, group, bucket, key, .. } = self.key;
+        let KeyTransaction { core, group, bucket, key, .. } = self.key;
         let mut next = None;
         if self.rules.aborts_uploads(key) {
             self.abort_due_uploads(&mut next).await?;
@@ -342,30 +342,30 @@ impl KeyCheck<'_> {
         loop {
             let _latch = core.partitions.latches.lock(group, rows::object(bucket, key.as_bytes())).await;
             let open = self.open().await?;
-            let mut change = Change::default();
+            let mut proposal = Proposal::default();
             // It may have only some of its versions yet. The last one brings a new check.
             if open.settings.migration_source_with_keys().is_some()
                 && open.settings.versioning != Versioning::Off
                 && !self.key.is_covered(Epoch::PRESENT).await?
             {
-                self.schedule_next(&mut change, next);
-                return self.commit(&mut change).await;
+                self.schedule_next(&mut proposal, next);
+                return self.commit(&mut proposal).await;
             }
             let current = self.key.current().await?;
-            let expired = self.expire_current(&open, current, &mut change, &mut next).await?;
+            let expired = self.expire_current(&open, current, &mut proposal, &mut next).await?;
             if open.settings.versioning != Versioning::Off {
                 if expired {
                     // It is a noncurrent version now.
-                    self.commit(&mut change).await?;
+                    self.commit(&mut proposal).await?;
                     count(&core.counters.objects_expired, 1);
                 }
-                if self.remove_noncurrent(&open, &mut change, &mut next).await? {
+                if self.remove_noncurrent(&open, &mut proposal, &mut next).await? {
                     // There is more to remove; releases the latch in between.
                     continue;
                 }
             }
-            self.schedule_next(&mut change, next);
-            self.commit(&mut change).await?;
+            self.schedule_next(&mut proposal, next);
+            self.commit(&mut proposal).await?;
             let is_new = expired && open.settings.versioning == Versioning::Off;
             count(&core.counters.objects_expired, u64::from(is_new));
             return Ok(());
@@ -373,11 +373,11 @@ impl KeyCheck<'_> {
     }
 
     /// Replaces the rows that scheduled this check.
-    fn schedule_next(&self, change: &mut Change, next: Option<u64>) {
-        let Key { bucket, key, .. } = self.key;
-        self.rows.iter().for_each(|(_, row)| change.batch.delete(Bytes::clone(row)));
+    fn schedule_next(&self, proposal: &mut Proposal, next: Option<u64>) {
+        let KeyTransaction { bucket, key, .. } = self.key;
+        self.rows.iter().for_each(|(_, row)| proposal.batch.delete(Bytes::clone(row)));
         if let Some(at) = next {
-            change.batch.put(rows::expiry_check(at, bucket, key.as_bytes()), Bytes::new());
+            proposal.batch.put(rows::expiry_check(at, bucket, key.as_bytes()), Bytes::new());
         }
     }
 
@@ -390,15 +390,15 @@ impl KeyCheck<'_> {
         }
     }
 
-    async fn commit(&self, change: &mut Change) -> Result<(), Refusal> {
-        change.commit(self.key.core, self.key.group, self.lead.term).await
+    async fn commit(&self, proposal: &mut Proposal) -> Result<(), Refusal> {
+        proposal.commit(self.key.core, self.key.group, self.lead.term).await
     }
 
     /// Commits changes of different keys at the same time, each with the number of objects that it expires. If one fails, it still waits for
     /// the others: their keys must stay latched until then.
-    async fn commit_all(&self, changes: Vec<(Change, u64)>) -> Result<(), Refusal> {
-        let commits = changes.into_iter().map(|(mut change, expired)| async move {
-            self.commit(&mut change).await?;
+    async fn commit_all(&self, proposals: Vec<(Proposal, u64)>) -> Result<(), Refusal> {
+        let commits = proposals.into_iter().map(|(mut proposal, expired)| async move {
+            self.commit(&mut proposal).await?;
             count(&self.key.core.counters.objects_expired, expired);
             Ok::<(), Refusal>(())
         });
@@ -407,7 +407,7 @@ impl KeyCheck<'_> {
 
     /// Aborts uploads that are due.
     async fn abort_due_uploads(&self, next: &mut Option<u64>) -> Result<(), Refusal> {
-        let Key { core, group, bucket, key, .. } = self.key;
+        let KeyTransaction { core, group, bucket, key, .. } = self.key;
         let mut start = Bound::Included(rows::upload(bucket, key.as_bytes(), UploadId::from_bytes([0; 16])));
         let end = rows::after_uploads(bucket, key.as_bytes());
         loop {
@@ -440,20 +440,20 @@ impl KeyCheck<'_> {
         &self,
         open: &OpenBucket,
         current: Option<Manifest>,
-        change: &mut Change,
+        proposal: &mut Proposal,
         next: &mut Option<u64>,
     ) -> Result<bool, Refusal> {
         let Some(current) = current else { return Ok(false) };
         match self.rules.expires(&subject(self.key.key, &current), self.key.core.options.day_ms) {
             Some((at, _)) if at <= self.now => {
                 let transition = self.key.delete(open, Some(current), Actor::Rule).await?;
-                self.key.apply(change, self.lead, open, transition).await?;
+                self.key.apply(proposal, self.lead, open, transition).await?;
                 return Ok(true);
             }
             Some((at, _)) => note(next, at),
             None => {}
         }
-        self.transition(change, FoundVersion { manifest: current, is_current: true }, None, next);
+        self.transition(proposal, FoundVersion { manifest: current, is_current: true }, None, next);
         Ok(false)
     }
 
@@ -462,10 +462,10 @@ impl KeyCheck<'_> {
     async fn remove_noncurrent(
         &self,
         open: &OpenBucket,
-        change: &mut Change,
+        proposal: &mut Proposal,
         next: &mut Option<u64>,
     ) -> Result<bool, Refusal> {
-        let Key { core, group, key, .. } = self.key;
+        let KeyTransaction { core, group, key, .. } = self.key;
         // The time when the next newer version was written, since which a version is noncurrent.
         let mut newer_written = self.key.current().await?.map(|current| current.modified_unix_ms);
         let ends_versions = self.rules.ends_versions();
@@ -517,18 +517,18 @@ impl KeyCheck<'_> {
             }
             if due.len() == due_before {
                 self.transition(
-                    change,
+                    proposal,
                     FoundVersion { manifest: version, is_current: false },
                     Some((replaced, newer_ones)),
                     next,
                 );
-                if change.bytes() >= core.limits.proposal_bytes {
-                    self.commit(change).await?;
+                if proposal.bytes() >= core.limits.proposal_bytes {
+                    self.commit(proposal).await?;
                 }
             }
             if due.len() == VERSIONS_AT_ONCE {
                 removed += due.len();
-                self.remove(open, change, &due).await?;
+                self.remove(open, proposal, &due).await?;
                 due.clear();
                 if removed >= VERSIONS_IN_A_ROW {
                     return Ok(true);
@@ -537,11 +537,11 @@ impl KeyCheck<'_> {
             core.env.yield_if_needed().await;
         }
         drop(scan);
-        self.remove(open, change, &due).await?;
+        self.remove(open, proposal, &due).await?;
         // The newest version is noncurrent, so it is a delete marker.
         let Some(marker) = newest.filter(|_| kept == 0) else { return Ok(false) };
         match self.rules.marker_expires(&subject(key, &marker), core.options.day_ms) {
-            Some(at) if at <= self.now => self.remove(open, change, &[marker.version()]).await?,
+            Some(at) if at <= self.now => self.remove(open, proposal, &[marker.version()]).await?,
             Some(at) => note(next, at),
             None => {}
         }
@@ -551,7 +551,7 @@ impl KeyCheck<'_> {
     /// Whether a version waits to be copied to another deployment. Its status stays pending if that was given up, for example because the rule
     /// was removed.
     async fn waits_for_copy(&self, version: &Manifest) -> bool {
-        let Key { core, group, .. } = self.key;
+        let KeyTransaction { core, group, .. } = self.key;
         for (name, value) in &version.headers {
             if value == REPLICATION_PENDING
                 && let Some(target) = name.strip_prefix(REPLICATION_TO)
@@ -563,13 +563,18 @@ impl KeyCheck<'_> {
         false
     }
 
-    async fn remove(&self, open: &OpenBucket, change: &mut Change, due: &[VersionId]) -> Result<(), Refusal> {
+    async fn remove(
+        &self,
+        open: &OpenBucket,
+        proposal: &mut Proposal,
+        due: &[VersionId],
+    ) -> Result<(), Refusal> {
         let deletion = Deletion { key: self.key.key.to_owned(), ..Deletion::default() };
         let removals: Vec<_> = due.iter().map(|id| (*id, &deletion)).collect();
         let mut rest = &removals[..];
         while !rest.is_empty() {
-            let removed = self.key.remove(change, self.lead, open, rest, Actor::Rule).await?;
-            self.commit(change).await?;
+            let removed = self.key.remove(proposal, self.lead, open, rest, Actor::Rule).await?;
+            self.commit(proposal).await?;
             rest = &rest[removed.len()..];
             let gone = removed.iter().filter(|removed| removed.is_ok()).count();
             count(&self.key.core.counters.versions_expired, gone as u64);

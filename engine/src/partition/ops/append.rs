@@ -10,9 +10,9 @@ use crate::core::Core;
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
 use crate::net::message::Refusal;
 use crate::partition::bucket::{check_encrypted, open_bucket};
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Cause, Transition};
-use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
+use crate::partition::version::{FoundVersion, KeyTransaction, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves};
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, ManifestExtensions, PartRecord, Parts};
 use crate::records::rows;
@@ -32,12 +32,12 @@ pub(in crate::partition) async fn append(
     offset: u64,
     record: PartRecord,
     condition: &WriteCondition,
-    mut change: Change,
+    mut proposal: Proposal,
 ) -> Result<Box<PutOutcome>, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
-    let key = Key { core, group, view: &lead.view, bucket, key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key };
     let current = key.current().await?.ok_or(ObjectError::NoSuchKey)?;
     // A repeated request that was already executed. If its part was joined since, it fails below, and its writer reports an unknown outcome.
     match current.parts().iter().rposition(|part| part.id() == record.part.id()) {
@@ -60,13 +60,13 @@ pub(in crate::partition) async fn append(
     let parts = std::slice::from_ref(&record.part);
     abandoned_parts::check_not_abandoned(core, group, &lead, parts).await?;
     moves::check_new_parts(core, &lead, group, parts).await?;
-    change.add_parts(parts, || ChunkOwner::of_version(bucket, key.key, object));
+    proposal.add_parts(parts, || ChunkOwner::of_version(bucket, key.key, object));
     let mut manifest = longer(current.clone(), record)?;
     manifest.modified_unix_ms = manifest.modified_unix_ms.max(open.least_unix_ms);
     let outcome = PutOutcome::of(&manifest);
     let transition = Transition::change(FoundVersion::current(current), manifest, Cause::Append);
-    key.apply(&mut change, &lead, &open, transition).await?;
-    change.commit(core, group, lead.term).await?;
+    key.apply(&mut proposal, &lead, &open, transition).await?;
+    proposal.commit(core, group, lead.term).await?;
     Ok(Box::new(outcome))
 }
 

@@ -2,13 +2,13 @@
 //!
 //! What must hold: no chunk is freed that the new key may refer to, and the former key keeps the object until a client replaces or deletes it.
 //! - If the body is copied by renames, the object is unlocked. It may have both keys then.
-//! - Otherwise it stays locked, but can be replaced or deleted ([`Key::is_rename_damaged`]). Its chunks are then kept as after a rename.
+//! - Otherwise it stays locked, but can be replaced or deleted ([`KeyTransaction::is_rename_damaged`]). Its chunks are then kept as after a rename.
 
 use crate::core::Core;
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
 use crate::partition::latch;
-use crate::partition::version::{FoundVersion, Key};
+use crate::partition::proposal::Proposal;
+use crate::partition::version::{FoundVersion, KeyTransaction};
 use crate::records::manifest::{Body, Manifest};
 use crate::records::rows;
 use buckets_ring::id::GroupId;
@@ -31,11 +31,11 @@ pub(in crate::partition) async fn end_or_report(
     let (Some(bucket), Some(from)) = (rows::parse_bucket(row), from) else { return Ok(()) };
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, from.as_bytes())).await?;
-    let key = Key { core, group, view: &lead.view, bucket, key: from };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key: from };
     if !key.is_rename_damaged().await? {
         return Ok(());
     }
-    let mut change = Change::default();
+    let mut proposal = Proposal::default();
     if let Some(locked) = key.current().await?.filter(|current| current.is_being_renamed) {
         if !is_always_copied(core, &locked) {
             if core.partitions.damaged_records.note(group, row, core.env.now()) {
@@ -45,9 +45,9 @@ pub(in crate::partition) async fn end_or_report(
         }
         tracing::warn!(%bucket, key = %from.escape_debug(), "the record of a rename is damaged: the object keeps its key, and may have the new one, too");
         let manifest = Manifest { is_being_renamed: false, ..locked };
-        key.rewrite(&mut change, &FoundVersion { manifest, is_current: true });
+        key.rewrite(&mut proposal, &FoundVersion { manifest, is_current: true });
     }
-    change.batch.delete(row.clone());
-    change.removes_damage = true;
-    change.commit(core, group, lead.term).await
+    proposal.batch.delete(row.clone());
+    proposal.removes_damage = true;
+    proposal.commit(core, group, lead.term).await
 }

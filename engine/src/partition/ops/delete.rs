@@ -5,10 +5,10 @@ use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
 use crate::partition::bucket::{OpenBucket, open_bucket};
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{is_damage, next_row};
 use crate::partition::transition::Actor;
-use crate::partition::version::{Key, check_condition};
+use crate::partition::version::{KeyTransaction, check_condition};
 use crate::records::manifest::Manifest;
 use crate::records::rows;
 use crate::times;
@@ -24,10 +24,10 @@ pub(in crate::partition) async fn delete(
     group: GroupId,
     bucket: BucketId,
     deletions: &[Deletion],
-    change: Change,
+    proposal: Proposal,
 ) -> Result<Vec<Result<Deleted, ObjectError>>, Refusal> {
     let has_begun = Cell::new(false);
-    match delete_in_pieces(core, group, bucket, deletions, change, &has_begun).await {
+    match delete_in_pieces(core, group, bucket, deletions, proposal, &has_begun).await {
         // The only key is being renamed: it is deleted afterwards.
         Ok(results) if results == [Err(ObjectError::SlowDown)] => Err(Refusal::BeingRenamed),
         // A definite refusal would make the caller retry with the next leader, and delete what was written since.
@@ -42,7 +42,7 @@ async fn delete_in_pieces(
     group: GroupId,
     bucket: BucketId,
     deletions: &[Deletion],
-    mut change: Change,
+    mut proposal: Proposal,
     has_begun: &Cell<bool>,
 ) -> Result<Vec<Result<Deleted, ObjectError>>, Refusal> {
     let lead = core.lead(group)?;
@@ -64,10 +64,10 @@ async fn delete_in_pieces(
         return Err(Refusal::NotLeader);
     }
     let open = open_bucket(core, &lead, group, bucket).await?;
-    let actor = if change.is_of_client() { Actor::Client } else { Actor::Replication };
+    let actor = if proposal.is_of_client() { Actor::Client } else { Actor::Replication };
     let mut results = vec![Ok(Deleted::default()); deletions.len()];
     for (key, places) in of_key {
-        let key = Key { core, group, view: &lead.view, bucket, key };
+        let key = KeyTransaction { core, group, view: &lead.view, bucket, key };
         let (named, others): (Vec<_>, Vec<_>) =
             places.into_iter().partition(|at| deletions[*at].version.is_some());
         let removals: Vec<_> =
@@ -76,10 +76,10 @@ async fn delete_in_pieces(
         while removed < removals.len() {
             // Earlier removals must be applied first.
             if removed > 0 {
-                change.commit(core, group, lead.term).await?;
+                proposal.commit(core, group, lead.term).await?;
                 has_begun.set(true);
             }
-            let piece = key.remove(&mut change, &lead, &open, &removals[removed..], actor).await?;
+            let piece = key.remove(&mut proposal, &lead, &open, &removals[removed..], actor).await?;
             for result in piece {
                 results[named[removed]] = result;
                 removed += 1;
@@ -88,31 +88,31 @@ async fn delete_in_pieces(
         let mut is_changed = !removals.is_empty();
         for at in others {
             // Earlier decisions about this key must be applied first.
-            if std::mem::replace(&mut is_changed, true) && !change.batch.is_empty() {
-                change.commit(core, group, lead.term).await?;
+            if std::mem::replace(&mut is_changed, true) && !proposal.batch.is_empty() {
+                proposal.commit(core, group, lead.term).await?;
                 has_begun.set(true);
             }
             results[at] =
-                delete_current(key, &mut change, &lead, &open, &deletions[at].condition, actor).await?;
+                delete_current(key, &mut proposal, &lead, &open, &deletions[at].condition, actor).await?;
         }
         // The garbage of many keys may exceed the size of a log entry.
-        if change.bytes() >= core.limits.proposal_bytes {
-            change.commit(core, group, lead.term).await?;
+        if proposal.bytes() >= core.limits.proposal_bytes {
+            proposal.commit(core, group, lead.term).await?;
             has_begun.set(true);
         }
     }
-    match change.batch.is_empty() {
+    match proposal.batch.is_empty() {
         // Some results may have been decided after the last commit.
         true => core.confirm_leader(group, lead.term).await?,
-        false => change.commit(core, group, lead.term).await?,
+        false => proposal.commit(core, group, lead.term).await?,
     }
     Ok(results)
 }
 
 /// Deletes the current object, unless the condition does not hold.
 async fn delete_current(
-    key: Key<'_>,
-    change: &mut Change,
+    key: KeyTransaction<'_>,
+    proposal: &mut Proposal,
     lead: &Lead,
     open: &OpenBucket,
     condition: &WriteCondition,
@@ -123,13 +123,13 @@ async fn delete_current(
     let current = match key.current().await {
         // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
         Err(refusal) if may_be_damaged && is_damage(&refusal) => {
-            change.removes_damage = true;
-            change.batch.put(rows::deleted_damage(key.bucket, key.key.as_bytes()), Bytes::new());
+            proposal.removes_damage = true;
+            proposal.batch.put(rows::deleted_damage(key.bucket, key.key.as_bytes()), Bytes::new());
             // Its order is not known.
             let body = |order| Bound::Included(key.body_row(order));
             let mut bodies = key.view.scan(body(Order::LAST_OF_VERSIONS), body(Order::FIRST));
             while let Some((row, _)) = next_row(key.core, key.group, &mut bodies).await? {
-                change.batch.delete(row);
+                proposal.batch.delete(row);
             }
             let unknown = Manifest::delete_marker(ObjectId::from_bytes([0; 16]), key.core.wall_unix_ms());
             Some(Manifest { is_null: true, ..unknown })
@@ -148,6 +148,6 @@ async fn delete_current(
         Err(Refusal::BeingRenamed) => return Ok(Err(ObjectError::SlowDown)),
         transition => transition?,
     };
-    let marker = key.apply(change, lead, open, transition).await?;
+    let marker = key.apply(proposal, lead, open, transition).await?;
     Ok(Ok(Deleted { marker: marker.map(|marker| marker.version()) }))
 }

@@ -11,10 +11,10 @@ use crate::net::message::results::{Lookup, WithBody};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing;
 use crate::partition::bucket::open_bucket;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::is_damage;
 use crate::partition::transition::{Cause, NewVersion, Transition};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::partition::{abandoned_parts, latch};
 use crate::records::manifest::{ChunkOwner, Lending, Manifest, encode_number};
 use crate::records::rows;
@@ -62,7 +62,7 @@ pub(super) async fn copy_up(
     replaces: bool,
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
-    let own = Key { core, group, view: &lead.view, bucket, key };
+    let own = KeyTransaction { core, group, view: &lead.view, bucket, key };
     if own.is_covered(Epoch::PRESENT).await? {
         return Ok(());
     }
@@ -96,17 +96,17 @@ pub(super) async fn copy_up(
     if own.is_covered(Epoch::PRESENT).await? {
         return Ok(());
     }
-    let mut change = Change::default();
-    change.batch.put(rows::whiteout(bucket, key.as_bytes()), encode_number(open.settings.epoch().get()));
+    let mut proposal = Proposal::default();
+    proposal.batch.put(rows::whiteout(bucket, key.as_bytes()), encode_number(open.settings.epoch().get()));
     // A layer that was given up with its partition no longer covers the key, which the fork may have written meanwhile.
     let has_own = own.current().await?.is_some() || own.newest_noncurrent(&BTreeSet::new()).await?.is_some();
     if let Some(manifest) = copy.filter(|_| !has_own) {
         abandoned_parts::check_not_abandoned(core, group, &lead, manifest.parts()).await?;
-        change.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
+        proposal.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
         let transition = Transition::add(vec![NewVersion { manifest, inline: None }], true, Cause::CopyUp);
-        own.apply(&mut change, &lead, &open, transition).await?;
+        own.apply(&mut proposal, &lead, &open, transition).await?;
     }
-    change.commit(core, group, lead.term).await
+    proposal.commit(core, group, lead.term).await
 }
 
 /// The copy by reference that a fork gets of a version. `None` if its body is lost.

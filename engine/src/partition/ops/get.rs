@@ -6,7 +6,7 @@ use crate::net::message::results::Lookup;
 use crate::net::message::{LowerLayer, ReadFrom, Refusal, SmallBody};
 use crate::partition::bucket::bucket_exists;
 use crate::partition::scan::{decoded, read_row};
-use crate::partition::version::{Key, deleted};
+use crate::partition::version::{KeyTransaction, deleted};
 use crate::records::manifest::{Body, ExpectedLender, Manifest, PackedAt};
 use crate::records::rows;
 use crate::stats::counters::count;
@@ -30,7 +30,7 @@ pub(crate) async fn get(
     version: Option<VersionId>,
     with_body: bool,
 ) -> Result<Lookup, Refusal> {
-    let key = Key { core, group, view, bucket, key };
+    let key = KeyTransaction { core, group, view, bucket, key };
     for _ in 0..BODY_ATTEMPTS {
         let before = view.applied();
         let mut was_cached = false;
@@ -73,7 +73,7 @@ pub(crate) async fn get(
 
 /// What a reply has of the body of a version; `None` if that is not where the manifest says.
 async fn small_body(
-    key: Key<'_>,
+    key: KeyTransaction<'_>,
     manifest: &Manifest,
     was_cached: bool,
 ) -> Result<Option<Option<SmallBody>>, Refusal> {
@@ -90,18 +90,18 @@ async fn small_body(
     })
 }
 
-/// As [`get`], for the record that [`Key::lender`] finds. `None` if it is gone.
-pub(super) async fn get_home(
-    key: Key<'_>,
+/// As [`get`], for the record that [`KeyTransaction::lender`] finds. `None` if it is gone.
+pub(super) async fn get_owner_record(
+    key: KeyTransaction<'_>,
     version: ObjectId,
     seen: Option<&Manifest>,
     with_body: bool,
 ) -> Result<Option<(Manifest, Option<SmallBody>)>, Refusal> {
     for _ in 0..BODY_ATTEMPTS {
         let before = key.view.applied();
-        let Some(home) = key.lender(version, seen).await? else { return Ok(None) };
-        match if with_body { small_body(key, home.manifest(), false).await? } else { Some(None) } {
-            Some(body) => return Ok(Some((home.into_manifest(), body))),
+        let Some(owner_record) = key.lender(version, seen).await? else { return Ok(None) };
+        match if with_body { small_body(key, owner_record.manifest(), false).await? } else { Some(None) } {
+            Some(body) => return Ok(Some((owner_record.into_manifest(), body))),
             None if key.view.applied() != before => {}
             None => break,
         }
@@ -119,14 +119,14 @@ pub(in crate::partition) async fn get_at(
     from: &ReadFrom,
 ) -> Result<Lookup, Refusal> {
     let view = core.read_view(group, from).await?;
-    let key = Key { core, group, view: &view, bucket, key };
+    let key = KeyTransaction { core, group, view: &view, bucket, key };
     let seen = key.seen_at(epoch).await?;
-    let home = match &seen {
+    let owner_record = match &seen {
         Some((seen, is_preserved))
             if seen.size > 0 && (*is_preserved || seen.body == Body::Inline || with_body) =>
         {
-            let home = get_home(key, seen.object, Some(seen), with_body).await?;
-            home.filter(|(home, _)| ExpectedLender::of_whole(seen).matches(home))
+            let owner_record = get_owner_record(key, seen.object, Some(seen), with_body).await?;
+            owner_record.filter(|(owner_record, _)| ExpectedLender::of_whole(seen).matches(owner_record))
         }
         Some((seen, _)) => {
             let is_empty = seen.body == Body::Inline && with_body;
@@ -135,11 +135,16 @@ pub(in crate::partition) async fn get_at(
         None => None,
     };
     let settings = check_snapshot(core, group, &view, bucket, epoch).await?;
-    match (seen, home) {
-        (Some((seen, _)), Some((home, small))) => {
-            let part_checksums = if home.size == seen.size { home.part_checksums } else { Vec::new() };
-            let manifest =
-                Manifest { body: home.body, former_part: home.former_part, part_checksums, ..seen };
+    match (seen, owner_record) {
+        (Some((seen, _)), Some((owner_record, small))) => {
+            let part_checksums =
+                if owner_record.size == seen.size { owner_record.part_checksums } else { Vec::new() };
+            let manifest = Manifest {
+                body: owner_record.body,
+                former_part: owner_record.former_part,
+                part_checksums,
+                ..seen
+            };
             Ok(Lookup::Object(Arc::new(manifest), small))
         }
         (Some(_), None) => {
@@ -169,7 +174,7 @@ pub(super) async fn check_snapshot(
 
 /// The inline body of a version; `None` if it is not there any more. `was_cached`: its manifest was read before.
 async fn inline_body(
-    Key { core, group, view, bucket, key }: Key<'_>,
+    KeyTransaction { core, group, view, bucket, key }: KeyTransaction<'_>,
     manifest: &Manifest,
     was_cached: bool,
 ) -> Result<Option<Bytes>, Refusal> {
@@ -205,9 +210,9 @@ fn cache_id(bucket: BucketId, key: &str, manifest: &Manifest) -> ObjectId {
 }
 
 /// The manifest of a pack; `None` if it was removed, or another partition owns it.
-async fn load_pack(key: Key<'_>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
+async fn load_pack(key: KeyTransaction<'_>, pack: ObjectId) -> Result<Option<Arc<Manifest>>, Refusal> {
     let name = pack.to_string();
-    let key = Key { bucket: BucketId::PACKS, key: &name, ..key };
+    let key = KeyTransaction { bucket: BucketId::PACKS, key: &name, ..key };
     if let Some(manifest) = key.core.caches.manifests.get(key.view, key.bucket, &name, key.core.env.now()) {
         return Ok(Some(manifest));
     }
@@ -222,7 +227,7 @@ async fn load_pack(key: Key<'_>, pack: ObjectId) -> Result<Option<Arc<Manifest>>
 }
 
 /// A version without its body. Fails with `NoSuchVersion` or `DeleteMarker`.
-async fn named_version(key: Key<'_>, version: VersionId) -> Result<Lookup, Refusal> {
+async fn named_version(key: KeyTransaction<'_>, version: VersionId) -> Result<Lookup, Refusal> {
     let found = loop {
         let before = key.view.applied();
         if let Some(found) = key.version(version).await? {
@@ -255,7 +260,7 @@ fn lower_layer(settings: &BucketSettings) -> Option<LowerLayer> {
 }
 
 /// The answer for a key without a current object: it was deleted, never existed, or is in a lower layer. `None`: it has one now.
-async fn absent(key: Key<'_>) -> Result<Option<Lookup>, Refusal> {
+async fn absent(key: KeyTransaction<'_>) -> Result<Option<Lookup>, Refusal> {
     let settings = bucket_exists(key.core, key.group, key.view, key.bucket).await?;
     let layer = lower_layer(&settings);
     let is_covered = layer.is_some() && key.is_covered(Epoch::PRESENT).await?;
@@ -280,7 +285,9 @@ async fn absent(key: Key<'_>) -> Result<Option<Lookup>, Refusal> {
 }
 
 /// Reads an object's manifest and caches it. Fails with `NoSuchKey`.
-async fn load_manifest(Key { core, group, view, bucket, key }: Key<'_>) -> Result<Arc<Manifest>, Refusal> {
+async fn load_manifest(
+    KeyTransaction { core, group, view, bucket, key }: KeyTransaction<'_>,
+) -> Result<Arc<Manifest>, Refusal> {
     let row = rows::object(bucket, key.as_bytes());
     let before = view.applied();
     let record = read_row(core, view, group, &row).await?.ok_or(ObjectError::NoSuchKey)?;

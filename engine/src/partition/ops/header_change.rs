@@ -4,10 +4,10 @@ use crate::api::{ChangeableHeader, EventDetails, EventKind, REPLICATION_PENDING,
 use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::partition::bucket::open_bucket;
-use crate::partition::change::Change;
 use crate::partition::latch;
+use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Attribute, Cause, Transition};
-use crate::partition::version::{FoundVersion, Key, check_condition, deleted};
+use crate::partition::version::{FoundVersion, KeyTransaction, check_condition, deleted};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId};
 use std::rc::Rc;
@@ -20,12 +20,12 @@ pub(in crate::partition) async fn set_header(
     (key, version): (&str, Option<VersionId>),
     (header, value): (ChangeableHeader, Option<String>),
     condition: &WriteCondition,
-    mut change: Change,
+    mut proposal: Proposal,
 ) -> Result<Option<VersionId>, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
-    let key = Key { core, group, view: &lead.view, bucket, key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key };
     let found = key.version_or_current(version).await?;
     if found.manifest.is_delete_marker() {
         return Err(deleted(&found.manifest).into());
@@ -42,16 +42,17 @@ pub(in crate::partition) async fn set_header(
         ChangeableHeader::Tagging => Attribute::Tags,
         ChangeableHeader::ReplicationTo(target) => {
             if is_pending {
-                change.add_event(&open.settings, bucket, || EventDetails {
+                proposal.add_event(&open.settings, bucket, || EventDetails {
                     target: Some(target),
                     ..key.event(EventKind::ToReplicate, &manifest, version)
                 });
             }
-            key.rewrite(&mut change, &FoundVersion { manifest, ..found });
-            return change.commit(core, group, lead.term).await.map(|()| version);
+            key.rewrite(&mut proposal, &FoundVersion { manifest, ..found });
+            return proposal.commit(core, group, lead.term).await.map(|()| version);
         }
     };
-    key.apply(&mut change, &lead, &open, Transition::change(found, manifest, Cause::Edit(attribute))).await?;
-    change.commit(core, group, lead.term).await?;
+    key.apply(&mut proposal, &lead, &open, Transition::change(found, manifest, Cause::Edit(attribute)))
+        .await?;
+    proposal.commit(core, group, lead.term).await?;
     Ok(version)
 }

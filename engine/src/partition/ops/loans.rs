@@ -1,14 +1,14 @@
 //! The requests of borrowers to a lender. [`crate::partition::borrowing`] says what must hold.
 
-use super::get::get_home;
+use super::get::get_owner_record;
 use crate::api::ObjectError;
 use crate::core::invariants::require;
 use crate::core::{Core, View};
 use crate::net::message::results::{NewLoan, WithBody};
 use crate::net::message::{ReadFrom, Refusal};
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{next_row, read_row};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::partition::{abandoned_parts, latch, moves};
 use crate::records::manifest::{Body, ChunkOwner, Loan, Manifest, SHARED_PARTS};
 use crate::records::rows;
@@ -27,18 +27,19 @@ pub(in crate::partition) async fn lend(
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
-    let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
     // Another rename would pass such a body on.
     let may_lend = |body: &Manifest| !matches!(body.body, Body::Renamed(_)) && body.has_range(&loan.range);
-    let home = key.home(lender.version).await?.filter(|home| may_lend(home.manifest()));
-    let home = home.ok_or(ObjectError::NoSuchKey)?;
-    if key.shadows_other_body(&home).await? {
+    let owner_record =
+        key.owner_record(lender.version).await?.filter(|owner_record| may_lend(owner_record.manifest()));
+    let owner_record = owner_record.ok_or(ObjectError::NoSuchKey)?;
+    if key.shadows_other_body(&owner_record).await? {
         // The bytes are copied instead.
         return Err(ObjectError::NoSuchKey.into());
     }
-    let mut change = with_new_loan(core, lender, id);
-    key.lend(&mut change, home, id, loan);
-    change.commit(core, group, lead.term).await?;
+    let mut proposal = with_new_loan(core, lender, id);
+    key.lend(&mut proposal, owner_record, id, loan);
+    proposal.commit(core, group, lead.term).await?;
     Ok(())
 }
 
@@ -61,20 +62,20 @@ pub(in crate::partition) async fn lend_new(
     }
     abandoned_parts::check_not_abandoned(core, group, &lead, body.parts()).await?;
     moves::check_new_parts(core, &lead, group, body.parts()).await?;
-    let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
     core.enforce(require("the parts of a lent body add up to its size", body.has_all_bytes()), &key)?;
     core.enforce(require("a loan lies within its body", body.has_range(&loan.range)), &key)?;
-    let mut change = with_new_loan(core, lender, id);
-    change.add_parts(body.parts(), || lender.clone());
-    key.lend_new(&mut change, body, &[(id, loan.clone())]);
-    change.commit(core, group, lead.term).await?;
+    let mut proposal = with_new_loan(core, lender, id);
+    proposal.add_parts(body.parts(), || lender.clone());
+    key.lend_new(&mut proposal, body, &[(id, loan.clone())]);
+    proposal.commit(core, group, lead.term).await?;
     Ok(NewLoan::Added)
 }
 
-fn with_new_loan(core: &Core, lender: &ChunkOwner, id: ObjectId) -> Change {
-    let mut change = Change::default();
-    change.batch.put(rows::new_loan(core.wall_unix_ms(), id), lender.encode());
-    change
+fn with_new_loan(core: &Core, lender: &ChunkOwner, id: ObjectId) -> Proposal {
+    let mut proposal = Proposal::default();
+    proposal.batch.put(rows::new_loan(core.wall_unix_ms(), id), lender.encode());
+    proposal
 }
 
 /// Serves [`crate::net::message::PartitionOp::EndLoans`].
@@ -86,12 +87,12 @@ pub(in crate::partition) async fn end(
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(lender.bucket, lender.key.as_bytes())).await?;
-    let key = Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
-    let mut change = Change::default();
-    key.end_loans(&mut change, lender.version, ids).await?;
-    match change.batch.is_empty() {
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key };
+    let mut proposal = Proposal::default();
+    key.end_loans(&mut proposal, lender.version, ids).await?;
+    match proposal.batch.is_empty() {
         true => core.confirm_leader(group, lead.term).await?,
-        false => change.commit(core, group, lead.term).await?,
+        false => proposal.commit(core, group, lead.term).await?,
     }
     Ok(())
 }
@@ -109,8 +110,9 @@ pub(in crate::partition) async fn get_lent(
         let row = rows::loan(lender.bucket, lender.key.as_bytes(), lender.version, *id);
         read_row(core, &view, group, &row).await?.ok_or(ObjectError::NoSuchKey)?;
     }
-    let key = Key { core, group, view: &view, bucket: lender.bucket, key: &lender.key };
-    let (manifest, small) = get_home(key, lender.version, None, true).await?.ok_or(ObjectError::NoSuchKey)?;
+    let key = KeyTransaction { core, group, view: &view, bucket: lender.bucket, key: &lender.key };
+    let (manifest, small) =
+        get_owner_record(key, lender.version, None, true).await?.ok_or(ObjectError::NoSuchKey)?;
     Ok((Arc::new(manifest), small))
 }
 

@@ -4,11 +4,11 @@ use crate::api::{LockChange, ObjectError, Retention, RetentionMode, VersionId};
 use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::partition::bucket::open_bucket;
-use crate::partition::change::Change;
 use crate::partition::latch;
 use crate::partition::lock_clock::put_clock;
+use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Attribute, Cause, Transition};
-use crate::partition::version::{Key, deleted};
+use crate::partition::version::{KeyTransaction, deleted};
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId};
 use std::rc::Rc;
@@ -28,13 +28,13 @@ pub(in crate::partition) async fn set_lock(
     if open.settings.lock.is_none() {
         return Err(ObjectError::NoObjectLock.into());
     }
-    let key = Key { core, group, view: &lead.view, bucket, key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key };
     let found = key.version_or_current(version).await?;
     if found.manifest.is_delete_marker() {
         return Err(deleted(&found.manifest).into());
     }
-    let mut change = Change::default();
-    let now = put_clock(&mut change.batch, core, &lead, group).await?.min(core.wall_unix_ms());
+    let mut proposal = Proposal::default();
+    let now = put_clock(&mut proposal.batch, core, &lead, group).await?.min(core.wall_unix_ms());
     let mut manifest = found.manifest.clone();
     let lock = &mut manifest.lock;
     let attribute = match wanted {
@@ -50,8 +50,9 @@ pub(in crate::partition) async fn set_lock(
             Attribute::Retention
         }
     };
-    key.apply(&mut change, &lead, &open, Transition::change(found, manifest, Cause::Edit(attribute))).await?;
-    change.commit(core, group, lead.term).await?;
+    key.apply(&mut proposal, &lead, &open, Transition::change(found, manifest, Cause::Edit(attribute)))
+        .await?;
+    proposal.commit(core, group, lead.term).await?;
     Ok(())
 }
 

@@ -14,15 +14,15 @@ use crate::core::{Core, View};
 use crate::digest::{PartDigest, multipart_checksum, multipart_md5};
 use crate::net::message::{PartitionOp, ReadFrom, Refusal};
 use crate::partition::bucket::{bucket_exists, check_encrypted, open_bucket, state_of};
-use crate::partition::change::Change;
 use crate::partition::lock::lock_new;
 use crate::partition::lock_clock::are_ages_known;
 use crate::partition::lost_bodies::is_part_lost;
+use crate::partition::proposal::Proposal;
 use crate::partition::references::stored_parts;
 use crate::partition::scan::{decoded, forget, next_row, read_record, read_row};
 use crate::partition::transition::{Cause, NewVersion};
 use crate::partition::upload_clock::upload_clock_ms;
-use crate::partition::version::{Key, check_condition};
+use crate::partition::version::{KeyTransaction, check_condition};
 use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::lifecycle_rules::Written;
@@ -67,7 +67,7 @@ pub(in crate::partition) async fn create(
     let mut batch = WriteBatch::new();
     batch.put(row.clone(), record.encode());
     batch.put(rows::upload_by_age(record.begun_clock_ms, upload), row);
-    let key = Key { core, group, view: &lead.view, bucket, key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key };
     next_check::schedule(&mut batch, &key, &lead, &open.settings, Written::Upload).await?;
     core.propose(group, lead.term, batch).await?;
     Ok(())
@@ -100,7 +100,7 @@ pub(in crate::partition) async fn put_part(
     let _latch = latch(core, group, rows::upload(bucket, key.as_bytes(), upload)).await?;
     let _open = open_bucket(core, &lead, group, bucket).await?;
     upload_record(core, group, &lead.view, bucket, key, upload).await?;
-    add_part(core, &lead, group, (bucket, key, upload), record, Change::default()).await
+    add_part(core, &lead, group, (bucket, key, upload), record, Proposal::default()).await
 }
 
 /// Commits `change` with a part of an upload, whose latch the caller holds.
@@ -110,7 +110,7 @@ pub(super) async fn add_part(
     group: GroupId,
     (bucket, key, upload): (BucketId, &str, UploadId),
     record: &PartRecord,
-    mut change: Change,
+    mut proposal: Proposal,
 ) -> Result<(), Refusal> {
     let row = rows::part(bucket, upload, record.part.number());
     let replaced = read_record(core, &lead.view, group, &row, PartRecord::decode).await?;
@@ -119,17 +119,17 @@ pub(super) async fn add_part(
     }
     abandoned_parts::check_not_abandoned(core, group, lead, std::slice::from_ref(&record.part)).await?;
     moves::check_new_parts(core, lead, group, std::slice::from_ref(&record.part)).await?;
-    change.batch.put(row, record.encode());
-    change.usage(bucket).upload_bytes += record.part.body_len() as i64;
+    proposal.batch.put(row, record.encode());
+    proposal.usage(bucket).upload_bytes += record.part.body_len() as i64;
     if let Some(replaced) = replaced {
-        change.usage(bucket).upload_bytes -= replaced.part.body_len() as i64;
-        change.add_garbage(replaced.part.id(), std::slice::from_ref(&replaced.part));
+        proposal.usage(bucket).upload_bytes -= replaced.part.body_len() as i64;
+        proposal.add_garbage(replaced.part.id(), std::slice::from_ref(&replaced.part));
     }
     let version = ObjectId::of_upload(upload);
     let upload = Some((upload, record.part.number()));
     let owner = || ChunkOwner { bucket, key: key.to_owned(), version, upload };
-    change.add_parts(std::slice::from_ref(&record.part), owner);
-    change.commit(core, group, lead.term).await?;
+    proposal.add_parts(std::slice::from_ref(&record.part), owner);
+    proposal.commit(core, group, lead.term).await?;
     Ok(())
 }
 
@@ -156,7 +156,7 @@ pub(in crate::partition) async fn complete(
     let lead = core.lead(group)?;
     let upload_row = rows::upload(bucket, key.as_bytes(), upload);
     let _upload_latch = latch(core, group, upload_row.clone()).await?;
-    let versions = Key { core, group, view: &lead.view, bucket, key: &key };
+    let versions = KeyTransaction { core, group, view: &lead.view, bucket, key: &key };
     let record = match upload_record(core, group, &lead.view, bucket, &key, upload).await {
         Err(Refusal::Object(ObjectError::NoSuchUpload)) => {
             return completed_before(&versions, &lead, upload, &parts).await;
@@ -203,32 +203,32 @@ pub(in crate::partition) async fn complete(
     let current = versions.current().await?;
     check_condition(&condition, current.as_ref())?;
     versions.check_newest(&condition, current.as_ref()).await?;
-    let mut change = Change::requested_by(requester);
-    lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
+    let mut proposal = Proposal::requested_by(requester);
+    lock_new(core, &lead, group, &open.settings, &mut manifest, &mut proposal).await?;
     let owner = || ChunkOwner::of_version(bucket, &key, object);
     if manifest.own_parts().any(|part| core.map.is_too_narrow(part)) {
-        change.batch.put(rows::to_join(object), owner().encode());
+        proposal.batch.put(rows::to_join(object), owner().encode());
     }
     let mut outcome = PutOutcome::of(&manifest);
     let mut answered = answered(&manifest);
     let new = NewVersion { manifest, inline: None };
     let transition = versions.write(&open, current, new, Cause::Write(EventKind::Complete)).await?;
-    let written = versions.apply(&mut change, &lead, &open, transition).await?;
+    let written = versions.apply(&mut proposal, &lead, &open, transition).await?;
     outcome.version = written.and_then(|written| written.shown_version(open.settings.versioning));
     if let Some(VersionId::Id { order, .. }) = outcome.version {
         (answered.order, answered.is_null) = (order, false);
     }
-    change.batch.put(rows::completed(upload, bucket, key.as_bytes()), answered.encode());
-    change.batch.delete(upload_row);
-    change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
+    proposal.batch.put(rows::completed(upload, bucket, key.as_bytes()), answered.encode());
+    proposal.batch.delete(upload_row);
+    proposal.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
     for part in &stored {
-        change.batch.delete(rows::part(bucket, upload, part.part.number()));
-        change.usage(bucket).upload_bytes -= part.part.body_len() as i64;
+        proposal.batch.delete(rows::part(bucket, upload, part.part.number()));
+        proposal.usage(bucket).upload_bytes -= part.part.body_len() as i64;
         if chosen.binary_search_by_key(&part.part.number(), |chosen| chosen.part.number()).is_err() {
-            change.add_garbage(part.part.id(), std::slice::from_ref(&part.part));
+            proposal.add_garbage(part.part.id(), std::slice::from_ref(&part.part));
         }
     }
-    change.commit(core, group, lead.term).await?;
+    proposal.commit(core, group, lead.term).await?;
     Ok(Box::new(outcome))
 }
 
@@ -258,12 +258,12 @@ fn keep_part_etags(core: &Core, manifest: &mut Manifest, chosen: &[PartRecord]) 
 /// Answers the repeated completion of an upload that is already completed: its client may not have received the first
 /// reply. It succeeds whatever the condition was, and whatever happened to the object since.
 async fn completed_before(
-    key: &Key<'_>,
+    key: &KeyTransaction<'_>,
     lead: &Lead,
     upload: UploadId,
     parts: &[CompletePart],
 ) -> Result<Box<PutOutcome>, Refusal> {
-    let Key { core, group, view, bucket, key } = *key;
+    let KeyTransaction { core, group, view, bucket, key } = *key;
     let row = rows::completed(upload, bucket, key.as_bytes());
     let record = read_row(core, view, group, &row).await?;
     let settings = state_of(core, view, group, bucket).await?.settings;
@@ -365,15 +365,15 @@ pub(in crate::partition) async fn remove(
         false => upload_record(core, group, &lead.view, bucket, key, upload).await?,
     };
     let stored = stored_parts(core, group, &lead.view, bucket, upload).await?;
-    let mut change = Change::default();
-    change.batch.delete(upload_row);
-    change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
+    let mut proposal = Proposal::default();
+    proposal.batch.delete(upload_row);
+    proposal.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
     for part in &stored {
-        change.batch.delete(rows::part(bucket, upload, part.part.number()));
-        change.usage(bucket).upload_bytes -= part.part.body_len() as i64;
-        change.add_garbage(part.part.id(), std::slice::from_ref(&part.part));
+        proposal.batch.delete(rows::part(bucket, upload, part.part.number()));
+        proposal.usage(bucket).upload_bytes -= part.part.body_len() as i64;
+        proposal.add_garbage(part.part.id(), std::slice::from_ref(&part.part));
     }
-    change.commit(core, group, lead.term).await?;
+    proposal.commit(core, group, lead.term).await?;
     Ok(())
 }
 

@@ -5,9 +5,9 @@ use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::net::message::results::Committed;
 use crate::partition::bucket::{check_encrypted, open_bucket};
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Cause, NewVersion};
-use crate::partition::version::{Key, check_condition};
+use crate::partition::version::{KeyTransaction, check_condition};
 use crate::partition::{abandoned_parts, latch, lock, moves};
 use crate::records::manifest::ChunkOwner;
 use crate::records::rows;
@@ -23,13 +23,13 @@ pub(in crate::partition) async fn put(
     NewVersion { mut manifest, inline }: NewVersion,
     event: EventKind,
     condition: &WriteCondition,
-    mut change: Change,
+    mut proposal: Proposal,
 ) -> Result<Committed, Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
     let versioning = open.settings.versioning;
-    let versions = Key { core, group, view: &lead.view, bucket, key };
+    let versions = KeyTransaction { core, group, view: &lead.view, bucket, key };
     let current = versions.current().await?;
     if let Some(current) = &current
         && current.object == manifest.object
@@ -56,13 +56,13 @@ pub(in crate::partition) async fn put(
         _ => check_condition(condition, current.as_ref())?,
     }
     versions.check_newest(condition, current.as_ref()).await?;
-    lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut change).await?;
-    change.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
+    lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut proposal).await?;
+    proposal.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
     let said_unix_ms = manifest.modified_unix_ms;
     let transition =
         versions.write(&open, current, NewVersion { manifest, inline }, Cause::Write(event)).await?;
-    let stored = versions.apply(&mut change, &lead, &open, transition).await?;
-    change.commit(core, group, lead.term).await?;
+    let stored = versions.apply(&mut proposal, &lead, &open, transition).await?;
+    proposal.commit(core, group, lead.term).await?;
     let version = stored.as_ref().and_then(|stored| stored.shown_version(versioning));
     // Clients are told the time of a copy.
     if event == EventKind::Copy

@@ -22,11 +22,11 @@ use crate::core::{Core, View};
 use crate::net::message::results::RenameOutcome;
 use crate::net::message::{ReadFrom, Refusal, partition_op};
 use crate::partition::bucket::open_bucket;
-use crate::partition::change::Change;
 use crate::partition::lock_clock::are_ages_known;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{is_damage, next_row, read_record, read_rows};
 use crate::partition::transition::{Cause, NewVersion, Transition};
-use crate::partition::version::{FoundVersion, Key, check_condition, check_not_being_renamed};
+use crate::partition::version::{FoundVersion, KeyTransaction, check_condition, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves, references};
 use crate::records::manifest::{Body, ChunkOwner, Lending, Manifest, RenameRecord};
 use crate::records::rows::{self, RowKind};
@@ -59,7 +59,7 @@ pub(in crate::partition) async fn begin(
     let _latch = latch(core, group, rows::object(bucket, from)).await?;
     let open = open_bucket(core, &lead, group, bucket).await?;
     check_not_versioned(&open.settings)?;
-    let key = Key { core, group, view: &lead.view, bucket, key: &rename.from };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key: &rename.from };
     let manifest = key.current().await?.ok_or(ObjectError::NoSuchKey)?;
     check_not_being_renamed(&manifest)?;
     key.check_nothing_kept(manifest.object).await?;
@@ -70,12 +70,12 @@ pub(in crate::partition) async fn begin(
         return Err(ObjectError::SlowDown.into());
     }
     let locked = FoundVersion { manifest: Manifest { is_being_renamed: true, ..manifest }, is_current: true };
-    let mut change = Change::default();
-    key.rewrite(&mut change, &locked);
+    let mut proposal = Proposal::default();
+    key.rewrite(&mut proposal, &locked);
     let row = rows::being_renamed(bucket, from);
-    change.batch.put(row.clone(), rename.encode());
+    proposal.batch.put(row.clone(), rename.encode());
     // If the outcome is unknown, the next leader looks for the row.
-    change.commit(core, group, lead.term).await?;
+    proposal.commit(core, group, lead.term).await?;
     core.partitions.begun_renames.borrow_mut().insert((group, row), core.env.now());
     Ok(Arc::new(locked.manifest))
 }
@@ -108,27 +108,27 @@ pub(in crate::partition) async fn put(
         let why = "a snapshot of the bucket was taken in the meantime; retry the rename";
         return Err(ObjectError::Unavailable(why.into()).into());
     }
-    let key = Key { core, group, view: &lead.view, bucket, key: &rename.to };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key: &rename.to };
     let current = key.current().await?;
     if current.as_ref().is_some_and(|current| current.is_being_renamed) {
         // Not waited for: that one may wait for this one.
         return Err(ObjectError::SlowDown.into());
     }
     check_condition(condition, current.as_ref())?;
-    let mut change = Change::requested_by(rename.requester.clone());
+    let mut proposal = Proposal::requested_by(rename.requester.clone());
     let owner = || ChunkOwner { bucket, key: rename.to.clone(), version: rename.object, upload: None };
-    change.add_parts(new.manifest.parts(), owner);
+    proposal.add_parts(new.manifest.parts(), owner);
     // Unless the key gets a later second, caches would keep the former content, and rules would remove it early. So this counts as a write.
     let own_unix_s = new.manifest.modified_unix_ms / 1000;
     if current.as_ref().is_some_and(|current| current.modified_unix_ms / 1000 >= own_unix_s) {
         new.manifest.modified_unix_ms = core.wall_unix_ms().max(open.least_unix_ms);
     }
     let transition = key.write(&open, current, new, Cause::RenameTo).await?;
-    key.apply(&mut change, &lead, &open, transition).await?;
+    key.apply(&mut proposal, &lead, &open, transition).await?;
     let row = rows::renamed(rename.id, bucket, rename.to.as_bytes());
-    change.batch.put(rows::renamed_at(core.wall_unix_ms(), &row), Bytes::new());
-    change.batch.put(row, RenameRecord { requester: None, ..rename.clone() }.encode());
-    change.commit(core, group, lead.term).await?;
+    proposal.batch.put(rows::renamed_at(core.wall_unix_ms(), &row), Bytes::new());
+    proposal.batch.put(row, RenameRecord { requester: None, ..rename.clone() }.encode());
+    proposal.commit(core, group, lead.term).await?;
     Ok(())
 }
 
@@ -167,7 +167,7 @@ pub(in crate::partition) async fn end(
         core.confirm_leader(group, lead.term).await?;
         return Ok(outcome);
     };
-    let key = Key { core, group, view: &lead.view, bucket, key: &rename.from };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket, key: &rename.from };
     let Some(locked) = key.current().await?.filter(|current| current.is_being_renamed) else {
         // Its record was damaged, and has been deleted. The key may have another object by now, and the bucket may be gone.
         let mut batch = WriteBatch::new();
@@ -176,19 +176,19 @@ pub(in crate::partition) async fn end(
         return Ok(outcome);
     };
     let open = open_bucket(core, &lead, group, bucket).await?;
-    let mut change = Change::requested_by(begun.requester);
-    change.adds_all_events = true;
+    let mut proposal = Proposal::requested_by(begun.requester);
+    proposal.adds_all_events = true;
     match &done {
         Some(done) => {
-            key.apply(&mut change, &lead, &open, Transition::rename_from(locked, done.is_copied)).await?;
+            key.apply(&mut proposal, &lead, &open, Transition::rename_from(locked, done.is_copied)).await?;
         }
         None => {
-            change.batch.delete(row.clone());
+            proposal.batch.delete(row.clone());
             let manifest = Manifest { is_being_renamed: false, ..locked };
-            key.rewrite(&mut change, &FoundVersion { manifest, is_current: true });
+            key.rewrite(&mut proposal, &FoundVersion { manifest, is_current: true });
         }
     }
-    change.commit(core, group, lead.term).await?;
+    proposal.commit(core, group, lead.term).await?;
     core.partitions.begun_renames.borrow_mut().remove(&(group, row));
     Ok(outcome)
 }
@@ -224,7 +224,8 @@ pub(in crate::partition) async fn decide(
     let done = match find_done(core, &lead.view, group, bucket, rename).await {
         // The new version tells, as long as it is there.
         Err(refusal) if is_damage(&refusal) => {
-            let current = Key { core, group, view: &lead.view, bucket, key: &rename.to }.current().await?;
+            let current =
+                KeyTransaction { core, group, view: &lead.view, bucket, key: &rename.to }.current().await?;
             let new = current.filter(|current| current.object == rename.object).ok_or(refusal)?;
             Some(RenameRecord { is_copied: !matches!(new.body, Body::Renamed(_)), ..rename.clone() })
         }
@@ -281,20 +282,20 @@ pub(in crate::partition) async fn release_kept(
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latches = references::lock(core, group, owner).await;
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-    let mut change = Change::default();
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let mut proposal = Proposal::default();
     match key.kept(owner.version).await {
         // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
-        Err(refusal) if is_damage(&refusal) => change.removes_damage = true,
+        Err(refusal) if is_damage(&refusal) => proposal.removes_damage = true,
         Err(refusal) => return Err(refusal),
         Ok(Some(kept)) if kept.sharing.lending != Lending::None => {
             match kept.sharing.lending {
-                Lending::Lent => key.keep_for_loans(&mut change, &kept, false).await?,
+                Lending::Lent => key.keep_for_loans(&mut proposal, &kept, false).await?,
                 _ => return core.confirm_leader(group, lead.term).await,
             }
-            return change.commit(core, group, lead.term).await;
+            return proposal.commit(core, group, lead.term).await;
         }
-        Ok(Some(kept)) => change.add_garbage(kept.object, kept.parts()),
+        Ok(Some(kept)) => proposal.add_garbage(kept.object, kept.parts()),
         Ok(None) => {
             if key.version_of_write(owner.version).await?.is_some() {
                 // The rename has not ended here yet.
@@ -304,8 +305,8 @@ pub(in crate::partition) async fn release_kept(
             return Ok(());
         }
     }
-    change.batch.delete(rows::kept(owner.bucket, owner.key.as_bytes(), owner.version));
-    change.commit(core, group, lead.term).await?;
+    proposal.batch.delete(rows::kept(owner.bucket, owner.key.as_bytes(), owner.version));
+    proposal.commit(core, group, lead.term).await?;
     Ok(())
 }
 

@@ -7,9 +7,9 @@ mod read;
 use crate::api::Requester;
 use crate::core::Core;
 use crate::net::message::{Answer, ReadFrom, SiteOp, answer, site_op};
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::transition::NewVersion;
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use buckets_ring::id::{BucketId, GroupId};
 use std::rc::Rc;
 
@@ -24,20 +24,20 @@ pub(in crate::partition) async fn serve(
     let of_site = || {
         let requester =
             Requester { principal: "site".to_owned(), is_replication: true, ..Requester::default() };
-        Change::requested_by(Some(Box::new(requester)))
+        Proposal::requested_by(Some(Box::new(requester)))
     };
     answer! { match op: SiteOp in site_op {
         ListEntries { key, of_removals, from: first } => {
             let view = core.read_view(group, from).await?;
-            read::list_entries(Key { core, group, view: &view, bucket, key: &key }, of_removals, first.into()).await
+            read::list_entries(KeyTransaction { core, group, view: &view, bucket, key: &key }, of_removals, first.into()).await
         },
         GetEntry { key, place } => {
             let view = core.read_view(group, from).await?;
-            read::entry(Key { core, group, view: &view, bucket, key: &key }, place.into()).await
+            read::entry(KeyTransaction { core, group, view: &view, bucket, key: &key }, place.into()).await
         },
         DigestKeys { after, until, max } => {
             let view = core.read_view(group, from).await?;
-            read::digest_keys(Key { core, group, view: &view, bucket, key: &after }, until.as_deref(), max)
+            read::digest_keys(KeyTransaction { core, group, view: &view, bucket, key: &after }, until.as_deref(), max)
                 .await
         },
         GetBacklog { site, is_of_all } => {
@@ -45,13 +45,13 @@ pub(in crate::partition) async fn serve(
         },
         GetGathering { key, upload } => {
             let view = core.read_view(group, from).await?;
-            gather::get(Key { core, group, view: &view, bucket, key: &key }, upload).await
+            gather::get(KeyTransaction { core, group, view: &view, bucket, key: &key }, upload).await
         },
         GatherPart { key, upload, record, part } => {
             core.check_space(group)?;
             let lead = core.lead(group)?;
             gather::add(
-                Key { core, group, view: &lead.view, bucket, key: &key },
+                KeyTransaction { core, group, view: &lead.view, bucket, key: &key },
                 &lead,
                 upload,
                 *record,
@@ -62,14 +62,14 @@ pub(in crate::partition) async fn serve(
         Merge { key, from, manifest, inline, parts } => {
             core.check_space(group)?;
             let lead = core.lead(group)?;
-            let key = Key { core, group, view: &lead.view, bucket, key: &key };
+            let key = KeyTransaction { core, group, view: &lead.view, bucket, key: &key };
             let new = NewVersion { manifest: *manifest, inline };
             merge::version(key, &lead, from, new, parts.as_deref(), of_site()).await
         },
         MergeRemoval { key, from, removed } => {
             let lead = core.lead(group)?;
             merge::removal(
-                Key { core, group, view: &lead.view, bucket, key: &key },
+                KeyTransaction { core, group, view: &lead.view, bucket, key: &key },
                 &lead,
                 from,
                 removed,

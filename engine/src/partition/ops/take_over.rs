@@ -19,10 +19,10 @@ use crate::net::message::Refusal;
 use crate::net::message::results::KeyVersions;
 use crate::partition::borrowing::new_loan;
 use crate::partition::bucket::{open_bucket, state_of};
-use crate::partition::change::Change;
-use crate::partition::classes::{Place, lender_beside};
+use crate::partition::classes::{Location, lender_beside};
+use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Cause, NewVersion, Transition};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::partition::{latch, lock_clock};
 use crate::records::manifest::{Body, ChunkOwner, Extent, Manifest, RemoteForm, encode_number};
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
@@ -58,7 +58,7 @@ pub(in crate::partition) async fn take_over(
     is_written: bool,
 ) -> Result<KeyVersions, Refusal> {
     let lead = core.lead(group)?;
-    let own = Key { core, group, view: &lead.view, bucket, key };
+    let own = KeyTransaction { core, group, view: &lead.view, bucket, key };
     let settings = state_of(core, &lead.view, group, bucket).await?.settings;
     let Some(origin) = settings.migration_source_with_keys() else { return Ok(KeyVersions::MayExist) };
     let _one_at_a_time = latch(core, group, rows::whiteout(bucket, key.as_bytes())).await?;
@@ -130,7 +130,11 @@ async fn versions_there(
 }
 
 /// The usual id of a version of the former server, and an id that no other migration gives it.
-fn ids_for(Key { bucket, key, .. }: Key<'_>, remote: &Remote, id: &str) -> [ObjectId; 2] {
+fn ids_for(
+    KeyTransaction { bucket, key, .. }: KeyTransaction<'_>,
+    remote: &Remote,
+    id: &str,
+) -> [ObjectId; 2] {
     let derived = || uuid::Uuid::new_v5(&bucket.0, format!("{id}\0{key}").as_bytes());
     let usual = uuid::Uuid::try_parse(id).ok().filter(|uuid| uuid.to_string() == id).unwrap_or_else(derived);
     [usual, uuid::Uuid::new_v5(&usual, &remote.id().0.to_le_bytes())].map(ObjectId)
@@ -138,13 +142,13 @@ fn ids_for(Key { bucket, key, .. }: Key<'_>, remote: &Remote, id: &str) -> [Obje
 
 /// `None` if the former server does not have it.
 async fn describe(
-    own: Key<'_>,
+    own: KeyTransaction<'_>,
     remote: &Remote,
     settings: &BucketSettings,
     listed: &RemoteVersion,
     is_one_batch: bool,
 ) -> Result<Option<Migrated>, Refusal> {
-    let Key { core, bucket, key, .. } = own;
+    let KeyTransaction { core, bucket, key, .. } = own;
     let id = listed.id.as_deref().unwrap_or("null");
     let ids @ [usual, of_migration] = ids_for(own, remote, id);
     // The version `null` may have other bytes in each migration. But an older release that continues after a batch knows only the usual id.
@@ -175,7 +179,8 @@ async fn describe(
         }
         described => described?,
     };
-    let is_known = |class: &str| LABELLED_CLASSES.contains(&class) || Place::of_class(core, class).is_some();
+    let is_known =
+        |class: &str| LABELLED_CLASSES.contains(&class) || Location::of_class(core, class).is_some();
     there.headers.retain(|(name, value)| name != STORAGE_CLASS || is_known(value));
     let is_encrypted =
         there.is_encrypted || core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD);
@@ -237,19 +242,19 @@ fn extents_of(there: &RemoteObject, etag: ETag) -> Vec<Extent> {
 
 /// Adds versions, the oldest first. Returns false if the key is covered already.
 async fn add(
-    own: Key<'_>,
+    own: KeyTransaction<'_>,
     lead: &Lead,
     remote: &Remote,
     versions: Vec<Migrated>,
     is_last: bool,
 ) -> Result<bool, Refusal> {
-    let Key { core, group, bucket, key, .. } = own;
+    let KeyTransaction { core, group, bucket, key, .. } = own;
     let _latch = latch(core, group, rows::object(bucket, key.as_bytes())).await?;
     let open = open_bucket(core, lead, group, bucket).await?;
     if open.settings.migration_source_with_keys().is_none() || own.is_covered(Epoch::PRESENT).await? {
         return Ok(false);
     }
-    let (mut change, newest) = (Change::default(), own.newest_noncurrent(&BTreeSet::new()).await?);
+    let (mut proposal, newest) = (Proposal::default(), own.newest_noncurrent(&BTreeSet::new()).await?);
     // A client may have written it just before the migration began.
     let has_own =
         own.current().await?.is_some() || newest.as_ref().is_some_and(|newest| !newest.order().is_migrated());
@@ -277,28 +282,28 @@ async fn add(
                 part.shown_sizes = sizes;
             }
             record.object = lender.version;
-            Key { bucket: lender.bucket, key: &lender.key, ..own }.lend_new(
-                &mut change,
+            KeyTransaction { bucket: lender.bucket, key: &lender.key, ..own }.lend_new(
+                &mut proposal,
                 &record,
                 &[(id, loan)],
             );
             manifest.body = Body::of_part(part);
-            change.add_parts(manifest.parts(), || owner.clone());
+            proposal.add_parts(manifest.parts(), || owner.clone());
         }
         if manifest.lock.retention.is_some() {
-            lock_clock::put_clock(&mut change.batch, core, lead, group).await?;
+            lock_clock::put_clock(&mut proposal.batch, core, lead, group).await?;
         }
         manifest.set_order(order);
         order = order.next();
         added.push(NewVersion { manifest, inline });
         has_newest = is_last;
     }
-    own.apply(&mut change, lead, &open, Transition::add(added, has_newest, Cause::Migration)).await?;
+    own.apply(&mut proposal, lead, &open, Transition::add(added, has_newest, Cause::Migration)).await?;
     if is_last {
-        change.batch.put(rows::whiteout(bucket, key.as_bytes()), encode_number(0));
+        proposal.batch.put(rows::whiteout(bucket, key.as_bytes()), encode_number(0));
     }
-    if !change.batch.is_empty() {
-        change.commit(core, group, lead.term).await?;
+    if !proposal.batch.is_empty() {
+        proposal.commit(core, group, lead.term).await?;
     }
     Ok(true)
 }

@@ -3,8 +3,8 @@
 use crate::api::{ObjectError, RemoteId};
 use crate::core::Core;
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
-use crate::partition::version::Key;
+use crate::partition::proposal::Proposal;
+use crate::partition::version::KeyTransaction;
 use crate::partition::{classes, latch};
 use crate::records::manifest::{BodyPart, ChunkOwner};
 use crate::records::rows;
@@ -19,9 +19,9 @@ pub(in crate::partition) async fn relocate(
     queue: Option<RemoteId>,
     due_unix_ms: u64,
 ) -> Result<(), Refusal> {
-    let mut change = Change::default();
-    classes::enqueue(&mut change, owner, queue, due_unix_ms);
-    change.commit(core, group, core.lead(group)?.term).await
+    let mut proposal = Proposal::default();
+    classes::enqueue(&mut proposal, owner, queue, due_unix_ms);
+    proposal.commit(core, group, core.lead(group)?.term).await
 }
 
 /// Serves [`crate::net::message::PartitionOp::KeepWarm`].
@@ -33,15 +33,15 @@ pub(in crate::partition) async fn keep_warm(
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let _latch = latch(core, group, rows::object(owner.bucket, owner.key.as_bytes())).await?;
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
     let mut version = key.version_of_write(owner.version).await?.ok_or(ObjectError::NoSuchVersion)?;
     version.manifest.sharing.warm_until_unix_ms = until_unix_ms;
-    let mut change = Change::default();
-    key.rewrite(&mut change, &version);
+    let mut proposal = Proposal::default();
+    key.rewrite(&mut proposal, &version);
     match version.manifest.parts().iter().find_map(BodyPart::remote) {
         // Before all transitions.
-        Some(remote) => classes::enqueue(&mut change, owner, Some(remote), 0),
-        None => key.schedule_move(&mut change, &version.manifest),
+        Some(remote) => classes::enqueue(&mut proposal, owner, Some(remote), 0),
+        None => key.schedule_move(&mut proposal, &version.manifest),
     }
-    change.commit(core, group, lead.term).await
+    proposal.commit(core, group, lead.term).await
 }

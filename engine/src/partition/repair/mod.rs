@@ -22,12 +22,12 @@ pub(super) mod rebuild;
 pub(super) mod replicas;
 pub(super) mod verify;
 
-use super::change::{Change, bytes_of, repair_work};
 use super::holders::{are_all_holders, are_holders_there};
 use super::moves::check_generation;
+use super::proposal::{Proposal, bytes_of, repair_work};
 use super::references::{self, Found, find, find_with_chunks};
 use super::scan::{read_page, read_repair};
-use super::version::Key;
+use super::version::KeyTransaction;
 use crate::api::ObjectError;
 use crate::chunk::{chunk_sizes, copy_chunk, find_unrepairable, is_intact, reconstruct};
 use crate::core::Core;
@@ -494,7 +494,7 @@ async fn record_written(
     // With an older topology, a former disk would count as the present one.
     check_generation(core, &lead, group).await?;
     let before = read_repair(core, &lead, group, object).await?;
-    let mut change = Change::default();
+    let mut proposal = Proposal::default();
     let (mut left, mut work) = (None, None);
     if let Some((mut found, mut part)) = find_with_chunks(core, &lead.view, group, owner, object).await? {
         let placement = &part.placement;
@@ -514,19 +514,19 @@ async fn record_written(
             let unrepairable = 0;
             let record =
                 RepairRecord { owner: owner.clone(), bad_chunks, is_damaged, unrepairable, work: left_to_do };
-            change.batch.put(rows::repair(object), record.encode());
+            proposal.batch.put(rows::repair(object), record.encode());
             work = Some(left_to_do);
         }
         if was_missing {
             *found.part_mut() = part.into();
-            let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-            found.rewrite(&mut change, &key, owner);
+            let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+            found.rewrite(&mut proposal, &key, owner);
         }
     }
     if left.is_none_or(|left| left == 0) {
-        change.batch.delete(rows::repair(object));
+        proposal.batch.delete(rows::repair(object));
     }
-    change.commit(core, group, lead.term).await?;
+    proposal.commit(core, group, lead.term).await?;
     core.partitions.repairs.count_rows(group, added_bytes(before.as_ref(), work));
     Ok(left)
 }

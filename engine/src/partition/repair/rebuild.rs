@@ -12,7 +12,7 @@ use crate::core::groups::{Lead, advance_members};
 use crate::map::DiskIndex;
 use crate::net::message::results::{NextPage, PendingRepairs};
 use crate::net::message::{ChunkId, Refusal};
-use crate::partition::change::repair_work;
+use crate::partition::proposal::repair_work;
 use crate::partition::scan::{is_damage, read_page, read_repair};
 use crate::partition::{moves, references};
 use crate::records::manifest::{ChunkOwner, Part, RepairRecord};

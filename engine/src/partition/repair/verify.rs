@@ -30,7 +30,7 @@ use crate::partition::cleanup::garbage;
 use crate::partition::references::{self, Found, OnDamage, Page, Versions, Walked, position};
 use crate::partition::scan::{is_damage, next_row, read_repair};
 use crate::partition::usage::{compare_with_count, stored_usage, usage_of, usage_of_versions};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PackedAt, Part, PartRecord, Placement};
 use crate::records::rows::{self, RowKind};
@@ -243,7 +243,8 @@ impl Verify<'_> {
     async fn bodies_of(&mut self, inline: Vec<(Order, ChunkOwner)>) -> Result<(), Refusal> {
         let (core, group) = (self.core, self.group);
         for (order, owner) in inline {
-            let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+            let key =
+                KeyTransaction { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
             if key.has_body(owner.version, order).await? {
                 continue;
             }
@@ -277,7 +278,8 @@ impl Verify<'_> {
         let mut left = Vec::new();
         for (_, owner) in packed.into_iter().filter(|(pack, _)| unreadable.contains_key(pack)) {
             let _latches = references::lock(core, group, &owner).await;
-            let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+            let key =
+                KeyTransaction { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
             // Its body may have moved to another pack.
             if let Some(version) = key.version_of_write(owner.version).await?
                 && let Body::Packed(PackedAt { pack, .. }) = version.manifest.body
@@ -304,7 +306,8 @@ impl Verify<'_> {
         let (mut parts, mut unreadable) = (Vec::new(), BTreeMap::new());
         for pack in packs {
             let name = pack.to_string();
-            let key = Key { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
+            let key =
+                KeyTransaction { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
             let is_own = core.map.group_for(key.bucket, &name) == group;
             let found = match is_own {
                 true => key.current().await,

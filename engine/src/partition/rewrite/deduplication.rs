@@ -16,9 +16,9 @@ use crate::core::pace::{Class, Pace, Pacer};
 use crate::marks::{self, Mark};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::bucket::state_of;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{decoded, read_page};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::partition::{borrowing, retain_reads};
 use crate::records::manifest::{BodyPart, Borrowed, ChunkOwner, Manifest, Part, SHARED_PARTS};
 use crate::records::rows::{self, RowKind};
@@ -47,13 +47,13 @@ pub(crate) fn deduplicate(core: &Rc<Core>, interval: Duration) {
 /// Adds the row by which a version is found, if it may have parts to deduplicate.
 pub(in crate::partition) fn schedule(
     core: &Core,
-    change: &mut Change,
+    proposal: &mut Proposal,
     settings: &BucketSettings,
     version: &Manifest,
     owner: impl FnOnce() -> ChunkOwner,
 ) {
     if settings.deduplication().is_some() && candidates(core, version).next().is_some() {
-        change.batch.put(rows::to_deduplicate(version.object), owner().encode());
+        proposal.batch.put(rows::to_deduplicate(version.object), owner().encode());
     }
 }
 
@@ -87,10 +87,13 @@ async fn deduplicate_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> 
 
 async fn deduplicate_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<(), Refusal> {
     let (owner, lead) = (decoded(ChunkOwner::decode(record))?, core.lead(group)?);
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-    let home = key.home(owner.version).await?;
-    let mut left: Vec<BodyPart> =
-        home.iter().flat_map(|home| candidates(core, home.manifest())).cloned().collect();
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let owner_record = key.owner_record(owner.version).await?;
+    let mut left: Vec<BodyPart> = owner_record
+        .iter()
+        .flat_map(|owner_record| candidates(core, owner_record.manifest()))
+        .cloned()
+        .collect();
     let mut is_done = true;
     while !left.is_empty()
         && let Some(account) = state_of(core, &lead.view, group, owner.bucket).await?.settings.deduplication()
@@ -121,9 +124,9 @@ async fn deduplicate_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> 
         is_done &= used?.len() == batch.len();
     }
     if is_done {
-        let mut change = Change::default();
-        change.batch.delete(rows::to_deduplicate(owner.version));
-        change.commit(core, group, lead.term).await?;
+        let mut proposal = Proposal::default();
+        proposal.batch.delete(rows::to_deduplicate(owner.version));
+        proposal.commit(core, group, lead.term).await?;
     }
     Ok(())
 }

@@ -18,9 +18,9 @@ use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::digest::BodyDigest;
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{decoded, read_rows};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::partition::{references, retain_reads};
 use crate::records::manifest::{BodyPart, ChunkOwner, Extent, Part};
 use crate::records::rows;
@@ -56,12 +56,12 @@ pub(crate) fn join_parts(core: &Rc<Core>, interval: Duration) {
 /// Adds the row by which a version is found, if some of its parts are to be joined.
 pub(in crate::partition) fn schedule(
     core: &Core,
-    change: &mut Change,
+    proposal: &mut Proposal,
     owner: &ChunkOwner,
     parts: &[BodyPart],
 ) {
     if core.options.joins_parts && !runs(parts).is_empty() {
-        change.batch.put(rows::to_join(owner.version), owner.encode());
+        proposal.batch.put(rows::to_join(owner.version), owner.encode());
     }
 }
 
@@ -134,9 +134,9 @@ async fn join_version(core: &Rc<Core>, group: GroupId, record: &[u8]) -> Result<
     let parts = parts_of(core, &lead, group, &owner).await?;
     let is_joined = !core.options.joins_parts || runs(&parts).is_empty();
     if is_joined && !parts.iter().filter_map(BodyPart::own).any(|part| core.map.is_too_narrow(part)) {
-        let mut change = Change::default();
-        change.batch.delete(rows::to_join(owner.version));
-        change.commit(core, group, lead.term).await?;
+        let mut proposal = Proposal::default();
+        proposal.batch.delete(rows::to_join(owner.version));
+        proposal.commit(core, group, lead.term).await?;
     }
     Ok(())
 }
@@ -177,7 +177,7 @@ async fn parts_of(
     group: GroupId,
     owner: &ChunkOwner,
 ) -> Result<Vec<BodyPart>, Refusal> {
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
     let manifest = match key.version_of_write(owner.version).await? {
         Some(version) => Some(version.manifest),
         None => key.kept(owner.version).await?,

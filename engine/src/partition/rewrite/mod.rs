@@ -13,9 +13,9 @@ pub(super) mod packing;
 pub(super) mod recode;
 pub(super) mod relocation;
 
-use super::change::Change;
+use super::proposal::Proposal;
 use super::references::{self, Found};
-use super::version::Key;
+use super::version::KeyTransaction;
 use super::{abandoned_parts, borrowing, moves};
 use crate::api::ObjectError;
 use crate::body::block_reader::BlockReader;
@@ -85,7 +85,7 @@ pub(super) async fn rewrite_parts<'a, P: Clone + Into<BodyPart> + 'a>(
         return Err(refusal);
     }
     let Some(first) = copied.first().map(|run| run[0].id()) else { return Ok(Vec::new()) };
-    let refer = async |lead: &Lead, change: &mut Change| {
+    let refer = async |lead: &Lead, proposal: &mut Proposal| {
         let found = references::find(core, &lead.view, group, owner, first).await?;
         let Some(mut found) = found else { return Ok(Vec::new()) };
         let was_to_be_packed =
@@ -102,14 +102,14 @@ pub(super) async fn rewrite_parts<'a, P: Clone + Into<BodyPart> + 'a>(
                 used.push(copy.clone());
             }
         }
-        let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-        found.rewrite(change, &key, owner);
+        let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+        found.rewrite(proposal, &key, owner);
         if let Found::OfVersion(version, _) = &found
             && owner.bucket != BucketId::PACKS
         {
-            key.update_small_body(change, was_to_be_packed, &version.manifest);
+            key.update_small_body(proposal, was_to_be_packed, &version.manifest);
         }
-        change.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
+        proposal.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
         Ok(used)
     };
     commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await
@@ -147,7 +147,7 @@ pub(super) async fn commit_copies(
     owner: &ChunkOwner,
     copies: &[BodyPart],
     lock: impl Future,
-    refer: impl AsyncFnOnce(&Lead, &mut Change) -> Result<Vec<BodyPart>, Refusal>,
+    refer: impl AsyncFnOnce(&Lead, &mut Proposal) -> Result<Vec<BodyPart>, Refusal>,
 ) -> Result<Vec<BodyPart>, Refusal> {
     let commit = async {
         // The code may have changed since the write began.
@@ -157,13 +157,13 @@ pub(super) async fn commit_copies(
             return Err(ObjectError::Unavailable("a disk of the partition is not available".into()).into());
         }
         let _latches = lock.await;
-        let (lead, mut change) = (core.lead(group)?, Change::default());
-        let used = refer(&lead, &mut change).await?;
+        let (lead, mut proposal) = (core.lead(group)?, Proposal::default());
+        let used = refer(&lead, &mut proposal).await?;
         if !used.is_empty() {
             abandoned_parts::check_not_abandoned(core, group, &lead, &used).await?;
             moves::check_new_parts(core, &lead, group, &used).await?;
-            change.add_parts(&used, || owner.clone());
-            change.commit(core, group, lead.term).await?;
+            proposal.add_parts(&used, || owner.clone());
+            proposal.commit(core, group, lead.term).await?;
         }
         Ok::<_, Refusal>(used)
     };

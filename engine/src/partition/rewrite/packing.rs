@@ -31,9 +31,9 @@ use crate::core::pace::{Class, Pace, Pacer};
 use crate::core::workers::Next;
 use crate::digest::BodyDigest;
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{is_damage, next_row, read_rows};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::{Body, ChunkOwner, Lending, Manifest, PackEntry, PackedAt};
 use crate::records::rows;
 use crate::stats::counters::count;
@@ -242,7 +242,7 @@ impl<'a> Packer<'a> {
                     continue;
                 };
                 let PackEntry { bucket, ref key, version, .. } = entry;
-                let versions = Key { core, group, view: &view, bucket, key };
+                let versions = KeyTransaction { core, group, view: &view, bucket, key };
                 let has_row =
                     |found: &Manifest| rows::inline_body(bucket, key.as_bytes(), found.order()) == row;
                 let found = match versions.version_with_body(version, has_row).await {
@@ -324,31 +324,32 @@ impl<'a> Packer<'a> {
         let part = write_part(core, pack, &owner, length, &mut pieces, &mut BodyDigest::off()).await?;
         let pack_row = rows::object(owner.bucket, owner.key.as_bytes());
         let (mut bodies, mut bodies_max) = (0, None);
-        let refer = async |lead: &Lead, change: &mut Change| {
+        let refer = async |lead: &Lead, proposal: &mut Proposal| {
             let mut size = 0;
             for (at, (entry, (_, from))) in content.entries.iter().zip(&content.bodies).enumerate() {
-                if change.batch.bytes() > ROWS_PROPOSALS_MAX * core.limits.proposal_bytes {
+                if proposal.batch.bytes() > ROWS_PROPOSALS_MAX * core.limits.proposal_bytes {
                     (bodies, bodies_max) = (0, Some(at));
                     break;
                 }
-                let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
+                let key =
+                    KeyTransaction { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
                 let bytes = u64::from(entry.len) + PackEntry::bytes(&entry.key) as u64;
                 size += bytes;
                 let to = PackedAt { pack, offset: entry.offset };
-                match key.move_body(change, entry, from, to).await? {
+                match key.move_body(proposal, entry, from, to).await? {
                     true => bodies += 1,
                     // Cleaning looks only at packs with a row `y`, and this one may be sparse already.
-                    false => change.release(to, entry.version, bytes),
+                    false => proposal.release(to, entry.version, bytes),
                 }
                 core.env.yield_if_needed().await;
             }
             if bodies == 0 {
                 return Ok(Vec::new());
             }
-            let usage = change.usage(BucketId::PACKS);
+            let usage = proposal.usage(BucketId::PACKS);
             (usage.objects, usage.bytes) = (1, size as i64);
             let manifest = Manifest::of_pack(pack, size, &part, core.env.unix_millis());
-            change.batch.put(pack_row.clone(), manifest.encode());
+            proposal.batch.put(pack_row.clone(), manifest.encode());
             Ok(vec![part.clone().into()])
         };
         let lock = self.lock(pack_row.clone(), &content.entries);
@@ -378,11 +379,11 @@ impl<'a> Packer<'a> {
             let _latch =
                 core.partitions.latches.lock(group, rows::object(entry.bucket, entry.key.as_bytes())).await;
             let lead = core.lead(group)?;
-            let key = Key { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
+            let key = KeyTransaction { core, group, view: &lead.view, bucket: entry.bucket, key: &entry.key };
             if let Some(version) = key.version_with_body(entry.version, |found| found.body == *from).await? {
-                let mut change = Change::default();
-                key.make_inline(&mut change, version, body);
-                change.commit(core, group, lead.term).await?;
+                let mut proposal = Proposal::default();
+                key.make_inline(&mut proposal, version, body);
+                proposal.commit(core, group, lead.term).await?;
             }
         }
         Ok(())

@@ -7,7 +7,7 @@
 //! - A small part is narrow, as if a client had written it. Its places say that it has the new code, not the number of its chunks.
 //! - The former places are given up only when nothing is stored there. First the Raft group gets its new voters ([`crate::disks::replicas`]). Then
 //!   all parts are written again, while writers that have begun earlier may still add some. Then the topology refuses those
-//!   ([`check_placement`](crate::partition::change::check_placement)), the partition records that its leaders must know this topology, and passes go on until one
+//!   ([`check_placement`](crate::partition::proposal::check_placement)), the partition records that its leaders must know this topology, and passes go on until one
 //!   finds no part. So none can be left, whatever crashed meanwhile.
 //! - No progress is recorded, because a part says itself how it is stored. Any leader goes on with what is left.
 

@@ -16,7 +16,7 @@ mod to_tier;
 use crate::api::RemoteId;
 use crate::core::Core;
 use crate::net::message::Refusal;
-use crate::partition::classes::Place;
+use crate::partition::classes::Location;
 use crate::partition::scan::{Row, read_page};
 use crate::records::format_level::LEVEL_OF_SHARING;
 use crate::records::rows::{Queued, RowKind};
@@ -171,7 +171,7 @@ async fn relocate_page(core: &Rc<Core>, group: GroupId, mut rows: Vec<Row>) -> R
                     rows.push(found.row)
                 }
                 Ok(Some(found)) => match (&found.target, found.manifest.size <= SMALL_BYTES_MAX) {
-                    (Place::Tier(remote), true) => packs.entry(*remote).or_default().push(found),
+                    (Location::Tier(remote), true) => packs.entry(*remote).or_default().push(found),
                     (_, true) => small.push(vec![found]),
                     (_, false) => large.push(vec![found]),
                 },
@@ -182,7 +182,7 @@ async fn relocate_page(core: &Rc<Core>, group: GroupId, mut rows: Vec<Row>) -> R
         for (moves, at_once) in [(small, SMALL_AT_ONCE), (large, LARGE_AT_ONCE)] {
             let moves = stream::iter(moves).map(async |bodies: Vec<Misplaced>| {
                 match bodies[0].target {
-                    Place::Tier(remote) => to_tier::move_readable(core, group, remote, &bodies).await?,
+                    Location::Tier(remote) => to_tier::move_readable(core, group, remote, &bodies).await?,
                     _ if bodies[0].owner.upload.is_some() => {
                         to_disks::move_upload(core, group, &bodies[0]).await?
                     }

@@ -7,16 +7,16 @@
 use super::{Cause, Transition};
 use crate::api::Order;
 use crate::net::message::Refusal;
-use crate::partition::change::{Change, row_bytes};
-use crate::partition::version::Key;
+use crate::partition::proposal::{Proposal, row_bytes};
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::{Body, Lending, Manifest};
 use crate::records::rows;
 use bytes::Bytes;
 
 /// `preserved`: the removed current version, if this batch lends it to snapshots.
 pub(super) async fn derive(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     transition: &mut Transition,
     preserved: Option<&Manifest>,
 ) -> Result<(), Refusal> {
@@ -26,31 +26,31 @@ pub(super) async fn derive(
             (Some(before), None) => {
                 let preserved = preserved.filter(|_| before.is_current);
                 let removed = preserved.unwrap_or(&before.manifest);
-                if removed.is_being_renamed && end_rename(key, change, removed, transition.cause) {
+                if removed.is_being_renamed && end_rename(key, proposal, removed, transition.cause) {
                     continue;
                 }
                 if removed.sharing.lending == Lending::Lent {
-                    Box::pin(key.keep_for_loans(change, removed, preserved.is_some())).await?;
+                    Box::pin(key.keep_for_loans(proposal, removed, preserved.is_some())).await?;
                     continue;
                 }
-                change.add_garbage_of(removed);
+                proposal.add_garbage_of(removed);
                 // Deleting a row that is overwritten would only make the batch longer.
                 if new_small_body.is_none() || new_small_body != small_body_of(removed) {
-                    key.free_small_body(change, removed);
+                    key.free_small_body(proposal, removed);
                 }
             }
             (Some(before), Some(after)) => {
                 let former = small_body_of(&before.manifest);
                 if former != small_body_of(&after.manifest) {
-                    former.into_iter().for_each(|order| change.batch.delete(key.body_row(order)));
-                    key.update_small_body(change, false, &after.manifest);
+                    former.into_iter().for_each(|order| proposal.batch.delete(key.body_row(order)));
+                    key.update_small_body(proposal, false, &after.manifest);
                 }
             }
             (None, Some(new)) if new.manifest.is_to_be_packed() => {
                 let inline = step.inline.take();
-                change.inline_bytes += inline.as_ref().map_or(0, |body| body.len() + row_bytes(key.key));
+                proposal.inline_bytes += inline.as_ref().map_or(0, |body| body.len() + row_bytes(key.key));
                 let id = || Bytes::copy_from_slice(new.manifest.object.as_bytes());
-                change.batch.put(key.body_row(new.manifest.order()), inline.unwrap_or_else(id));
+                proposal.batch.put(key.body_row(new.manifest.order()), inline.unwrap_or_else(id));
             }
             (None, _) => {}
         }
@@ -64,21 +64,21 @@ fn small_body_of(version: &Manifest) -> Option<Order> {
 }
 
 /// Ends the rename of a removed object. Returns true if the new key may refer to its body, which is then kept for that key.
-fn end_rename(key: &Key<'_>, change: &mut Change, removed: &Manifest, cause: Cause) -> bool {
-    change.batch.delete(rows::being_renamed(key.bucket, key.key.as_bytes()));
+fn end_rename(key: &KeyTransaction<'_>, proposal: &mut Proposal, removed: &Manifest, cause: Cause) -> bool {
+    proposal.batch.delete(rows::being_renamed(key.bucket, key.key.as_bytes()));
     let is_copied = match cause {
         Cause::RenameFrom { is_copied } => is_copied,
         // Only an object whose rename has a damaged record can be replaced.
         _ => {
-            change.removes_damage = true;
+            proposal.removes_damage = true;
             false
         }
     };
     match removed.body {
         Body::Chunked(_) if !is_copied => {
             let kept = Manifest { is_being_renamed: false, headers: Vec::new(), ..removed.clone() };
-            change.batch.put(key.kept_row(removed.object), kept.encode());
-            key.free_small_body(change, removed);
+            proposal.batch.put(key.kept_row(removed.object), kept.encode());
+            key.free_small_body(proposal, removed);
             true
         }
         // The partition of its first key keeps the chunks.

@@ -6,9 +6,9 @@ use crate::core::groups::Lead;
 use crate::health::wrong_clocks::AGREE_MS;
 use crate::net::message::Refusal;
 use crate::partition::bucket::OpenBucket;
-use crate::partition::change::Change;
 use crate::partition::lock::check_removable;
-use crate::partition::version::{FoundVersion, Key, check_deletion, check_not_being_renamed};
+use crate::partition::proposal::Proposal;
+use crate::partition::version::{FoundVersion, KeyTransaction, check_deletion, check_not_being_renamed};
 use crate::records::manifest::{Lending, Manifest};
 use buckets_ring::id::ObjectId;
 use bytes::Bytes;
@@ -81,7 +81,7 @@ impl Position {
     }
 }
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     /// Makes `new` the newest version. The current one becomes noncurrent, unless the new one replaces it as the version `null`.
     pub(in crate::partition) async fn write(
         &self,
@@ -197,7 +197,7 @@ impl Key<'_> {
     /// Each version has a transition of its own, because only applying one shows how much of the batch it fills.
     pub(in crate::partition) async fn remove(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         lead: &Lead,
         open: &OpenBucket,
         removals: &[(VersionId, &Deletion)],
@@ -210,10 +210,10 @@ impl Key<'_> {
         let mut results = Vec::with_capacity(removals.len());
         for (id, deletion) in removals {
             if !steps.is_empty() {
-                self.apply(change, lead, open, Transition { steps: std::mem::take(&mut steps), cause })
+                self.apply(proposal, lead, open, Transition { steps: std::mem::take(&mut steps), cause })
                     .await?;
             }
-            if !results.is_empty() && change.bytes() >= self.core.limits.proposal_bytes {
+            if !results.is_empty() && proposal.bytes() >= self.core.limits.proposal_bytes {
                 break;
             }
             let found = self.version(*id).await?.filter(|found| !gone.contains(&found.manifest.order()));
@@ -242,7 +242,7 @@ impl Key<'_> {
             steps.push(Step::toggle(FoundVersion { manifest: newest, is_current: false }));
         }
         if !steps.is_empty() {
-            self.apply(change, lead, open, Transition { steps, cause }).await?;
+            self.apply(proposal, lead, open, Transition { steps, cause }).await?;
         }
         Ok(results)
     }

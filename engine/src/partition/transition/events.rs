@@ -2,11 +2,16 @@
 
 use super::{Actor, Attribute, Cause, Step, Transition};
 use crate::api::{BucketSettings, EventDetails, EventKind, TAGGING, Versioning};
-use crate::partition::change::Change;
-use crate::partition::version::Key;
+use crate::partition::proposal::Proposal;
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::Manifest;
 
-pub(super) fn derive(key: &Key<'_>, change: &mut Change, settings: &BucketSettings, transition: &Transition) {
+pub(super) fn derive(
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
+    settings: &BucketSettings,
+    transition: &Transition,
+) {
     if settings.notification.is_none() {
         return;
     }
@@ -15,7 +20,7 @@ pub(super) fn derive(key: &Key<'_>, change: &mut Change, settings: &BucketSettin
         let has_object = step.after.is_some() && !version.manifest.is_delete_marker();
         let version = &version.manifest;
         for kind in kinds(step, transition.cause, settings.versioning).into_iter().flatten() {
-            change.add_event(settings, key.bucket, || {
+            proposal.add_event(settings, key.bucket, || {
                 let event = key.event(kind, version, version.shown_version(settings.versioning));
                 match has_object {
                     true => event,

@@ -6,34 +6,34 @@ use super::{Actor, Cause, Transition};
 use crate::api::{BucketSettings, Versioning};
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
 use crate::partition::next_check;
+use crate::partition::proposal::Proposal;
 use crate::partition::rewrite::{deduplication, joining};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::ChunkOwner;
 
 pub(super) async fn derive(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     lead: &Lead,
     settings: &BucketSettings,
     transition: &Transition,
 ) -> Result<(), Refusal> {
     for version in transition.written() {
-        key.schedule_move(change, version);
+        key.schedule_move(proposal, version);
         let owner = || ChunkOwner::of_version(key.bucket, key.key, version.object);
         match transition.cause {
             Cause::Write(_) | Cause::Merge(_) => {
-                deduplication::schedule(key.core, change, settings, version, owner)
+                deduplication::schedule(key.core, proposal, settings, version, owner)
             }
-            Cause::Append => joining::schedule(key.core, change, &owner(), version.parts()),
+            Cause::Append => joining::schedule(key.core, proposal, &owner(), version.parts()),
             // Their bodies are not new.
             _ => {}
         }
     }
     match for_lifecycle(transition.cause, settings.versioning) {
-        Some(written) => next_check::schedule(&mut change.batch, key, lead, settings, written).await,
+        Some(written) => next_check::schedule(&mut proposal.batch, key, lead, settings, written).await,
         None => Ok(()),
     }
 }

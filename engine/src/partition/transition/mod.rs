@@ -1,12 +1,12 @@
 //! Every change that clients can see of a key is one transition: what its versions are before and after, and why.
 //!
 //! Many features react to a change of a key. If each writer called each feature, every new pair would be a new chance to forget one. So
-//! the writers only decide ([`decide`]), and [`Key::apply`] derives everything else from their decision, in the same batch. A new feature
+//! the writers only decide ([`decide`]), and [`KeyTransaction::apply`] derives everything else from their decision, in the same batch. A new feature
 //! is one more step there.
 //!
 //! What must hold:
 //! - Versions are added, changed for clients and removed only here. Moving a body, lending it, or noting its replication is no transition:
-//!   see [`Key::rewrite`].
+//!   see [`KeyTransaction::rewrite`].
 //! - A transition is decided and applied under the key's latch, and the latch is held until the batch is committed.
 //! - [`invariants`] has the conditions that each transition is checked for.
 
@@ -22,9 +22,9 @@ mod version_rows;
 pub(super) use decide::NewVersion;
 
 use super::bucket::OpenBucket;
-use super::change::Change;
 use super::mirrored;
-use super::version::{FoundVersion, Key};
+use super::proposal::Proposal;
+use super::version::{FoundVersion, KeyTransaction};
 use crate::api::EventKind;
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
@@ -123,12 +123,12 @@ impl Transition {
     }
 }
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     /// Adds a transition and all that follows from it to a batch. Returns the version that it has written or changed, if there is one.
     /// After an error, the batch must not be proposed.
     pub(super) async fn apply(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         lead: &Lead,
         open: &OpenBucket,
         mut transition: Transition,
@@ -140,21 +140,21 @@ impl Key<'_> {
         );
         // These two steps complete the records: the sites give them timestamps, and the snapshots give them epochs.
         if let Some(sites) = settings.sites() {
-            Box::pin(sites::derive(self, change, settings, sites, &mut transition)).await?;
+            Box::pin(sites::derive(self, proposal, settings, sites, &mut transition)).await?;
         }
-        let preserved = snapshots::derive(self, change, settings, &mut transition);
+        let preserved = snapshots::derive(self, proposal, settings, &mut transition);
 
         self.core.enforce(invariants::check(&transition, settings), self)?;
 
-        bodies::derive(self, change, &mut transition, preserved.as_deref()).await?;
-        version_rows::derive(self, change, &transition);
-        events::derive(self, change, settings, &transition);
+        bodies::derive(self, proposal, &mut transition, preserved.as_deref()).await?;
+        version_rows::derive(self, proposal, &transition);
+        events::derive(self, proposal, settings, &transition);
         if let Some(source) = settings.migration_source()
             && transition.is_mirrored()
         {
-            mirrored::note_change(self, change, settings, source);
+            mirrored::note_change(self, proposal, settings, source);
         }
-        follow_ups::derive(self, change, lead, settings, &transition).await?;
+        follow_ups::derive(self, proposal, lead, settings, &transition).await?;
         Ok(transition.steps.pop().and_then(|last| last.after).map(|version| version.manifest))
     }
 }

@@ -11,16 +11,16 @@ use crate::api::{
     BucketSettings, BucketSites, Order, RemovedVersion, RetentionMode, SiteChangeKind, Timestamp, Versioning,
 };
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{decoded, next_row};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::Manifest;
 use buckets_ring::id::ObjectId;
 use std::collections::BTreeSet;
 
 pub(super) async fn derive(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     settings: &BucketSettings,
     sites: &BucketSites,
     transition: &mut Transition,
@@ -32,9 +32,9 @@ pub(super) async fn derive(
         }
         _ => None,
     };
-    let tell = |change: &mut Change, kind| {
+    let tell = |proposal: &mut Proposal, kind| {
         let others = sites.others.iter().copied().filter(|site| Some(*site) != sender);
-        change.tell_sites(others, &key.change_for_sites(kind));
+        proposal.tell_sites(others, &key.change_for_sites(kind));
     };
     match cause {
         Cause::Write(_)
@@ -43,28 +43,28 @@ pub(super) async fn derive(
         | Cause::RenameTo
         | Cause::RenameFrom { .. }
         | Cause::CopyUp => {
-            let kind = stamp_newest(key, change, settings, sites, transition).await?;
-            tell(change, kind);
+            let kind = stamp_newest(key, proposal, settings, sites, transition).await?;
+            tell(proposal, kind);
         }
         Cause::Remove(_) => {
             for step in &transition.steps {
                 let Step { before: Some(removed), after: None, .. } = step else { continue };
-                let removal = note_removal(key, change, &removed.manifest).await?;
-                tell(change, SiteChangeKind::Removed(removal));
+                let removal = note_removal(key, proposal, &removed.manifest).await?;
+                tell(proposal, SiteChangeKind::Removed(removal));
             }
         }
         Cause::Edit(attribute) => {
             for step in &mut transition.steps {
                 let Step { before: Some(before), after: Some(after), .. } = step else { continue };
                 stamp_attribute(key, sites, &before.manifest, &mut after.manifest, attribute);
-                tell(change, SiteChangeKind::Changed(after.manifest.order().get()));
+                tell(proposal, SiteChangeKind::Changed(after.manifest.order().get()));
             }
         }
         Cause::Merge(_) => {
             for step in &transition.steps {
                 let Step { before: Some(before), after: Some(after), .. } = step else { continue };
                 if before.manifest.stamps() != after.manifest.stamps() {
-                    tell(change, SiteChangeKind::Changed(after.manifest.order().get()));
+                    tell(proposal, SiteChangeKind::Changed(after.manifest.order().get()));
                 }
             }
         }
@@ -75,8 +75,8 @@ pub(super) async fn derive(
 
 /// Gives the next timestamp to the version that is written, or else to the deletion of the key. Returns what the other sites are told.
 async fn stamp_newest(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     settings: &BucketSettings,
     sites: &BucketSites,
     transition: &mut Transition,
@@ -98,7 +98,7 @@ async fn stamp_newest(
         let unix_ms = key.core.wall_unix_ms();
         let removal =
             RemovedVersion { order: order.get(), is_null: true, unix_ms, ..RemovedVersion::default() };
-        key.put_removal(change, &removal);
+        key.put_removal(proposal, &removal);
         return Ok(SiteChangeKind::Removed(removal));
     };
     written.manifest.set_order(order);
@@ -108,7 +108,7 @@ async fn stamp_newest(
 
 /// The highest order among the versions and removals of a key.
 async fn last_order(
-    key: &Key<'_>,
+    key: &KeyTransaction<'_>,
     versioning: Versioning,
     current: Option<&Manifest>,
 ) -> Result<Order, Refusal> {
@@ -130,7 +130,7 @@ async fn last_order(
 }
 
 /// The id of the delete marker with which every site expires a version.
-fn marker_of_rule(key: &Key<'_>, expired: &Manifest, order: Order) -> ObjectId {
+fn marker_of_rule(key: &KeyTransaction<'_>, expired: &Manifest, order: Order) -> ObjectId {
     let name =
         [&order.get().to_le_bytes(), &expired.modified_unix_ms.to_le_bytes(), key.key.as_bytes()].concat();
     ObjectId(uuid::Uuid::new_v5(&uuid::Uuid::from_bytes(expired.etag.digest), &name))
@@ -138,21 +138,21 @@ fn marker_of_rule(key: &Key<'_>, expired: &Manifest, order: Order) -> ObjectId {
 
 /// Remembers that a version was removed by its id, so that no other site brings it back.
 async fn note_removal(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     version: &Manifest,
 ) -> Result<RemovedVersion, Refusal> {
     let Manifest { order, is_null, .. } = *version;
     let lock = version.stamps().lock;
     let removal = RemovedVersion { order, is_null, lock, unix_ms: key.core.wall_unix_ms() };
     let removal = key.removal(removal.row_order()).await?.map_or(removal, |known| removal.with(known));
-    key.put_removal(change, &removal);
+    key.put_removal(proposal, &removal);
     Ok(removal)
 }
 
 /// Gives the change of an attribute its timestamp.
 fn stamp_attribute(
-    key: &Key<'_>,
+    key: &KeyTransaction<'_>,
     sites: &BucketSites,
     before: &Manifest,
     after: &mut Manifest,

@@ -7,15 +7,15 @@
 
 use super::Transition;
 use crate::api::{BucketSettings, Epoch};
-use crate::partition::change::Change;
-use crate::partition::version::Key;
+use crate::partition::proposal::Proposal;
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::{Body, FormerPart, Lending, Loan, Manifest};
 use crate::records::rows;
 
 /// Returns the current version as it is lent to snapshots, if they see it and the transition removes it.
 pub(super) fn derive(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     settings: &BucketSettings,
     transition: &mut Transition,
 ) -> Option<Box<Manifest>> {
@@ -28,7 +28,7 @@ pub(super) fn derive(
                     Some(after) => &mut after.manifest,
                     None => removed.insert(Box::new(before.manifest.clone())),
                 };
-                preserve(key, change, &before.manifest, next, epoch);
+                preserve(key, proposal, &before.manifest, next, epoch);
             }
             (None, Some(new)) => new.manifest.set_epoch(epoch),
             // No snapshot that exists has seen it as the current version.
@@ -48,7 +48,13 @@ fn is_seen(settings: &BucketSettings, current: &Manifest) -> bool {
 }
 
 /// Keeps `current` for the snapshots before this epoch. `next` has its body from now on.
-fn preserve(key: &Key<'_>, change: &mut Change, current: &Manifest, next: &mut Manifest, epoch: Epoch) {
+fn preserve(
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
+    current: &Manifest,
+    next: &mut Manifest,
+    epoch: Epoch,
+) {
     let name = key.key.as_bytes();
     let mut seen = Manifest {
         is_being_renamed: false,
@@ -58,12 +64,12 @@ fn preserve(key: &Key<'_>, change: &mut Change, current: &Manifest, next: &mut M
         ..current.clone()
     };
     seen.sharing.lending = Lending::None;
-    change.batch.put(rows::preserved(key.bucket, name, epoch), seen.encode());
-    change.add_sums(rows::preserved_sums(key.bucket, epoch), [1, current.size as i64]);
+    proposal.batch.put(rows::preserved(key.bucket, name, epoch), seen.encode());
+    proposal.add_sums(rows::preserved_sums(key.bucket, epoch), [1, current.size as i64]);
     next.set_epoch(epoch);
     if current.size > 0 {
         let loan = Loan { range: 0..current.size, borrower: None };
-        change
+        proposal
             .batch
             .put(rows::loan(key.bucket, name, current.object, Loan::id_of_snapshots(epoch)), loan.encode());
         next.sharing.lending = Lending::Lent;

@@ -7,10 +7,10 @@
 //!   gaps, and the row goes with the last loan.
 //! - Such a row has an order that no version has, so the row of its small body is its own.
 
-use super::{FoundVersion, Key};
+use super::{FoundVersion, KeyTransaction};
 use crate::api::{Order, RemoteId};
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{is_damage, next_row};
 use crate::records::manifest::{BodyPart, Gap, Lending, Loan, Manifest};
 use crate::records::rows;
@@ -18,43 +18,46 @@ use buckets_ring::id::ObjectId;
 use std::ops::{Bound, Range};
 
 /// The record that has the body of a version.
-pub(in crate::partition) enum Home {
+pub(in crate::partition) enum OwnerRecord {
     Version(FoundVersion),
     Kept(Manifest),
 }
 
-impl Home {
+impl OwnerRecord {
     pub(in crate::partition) fn manifest(&self) -> &Manifest {
-        let (Home::Version(FoundVersion { manifest, .. }) | Home::Kept(manifest)) = self;
+        let (OwnerRecord::Version(FoundVersion { manifest, .. }) | OwnerRecord::Kept(manifest)) = self;
         manifest
     }
 
     pub(in crate::partition) fn manifest_mut(&mut self) -> &mut Manifest {
-        let (Home::Version(FoundVersion { manifest, .. }) | Home::Kept(manifest)) = self;
+        let (OwnerRecord::Version(FoundVersion { manifest, .. }) | OwnerRecord::Kept(manifest)) = self;
         manifest
     }
 
     pub(in crate::partition) fn into_manifest(self) -> Manifest {
-        let (Home::Version(FoundVersion { manifest, .. }) | Home::Kept(manifest)) = self;
+        let (OwnerRecord::Version(FoundVersion { manifest, .. }) | OwnerRecord::Kept(manifest)) = self;
         manifest
     }
 }
 
 /// How often a read without the key's latch looks for a version while batches are applied.
-const HOME_ATTEMPTS: u32 = 3;
+const OWNER_RECORD_ATTEMPTS: u32 = 3;
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     /// The version with the id of this write, or what is kept of it.
-    pub(in crate::partition) async fn home(&self, version: ObjectId) -> Result<Option<Home>, Refusal> {
-        for _ in 0..HOME_ATTEMPTS {
+    pub(in crate::partition) async fn owner_record(
+        &self,
+        version: ObjectId,
+    ) -> Result<Option<OwnerRecord>, Refusal> {
+        for _ in 0..OWNER_RECORD_ATTEMPTS {
             let before = self.view.applied();
             let no_version = match self.indexed_version(version).await {
-                Ok(Some(found)) => return Ok(Some(Home::Version(found))),
+                Ok(Some(found)) => return Ok(Some(OwnerRecord::Version(found))),
                 // If the record of another version is damaged, what is kept is still found.
                 none => none.map(drop),
             };
             if let Some(kept) = self.kept(version).await? {
-                return Ok(Some(Home::Kept(kept)));
+                return Ok(Some(OwnerRecord::Kept(kept)));
             }
             no_version?;
             // Otherwise it may have become current between two reads.
@@ -63,70 +66,81 @@ impl Key<'_> {
             }
         }
         // Last, so that reading a kept body needs no scan.
-        Ok(Box::pin(self.unindexed_version(version)).await?.map(Home::Version))
+        Ok(Box::pin(self.unindexed_version(version)).await?.map(OwnerRecord::Version))
     }
 
-    /// A version whose small body may move, or such a body that is kept for loans, if it `has_body`. [`Key::rewrite`] writes both.
+    /// A version whose small body may move, or such a body that is kept for loans, if it `has_body`. [`KeyTransaction::rewrite`] writes both.
     pub(in crate::partition) async fn version_with_body(
         &self,
         version: ObjectId,
         has_body: impl Fn(&Manifest) -> bool,
     ) -> Result<Option<FoundVersion>, Refusal> {
-        let kept = match self.home(version).await? {
-            Some(Home::Version(found)) if has_body(&found.manifest) => return Ok(Some(found)),
+        let kept = match self.owner_record(version).await? {
+            Some(OwnerRecord::Version(found)) if has_body(&found.manifest) => return Ok(Some(found)),
             // It may shadow a kept body.
-            Some(Home::Version(_)) => self.kept(version).await?,
-            home => home.map(Home::into_manifest),
+            Some(OwnerRecord::Version(_)) => self.kept(version).await?,
+            owner_record => owner_record.map(OwnerRecord::into_manifest),
         };
         let kept = kept.filter(|kept| kept.sharing.lending == Lending::OnlyLent && has_body(kept));
         Ok(kept.map(|manifest| FoundVersion { manifest, is_current: false }))
     }
 
     /// Writes a record again after a change that does not affect its identity.
-    pub(in crate::partition) fn rewrite_home(&self, change: &mut Change, home: &Home) {
-        match home {
-            Home::Version(version) => self.rewrite(change, version),
-            Home::Kept(kept) => change.batch.put(self.kept_row(kept.object), kept.encode()),
+    pub(in crate::partition) fn rewrite_owner_record(
+        &self,
+        proposal: &mut Proposal,
+        owner_record: &OwnerRecord,
+    ) {
+        match owner_record {
+            OwnerRecord::Version(version) => self.rewrite(proposal, version),
+            OwnerRecord::Kept(kept) => proposal.batch.put(self.kept_row(kept.object), kept.encode()),
         }
     }
 
-    fn set_lending(&self, change: &mut Change, mut home: Home, lending: Lending) {
-        home.manifest_mut().sharing.lending = lending;
-        self.rewrite_home(change, &home);
+    fn set_lending(&self, proposal: &mut Proposal, mut owner_record: OwnerRecord, lending: Lending) {
+        owner_record.manifest_mut().sharing.lending = lending;
+        self.rewrite_owner_record(proposal, &owner_record);
     }
 
     /// Adds a loan of a body.
-    pub(in crate::partition) fn lend(&self, change: &mut Change, home: Home, id: ObjectId, loan: &Loan) {
-        change
-            .batch
-            .put(rows::loan(self.bucket, self.key.as_bytes(), home.manifest().object, id), loan.encode());
-        if home.manifest().sharing.lending == Lending::None {
-            self.set_lending(change, home, Lending::Lent);
+    pub(in crate::partition) fn lend(
+        &self,
+        proposal: &mut Proposal,
+        owner_record: OwnerRecord,
+        id: ObjectId,
+        loan: &Loan,
+    ) {
+        proposal.batch.put(
+            rows::loan(self.bucket, self.key.as_bytes(), owner_record.manifest().object, id),
+            loan.encode(),
+        );
+        if owner_record.manifest().sharing.lending == Lending::None {
+            self.set_lending(proposal, owner_record, Lending::Lent);
         }
     }
 
     /// Adds a body that never was that of a version, with its first loans.
     pub(in crate::partition) fn lend_new(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         body: &Manifest,
         loans: &[(ObjectId, Loan)],
     ) {
         let kept = only_lent(body.clone());
-        change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
+        proposal.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
         if let Some((remote, body)) = RemoteId::of_bucket(self.bucket).zip(kept.remote()) {
-            change.add_sums(rows::remote_sums(remote), [1, body.stored_len() as i64]);
+            proposal.add_sums(rows::remote_sums(remote), [1, body.stored_len() as i64]);
         }
-        change.batch.put(self.kept_row(kept.object), kept.encode());
+        proposal.batch.put(self.kept_row(kept.object), kept.encode());
         for (id, loan) in loans {
-            change.batch.put(rows::loan(self.bucket, self.key.as_bytes(), kept.object, *id), loan.encode());
+            proposal.batch.put(rows::loan(self.bucket, self.key.as_bytes(), kept.object, *id), loan.encode());
         }
     }
 
     /// Removes loans of a version, and frees what only they have needed.
     pub(in crate::partition) async fn end_loans(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         version: ObjectId,
         ids: &[ObjectId],
     ) -> Result<(), Refusal> {
@@ -134,7 +148,7 @@ impl Key<'_> {
         for id in ids {
             let row = rows::loan(self.bucket, self.key.as_bytes(), version, *id);
             if self.read(&row).await?.is_some() {
-                change.batch.delete(row);
+                proposal.batch.delete(row);
                 ended.push(*id);
             }
         }
@@ -145,21 +159,21 @@ impl Key<'_> {
         if kept.as_ref().is_err_and(is_damage) {
             // Nobody could remove it otherwise. Its chunks are removed like others that nothing refers to.
             if self.needed_parts(version, &[], &ended).await?.is_none() {
-                change.batch.delete(self.kept_row(version));
-                change.removes_damage = true;
+                proposal.batch.delete(self.kept_row(version));
+                proposal.removes_damage = true;
             }
             return Ok(());
         }
         // Both apply if a version shadows a kept body.
         if let Some(kept) = kept?.filter(|kept| kept.sharing.lending == Lending::OnlyLent) {
-            change.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
-            self.keep_needed(change, kept, &ended).await?;
+            proposal.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
+            self.keep_needed(proposal, kept, &ended).await?;
         }
-        if let Some(home) = self.lender(version, None).await?
-            && home.manifest().sharing.lending == Lending::Lent
+        if let Some(owner_record) = self.lender(version, None).await?
+            && owner_record.manifest().sharing.lending == Lending::Lent
             && self.needed_parts(version, &[], &ended).await?.is_none()
         {
-            self.set_lending(change, home, Lending::None);
+            self.set_lending(proposal, owner_record, Lending::None);
         }
         Ok(())
     }
@@ -168,32 +182,32 @@ impl Key<'_> {
     /// all of it to snapshots.
     pub(in crate::partition) async fn keep_for_loans(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         removed: &Manifest,
         is_preserved: bool,
     ) -> Result<(), Refusal> {
-        self.remove_shadowed(change, removed).await?;
+        self.remove_shadowed(proposal, removed).await?;
         let kept = only_lent(Manifest { is_being_renamed: false, headers: Vec::new(), ..removed.clone() });
         // What was kept for a renamed object has no such row, and a later version may have its order.
         if removed.is_to_be_packed()
             && let Some(body) = self.read(&self.body_row(removed.order())).await?
             && body.starts_with(removed.object.as_bytes())
         {
-            change.batch.delete(self.body_row(removed.order()));
-            change.batch.put(self.body_row(kept.order()), body);
+            proposal.batch.delete(self.body_row(removed.order()));
+            proposal.batch.put(self.body_row(kept.order()), body);
         }
         if !is_preserved {
-            return self.keep_needed(change, kept, &[]).await;
+            return self.keep_needed(proposal, kept, &[]).await;
         }
-        change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
-        change.batch.put(self.kept_row(kept.object), kept.encode());
+        proposal.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
+        proposal.batch.put(self.kept_row(kept.object), kept.encode());
         Ok(())
     }
 
     /// Writes what loans other than `ended` need of a kept body, and adds the rest to the garbage.
     async fn keep_needed(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         mut kept: Manifest,
         ended: &[ObjectId],
     ) -> Result<(), Refusal> {
@@ -204,10 +218,10 @@ impl Key<'_> {
             }
         };
         let Some(needed) = self.needed_parts(kept.object, &places, ended).await? else {
-            self.free_kept(change, &kept);
+            self.free_kept(proposal, &kept);
             return Ok(());
         };
-        self.note_sparse(change, &mut kept, &needed);
+        self.note_sparse(proposal, &mut kept, &needed);
         let parts = kept.parts_mut().iter_mut().filter(|part| !part.is_gap()).zip(needed);
         let to_gap = |part: &mut BodyPart| {
             let gap =
@@ -219,25 +233,25 @@ impl Key<'_> {
         if !unneeded.is_empty() {
             // There was one for each part that clients saw, and a gap counts as one.
             kept.part_checksums.clear();
-            change.add_unneeded_parts(
+            proposal.add_unneeded_parts(
                 ObjectId::from_random(self.core.env.random_id()),
                 kept.object,
                 unneeded,
             );
         }
-        change.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
-        change.batch.put(self.kept_row(kept.object), kept.encode());
+        proposal.add_sums(rows::shared_sums(), [0, kept.kept_bytes() as i64]);
+        proposal.batch.put(self.kept_row(kept.object), kept.encode());
         Ok(())
     }
 
     /// Removes a body that was kept for loans, and adds it to the garbage.
-    pub(super) fn free_kept(&self, change: &mut Change, kept: &Manifest) {
-        change.batch.delete(self.kept_row(kept.object));
+    pub(super) fn free_kept(&self, proposal: &mut Proposal, kept: &Manifest) {
+        proposal.batch.delete(self.kept_row(kept.object));
         // Also if the erasure code has changed since it was written.
-        change.batch.delete(self.body_row(kept.order()));
-        self.free_small_body(change, kept);
-        self.free_remote_body(change, kept);
-        change.add_garbage_of(kept);
+        proposal.batch.delete(self.body_row(kept.order()));
+        self.free_small_body(proposal, kept);
+        self.free_remote_body(proposal, kept);
+        proposal.add_garbage_of(kept);
     }
 
     /// For each of these ascending ranges of a body, whether a loan other than `ended` has bytes of it. `None` if there is no such loan at all.

@@ -1,31 +1,31 @@
 //! Reads what snapshots see of a key, and whether a fork shows the object of its source. `transition/snapshots.rs` says what must hold.
 
-use super::Key;
+use super::KeyTransaction;
 use crate::api::Epoch;
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::{decoded, next_row};
 use crate::records::manifest::{Loan, Manifest, decode_number};
 use crate::records::rows;
 use bytes::Bytes;
 use std::ops::Bound;
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     /// Removes a row `O`, and its loan.
     pub(in crate::partition) async fn forget_preserved(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         until: Epoch,
     ) -> Result<(), Refusal> {
         let row = rows::preserved(self.bucket, self.key.as_bytes(), until);
         let Some(record) = self.read(&row).await? else { return Ok(()) };
-        change.batch.delete(row);
+        proposal.batch.delete(row);
         // If it is damaged, a verification ends its loan.
         let seen = Manifest::decode(&record).ok();
         let bytes = seen.as_ref().map_or(0, |seen| seen.size);
-        change.add_sums(rows::preserved_sums(self.bucket, until), [-1, -(bytes as i64)]);
+        proposal.add_sums(rows::preserved_sums(self.bucket, until), [-1, -(bytes as i64)]);
         match seen {
-            Some(seen) => self.end_loans(change, seen.object, &[Loan::id_of_snapshots(until)]).await,
+            Some(seen) => self.end_loans(proposal, seen.object, &[Loan::id_of_snapshots(until)]).await,
             None => Ok(()),
         }
     }

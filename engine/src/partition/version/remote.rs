@@ -4,30 +4,30 @@
 //! - The sums of a remote store count each of its records and rows `E` in the batch that adds or removes it. So it holds nothing if they are 0.
 //! - The batch that removes the record of a body in a tier adds the row `E` by which its pieces are deleted.
 
-use super::Key;
+use super::KeyTransaction;
 use crate::api::RemoteId;
-use crate::partition::change::Change;
 use crate::partition::classes;
+use crate::partition::proposal::Proposal;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, RemoteBody, encode_number};
 use crate::records::rows::{self, Queued, RowKind};
 
 /// The borrowers of a sparse pack are asked to leave it after this part of a day: often the rest is deleted soon, too.
 const SPARSE_AFTER_DAY_PARTS: u64 = 24;
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     /// Accounts for the removal of a record, if its body is in a remote store.
-    pub(super) fn free_remote_body(&self, change: &mut Change, kept: &Manifest) {
+    pub(super) fn free_remote_body(&self, proposal: &mut Proposal, kept: &Manifest) {
         let Some((remote, body)) = RemoteId::of_bucket(self.bucket).zip(kept.remote()) else { return };
         let is_erased = body.tier_bytes() > 0;
-        change.add_sums(rows::remote_sums(remote), [-i64::from(!is_erased), -(body.stored_len() as i64)]);
+        proposal.add_sums(rows::remote_sums(remote), [-i64::from(!is_erased), -(body.stored_len() as i64)]);
         if is_erased {
             let queued = Queued { queue: Some(remote), due_unix_ms: 0, id: kept.object };
-            change.batch.put(queued.row(RowKind::ToErase), encode_number(body.tier_bytes()));
+            proposal.batch.put(queued.row(RowKind::ToErase), encode_number(body.tier_bytes()));
         }
     }
 
     /// Marks a body in a tier if less than half of it is needed. `needed`: for each of its extents.
-    pub(super) fn note_sparse(&self, change: &mut Change, kept: &mut Manifest, needed: &[bool]) {
+    pub(super) fn note_sparse(&self, proposal: &mut Proposal, kept: &mut Manifest, needed: &[bool]) {
         let owner = ChunkOwner::of_version(self.bucket, self.key, kept.object);
         let Body::Remote(body) = &mut kept.body else { return };
         let of_needed = |body: &RemoteBody| {
@@ -41,13 +41,13 @@ impl Key<'_> {
         if !body.is_sparse && body.tier_bytes() > 0 && 2 * of_needed(body) < body.stored_len() {
             body.is_sparse = true;
             let due = self.core.wall_unix_ms() + self.core.options.day_ms / SPARSE_AFTER_DAY_PARTS;
-            classes::enqueue(change, &owner, RemoteId::of_bucket(self.bucket), due);
+            classes::enqueue(proposal, &owner, RemoteId::of_bucket(self.bucket), due);
         }
     }
 
     /// See [`classes::schedule`].
-    pub(in crate::partition) fn schedule_move(&self, change: &mut Change, version: &Manifest) {
-        classes::schedule(self.core, change, version, || {
+    pub(in crate::partition) fn schedule_move(&self, proposal: &mut Proposal, version: &Manifest) {
+        classes::schedule(self.core, proposal, version, || {
             ChunkOwner::of_version(self.bucket, self.key, version.object)
         });
     }

@@ -6,11 +6,11 @@
 //!   chunks reads versions first, and would miss them.
 //! - Older releases have added such versions beside the kept body, which is then *shadowed*. It stays readable, and is never overwritten.
 
-use super::{Home, Key};
+use super::{KeyTransaction, OwnerRecord};
 use crate::api::ObjectError;
 use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::records::manifest::{Lending, Manifest};
 use crate::records::rows;
 use buckets_ring::id::ObjectId;
@@ -31,11 +31,11 @@ fn id_in_use() -> Refusal {
     ObjectError::Conflict(ID_IN_USE.into()).into()
 }
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     /// Prepares the insertion of a version from another site. Returns false if its body must be written again, with the data key of `kept`.
     pub(in crate::partition) async fn claim_id(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         version: &mut Manifest,
         kept: Option<Manifest>,
     ) -> Result<bool, Refusal> {
@@ -63,39 +63,42 @@ impl Key<'_> {
         if data_key(&kept).await? != data_key(version).await? {
             return Ok(false);
         }
-        self.remove_kept(change, &kept);
+        self.remove_kept(proposal, &kept);
         marks::reach(Mark::VersionReplacesKeptBody);
         version.sharing.lending = Lending::Lent;
         Ok(true)
     }
 
-    fn remove_kept(&self, change: &mut Change, kept: &Manifest) {
-        change.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
-        self.free_kept(change, kept);
+    fn remove_kept(&self, proposal: &mut Proposal, kept: &Manifest) {
+        proposal.add_sums(rows::shared_sums(), [0, -(kept.kept_bytes() as i64)]);
+        self.free_kept(proposal, kept);
     }
 
-    /// The record that borrowers mean by this id, or the snapshot that has `seen` it. That is [`Key::home`], unless a body is shadowed.
+    /// The record that borrowers mean by this id, or the snapshot that has `seen` it. That is [`KeyTransaction::owner_record`], unless a body is shadowed.
     pub(in crate::partition) async fn lender(
         &self,
         id: ObjectId,
         seen: Option<&Manifest>,
-    ) -> Result<Option<Home>, Refusal> {
-        let home = self.home(id).await?;
-        let Some(Home::Version(version)) = &home else { return Ok(home) };
+    ) -> Result<Option<OwnerRecord>, Refusal> {
+        let owner_record = self.owner_record(id).await?;
+        let Some(OwnerRecord::Version(version)) = &owner_record else { return Ok(owner_record) };
         let is_meant = |record: &Manifest| match seen {
             Some(seen) => seen.etag == record.etag && seen.encryption == record.encryption,
             None => record.sharing.lending != Lending::None,
         };
         if is_meant(&version.manifest) {
-            return Ok(home);
+            return Ok(owner_record);
         }
         let shadowed = self.kept(id).await?.filter(|kept| seen.is_none() || is_meant(kept));
-        Ok(shadowed.map(Home::Kept).or(home))
+        Ok(shadowed.map(OwnerRecord::Kept).or(owner_record))
     }
 
     /// Whether a version shadows a body that its own cannot replace. Nobody could tell which of the two a new loan means.
-    pub(in crate::partition) async fn shadows_other_body(&self, home: &Home) -> Result<bool, Refusal> {
-        let Home::Version(version) = home else { return Ok(false) };
+    pub(in crate::partition) async fn shadows_other_body(
+        &self,
+        owner_record: &OwnerRecord,
+    ) -> Result<bool, Refusal> {
+        let OwnerRecord::Version(version) = owner_record else { return Ok(false) };
         let kept = self.kept(version.manifest.object).await?;
         Ok(kept.is_some_and(|kept| !is_interchangeable(&kept, &version.manifest)))
     }
@@ -108,11 +111,11 @@ impl Key<'_> {
     /// Makes room for keeping the body of a removed version. Fails if a shadowed body is still needed.
     pub(super) async fn remove_shadowed(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         removed: &Manifest,
     ) -> Result<(), Refusal> {
         match self.kept(removed.object).await? {
-            Some(kept) if is_interchangeable(&kept, removed) => self.remove_kept(change, &kept),
+            Some(kept) if is_interchangeable(&kept, removed) => self.remove_kept(proposal, &kept),
             Some(kept) if kept != *removed => return Err(id_in_use()),
             Some(_) | None => {}
         }

@@ -2,10 +2,10 @@
 //!
 //! What must hold: an order has a version or a removal, not both. The version `null` is later than the removal of such versions.
 
-use super::{FoundVersion, Key};
+use super::{FoundVersion, KeyTransaction};
 use crate::api::{Order, RemovedVersion, SiteChange, SiteChangeKind};
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::decoded;
 use crate::records::manifest::Manifest;
 use crate::records::rows;
@@ -13,7 +13,7 @@ use buckets_meta::ViewScan;
 use bytes::Bytes;
 use std::ops::Bound;
 
-impl Key<'_> {
+impl KeyTransaction<'_> {
     fn removal_row(&self, order: Order) -> Bytes {
         rows::removal(self.bucket, self.key.as_bytes(), order)
     }
@@ -62,12 +62,12 @@ impl Key<'_> {
         SiteChange { bucket: self.bucket, key: self.key.to_owned(), kind, unix_ms: self.core.wall_unix_ms() }
     }
 
-    pub(in crate::partition) fn put_removal(&self, change: &mut Change, removed: &RemovedVersion) {
-        change.batch.put(self.removal_row(removed.row_order()), removed.encode());
+    pub(in crate::partition) fn put_removal(&self, proposal: &mut Proposal, removed: &RemovedVersion) {
+        proposal.batch.put(self.removal_row(removed.row_order()), removed.encode());
     }
 
     /// Forgets the removal of a version that returns, because its lock was changed elsewhere meanwhile.
-    pub(in crate::partition) fn revive(&self, change: &mut Change, removed: &RemovedVersion) {
-        change.batch.delete(self.removal_row(removed.row_order()));
+    pub(in crate::partition) fn revive(&self, proposal: &mut Proposal, removed: &RemovedVersion) {
+        proposal.batch.delete(self.removal_row(removed.row_order()));
     }
 }

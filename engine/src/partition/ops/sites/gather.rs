@@ -7,13 +7,13 @@ use crate::api::ObjectError;
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
 use crate::partition::bucket::{check_encrypted, open_bucket};
-use crate::partition::change::Change;
 use crate::partition::lost_bodies::is_part_lost;
 use crate::partition::ops::multipart::{WITH_ETAGS_BYTES_MAX, add_part};
+use crate::partition::proposal::Proposal;
 use crate::partition::references::stored_parts;
 use crate::partition::scan::read_record;
 use crate::partition::upload_clock::upload_clock_ms;
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::partition::{latch, next_check};
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Manifest, PartRecord, UploadRecord};
@@ -21,29 +21,35 @@ use crate::records::rows;
 use buckets_ring::id::{ObjectId, UploadId};
 use bytes::Bytes;
 
-pub(super) fn row(key: Key<'_>, upload: UploadId) -> Bytes {
+pub(super) fn row(key: KeyTransaction<'_>, upload: UploadId) -> Bytes {
     rows::upload(key.bucket, key.key.as_bytes(), upload)
 }
 
-pub(super) async fn record(key: Key<'_>, upload: UploadId) -> Result<Option<UploadRecord>, Refusal> {
+pub(super) async fn record(
+    key: KeyTransaction<'_>,
+    upload: UploadId,
+) -> Result<Option<UploadRecord>, Refusal> {
     read_record(key.core, key.view, key.group, &row(key, upload), UploadRecord::decode).await
 }
 
-pub(super) async fn get(key: Key<'_>, upload: UploadId) -> Result<Option<Box<UploadRecord>>, Refusal> {
+pub(super) async fn get(
+    key: KeyTransaction<'_>,
+    upload: UploadId,
+) -> Result<Option<Box<UploadRecord>>, Refusal> {
     Ok(record(key, upload).await?.map(Box::new))
 }
 
 pub(super) async fn add(
-    key: Key<'_>,
+    key: KeyTransaction<'_>,
     lead: &Lead,
     upload: UploadId,
     mut begun: UploadRecord,
     part: &PartRecord,
 ) -> Result<(), Refusal> {
-    let Key { core, group, bucket, .. } = key;
+    let KeyTransaction { core, group, bucket, .. } = key;
     let _latch = latch(core, group, row(key, upload)).await?;
     let open = open_bucket(core, lead, group, bucket).await?;
-    let mut change = Change::default();
+    let mut proposal = Proposal::default();
     match record(key, upload).await? {
         Some(present) if present.encryption == begun.encryption => {}
         Some(_) => {
@@ -55,23 +61,23 @@ pub(super) async fn add(
                 check_encrypted(&open.settings, begun.encryption.as_ref())?;
             }
             begun.begun_clock_ms = upload_clock_ms(core, lead, group).await?;
-            change.batch.put(row(key, upload), begun.encode());
-            change.batch.put(rows::upload_by_age(begun.begun_clock_ms, upload), row(key, upload));
-            next_check::schedule(&mut change.batch, &key, lead, &open.settings, Written::Upload).await?;
+            proposal.batch.put(row(key, upload), begun.encode());
+            proposal.batch.put(rows::upload_by_age(begun.begun_clock_ms, upload), row(key, upload));
+            next_check::schedule(&mut proposal.batch, &key, lead, &open.settings, Written::Upload).await?;
         }
     }
-    add_part(core, lead, group, (bucket, key.key, upload), part, change).await
+    add_part(core, lead, group, (bucket, key.key, upload), part, proposal).await
 }
 
 /// Gives the gathered parts to their version, and ends the upload. Returns the numbers of those that are missing instead, if there are any.
 pub(super) async fn complete(
-    key: Key<'_>,
+    key: KeyTransaction<'_>,
     upload: UploadId,
     sizes: &[u64],
     manifest: &mut Manifest,
-    change: &mut Change,
+    proposal: &mut Proposal,
 ) -> Result<Vec<u16>, Refusal> {
-    let Key { core, group, view, bucket, .. } = key;
+    let KeyTransaction { core, group, view, bucket, .. } = key;
     let stored = stored_parts(core, group, view, bucket, upload).await?;
     let mut lacking = Vec::new();
     for (number, size) in (1_u16..).zip(sizes) {
@@ -82,20 +88,20 @@ pub(super) async fn complete(
         }
     }
     let Some(record) = record(key, upload).await?.filter(|_| lacking.is_empty()) else { return Ok(lacking) };
-    change.batch.delete(row(key, upload));
-    change.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
+    proposal.batch.delete(row(key, upload));
+    proposal.batch.delete(rows::upload_by_age(record.begun_clock_ms, upload));
     let mut parts = Vec::new();
     for PartRecord { part, .. } in stored {
-        change.batch.delete(rows::part(bucket, upload, part.number()));
-        change.usage(bucket).upload_bytes -= part.body_len() as i64;
+        proposal.batch.delete(rows::part(bucket, upload, part.number()));
+        proposal.usage(bucket).upload_bytes -= part.body_len() as i64;
         match (1..=sizes.len()).contains(&part.number().into()) {
             true => parts.push(part),
-            false => change.add_garbage(part.id(), std::slice::from_ref(&part)),
+            false => proposal.add_garbage(part.id(), std::slice::from_ref(&part)),
         }
     }
     if parts.iter().filter_map(BodyPart::own).any(|part| core.map.is_too_narrow(part)) {
         let owner = ChunkOwner::of_version(bucket, key.key, manifest.object);
-        change.batch.put(rows::to_join(manifest.object), owner.encode());
+        proposal.batch.put(rows::to_join(manifest.object), owner.encode());
     }
     (manifest.body, manifest.encryption) = (Body::of_parts(parts), record.encryption);
     if manifest.encryption.is_some() || manifest.encode().len() > WITH_ETAGS_BYTES_MAX {

@@ -14,13 +14,13 @@ use crate::core::groups::Lead;
 use crate::net::message::Refusal;
 use crate::net::message::results::Merged;
 use crate::partition::bucket::{OpenBucket, check_encrypted, open_bucket};
-use crate::partition::change::Change;
 use crate::partition::lock::check_removable;
 use crate::partition::lock_clock::put_clock;
 use crate::partition::ops::lock_change::may_change;
 use crate::partition::ops::multipart;
+use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Actor, Cause, NewVersion, Transition};
-use crate::partition::version::{Key, check_not_being_renamed};
+use crate::partition::version::{KeyTransaction, check_not_being_renamed};
 use crate::partition::{abandoned_parts, latch, moves};
 use crate::records::manifest::{BodyPart, ChunkOwner, Manifest};
 use crate::records::rows;
@@ -30,28 +30,28 @@ fn not_yet(what: &str) -> Refusal {
     ObjectError::Unavailable(format!("the bucket does not have {what} here yet")).into()
 }
 
-async fn open_for(key: Key<'_>, lead: &Lead) -> Result<OpenBucket, Refusal> {
+async fn open_for(key: KeyTransaction<'_>, lead: &Lead) -> Result<OpenBucket, Refusal> {
     let open = open_bucket(key.core, lead, key.group, key.bucket).await?;
     if open.settings.sites().is_none() { Err(not_yet("its sites")) } else { Ok(open) }
 }
 
-async fn commit(key: Key<'_>, lead: &Lead, change: &mut Change) -> Result<(), Refusal> {
-    if change.batch.is_empty() && !change.tells_sites() {
+async fn commit(key: KeyTransaction<'_>, lead: &Lead, proposal: &mut Proposal) -> Result<(), Refusal> {
+    if proposal.batch.is_empty() && !proposal.tells_sites() {
         return key.core.confirm_leader(key.group, lead.term).await;
     }
-    change.commit(key.core, key.group, lead.term).await
+    proposal.commit(key.core, key.group, lead.term).await
 }
 
 /// Serves [`crate::net::message::SiteOp::Merge`]. Fails with `PreconditionFailed` if the manifest has chunks that are not needed.
 pub(super) async fn version(
-    key: Key<'_>,
+    key: KeyTransaction<'_>,
     lead: &Lead,
     from: u8,
     NewVersion { mut manifest, inline }: NewVersion,
     parts: Option<&[u64]>,
-    mut change: Change,
+    mut proposal: Proposal,
 ) -> Result<Merged, Refusal> {
-    let Key { core, group, bucket, .. } = key;
+    let KeyTransaction { core, group, bucket, .. } = key;
     let upload = UploadId::of_copy(manifest.object).filter(|_| parts.is_some_and(|parts| parts.len() > 1));
     let _upload_latch = match upload {
         Some(upload) => Some(latch(core, group, gather::row(key, upload)).await?),
@@ -73,18 +73,19 @@ pub(super) async fn version(
         covering.is_some() || null.as_ref().is_some_and(|null| null.manifest.order() > manifest.order());
     // Comparisons leave out the removals of keys that neither site has, so the sender may never have heard of this one.
     if let Some(removed) = covering {
-        change.tell_sites([from].into_iter(), &key.change_for_sites(SiteChangeKind::Removed(removed)));
+        proposal.tell_sites([from].into_iter(), &key.change_for_sites(SiteChangeKind::Removed(removed)));
     }
     if own.is_some() || is_outdated {
         let chunks = |manifest: &Manifest| manifest.parts().first().map(BodyPart::id);
         let has_other_chunks = chunks(&manifest)
             .is_some_and(|new| own.as_ref().is_none_or(|own| chunks(&own.manifest) != Some(new)));
         if let Some(own) = own
-            && let Some(merged) = merged(key, lead, &own.manifest, &manifest, &mut change).await?
+            && let Some(merged) = merged(key, lead, &own.manifest, &manifest, &mut proposal).await?
         {
-            key.apply(&mut change, lead, &open, Transition::change(own, merged, Cause::Merge(from))).await?;
+            key.apply(&mut proposal, lead, &open, Transition::change(own, merged, Cause::Merge(from)))
+                .await?;
         }
-        commit(key, lead, &mut change).await?;
+        commit(key, lead, &mut proposal).await?;
         if let Some(upload) = upload
             && gather::record(key, upload).await?.is_some()
         {
@@ -96,7 +97,7 @@ pub(super) async fn version(
     let kept = key.kept(manifest.object).await?;
     let lacking = match (parts, upload) {
         (Some(sizes), Some(upload)) => {
-            gather::complete(key, upload, sizes, &mut manifest, &mut change).await?
+            gather::complete(key, upload, sizes, &mut manifest, &mut proposal).await?
         }
         (Some([_, _, ..]), None) => {
             return Err(ObjectError::Unsupported("its version id is no usual UUID".into()).into());
@@ -109,14 +110,14 @@ pub(super) async fn version(
             }
             abandoned_parts::check_not_abandoned(core, group, lead, manifest.parts()).await?;
             moves::check_new_parts(core, lead, group, manifest.parts()).await?;
-            change.add_parts(manifest.parts(), || owner.clone());
+            proposal.add_parts(manifest.parts(), || owner.clone());
             Vec::new()
         }
     };
     if !lacking.is_empty() {
         return Ok(Merged::Lacking(lacking));
     }
-    if !Box::pin(key.claim_id(&mut change, &mut manifest, kept)).await? {
+    if !Box::pin(key.claim_id(&mut proposal, &mut manifest, kept)).await? {
         if let Some(upload) = upload {
             multipart::remove(core, group, bucket, key.key, upload).await?;
         }
@@ -125,26 +126,26 @@ pub(super) async fn version(
         return Err(ObjectError::Unavailable(why.into()).into());
     }
     if let Some(removed) = removed.filter(|removed| removed.order() == manifest.order()) {
-        key.revive(&mut change, &removed);
+        key.revive(&mut proposal, &removed);
     }
     if let Some(null) = &null {
         check_removable(core, lead, group, &null.manifest.lock, false).await?;
     }
     if manifest.lock.retention.is_some() {
-        put_clock(&mut change.batch, core, lead, group).await?;
+        put_clock(&mut proposal.batch, core, lead, group).await?;
     }
     let transition = key.insert(&open, NewVersion { manifest, inline }, null, Cause::Merge(from)).await?;
-    key.apply(&mut change, lead, &open, transition).await?;
-    commit(key, lead, &mut change).await.map(|()| Merged::Done)
+    key.apply(&mut proposal, lead, &open, transition).await?;
+    commit(key, lead, &mut proposal).await.map(|()| Merged::Done)
 }
 
 /// A version that both sites have, with the later changes of the other one. `None` if there are none.
 async fn merged(
-    key: Key<'_>,
+    key: KeyTransaction<'_>,
     lead: &Lead,
     own: &Manifest,
     other: &Manifest,
-    change: &mut Change,
+    proposal: &mut Proposal,
 ) -> Result<Option<Manifest>, Refusal> {
     let are_markers = own.is_delete_marker() && other.is_delete_marker();
     let identity =
@@ -178,7 +179,8 @@ async fn merged(
         }
     }
     if merged.lock.retention != mine.lock.retention {
-        let now = put_clock(&mut change.batch, key.core, lead, key.group).await?.min(key.core.wall_unix_ms());
+        let now =
+            put_clock(&mut proposal.batch, key.core, lead, key.group).await?.min(key.core.wall_unix_ms());
         if !may_change(version.lock.retention, other.lock.retention, now, true) {
             return Err(ObjectError::Locked.into());
         }
@@ -193,11 +195,11 @@ async fn merged(
 
 /// Serves [`crate::net::message::SiteOp::MergeRemoval`].
 pub(super) async fn removal(
-    key: Key<'_>,
+    key: KeyTransaction<'_>,
     lead: &Lead,
     from: u8,
     removed: RemovedVersion,
-    mut change: Change,
+    mut proposal: Proposal,
 ) -> Result<(), Refusal> {
     let _latch = latch(key.core, key.group, rows::object(key.bucket, key.key.as_bytes())).await?;
     let open = open_for(key, lead).await?;
@@ -210,7 +212,7 @@ pub(super) async fn removal(
     if let Some(mut own) = own {
         let stamps = own.manifest.stamps().lock;
         if !removed.covers(own.manifest.order(), &stamps) {
-            return commit(key, lead, &mut change).await;
+            return commit(key, lead, &mut proposal).await;
         }
         // The end of the legal hold has not arrived. It is not sent any more.
         if own.manifest.lock.legal_hold == Some(true)
@@ -218,18 +220,18 @@ pub(super) async fn removal(
             && removed.lock.legal_hold > stamps.legal_hold
         {
             own.manifest.lock.legal_hold = Some(false);
-            key.rewrite(&mut change, &own);
-            change.commit(key.core, key.group, lead.term).await?;
+            key.rewrite(&mut proposal, &own);
+            proposal.commit(key.core, key.group, lead.term).await?;
         }
         let deletion =
             Deletion { bypasses_governance: own.manifest.order() == removed.order(), ..Deletion::default() };
         let removals = [(own.manifest.version(), &deletion)];
-        for result in key.remove(&mut change, lead, &open, &removals, Actor::Site(from)).await? {
+        for result in key.remove(&mut proposal, lead, &open, &removals, Actor::Site(from)).await? {
             result?;
         }
     }
-    if known != Some(removed) || !change.batch.is_empty() {
-        key.put_removal(&mut change, &removed);
+    if known != Some(removed) || !proposal.batch.is_empty() {
+        key.put_removal(&mut proposal, &removed);
     }
-    commit(key, lead, &mut change).await
+    commit(key, lead, &mut proposal).await
 }

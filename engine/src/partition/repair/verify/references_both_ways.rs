@@ -7,7 +7,7 @@ use crate::net::message::Refusal;
 use crate::partition::cleanup::old_loans::{ASKED_AT_ONCE, end_if_unused};
 use crate::partition::references::Found;
 use crate::partition::scan::{read_page, read_row};
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, ExpectedLender, Loan, Manifest};
 use crate::records::rows::{self, RowKind};
 use crate::stats::verified::{DamagedRecord, VerifyFrom};
@@ -33,7 +33,8 @@ impl Verify<'_> {
         while let Some((checked, seen, owner)) = found.next().await {
             core.env.yield_if_needed().await;
             let Err(unreadable) = checked else { continue };
-            let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+            let key =
+                KeyTransaction { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
             // If it still has the same parts, it has needed them all the time.
             let is_same = |now: &Manifest| {
                 let ids: BTreeSet<ObjectId> = now.parts().iter().map(BodyPart::id).collect();
@@ -101,7 +102,7 @@ impl Verify<'_> {
                 continue;
             };
             let name = String::from_utf8_lossy(&key);
-            let key = Key { core, group, view: &view, bucket, key: &name };
+            let key = KeyTransaction { core, group, view: &view, bucket, key: &name };
             // Twice, because its parts may have been written again in between.
             if seen.size > 0
                 && check_preserved(&check, key, &seen, until).await?.is_err()
@@ -120,29 +121,29 @@ impl Verify<'_> {
 /// Checks an object that snapshots see until this epoch.
 async fn check_preserved(
     check: &ReadCheck<'_>,
-    key: Key<'_>,
+    key: KeyTransaction<'_>,
     seen: &Manifest,
     until: Epoch,
 ) -> Result<Result<(), Unreadable>, Refusal> {
     let loan = rows::loan(key.bucket, key.key.as_bytes(), seen.object, Loan::id_of_snapshots(until));
-    let Some(home) = key.lender(seen.object, Some(seen)).await? else {
+    let Some(lender) = key.lender(seen.object, Some(seen)).await? else {
         return Ok(Err(Unreadable::missing(false)));
     };
-    let home = home.into_manifest();
+    let lender = lender.into_manifest();
     if read_row(key.core, key.view, key.group, &loan).await?.is_none()
-        || !home.has_range(&(0..seen.size))
-        || home.body == Body::Inline && !key.has_body(home.object, home.order()).await?
+        || !lender.has_range(&(0..seen.size))
+        || lender.body == Body::Inline && !key.has_body(lender.object, lender.order()).await?
     {
         return Ok(Err(Unreadable::missing(false)));
     }
     let owner = ChunkOwner::of_version(key.bucket, key.key, seen.object);
     let checked = async {
-        let has_other_key = seen.encryption != home.encryption
-            && check.data_key(&owner, seen).await? != check.data_key(&owner, &home).await?;
-        if has_other_key || !ExpectedLender::of_whole(seen).matches(&home) {
+        let has_other_key = seen.encryption != lender.encryption
+            && check.data_key(&owner, seen).await? != check.data_key(&owner, &lender).await?;
+        if has_other_key || !ExpectedLender::of_whole(seen).matches(&lender) {
             return Err(Unreadable::replaced());
         }
-        check.object(&owner, &home).await
+        check.object(&owner, &lender).await
     };
     Ok(checked.await)
 }

@@ -17,12 +17,12 @@ use crate::core::Core;
 use crate::core::pace::{Class, Pace, Pacer};
 use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
 use crate::partition::holders::are_holders_there;
+use crate::partition::proposal::Proposal;
 use crate::partition::references::{Versions, Walked};
 use crate::partition::rewrite::read;
 use crate::partition::scan::{decoded, is_damage, read_rows};
-use crate::partition::version::{FoundVersion, Key};
+use crate::partition::version::{FoundVersion, KeyTransaction};
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part, decode_number};
 use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
@@ -68,12 +68,15 @@ impl Packer<'_> {
                 return Ok(sparse.into_iter().map(|(pack, _)| pack).collect());
             };
             // One proposal for all of them: among many packs, nearly each deleted body was in another one.
-            let (mut change, mut latches) = (Change::default(), Vec::new());
+            let (mut proposal, mut latches) = (Proposal::default(), Vec::new());
             let is_own = |(row, _): &(Bytes, Bytes)| {
                 rows::parse_released(row).is_none_or(|pack| group_of_pack(core, pack) == group)
             };
             let (found, foreign): (Vec<_>, Vec<_>) = found.into_iter().partition(is_own);
-            pass_on_released(core, group, foreign).await.into_iter().for_each(|row| change.batch.delete(row));
+            pass_on_released(core, group, foreign)
+                .await
+                .into_iter()
+                .for_each(|row| proposal.batch.delete(row));
             for of_pack in
                 found.chunk_by(|(one, _), (next, _)| rows::parse_released(one) == rows::parse_released(next))
             {
@@ -86,14 +89,14 @@ impl Packer<'_> {
                 // In ascending order, as always when several latches are held.
                 let row = rows::object(BucketId::PACKS, pack.to_string().as_bytes());
                 latches.push(core.partitions.latches.lock(group, row).await);
-                match self.subtract(&mut change, pack, of_pack).await {
+                match self.subtract(&mut proposal, pack, of_pack).await {
                     Err(refusal) if is_damage(&refusal) => drop(sparse.insert(pack, u64::MAX)),
                     needed => sparse.extend(needed?.map(|needed| (pack, needed))),
                 }
                 core.env.yield_if_needed().await;
             }
-            if !change.batch.is_empty() {
-                change.commit(core, group, self.lead.term).await?;
+            if !proposal.batch.is_empty() {
+                proposal.commit(core, group, self.lead.term).await?;
             }
             start = Bound::Excluded(last);
         }
@@ -103,12 +106,12 @@ impl Packer<'_> {
     /// added, nor after an error.
     async fn subtract(
         &self,
-        change: &mut Change,
+        proposal: &mut Proposal,
         pack: ObjectId,
         released: &[(Bytes, Bytes)],
     ) -> Result<Option<u64>, Refusal> {
         let (core, group, name) = (self.core, self.group, pack.to_string());
-        let key = Key { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
+        let key = KeyTransaction { core, group, view: &self.lead.view, bucket: BucketId::PACKS, key: &name };
         // A row without a pack is of a body that was removed together with it.
         if let Some(mut manifest) = key.current().await? {
             // If a row is damaged, the directory says what is needed.
@@ -116,11 +119,11 @@ impl Packer<'_> {
             if needed * 2 < manifest.own_parts().map(|part| part.size).sum::<u64>() {
                 return Ok(Some(needed));
             }
-            change.usage(BucketId::PACKS).bytes += needed as i64 - manifest.size as i64;
+            proposal.usage(BucketId::PACKS).bytes += needed as i64 - manifest.size as i64;
             manifest.size = needed;
-            key.rewrite(change, &FoundVersion { manifest, is_current: true });
+            key.rewrite(proposal, &FoundVersion { manifest, is_current: true });
         }
-        released.iter().for_each(|(row, _)| change.batch.delete(row.clone()));
+        released.iter().for_each(|(row, _)| proposal.batch.delete(row.clone()));
         Ok(None)
     }
 
@@ -128,7 +131,7 @@ impl Packer<'_> {
     async fn empty(&mut self, pack: ObjectId) -> Result<(), Refusal> {
         let (core, group, view) = (self.core, self.group, self.lead.view.clone());
         let owner = Rc::new(owner_of(pack));
-        let key = Key { core, group, view: &view, bucket: owner.bucket, key: &owner.key };
+        let key = KeyTransaction { core, group, view: &view, bucket: owner.bucket, key: &owner.key };
         let manifest = match key.current().await {
             Err(refusal) if is_damage(&refusal) => return self.remove_damaged(&owner).await,
             manifest => manifest?,
@@ -177,7 +180,7 @@ impl Packer<'_> {
                 directory.into_iter().filter(|entry| core.map.group_for(entry.bucket, &entry.key) == group)
             {
                 let PackEntry { bucket, key, version, offset, .. } = &entry;
-                let versions = Key { core, group, view: &view, bucket: *bucket, key };
+                let versions = KeyTransaction { core, group, view: &view, bucket: *bucket, key };
                 let latch = core.partitions.latches.lock(group, rows::object(*bucket, key.as_bytes())).await;
                 let here = Body::Packed(PackedAt { pack, offset: *offset });
                 let version = versions.version_with_body(*version, |found| found.body == here).await?;
@@ -203,13 +206,14 @@ impl Packer<'_> {
         let (core, group) = (self.core, self.group);
         let _latch =
             core.partitions.latches.lock(group, rows::object(owner.bucket, owner.key.as_bytes())).await;
-        let key = Key { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
+        let key =
+            KeyTransaction { core, group, view: &self.lead.view, bucket: owner.bucket, key: &owner.key };
         let Some(manifest) = key.current().await? else { return Ok(()) };
-        let mut change = Change::default();
-        change.add_garbage(manifest.object, manifest.parts());
-        let usage = change.usage(owner.bucket);
+        let mut proposal = Proposal::default();
+        proposal.add_garbage(manifest.object, manifest.parts());
+        let usage = proposal.usage(owner.bucket);
         (usage.objects, usage.bytes) = (-1, -(manifest.size as i64));
-        self.commit_removal(owner, change).await
+        self.commit_removal(owner, proposal).await
     }
 
     /// Removes the damaged record of a pack, unless a version may need it. Its chunks are removed like others that nothing refers to.
@@ -220,19 +224,19 @@ impl Packer<'_> {
         }
         let _latch =
             core.partitions.latches.lock(group, rows::object(owner.bucket, owner.key.as_bytes())).await;
-        let mut change = Change::default();
-        change.batch.put(rows::deleted_damage(owner.bucket, owner.key.as_bytes()), Bytes::new());
-        change.removes_damage = true;
-        self.commit_removal(owner, change).await
+        let mut proposal = Proposal::default();
+        proposal.batch.put(rows::deleted_damage(owner.bucket, owner.key.as_bytes()), Bytes::new());
+        proposal.removes_damage = true;
+        self.commit_removal(owner, proposal).await
     }
 
     /// Deletes the rows of a pack together with `change`. The caller holds the pack's latch.
-    async fn commit_removal(&self, owner: &ChunkOwner, mut change: Change) -> Result<(), Refusal> {
-        change.batch.delete(rows::object(owner.bucket, owner.key.as_bytes()));
+    async fn commit_removal(&self, owner: &ChunkOwner, mut proposal: Proposal) -> Result<(), Refusal> {
+        proposal.batch.delete(rows::object(owner.bucket, owner.key.as_bytes()));
         for (row, _) in self.released_of(owner.version).await? {
-            change.batch.delete(row);
+            proposal.batch.delete(row);
         }
-        change.commit(self.core, self.group, self.lead.term).await?;
+        proposal.commit(self.core, self.group, self.lead.term).await?;
         count(&self.core.counters.packs_removed, 1);
         marks::reach(Mark::PackIsRemoved);
         Ok(())

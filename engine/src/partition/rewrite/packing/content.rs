@@ -4,7 +4,7 @@ use crate::api::{BodySource, Filling};
 use crate::core::Core;
 use crate::limits::Limits;
 use crate::net::message::Refusal;
-use crate::partition::{change::row_bytes, rewrite::read, scan::decoded};
+use crate::partition::{proposal::row_bytes, rewrite::read, scan::decoded};
 use crate::records::manifest::{Body, ChunkOwner, PackEntry, Part};
 use buckets_env::ALIGNMENT;
 use buckets_ring::coding::Coding;

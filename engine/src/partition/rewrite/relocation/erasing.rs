@@ -6,7 +6,7 @@
 use crate::api::{ObjectError, RemoteId, RemoteRequest};
 use crate::core::Core;
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::scan::read_page;
 use crate::records::manifest::{PIECE_BYTES, decode_number, piece_key};
 use crate::records::rows::{self, Queued, RowKind};
@@ -67,19 +67,20 @@ pub(super) async fn erase(
     });
     let failed: Vec<(_, ObjectError)> =
         deletions.buffer_unordered(DELETED_AT_ONCE).filter_map(std::future::ready).collect().await;
-    let (left, mut change) = (failed.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>(), Change::default());
+    let (left, mut proposal) =
+        (failed.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>(), Proposal::default());
     bodies
         .iter()
         .filter(|(queued, _)| !left.contains(&queued.id))
-        .for_each(|(queued, _)| forget(&mut change, *queued));
-    if !change.batch.is_empty() {
-        change.commit(core, group, term).await?;
+        .for_each(|(queued, _)| forget(&mut proposal, *queued));
+    if !proposal.batch.is_empty() {
+        proposal.commit(core, group, term).await?;
     }
     failed.into_iter().next().map_or(Ok(()), |(_, error)| Err(error.into()))
 }
 
 /// Removes a row `E` that is there.
-pub(super) fn forget(change: &mut Change, queued: Queued) {
-    change.batch.delete(queued.row(RowKind::ToErase));
-    queued.queue.into_iter().for_each(|tier| change.add_sums(rows::remote_sums(tier), [-1, 0]));
+pub(super) fn forget(proposal: &mut Proposal, queued: Queued) {
+    proposal.batch.delete(queued.row(RowKind::ToErase));
+    queued.queue.into_iter().for_each(|tier| proposal.add_sums(rows::remote_sums(tier), [-1, 0]));
 }

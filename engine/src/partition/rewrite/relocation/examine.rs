@@ -8,12 +8,12 @@ use crate::core::groups::Lead;
 use crate::marks::{self, Mark};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing::{self, borrow_all};
-use crate::partition::change::Change;
-use crate::partition::classes::{Place, class_of, destination, enqueue, is_removed, set_class};
+use crate::partition::classes::{Location, class_of, destination, enqueue, is_removed, set_class};
+use crate::partition::proposal::Proposal;
 use crate::partition::references;
 use crate::partition::rewrite::commit_copies;
 use crate::partition::scan::{Row, read_page};
-use crate::partition::version::{Home, Key};
+use crate::partition::version::{KeyTransaction, OwnerRecord};
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Lending, Loan, Manifest, RemoteForm};
 use crate::records::rows::{self, Queued, RowKind};
 use buckets_ring::id::{GroupId, ObjectId};
@@ -32,7 +32,7 @@ pub(super) struct Misplaced {
     /// With an upload if that is unfinished. Then the manifest only stands for its first part.
     pub(super) owner: ChunkOwner,
     pub(super) manifest: Manifest,
-    pub(super) target: Place,
+    pub(super) target: Location,
     /// `None` stands for a body that is inline or in a pack.
     pub(super) parts: Vec<Option<BodyPart>>,
 }
@@ -44,28 +44,31 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
         return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
     };
     let upload = owner.upload.take();
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-    let Some(home) = key.home(owner.version).await? else {
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let Some(owner_record) = key.owner_record(owner.version).await? else {
         return examine_upload(core, &lead, group, row, ChunkOwner { upload, ..owner }).await;
     };
     // A small body is fetched by its id, which would give the shadowed one.
-    if home.manifest().parts().is_empty() && key.shadows_other_body(&home).await? {
+    if owner_record.manifest().parts().is_empty() && key.shadows_other_body(&owner_record).await? {
         return replace_row(core, &lead, group, &row.0, None).await.map(|()| None);
     }
-    let (is_version, manifest) = (matches!(home, Home::Version(_)), home.into_manifest());
+    let (is_version, manifest) =
+        (matches!(owner_record, OwnerRecord::Version(_)), owner_record.into_manifest());
     if manifest.is_being_renamed {
         return Ok(None);
     }
     let later = destination(core, &manifest);
-    let place =
-        later.as_ref().filter(|(_, until)| *until <= core.wall_unix_ms()).map(|(place, _)| place.clone());
+    let location = later
+        .as_ref()
+        .filter(|(_, until)| *until <= core.wall_unix_ms())
+        .map(|(location, _)| location.clone());
     // What is only kept for others has no class.
-    let wanted = is_version.then(|| place.clone().unwrap_or(Place::Standard));
+    let wanted = is_version.then(|| location.clone().unwrap_or(Location::Standard));
     match misparts_with_ranges(core, &owner, &manifest, wanted.as_ref()).await? {
         Some(_) if matches!(manifest.body, Body::Renamed(_)) => {
             borrow_kept(core, group, &owner, manifest).await?
         }
-        Some((Place::Tier(remote), _)) if queued.queue != Some(remote) => {
+        Some((Location::Tier(remote), _)) if queued.queue != Some(remote) => {
             replace_row(core, &lead, group, &row.0, Some((&owner, remote))).await?;
         }
         Some((target, parts)) => return Ok(Some(Misplaced { row, owner, manifest, target, parts })),
@@ -76,8 +79,8 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
             }
             // A tier that is being emptied has its rows examined early. The class may have a place again when they are due.
             let is_early = queued.due_unix_ms > core.wall_unix_ms();
-            let when_due = is_early.then_some((Place::Standard, queued.due_unix_ms));
-            end(&key, &lead, &row.0, (&owner, &manifest), later.filter(|_| place.is_none()).or(when_due))
+            let when_due = is_early.then_some((Location::Standard, queued.due_unix_ms));
+            end(&key, &lead, &row.0, (&owner, &manifest), later.filter(|_| location.is_none()).or(when_due))
                 .await?;
         }
     }
@@ -103,7 +106,7 @@ async fn examine_upload(
     };
     let manifest = Manifest::of_shared_part(owner.version, first.clone(), None);
     let parts = parts.into_iter().map(Some).collect();
-    Ok(Some(Misplaced { row, owner, manifest, target: Place::Standard, parts }))
+    Ok(Some(Misplaced { row, owner, manifest, target: Location::Standard, parts }))
 }
 
 /// Where the first piece has to go that is not in its place, and the parts with pieces that have to go there.
@@ -111,14 +114,14 @@ async fn misparts_with_ranges(
     core: &Rc<Core>,
     owner: &ChunkOwner,
     manifest: &Manifest,
-    wanted: Option<&Place>,
-) -> Result<Option<(Place, Vec<Option<BodyPart>>)>, Refusal> {
+    wanted: Option<&Location>,
+) -> Result<Option<(Location, Vec<Option<BodyPart>>)>, Refusal> {
     if matches!(manifest.body, Body::Inline | Body::Packed(_)) {
-        let target = wanted.filter(|wanted| **wanted != Place::Standard);
+        let target = wanted.filter(|wanted| **wanted != Location::Standard);
         return Ok(target.map(|target| (target.clone(), vec![None])));
     }
     let (owner, manifest) = with_kept_chunks(core, owner, manifest).await?;
-    let (mut pieces, mut found) = (Pieces::of(core, &owner), None::<(Place, Vec<_>)>);
+    let (mut pieces, mut found) = (Pieces::of(core, &owner), None::<(Location, Vec<_>)>);
     for part in manifest.parts().iter().filter(|part| !part.is_gap()) {
         let mut offset = 0;
         while offset < part.body_len() {
@@ -136,19 +139,19 @@ async fn misparts_with_ranges(
 }
 
 /// `None` if the piece stays.
-fn target_of(core: &Core, piece: &Piece, wanted: Option<&Place>) -> Option<Place> {
+fn target_of(core: &Core, piece: &Piece, wanted: Option<&Location>) -> Option<Location> {
     let (present, must_leave) = match &piece.source {
-        Source::Inline(_) => (Place::Standard, false),
-        Source::Stored(Located::Chunks(_, owner), _) => (Place::of_chunks(core, owner), false),
+        Source::Inline(_) => (Location::Standard, false),
+        Source::Stored(Located::Chunks(_, owner), _) => (Location::of_chunks(core, owner), false),
         // It may have to be encrypted before it goes on to a tier.
         Source::Stored(Located::Remote(part), _) if matches!(part.body().form, RemoteForm::Native { .. }) => {
             return Some(
-                wanted.filter(|wanted| wanted.queue().is_none()).cloned().unwrap_or(Place::Standard),
+                wanted.filter(|wanted| wanted.queue().is_none()).cloned().unwrap_or(Location::Standard),
             );
         }
         Source::Stored(Located::Remote(part), _) => match is_draining(core, part.remote) {
-            true => (Place::Standard, true),
-            false => (Place::Tier(part.remote), part.body().is_sparse),
+            true => (Location::Standard, true),
+            false => (Location::Tier(part.remote), part.body().is_sparse),
         },
     };
     let target = wanted.unwrap_or(&present);
@@ -162,28 +165,30 @@ fn is_draining(core: &Core, tier: RemoteId) -> bool {
 /// Removes the row of a record that was found in its place, unless the record has changed since.
 /// `later`: the place in whose queue it waits next, and until when.
 async fn end(
-    key: &Key<'_>,
+    key: &KeyTransaction<'_>,
     lead: &Lead,
     row: &Bytes,
     (owner, seen): (&ChunkOwner, &Manifest),
-    later: Option<(Place, u64)>,
+    later: Option<(Location, u64)>,
 ) -> Result<(), Refusal> {
-    let Key { core, group, .. } = *key;
+    let KeyTransaction { core, group, .. } = *key;
     let _latches = references::lock(core, group, owner).await;
-    let Some(mut home) = key.home(owner.version).await?.filter(|home| home.manifest() == seen) else {
+    let Some(mut owner_record) =
+        key.owner_record(owner.version).await?.filter(|owner_record| owner_record.manifest() == seen)
+    else {
         return Ok(());
     };
-    let mut change = Change::default();
-    change.batch.delete(row.clone());
-    if let Some((place, until)) = later {
-        enqueue(&mut change, owner, place.queue(), until);
+    let mut proposal = Proposal::default();
+    proposal.batch.delete(row.clone());
+    if let Some((location, until)) = later {
+        enqueue(&mut proposal, owner, location.queue(), until);
     }
     let is_emptied = |class| core.known_remotes().tier(class).is_some_and(|tier| tier.record.is_draining);
     if class_of(seen).is_some_and(|class| is_emptied(class) || is_removed(core, class)) {
-        set_class(home.manifest_mut(), None);
-        key.rewrite_home(&mut change, &home);
+        set_class(owner_record.manifest_mut(), None);
+        key.rewrite_owner_record(&mut proposal, &owner_record);
     }
-    change.commit(core, group, lead.term).await
+    proposal.commit(core, group, lead.term).await
 }
 
 /// Removes a row, or moves it to the queue of a tier.
@@ -194,10 +199,10 @@ async fn replace_row(
     row: &Bytes,
     to: Option<(&ChunkOwner, RemoteId)>,
 ) -> Result<(), Refusal> {
-    let mut change = Change::default();
-    change.batch.delete(row.clone());
-    to.iter().for_each(|(owner, remote)| enqueue(&mut change, owner, Some(*remote), core.wall_unix_ms()));
-    change.commit(core, group, lead.term).await
+    let mut proposal = Proposal::default();
+    proposal.batch.delete(row.clone());
+    to.iter().for_each(|(owner, remote)| enqueue(&mut proposal, owner, Some(*remote), core.wall_unix_ms()));
+    proposal.commit(core, group, lead.term).await
 }
 
 /// Lets a renamed object borrow the chunks that are kept for it. Then it has parts that can move.
@@ -211,18 +216,22 @@ async fn borrow_kept(
     let Some(copy) = borrow_all(core, (owner.clone(), Arc::new(renamed.clone())), owner).await? else {
         return Ok(());
     };
-    let refer = async |lead: &Lead, change: &mut Change| {
-        let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
-        let is_same = |home: &Home| home.manifest().body == renamed.body && !home.manifest().is_being_renamed;
-        let Some(mut home) = key.home(owner.version).await?.filter(is_same) else { return Ok(Vec::new()) };
+    let refer = async |lead: &Lead, proposal: &mut Proposal| {
+        let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+        let is_same = |owner_record: &OwnerRecord| {
+            owner_record.manifest().body == renamed.body && !owner_record.manifest().is_being_renamed
+        };
+        let Some(mut owner_record) = key.owner_record(owner.version).await?.filter(is_same) else {
+            return Ok(Vec::new());
+        };
         // Under another id: the version's own is for the row of its removal.
-        change.add_garbage_of(&Manifest {
+        proposal.add_garbage_of(&Manifest {
             object: ObjectId::from_random(core.env.random_id()),
             ..renamed.clone()
         });
-        let manifest = home.manifest_mut();
+        let manifest = owner_record.manifest_mut();
         (manifest.body, manifest.part_checksums) = (copy.body.clone(), copy.part_checksums.clone());
-        key.rewrite_home(change, &home);
+        key.rewrite_owner_record(proposal, &owner_record);
         Ok(copy.parts().to_vec())
     };
     commit_copies(core, group, owner, copy.parts(), references::lock(core, group, owner), refer)

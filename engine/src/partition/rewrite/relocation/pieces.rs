@@ -14,9 +14,9 @@ use crate::core::invariants::Violation;
 use crate::net::message::results::WithBody;
 use crate::net::message::{Refusal, SmallBody, partition_op};
 use crate::partition::borrowing::{self, LENDERS_MAX, too_many_lenders};
-use crate::partition::change::Change;
+use crate::partition::proposal::Proposal;
 use crate::partition::references::{self, Found};
-use crate::partition::version::{Home, Key};
+use crate::partition::version::{KeyTransaction, OwnerRecord};
 use crate::records::manifest::{Body, BodyPart, ChunkOwner, Extent, FormerPart, Manifest, Parts};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use bytes::Bytes;
@@ -199,26 +199,29 @@ impl BlockStream for PiecesStream<'_> {
 pub(super) async fn replace(
     core: &Rc<Core>,
     (lead, group): (&Lead, GroupId),
-    change: &mut Change,
+    proposal: &mut Proposal,
     owner: &ChunkOwner,
     moved: impl IntoIterator<Item = (&Piece, &BodyPart)>,
 ) -> Result<Vec<BodyPart>, Refusal> {
-    let key = Key { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
+    let key = KeyTransaction { core, group, view: &lead.view, bucket: owner.bucket, key: &owner.key };
     if owner.upload.is_some() {
-        return replace_in_upload(&key, change, owner, moved).await;
+        return replace_in_upload(&key, proposal, owner, moved).await;
     }
     // The parts of an object that is being renamed may belong to the new version already.
-    let Some(mut home) = key.home(owner.version).await?.filter(|home| !home.manifest().is_being_renamed)
+    let Some(mut owner_record) = key
+        .owner_record(owner.version)
+        .await?
+        .filter(|owner_record| !owner_record.manifest().is_being_renamed)
     else {
         return Ok(Vec::new());
     };
-    let manifest = home.manifest_mut();
+    let manifest = owner_record.manifest_mut();
     let was_whole = manifest.has_all_bytes();
     let (mut was_to_be_packed, mut former, mut used) = (manifest.is_to_be_packed(), Vec::new(), Vec::new());
     for (piece, new) in moved {
         match &piece.replaces {
             Replaced::Small(body) if *body == manifest.body && new.body_len() == manifest.size => {
-                key.free_small_body(change, manifest);
+                key.free_small_body(proposal, manifest);
                 (manifest.body, manifest.former_part, was_to_be_packed) =
                     (Body::of_part(new.clone()), FormerPart::default(), false);
             }
@@ -231,7 +234,7 @@ pub(super) async fn replace(
                 };
                 match cut_front(manifest, at, new.clone())? {
                     Some(whole) => former.push(whole),
-                    None => change.shorten_borrowed(new.body_len()),
+                    None => proposal.shorten_borrowed(new.body_len()),
                 }
             }
         }
@@ -240,22 +243,22 @@ pub(super) async fn replace(
     if used.is_empty() {
         return Ok(used);
     }
-    let is_whole = home.manifest().has_all_bytes();
+    let is_whole = owner_record.manifest().has_all_bytes();
     core.enforce(Violation::unless("a body that moves keeps its length", is_whole, || was_whole), &key)?;
-    if let Home::Version(version) = &home {
-        key.update_small_body(change, was_to_be_packed, &version.manifest);
+    if let OwnerRecord::Version(version) = &owner_record {
+        key.update_small_body(proposal, was_to_be_packed, &version.manifest);
     }
-    key.rewrite_home(change, &home);
+    key.rewrite_owner_record(proposal, &owner_record);
     if !former.is_empty() {
-        change.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
+        proposal.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
     }
     Ok(used)
 }
 
 /// The same for a part of an upload, unless that was completed meanwhile. A part that borrows from a tier is one piece.
 async fn replace_in_upload(
-    key: &Key<'_>,
-    change: &mut Change,
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
     owner: &ChunkOwner,
     moved: impl IntoIterator<Item = (&Piece, &BodyPart)>,
 ) -> Result<Vec<BodyPart>, Refusal> {
@@ -272,8 +275,8 @@ async fn replace_in_upload(
     }
     let number = found.part().number();
     let former = std::mem::replace(found.part_mut(), new.clone().with_number(number));
-    found.rewrite(change, key, owner);
-    change.add_reparts_with_ranges(
+    found.rewrite(proposal, key, owner);
+    proposal.add_reparts_with_ranges(
         ObjectId::from_random(key.core.env.random_id()),
         owner.version,
         vec![former],

@@ -12,8 +12,8 @@ use crate::core::pace::{Class, Pace, Pacer};
 use crate::digest::BodyDigest;
 use crate::marks::{self, Mark};
 use crate::net::message::Refusal;
-use crate::partition::change::Change;
-use crate::partition::classes::Place;
+use crate::partition::classes::Location;
+use crate::partition::proposal::Proposal;
 use crate::partition::references;
 use crate::partition::rewrite::{check_disks, commit_copies, leave_at};
 use crate::records::manifest::{BodyPart, ChunkOwner, Extent, Manifest, Part, RemoteForm};
@@ -89,9 +89,15 @@ async fn commit(
 ) -> Result<bool, Refusal> {
     let (owner, copies): (_, Vec<BodyPart>) =
         (&body.owner, written.iter().map(|(_, copy)| copy.clone()).collect());
-    let refer = async |lead: &Lead, change: &mut Change| {
-        pieces::replace(core, (lead, group), change, owner, written.iter().map(|(piece, copy)| (piece, copy)))
-            .await
+    let refer = async |lead: &Lead, proposal: &mut Proposal| {
+        pieces::replace(
+            core,
+            (lead, group),
+            proposal,
+            owner,
+            written.iter().map(|(piece, copy)| (piece, copy)),
+        )
+        .await
     };
     let used =
         commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await?;
@@ -110,7 +116,7 @@ async fn write(
 ) -> Result<BodyPart, Refusal> {
     let (number, size) = (core.env.random_u64(), piece.extent.size);
     let home = match &body.target {
-        Place::Class(class) => Some(homes::class_home(core, class, number).ok_or_else(|| {
+        Location::Class(class) => Some(homes::class_home(core, class, number).ok_or_else(|| {
             ObjectError::Unavailable(format!("the sets of the class {class} are full, or lack disks"))
         })?),
         _ if body.manifest.size >= core.limits.spread_bytes_min => {

@@ -19,10 +19,10 @@ use crate::core::remotes::{Remote, Sent};
 use crate::digest::BodyDigest;
 use crate::net::message::Refusal;
 use crate::partition::borrowing::new_loan;
-use crate::partition::change::Change;
 use crate::partition::classes::{enqueue, lender_beside};
+use crate::partition::proposal::Proposal;
 use crate::partition::rewrite::commit_copies;
-use crate::partition::version::Key;
+use crate::partition::version::KeyTransaction;
 use crate::records::manifest::{
     BodyPart, ChunkOwner, Manifest, PIECE_BYTES, RemoteForm, encode_number, piece_key,
 };
@@ -86,15 +86,15 @@ pub(super) async fn move_readable(
             result = result.and(moved);
             continue;
         }
-        let mut change = Change::default();
-        change.batch.delete(body.row.0.clone());
+        let mut proposal = Proposal::default();
+        proposal.batch.delete(body.row.0.clone());
         enqueue(
-            &mut change,
+            &mut proposal,
             &body.owner,
             Some(tier),
             core.wall_unix_ms() + core.options.day_ms / READ_AGAIN_DAY_PARTS,
         );
-        change.commit(core, group, core.lead(group)?.term).await?;
+        proposal.commit(core, group, core.lead(group)?.term).await?;
         result = result.and(moved);
     }
     result
@@ -149,10 +149,10 @@ async fn move_pieces(
 
     let due_unix_ms = core.wall_unix_ms() + core.options.day_ms / ERASED_AFTER_DAY_PARTS;
     let intent = Queued { queue: Some(tier), due_unix_ms, id: lender.version };
-    let mut change = Change::default();
-    change.batch.put(intent.row(RowKind::ToErase), encode_number(bytes));
-    change.add_sums(rows::remote_sums(tier), [1, 0]);
-    change.commit(core, group, term).await?;
+    let mut proposal = Proposal::default();
+    proposal.batch.put(intent.row(RowKind::ToErase), encode_number(bytes));
+    proposal.add_sums(rows::remote_sums(tier), [1, 0]);
+    proposal.commit(core, group, term).await?;
 
     let moving = async {
         core.refresh_root().await?;
@@ -258,14 +258,14 @@ async fn refer_to(
         }
         latches
     };
-    let refer = async |lead: &Lead, change: &mut Change| {
+    let refer = async |lead: &Lead, proposal: &mut Proposal| {
         if lead.term != term {
             return Err(Refusal::NotLeader);
         }
         let mut used = Vec::new();
         for of_owner in loans.chunk_by(|(one, ..), (next, ..)| one == next) {
             let new = of_owner.iter().map(|(_, piece, (.., part))| (*piece, part));
-            used.extend(pieces::replace(core, (lead, group), change, of_owner[0].0, new).await?);
+            used.extend(pieces::replace(core, (lead, group), proposal, of_owner[0].0, new).await?);
         }
         let is_used = |id: &ObjectId| used.iter().any(|part| part.id() == *id);
         let loans: Vec<_> = loans
@@ -273,9 +273,9 @@ async fn refer_to(
             .filter(|(.., (id, ..))| is_used(id))
             .map(|(.., (id, loan, _))| (*id, loan.clone()))
             .collect();
-        Key { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key }
-            .lend_new(change, record, &loans);
-        erasing::forget(change, intent);
+        KeyTransaction { core, group, view: &lead.view, bucket: lender.bucket, key: &lender.key }
+            .lend_new(proposal, record, &loans);
+        erasing::forget(proposal, intent);
         Ok(used)
     };
     let used = commit_copies(core, group, lender, &parts, lock, refer).await?;

@@ -35,7 +35,7 @@ pub(super) fn row_bytes(key: &str) -> usize {
 }
 
 #[derive(Default)]
-pub(super) struct Change {
+pub(super) struct Proposal {
     pub(super) batch: WriteBatch,
     /// Who asked for it, for the events.
     requester: Option<Box<Requester>>,
@@ -74,10 +74,10 @@ pub(super) struct UsageChange {
     pub(super) upload_bytes: i64,
 }
 
-impl Change {
-    /// A change that somebody asked for.
-    pub(super) fn requested_by(requester: Option<Box<Requester>>) -> Change {
-        Change { requester, ..Change::default() }
+impl Proposal {
+    /// A proposal that somebody asked for.
+    pub(super) fn requested_by(requester: Option<Box<Requester>>) -> Proposal {
+        Proposal { requester, ..Proposal::default() }
     }
 
     /// Whether a client is known to have asked for it, and not another deployment.
@@ -85,7 +85,7 @@ impl Change {
         self.requester.as_ref().is_some_and(|requester| !requester.is_replication)
     }
 
-    /// The change of the bucket's usage. All rows of a change are of one bucket.
+    /// The change of the bucket's usage. All rows of a proposal are of one bucket.
     pub(super) fn usage(&mut self, bucket: BucketId) -> &mut UsageChange {
         let (of, usage) = self.usage.get_or_insert_with(|| (bucket, UsageChange::default()));
         assert!(*of == bucket, "all rows of a batch are of one bucket");
@@ -243,11 +243,11 @@ impl Change {
         expect_stored("no garbage row of a batch overwrites another", are_distinct)
     }
 
-    /// Replicates a change that was decided in `term`. Afterwards the change is empty.
+    /// Replicates what was decided in `term`. Afterwards the proposal is empty.
     pub(super) async fn commit(&mut self, core: &Rc<Core>, group: GroupId, term: u64) -> Result<(), Refusal> {
         let checked = self.check();
-        let next = Change::requested_by(self.requester.clone());
-        let Change {
+        let next = Proposal::requested_by(self.requester.clone());
+        let Proposal {
             mut batch,
             usage,
             sums: other_sums,
@@ -359,8 +359,8 @@ async fn sum_change(
     row: Bytes,
     added: [i64; SUMS],
 ) -> Result<SumChange, Refusal> {
-    let change = core.host.begin_sums(group, term, row.clone()).ok_or(Refusal::NotLeader)?;
-    let known = match change.appended() {
+    let sums = core.host.begin_sums(group, term, row.clone()).ok_or(Refusal::NotLeader)?;
+    let known = match sums.appended() {
         Some(known) => known,
         None => {
             let value = read_row(core, &core.lead(group)?.view, group, &row).await?;
@@ -372,7 +372,7 @@ async fn sum_change(
     let is_usage = RowKind::of(&row) == Some(RowKind::Usage);
     let holds = !(is_usage && known.into_iter().zip(added).any(is_negative));
     core.enforce(expect_stored("the usage of a bucket counts all its versions", holds), &group)?;
-    Ok(change.add(known, added))
+    Ok(sums.add(known, added))
 }
 
 /// Fails if the disks with the chunks of a new part may have been emptied since.
@@ -435,13 +435,13 @@ mod tests {
     #[test]
     fn a_batch_neither_frees_its_new_parts_nor_overwrites_its_garbage() {
         let version = ObjectId::from_bytes([9; 16]);
-        let mut change = Change::default();
-        change.add_parts(&[part(1)], || ChunkOwner::of_version(BucketId::PACKS, "key", version));
-        change.add_garbage(version, &[part(3), part(2)]);
-        assert_eq!(change.check(), Ok(()));
-        change.add_garbage(version, &[part(4)]);
-        assert_eq!(change.check(), Err(Violation::Stored("no garbage row of a batch overwrites another")));
-        change.add_garbage(part(1).id(), &[part(1)]);
-        assert_eq!(change.check(), Err(Violation::Introduced("no new part is garbage")));
+        let mut proposal = Proposal::default();
+        proposal.add_parts(&[part(1)], || ChunkOwner::of_version(BucketId::PACKS, "key", version));
+        proposal.add_garbage(version, &[part(3), part(2)]);
+        assert_eq!(proposal.check(), Ok(()));
+        proposal.add_garbage(version, &[part(4)]);
+        assert_eq!(proposal.check(), Err(Violation::Stored("no garbage row of a batch overwrites another")));
+        proposal.add_garbage(part(1).id(), &[part(1)]);
+        assert_eq!(proposal.check(), Err(Violation::Introduced("no new part is garbage")));
     }
 }

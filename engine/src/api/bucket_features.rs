@@ -8,7 +8,7 @@ use super::{AccountId, BucketRemote, BucketSites, Layer, Snapshot, SnapshotKind,
 /// The settings of a bucket that has, or has had, snapshots, deduplication, a remote store or other sites, or is a fork.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketFeatures {
-    /// That of the last snapshot that was begun; 0 before the first. Each current version notes the epoch in which it became that.
+    /// The number of the present [`super::Epoch`]: that of the last snapshot that was begun, or 0 before the first.
     pub epoch: u64,
     /// The oldest first. Also those that are being taken.
     pub snapshots: Vec<Snapshot>,

@@ -30,6 +30,7 @@ mod scrub;
 mod seen_versions;
 mod shadowed_bodies;
 mod single_disk;
+mod unknown_rows;
 mod uploads;
 mod verify;
 mod versions;

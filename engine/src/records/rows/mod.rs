@@ -2,7 +2,8 @@
 //!
 //! What must hold: within a kind and a bucket, rows are in the byte order of their S3 keys, so that a listing is a
 //! range scan; the first byte is the kind; all rows of an object are in one partition.
-//! `kind.rs` lists the kinds.
+//!
+//! [`RowKind`] lists the kinds.
 
 mod bucket_scan;
 mod kind;

@@ -148,6 +148,11 @@ impl BucketSettings {
         self.sharing.as_deref().map(BucketFeatures::snapshots).unwrap_or_default()
     }
 
+    /// Whether it may have any of the [`BucketFeatures`].
+    pub(crate) fn has_features(&self) -> bool {
+        self.sharing.is_some()
+    }
+
     /// The present epoch.
     pub(crate) fn epoch(&self) -> Epoch {
         self.snapshots().epoch

@@ -105,11 +105,12 @@ pub(super) fn schedule(
     version: &Manifest,
     owner: impl FnOnce() -> ChunkOwner,
 ) {
-    let (class, remote) = (class_of(version), version.parts().iter().find_map(BodyPart::remote));
-    let may_be_elsewhere = remote.is_some() || may_borrow_from_class(core, version);
-    if class.is_none() && !may_be_elsewhere {
+    let class = class_of(version);
+    if class.is_none() && version.borrowed_parts().next().is_none() {
         return;
     }
+    let remote = version.parts().iter().find_map(BodyPart::remote);
+    let may_be_elsewhere = remote.is_some() || may_borrow_from_class(core, version);
     let is_there = |location: &Location| {
         let has_part = |part: &BodyPart| {
             part.borrowed().is_some_and(|borrowed| Location::of_chunks(core, &borrowed.lender) == *location)

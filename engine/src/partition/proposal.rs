@@ -4,15 +4,16 @@ use super::events::{Notification, encode as encode_event};
 use super::lock_clock;
 use super::scan::read_row;
 use crate::api::{
-    BucketSettings, Event, EventDetails, ObjectError, Requester, SiteChange, queue_of_site, queue_to_compare,
+    BucketSettings, Event, EventDetails, ObjectError, OrderKind, Requester, SiteChange, queue_of_site,
+    queue_to_compare,
 };
 use crate::core::Core;
 use crate::core::event_queue::EventWork;
 use crate::core::invariants::{Violation, expect_stored, require};
 use crate::net::message::Refusal;
 use crate::records::manifest::{
-    Body, BodyPart, ChunkOwner, GarbageRecord, Lending, Manifest, PackedAt, Part, Placement, RepairRecord,
-    RepairWork, encode_number,
+    Body, BodyPart, ChunkOwner, GarbageRecord, Manifest, PackedAt, Part, Placement, RepairRecord, RepairWork,
+    encode_number,
 };
 use crate::records::rows::{self, RowKind};
 use crate::stats::counters::count;
@@ -102,12 +103,9 @@ impl Proposal {
         self.add_sums(rows::shared_sums(), [-(bytes as i64), 0]);
     }
 
-    /// Counts the borrowed ones among parts that come (1) or go (-1).
-    fn count_borrowed(&mut self, parts: &[BodyPart], sign: i64) {
-        let bytes: u64 = parts.iter().map(BodyPart::borrowed_len).sum();
-        if bytes > 0 {
-            self.add_sums(rows::shared_sums(), [sign * bytes as i64, 0]);
-        }
+    /// Counts a borrowed part that comes (1) or goes (-1).
+    fn count_borrowed(&mut self, part: &BodyPart, sign: i64) {
+        self.add_sums(rows::shared_sums(), [sign * part.borrowed_len() as i64, 0]);
     }
 
     /// About the size of its proposal, with the events.
@@ -155,22 +153,18 @@ impl Proposal {
 
     /// Adds the chunks of a removed version, wherever they are kept.
     pub(super) fn add_garbage_of(&mut self, version: &Manifest) {
-        match &version.body {
-            Body::Renamed(kept) => {
+        match (&version.body, version.order().kind(), version.parts()) {
+            (Body::Renamed(kept), ..) => {
                 let record = GarbageRecord { parts: Vec::new(), version: None, kept: Some((**kept).clone()) };
                 self.put_garbage(version.object, &record);
             }
             // Several keys may have taken over the same id. A kept body does not say whether it was migrated, and its version may return.
-            Body::Chunked(_)
-                if version.order().is_migrated() || version.sharing.lending == Lending::OnlyLent =>
-            {
-                self.add_former_body(version);
+            (_, OrderKind::Migrated | OrderKind::KeptBody | OrderKind::Unknown, _) => {
+                self.add_former_body(version)
             }
-            // A fork may have inherited the same id under several keys.
-            Body::Chunked(parts) if version.is_null && matches!(parts.all[..], [BodyPart::Borrowed(_)]) => {
-                self.add_former_body(version);
-            }
-            _ => self.add_garbage(version.object, version.parts()),
+            // A fork may have copied up the same id under several keys.
+            (.., [BodyPart::Borrowed(_)]) if version.is_null => self.add_former_body(version),
+            (.., parts) => self.add_garbage(version.object, parts),
         }
     }
 
@@ -186,13 +180,18 @@ impl Proposal {
     fn put_garbage(&mut self, object: ObjectId, record: &GarbageRecord) {
         self.batch.put(rows::garbage(object), record.encode());
         self.garbage.push(object);
-        self.freed_parts.extend(record.parts.iter().filter_map(BodyPart::own).map(|part| part.object));
-        self.count_borrowed(&record.parts, -1);
+        for part in &record.parts {
+            match part {
+                BodyPart::Own(own) => self.freed_parts.push(own.object),
+                BodyPart::Borrowed(_) => self.count_borrowed(part, -1),
+                BodyPart::Gap(_) => {}
+            }
+        }
     }
 
     /// Adds the chunks of parts that were replaced in a version which stays. `row` is a new id: when the version is
     /// removed, its own row gets the other parts. The batch must not change anything else that clients see.
-    pub(super) fn add_reparts_with_ranges(&mut self, row: ObjectId, version: ObjectId, parts: Vec<BodyPart>) {
+    pub(super) fn add_replaced_parts(&mut self, row: ObjectId, version: ObjectId, parts: Vec<BodyPart>) {
         self.batch.delete(rows::mark_of_move());
         self.add_unneeded_parts(row, version, parts);
     }
@@ -227,9 +226,13 @@ impl Proposal {
 
     /// Adds new parts that a record of the batch refers to.
     pub(super) fn add_parts(&mut self, parts: &[BodyPart], owner: impl Fn() -> ChunkOwner) {
-        self.count_borrowed(parts, 1);
-        let parts = parts.iter().filter_map(BodyPart::own);
-        self.new_parts.extend(parts.map(|part| (part.clone(), owner())));
+        for part in parts {
+            match part {
+                BodyPart::Own(own) => self.new_parts.push((own.clone(), owner())),
+                BodyPart::Borrowed(_) => self.count_borrowed(part, 1),
+                BodyPart::Gap(_) => {}
+            }
+        }
     }
 
     /// The invariants of every batch.
@@ -282,17 +285,21 @@ impl Proposal {
         {
             sums.push(sum_change(core, group, term, row, added).await?);
         }
-        let mut events_count = 0;
-        if !(events.is_empty() && for_sites.is_empty()) && core.leader_term(group) != Some(term) {
-            // The numbers of another term are no longer given out.
-            return Err(Refusal::NotLeader);
-        }
+        // The numbers of another term are no longer given out.
+        let check_term =
+            || if core.leader_term(group) == Some(term) { Ok(()) } else { Err(Refusal::NotLeader) };
+        let mut queued: Vec<(EventWork, usize)> = Vec::new();
+        let mut count_queued = |work: EventWork| match queued.iter_mut().find(|(known, _)| *known == work) {
+            Some((_, rows)) => *rows += 1,
+            None => queued.push((work, 1)),
+        };
         // Nothing may wait from here to the proposal: an event that a higher number overtakes would not be routed in this term.
         for mut event in events {
+            check_term()?;
             event.details.unix_ms = event.details.unix_ms.max(least_unix_ms);
             if adds_all_events || core.partitions.events.has_room(group, term, event.bucket, event.rules) {
                 batch.put(rows::event(core.partitions.events.next_event(group, term)), encode_event(&event));
-                events_count += 1;
+                count_queued(EventWork::Route);
             } else if core.options.drops_events && event.feed.is_none() {
                 count(&core.counters.events_dropped, 1);
             } else {
@@ -300,14 +307,14 @@ impl Proposal {
                 return Err(ObjectError::SlowDown.into());
             }
         }
-        let mut queued = BTreeMap::<String, usize>::new();
         for (site, is_whole_bucket, record) in for_sites {
+            check_term()?;
             // A site that is away stops no write: the bucket is compared with it instead.
             let queue = Some(queue_of_site(site))
                 .filter(|queue| !is_whole_bucket && !core.partitions.events.is_full(group, queue))
                 .unwrap_or_else(|| queue_to_compare(site));
             batch.put(rows::notification(&queue, core.partitions.events.next_change(group, term)), record);
-            *queued.entry(queue).or_default() += 1;
+            count_queued(EventWork::Notify(queue));
         }
         let mut repairs = Vec::new();
         // Uses the moves known at the time of the proposal, to find chunks that a writer with an older topology has put
@@ -333,9 +340,8 @@ impl Proposal {
         }
         let proposed = core.propose_with_sums(group, term, batch, sums).await;
         // Also if it is not known whether the events are there.
-        core.partitions.events.added(group, &EventWork::Route, events_count, core.env.now());
-        for (queue, added) in queued {
-            core.partitions.events.added(group, &EventWork::Notify(queue), added, core.env.now());
+        for (work, rows) in queued {
+            core.partitions.events.added(group, &work, rows, core.env.now());
         }
         proposed?;
         if removes_damage {

@@ -24,8 +24,7 @@ pub(in crate::partition) async fn before_write(
 ) -> Result<(), Refusal> {
     let Some((bucket, keys)) = written_keys(op) else { return Ok(()) };
     let settings = state_of(core, &core.lead(group)?.view, group, bucket).await?.settings;
-    let is_overlay = settings.migration_source().is_some() || !settings.lower().is_empty();
-    match is_overlay {
+    match settings.has_features() {
         true => Box::pin(copy_up_keys(core, group, bucket, &settings, keys.collect(), op)).await,
         false => Ok(()),
     }

@@ -53,9 +53,12 @@ pub(in crate::partition) async fn put(
         (WriteCondition::Extends(_) | WriteCondition::ExtendsAt(..), _) => {
             return Err(ObjectError::WrongOffset.into());
         }
+        (WriteCondition::IfNewest { .. }, _) => {
+            check_condition(condition, current.as_ref())?;
+            versions.check_newest(condition, current.as_ref()).await?;
+        }
         _ => check_condition(condition, current.as_ref())?,
     }
-    versions.check_newest(condition, current.as_ref()).await?;
     lock::lock_new(core, &lead, group, &open.settings, &mut manifest, &mut proposal).await?;
     proposal.add_parts(manifest.parts(), || ChunkOwner::of_version(bucket, key, manifest.object));
     let said_unix_ms = manifest.modified_unix_ms;

@@ -109,7 +109,7 @@ pub(super) async fn rewrite_parts<'a, P: Clone + Into<BodyPart> + 'a>(
         {
             key.update_small_body(proposal, was_to_be_packed, &version.manifest);
         }
-        proposal.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
+        proposal.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
         Ok(used)
     };
     commit_copies(core, group, owner, &copies, references::lock(core, group, owner), refer).await

@@ -13,24 +13,21 @@ use crate::records::manifest::{Body, Lending, Manifest};
 use crate::records::rows;
 use bytes::Bytes;
 
-/// `preserved`: the removed current version, if this batch lends it to snapshots.
 pub(super) async fn derive(
     key: &KeyTransaction<'_>,
     proposal: &mut Proposal,
     transition: &mut Transition,
-    preserved: Option<&Manifest>,
 ) -> Result<(), Refusal> {
-    let new_small_body = transition.written().last().and_then(small_body_of);
+    let new_small_body = transition.added().last().and_then(small_body_of);
     for step in &mut transition.steps {
         match (&step.before, &step.after) {
             (Some(before), None) => {
-                let preserved = preserved.filter(|_| before.is_current);
-                let removed = preserved.unwrap_or(&before.manifest);
+                let removed = &before.manifest;
                 if removed.is_being_renamed && end_rename(key, proposal, removed, transition.cause) {
                     continue;
                 }
                 if removed.sharing.lending == Lending::Lent {
-                    Box::pin(key.keep_for_loans(proposal, removed, preserved.is_some())).await?;
+                    Box::pin(key.keep_for_loans(proposal, removed, step.is_preserved)).await?;
                     continue;
                 }
                 proposal.add_garbage_of(removed);

@@ -1,7 +1,7 @@
 //! Decides which versions a key has after a write, a deletion or a removal. This is the versioning of S3, and knows no other feature.
 
 use super::{Actor, Cause, Step, Transition};
-use crate::api::{Deleted, Deletion, ObjectError, Order, VersionId, Versioning};
+use crate::api::{Deleted, Deletion, Epoch, ObjectError, Order, VersionId, Versioning};
 use crate::core::groups::Lead;
 use crate::health::wrong_clocks::AGREE_MS;
 use crate::net::message::Refusal;
@@ -25,17 +25,17 @@ impl Step {
     /// Adds a version. The newest one becomes current, unless it is a delete marker.
     pub(super) fn add(NewVersion { manifest, inline }: NewVersion, is_newest: bool) -> Step {
         let is_current = is_newest && !manifest.is_delete_marker();
-        Step { before: None, after: Some(FoundVersion { manifest, is_current }), inline }
+        Step { before: None, after: Some(FoundVersion { manifest, is_current }), inline, is_preserved: false }
     }
 
     pub(super) fn remove(version: FoundVersion) -> Step {
-        Step { before: Some(version), after: None, inline: None }
+        Step { before: Some(version), after: None, inline: None, is_preserved: false }
     }
 
     /// Makes the current version noncurrent, or the other way round.
     pub(super) fn toggle(version: FoundVersion) -> Step {
         let after = FoundVersion { manifest: version.manifest.clone(), is_current: !version.is_current };
-        Step { before: Some(version), after: Some(after), inline: None }
+        Step { before: Some(version), after: Some(after), inline: None, is_preserved: false }
     }
 }
 
@@ -43,7 +43,10 @@ impl Transition {
     /// Changes a version, which stays current or noncurrent.
     pub(in crate::partition) fn change(before: FoundVersion, after: Manifest, cause: Cause) -> Transition {
         let after = FoundVersion { manifest: after, is_current: before.is_current };
-        Transition { steps: vec![Step { before: Some(before), after: Some(after), inline: None }], cause }
+        Transition {
+            steps: vec![Step { before: Some(before), after: Some(after), inline: None, is_preserved: false }],
+            cause,
+        }
     }
 
     /// Adds versions as they are, the oldest first, to a key without a current one. `are_last`: no newer ones follow.
@@ -113,6 +116,7 @@ impl KeyTransaction<'_> {
         // A copy has the metadata of its source, but not its history.
         manifest.sharing.lending = Lending::None;
         manifest.sharing.changes = None;
+        manifest.set_epoch(Epoch::default());
         steps.push(Step::add(new, true));
         Ok(Transition { steps, cause })
     }

@@ -9,7 +9,7 @@ use crate::net::message::Refusal;
 use crate::partition::next_check;
 use crate::partition::proposal::Proposal;
 use crate::partition::rewrite::{deduplication, joining};
-use crate::partition::version::KeyTransaction;
+use crate::partition::version::{FoundVersion, KeyTransaction};
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::ChunkOwner;
 
@@ -20,21 +20,36 @@ pub(super) async fn derive(
     settings: &BucketSettings,
     transition: &Transition,
 ) -> Result<(), Refusal> {
-    for version in transition.written() {
-        key.schedule_move(proposal, version);
-        let owner = || ChunkOwner::of_version(key.bucket, key.key, version.object);
-        match transition.cause {
-            Cause::Write(_) | Cause::Merge(_) => {
-                deduplication::schedule(key.core, proposal, settings, version, owner)
+    for step in &transition.steps {
+        let Some(FoundVersion { manifest: version, .. }) = &step.after else { continue };
+        match (&step.before, transition.cause) {
+            (None, _) => key.schedule_move(proposal, version),
+            (Some(_), Cause::Append) => {
+                key.schedule_move(proposal, version);
+                let owner = ChunkOwner::of_version(key.bucket, key.key, version.object);
+                joining::schedule(key.core, proposal, &owner, version.parts());
             }
-            Cause::Append => joining::schedule(key.core, proposal, &owner(), version.parts()),
-            // Their bodies are not new.
-            _ => {}
+            (Some(_), _) => {}
         }
     }
     match for_lifecycle(transition.cause, settings.versioning) {
         Some(written) => next_check::schedule(&mut proposal.batch, key, lead, settings, written).await,
         None => Ok(()),
+    }
+}
+
+pub(super) fn deduplicate(
+    key: &KeyTransaction<'_>,
+    proposal: &mut Proposal,
+    settings: &BucketSettings,
+    transition: &Transition,
+) {
+    // The other causes bring no new bodies to the disks.
+    if let Cause::Write(_) | Cause::Merge(_) = transition.cause {
+        for version in transition.added() {
+            let owner = || ChunkOwner::of_version(key.bucket, key.key, version.object);
+            deduplication::schedule(key.core, proposal, settings, version, owner);
+        }
     }
 }
 

@@ -25,7 +25,7 @@ use super::bucket::OpenBucket;
 use super::mirrored;
 use super::proposal::Proposal;
 use super::version::{FoundVersion, KeyTransaction};
-use crate::api::EventKind;
+use crate::api::{BucketSettings, EventKind};
 use crate::core::groups::Lead;
 use crate::net::message::Refusal;
 use crate::records::manifest::Manifest;
@@ -47,6 +47,8 @@ struct Step {
     after: Option<FoundVersion>,
     /// See [`NewVersion::inline`].
     inline: Option<Bytes>,
+    /// Whether the version is removed, and the same batch lends all of it to snapshots. Then `before` says that it is lent.
+    is_preserved: bool,
 }
 
 /// Why a key changes.
@@ -106,9 +108,9 @@ impl Transition {
         self.steps.iter().filter_map(|step| step.after.as_ref()).find_map(FoundVersion::if_current)
     }
 
-    /// The versions with a new body, or a longer one, and new delete markers.
-    fn written(&self) -> impl Iterator<Item = &Manifest> {
-        let steps = self.steps.iter().filter(|step| step.before.is_none() || self.cause == Cause::Append);
+    /// The new versions and delete markers.
+    fn added(&self) -> impl Iterator<Item = &Manifest> {
+        let steps = self.steps.iter().filter(|step| step.before.is_none());
         steps.filter_map(|step| Some(&step.after.as_ref()?.manifest))
     }
 
@@ -138,23 +140,35 @@ impl KeyTransaction<'_> {
             self.core.partitions.latches.is_held(self.group, rows::object(self.bucket, self.key.as_bytes())),
             "a key changes only under its latch"
         );
-        // These two steps complete the records: the sites give them timestamps, and the snapshots give them epochs.
-        if let Some(sites) = settings.sites() {
-            Box::pin(sites::derive(self, proposal, settings, sites, &mut transition)).await?;
+        if settings.has_features() {
+            Box::pin(self.derive_for_features(proposal, settings, &mut transition)).await?;
         }
-        let preserved = snapshots::derive(self, proposal, settings, &mut transition);
-
         self.core.enforce(invariants::check(&transition, settings), self)?;
-
-        bodies::derive(self, proposal, &mut transition, preserved.as_deref()).await?;
+        bodies::derive(self, proposal, &mut transition).await?;
         version_rows::derive(self, proposal, &transition);
         events::derive(self, proposal, settings, &transition);
+        follow_ups::derive(self, proposal, lead, settings, &transition).await?;
+        Ok(transition.steps.pop().and_then(|last| last.after).map(|version| version.manifest))
+    }
+
+    /// The steps of the features that most buckets do not have. They come first, because they complete the records: sites give them
+    /// timestamps, and snapshots give them epochs.
+    async fn derive_for_features(
+        &self,
+        proposal: &mut Proposal,
+        settings: &BucketSettings,
+        transition: &mut Transition,
+    ) -> Result<(), Refusal> {
+        if let Some(sites) = settings.sites() {
+            sites::derive(self, proposal, settings, sites, transition).await?;
+        }
+        snapshots::derive(self, proposal, settings, transition);
         if let Some(source) = settings.migration_source()
             && transition.is_mirrored()
         {
             mirrored::note_change(self, proposal, settings, source);
         }
-        follow_ups::derive(self, proposal, lead, settings, &transition).await?;
-        Ok(transition.steps.pop().and_then(|last| last.after).map(|version| version.manifest))
+        follow_ups::deduplicate(self, proposal, settings, transition);
+        Ok(())
     }
 }

@@ -12,23 +12,23 @@ use crate::partition::version::KeyTransaction;
 use crate::records::manifest::{Body, FormerPart, Lending, Loan, Manifest};
 use crate::records::rows;
 
-/// Returns the current version as it is lent to snapshots, if they see it and the transition removes it.
 pub(super) fn derive(
     key: &KeyTransaction<'_>,
     proposal: &mut Proposal,
     settings: &BucketSettings,
     transition: &mut Transition,
-) -> Option<Box<Manifest>> {
+) {
     let epoch = settings.epoch();
-    let mut removed = None;
     for step in &mut transition.steps {
-        match (&step.before, &mut step.after) {
+        match (&mut step.before, &mut step.after) {
             (Some(before), after) if before.is_current && is_seen(settings, &before.manifest) => {
-                let next = match after {
-                    Some(after) => &mut after.manifest,
-                    None => removed.insert(Box::new(before.manifest.clone())),
-                };
-                preserve(key, proposal, &before.manifest, next, epoch);
+                let is_lent = preserve(key, proposal, &before.manifest, epoch);
+                step.is_preserved = after.is_none();
+                let lender = &mut after.as_mut().unwrap_or(before).manifest;
+                lender.set_epoch(epoch);
+                if is_lent {
+                    lender.sharing.lending = Lending::Lent;
+                }
             }
             (None, Some(new)) => new.manifest.set_epoch(epoch),
             // No snapshot that exists has seen it as the current version.
@@ -38,7 +38,6 @@ pub(super) fn derive(
             _ => {}
         }
     }
-    removed
 }
 
 fn is_seen(settings: &BucketSettings, current: &Manifest) -> bool {
@@ -47,14 +46,8 @@ fn is_seen(settings: &BucketSettings, current: &Manifest) -> bool {
     !current.is_delete_marker() && snapshots.sees(current.epoch(), snapshots.epoch)
 }
 
-/// Keeps `current` for the snapshots before this epoch. `next` has its body from now on.
-fn preserve(
-    key: &KeyTransaction<'_>,
-    proposal: &mut Proposal,
-    current: &Manifest,
-    next: &mut Manifest,
-    epoch: Epoch,
-) {
+/// Keeps `current` for the snapshots before this epoch. Returns whether that takes a loan.
+fn preserve(key: &KeyTransaction<'_>, proposal: &mut Proposal, current: &Manifest, epoch: Epoch) -> bool {
     let name = key.key.as_bytes();
     let mut seen = Manifest {
         is_being_renamed: false,
@@ -66,12 +59,11 @@ fn preserve(
     seen.sharing.lending = Lending::None;
     proposal.batch.put(rows::preserved(key.bucket, name, epoch), seen.encode());
     proposal.add_sums(rows::preserved_sums(key.bucket, epoch), [1, current.size as i64]);
-    next.set_epoch(epoch);
     if current.size > 0 {
         let loan = Loan { range: 0..current.size, borrower: None };
         proposal
             .batch
             .put(rows::loan(key.bucket, name, current.object, Loan::id_of_snapshots(epoch)), loan.encode());
-        next.sharing.lending = Lending::Lent;
     }
+    current.size > 0
 }

@@ -64,7 +64,7 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
         .map(|(location, _)| location.clone());
     // What is only kept for others has no class.
     let wanted = is_version.then(|| location.clone().unwrap_or(Location::Standard));
-    match misparts_with_ranges(core, &owner, &manifest, wanted.as_ref()).await? {
+    match misplaced_parts(core, &owner, &manifest, wanted.as_ref()).await? {
         Some(_) if matches!(manifest.body, Body::Renamed(_)) => {
             borrow_kept(core, group, &owner, manifest).await?
         }
@@ -110,7 +110,7 @@ async fn examine_upload(
 }
 
 /// Where the first piece has to go that is not in its place, and the parts with pieces that have to go there.
-async fn misparts_with_ranges(
+async fn misplaced_parts(
     core: &Rc<Core>,
     owner: &ChunkOwner,
     manifest: &Manifest,

@@ -250,7 +250,7 @@ pub(super) async fn replace(
     }
     key.rewrite_owner_record(proposal, &owner_record);
     if !former.is_empty() {
-        proposal.add_reparts_with_ranges(ObjectId::from_random(core.env.random_id()), owner.version, former);
+        proposal.add_replaced_parts(ObjectId::from_random(core.env.random_id()), owner.version, former);
     }
     Ok(used)
 }
@@ -276,11 +276,7 @@ async fn replace_in_upload(
     let number = found.part().number();
     let former = std::mem::replace(found.part_mut(), new.clone().with_number(number));
     found.rewrite(proposal, key, owner);
-    proposal.add_reparts_with_ranges(
-        ObjectId::from_random(key.core.env.random_id()),
-        owner.version,
-        vec![former],
-    );
+    proposal.add_replaced_parts(ObjectId::from_random(key.core.env.random_id()), owner.version, vec![former]);
     Ok(vec![new.clone()])
 }
 

@@ -1,7 +1,7 @@
 //! Appends to objects. A body in chunks gets another part. A small one, which is inline or in a pack, is written again, and so is one whose
 //! chunks are those of another object because it was renamed or copied, or that is to be encrypted from now on.
 
-use super::get::{CopySource, Found};
+use super::get::{CopySource, Found, Purpose};
 use super::put::{BodyWriter, Stored, check_length, commit, is_compressed};
 use super::store::Store;
 use super::verified_body::VerifiedBody;
@@ -28,7 +28,7 @@ impl Store {
     ) -> Result<PutOutcome, ObjectError> {
         self.own_bucket(&request.bucket, "appends").await?;
         let may_create = matches!(request.condition, WriteCondition::Always | WriteCondition::IfAbsent);
-        let found = match self.find(&request.bucket, &request.key, None, true).await {
+        let found = match self.find(&request.bucket, &request.key, None, Purpose::Body).await {
             Err(ObjectError::NoSuchKey) if offset == 0 && may_create => {
                 let request = PutRequest { condition: WriteCondition::IfAbsent, ..request };
                 return self.put(request, body).await.map_err(wrong_offset);
@@ -41,7 +41,7 @@ impl Store {
         if request.lock != ObjectLock::default() {
             return Err(ObjectError::NoObjectLock);
         }
-        let info = found.info();
+        let info = &found.info;
         request.condition.check(Some((&info.etag, info.size, info.modified_unix_ms)))?;
         if info.size != offset {
             return Err(ObjectError::WrongOffset);
@@ -75,9 +75,9 @@ impl Store {
         found: Found,
         body: &mut dyn BodySource,
     ) -> Result<PutOutcome, ObjectError> {
-        let object = found.inherited_as.unwrap_or(found.manifest.object);
+        let object = found.id_in_fork.unwrap_or(found.manifest.object);
         // Others may add a part to it meanwhile.
-        let may_grow = takes_parts(&found) || found.inherited_as.is_some();
+        let may_grow = takes_parts(&found) || found.id_in_fork.is_some();
         let reader = self.reader(&request.key, found)?;
         let ObjectInfo { size, headers, encryption, checksum, seen, .. } = reader.info().clone();
         let reader = match customer_key.clone() {
@@ -188,7 +188,7 @@ fn takes_parts(found: &Found) -> bool {
         |part: &Borrowed| !(part.lender.is_single_part() || part.remote().is_some() && is_one_piece);
     matches!(&found.manifest.body, Body::Chunked(parts) if !matches!(&parts.all[..], [BodyPart::Borrowed(only)] if is_copy(only)))
         && found.kept_for.is_none()
-        && found.inherited_as.is_none()
+        && found.id_in_fork.is_none()
 }
 
 /// Another write has created or changed the object first.

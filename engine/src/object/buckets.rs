@@ -385,16 +385,15 @@ impl Store {
         let known = |record: &BucketRecord| (record.info.id, record.info.settings.versioning);
         let (bucket, versioning) = self.find_bucket(name, known).await?;
         match read(bucket, versioning).await {
-            Err(ObjectError::NoSuchBucket) => {
-                Box::pin(self.core.refresh_root()).await?;
-                if self.only.is_some() && self.look_at_bucket(name, |now| now.id != bucket) == Some(true) {
-                    return Err(Box::pin(self.core.removed_meanwhile()).await);
-                }
-                let (bucket, versioning) = self.find_bucket(name, known).await?;
-                read(bucket, versioning).await
-            }
-            answer => answer,
+            Err(ObjectError::NoSuchBucket) => {}
+            answer => return answer,
         }
+        Box::pin(self.core.refresh_root()).await?;
+        if self.only.is_some() && self.look_at_bucket(name, |now| now.id != bucket) == Some(true) {
+            return Err(Box::pin(self.core.removed_meanwhile()).await);
+        }
+        let (bucket, versioning) = self.find_bucket(name, known).await?;
+        read(bucket, versioning).await
     }
 }
 

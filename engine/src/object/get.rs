@@ -1,42 +1,40 @@
 //! GetObject and HeadObject: from the manifest to verified bytes.
 
-mod layers;
+mod find;
+mod forks;
 mod nearer_node;
 
 use super::decrypt::DecryptedPart;
 use super::store::Store;
-use crate::api::{
-    BodyBlock, BodySource, CustomerKey, Filling, ObjectError, ObjectInfo, VersionId, Versioning,
-};
+use crate::api::{BodyBlock, BodySource, CustomerKey, Filling, ObjectError, ObjectInfo, VersionId};
 use crate::body::block_reader::{BlockReader, BlockStream};
 use crate::body::compression::{BLOCK_BYTES, DecompressingStream};
 use crate::body::encryption::DataKey;
 use crate::chunk::{Located, PartStream, RemotePart, StoredStream, find_cached};
 use crate::core::Core;
 use crate::core::budget::Reservation;
-use crate::net::message::results::{KeyVersions, Lookup, WithBody};
-use crate::net::message::{LowerLayer, Refusal, SmallBody, partition_op};
-use crate::partition;
-use crate::partition::borrowing::{self, LENDERS_MAX, find_kept, find_pack, too_many_lenders};
+use crate::net::message::partition_op;
+pub(super) use find::{Found, Purpose};
+use find::{FoundBody, KEPT_ATTEMPTS, locate, not_found_in_time};
+
+use crate::partition::borrowing::{self, LENDERS_MAX, too_many_lenders};
 use crate::partition::retain_reads::{self, Reading};
-use crate::records::manifest::{Body, BodyPart, ChunkOwner, ExpectedLender, Manifest, PackedAt, SealedKey};
+use crate::records::manifest::{BodyPart, ChunkOwner, ExpectedLender, Manifest, PackedAt, SealedKey};
 use crate::stats::counters::count;
-use buckets_env::panics::never_contain;
-use buckets_ring::id::{BucketId, ObjectId};
+
+use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::LocalBoxStream;
 use std::collections::VecDeque;
-use std::future::poll_fn;
+
 use std::ops::Range;
-use std::pin::pin;
+
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// The length of the key of a pack.
 const UUID_CHARS: usize = 36;
-/// How often a read begins again because chunks that another partition keeps are not where its manifest said.
-const KEPT_ATTEMPTS: u32 = 3;
 
 impl Store {
     /// The metadata of a version, or of the current one. Fails with `NoSuchKey`, `NoSuchVersion` or `DeleteMarker`.
@@ -50,7 +48,7 @@ impl Store {
             Some(gateway) => {
                 self.open_through((bucket, gateway), key, version, false).await.map(|reader| reader.info)
             }
-            None => Ok(self.shown_info(&self.find(bucket, key, version, false).await?)),
+            None => Ok(self.find(bucket, key, version, Purpose::Metadata).await?.info),
         }
     }
 
@@ -65,9 +63,7 @@ impl Store {
         if let Some(gateway) = self.as_gateway(bucket).await? {
             return self.open_through((bucket, gateway), key, version, true).await;
         }
-        let found = self.find(bucket, key, version, true).await?;
-        self.note_read(key, &found);
-        self.reader(key, found)
+        self.reader(key, self.find(bucket, key, version, Purpose::ClientRead).await?)
     }
 
     /// The same for the source of [`Store::copy`] or [`Store::copy_part`].
@@ -80,173 +76,17 @@ impl Store {
         if let Some(gateway) = self.as_gateway(bucket).await? {
             return self.open_through((bucket, gateway), key, version, true).await;
         }
-        let found = self.find(bucket, key, version, true).await?;
-        let origin = Some(Box::new(found.origin(key)));
+        let found = self.find(bucket, key, version, Purpose::Body).await?;
+        let origin = Some(Box::new(Origin::of(&found, key)));
         Ok(ObjectReader { origin, ..self.reader(key, found)? })
     }
 
-    fn shown_info(&self, found: &Found) -> ObjectInfo {
-        let mut info = found.info();
-        partition::classes::hide_removed_class(&self.core, &mut info.headers);
-        info
-    }
-
     pub(super) fn reader(&self, key: &str, found: Found) -> Result<ObjectReader, ObjectError> {
-        let info = self.shown_info(&found);
-        let Found { bucket, manifest, small, kept_for, .. } = found;
+        let Found { bucket, manifest, info, body, .. } = found;
         let lock =
             manifest.encryption.clone().map(|sealed| (sealed, Rc::new(manifest.sealed_owner(bucket, key))));
-        let version = manifest.object;
-        let owner = || kept_for.unwrap_or_else(|| Rc::new(ChunkOwner::of_version(bucket, key, version)));
-        let source = Source::of(&self.core, (manifest, small), owner)?;
+        let source = Source::of(&self.core, manifest, body)?;
         Ok(ObjectReader { core: self.core.clone(), info, lock, source, customer_key: None, origin: None })
-    }
-
-    pub(super) async fn find(
-        &self,
-        name: &str,
-        key: &str,
-        version: Option<VersionId>,
-        body: bool,
-    ) -> Result<Found, ObjectError> {
-        let get = async |bucket, versioning| {
-            for _ in 0..KEPT_ATTEMPTS {
-                let own = match self.epoch {
-                    None => self.ask(bucket, key, version, body).await?,
-                    Some(_) => Lookup::Below(Some(LowerLayer::ForkSource)),
-                };
-                let mut found = match own {
-                    Lookup::Object(manifest, small) => {
-                        Found { bucket, versioning, manifest, small, kept_for: None, inherited_as: None }
-                    }
-                    // Boxed, as below, because it is rare.
-                    Lookup::Below(layer) => match layer.map_or_else(|| self.lower_layer(name, bucket), Ok)? {
-                        LowerLayer::MigrationSource => {
-                            match Box::pin(self.take_over(bucket, key, Vec::new())).await? {
-                                KeyVersions::MayExist => continue,
-                                KeyVersions::Absent if version.is_some() => {
-                                    return Err(ObjectError::NoSuchVersion);
-                                }
-                                KeyVersions::Absent => return Err(ObjectError::NoSuchKey),
-                            }
-                        }
-                        LowerLayer::ForkSource => {
-                            Box::pin(self.find_below((name, bucket, versioning), key, version, body)).await?
-                        }
-                    },
-                };
-                if let Body::Renamed(owner) = &found.manifest.body
-                    && (body || found.manifest.etag.parts() > 0)
-                {
-                    // Otherwise it was removed or renamed again since.
-                    let Some(kept) = Box::pin(find_kept(&self.core, owner)).await? else { continue };
-                    found.kept_for = Some(Rc::new((**owner).clone()));
-                    found.manifest = Arc::new(found.manifest.with_chunks_of(&kept));
-                }
-                if locate_chunks(&self.core, &found.manifest, &mut found.small, body).await? {
-                    return Ok(found);
-                }
-            }
-            Err(not_found_in_time())
-        };
-        self.read_bucket(name, get).await
-    }
-
-    /// Asks the leader of the key's partition. If that is on this core, it needs no request.
-    async fn ask(
-        &self,
-        bucket: BucketId,
-        key: &str,
-        version: Option<VersionId>,
-        body: bool,
-    ) -> Result<Lookup, Refusal> {
-        let core = &self.core;
-        let group = core.map.group_for(bucket, key);
-        if let Some(view) = core.own_view(group) {
-            let mut read = pin!(partition::get(core, group, &view, bucket, key, version, body));
-            // `None` if everything was in memory.
-            let mut waited_since = None;
-            let answer = poll_fn(|cx| {
-                let polled = never_contain(|| read.as_mut().poll(cx));
-                if polled.is_pending() && waited_since.is_none() {
-                    waited_since = Some(core.env.now());
-                }
-                polled
-            })
-            .await;
-            if matches!(answer, Ok(_) | Err(Refusal::Object(_))) {
-                if let Some(start) = waited_since {
-                    core.note_answer(group, core.map.disk_of(view.disk()), false, start, start);
-                }
-                return answer;
-            }
-        }
-        // Boxed, so that a read that needs no request does not need its memory either.
-        Box::pin(core.ask_group(group, partition_op::Get { bucket, key: key.to_owned(), version, body }))
-            .await
-    }
-}
-
-/// Finds the pack of a body if that is wanted, and the disks of its chunks. False if the body has moved on.
-async fn locate_chunks(
-    core: &Rc<Core>,
-    manifest: &Manifest,
-    small: &mut Option<SmallBody>,
-    body: bool,
-) -> Result<bool, ObjectError> {
-    if let (Body::Packed(at), None, true) = (&manifest.body, &small, body) {
-        // Since a split, another partition has the pack.
-        let Some(pack) = Box::pin(find_pack(core, at.pack)).await? else { return Ok(false) };
-        *small = Some(SmallBody::Packed(pack));
-    }
-    let packed = match &small {
-        Some(SmallBody::Packed(pack)) => pack.only_part(),
-        _ => None,
-    };
-    let newest = manifest.own_parts().chain(packed).map(|part| part.placement.generation).max();
-    if newest.is_some_and(|generation| u64::from(generation) > core.map.generation()) {
-        // This node does not know the disks yet that have the newest part.
-        Box::pin(core.refresh_root()).await?;
-    }
-    Ok(true)
-}
-
-fn not_found_in_time() -> ObjectError {
-    let why = "the object is being renamed or moved: retry the read; if that lasts, its body was in a lost partition";
-    ObjectError::Unavailable(why.into())
-}
-
-pub(super) struct Found {
-    /// The bucket that has it: for a fork, that may be one below.
-    pub(super) bucket: BucketId,
-    /// As known to this node; determines whether the version id `null` is returned.
-    pub(super) versioning: Versioning,
-    pub(super) manifest: Arc<Manifest>,
-    /// The body, if it is small and was asked for.
-    small: Option<SmallBody>,
-    /// If it was renamed: the version whose chunks it has.
-    pub(super) kept_for: Option<Rc<ChunkOwner>>,
-    /// If it is below a fork: its id there.
-    pub(super) inherited_as: Option<ObjectId>,
-}
-
-impl Found {
-    /// What clients see.
-    pub(super) fn info(&self) -> ObjectInfo {
-        match self.inherited_as {
-            None => self.manifest.info(self.versioning),
-            Some(id) => partition::as_inherited(Manifest::clone(&self.manifest), id).info(self.versioning),
-        }
-    }
-
-    pub(super) fn origin(&self, key: &str) -> Origin {
-        let own = || ChunkOwner::of_version(self.bucket, key, self.manifest.object);
-        let lender = self.kept_for.as_deref().map_or_else(own, ChunkOwner::clone);
-        Origin {
-            lender,
-            manifest: self.manifest.clone(),
-            sealed_for: self.manifest.sealed_owner(self.bucket, key),
-        }
     }
 }
 
@@ -256,6 +96,17 @@ pub(super) struct Origin {
     pub(super) manifest: Arc<Manifest>,
     /// What its data key was encrypted for.
     pub(super) sealed_for: ChunkOwner,
+}
+
+impl Origin {
+    fn of(found: &Found, key: &str) -> Origin {
+        let own = || ChunkOwner::of_version(found.bucket, key, found.manifest.object);
+        Origin {
+            lender: found.kept_for.as_deref().map_or_else(own, ChunkOwner::clone),
+            manifest: found.manifest.clone(),
+            sealed_for: found.manifest.sealed_owner(found.bucket, key),
+        }
+    }
 }
 
 /// An open object.
@@ -302,34 +153,22 @@ pub(super) type OtherBody =
     Box<dyn FnOnce(Range<u64>) -> LocalBoxStream<'static, Result<BodyBlock, ObjectError>>>;
 
 impl Source {
-    /// `owner`: the version that the chunks were written for.
-    fn of(
-        core: &Rc<Core>,
-        (manifest, small): WithBody,
-        owner: impl FnOnce() -> Rc<ChunkOwner>,
-    ) -> Result<Source, ObjectError> {
-        match (&manifest.body, small) {
-            (Body::Inline, Some(SmallBody::Inline(body))) if body.len() as u64 == manifest.small_len() => {
-                Ok(Source::Inline { manifest, body })
-            }
-            (&Body::Packed(at), Some(SmallBody::Packed(pack))) if at.pack == pack.object => {
+    /// Keeps the body from being removed.
+    fn of(core: &Rc<Core>, manifest: Arc<Manifest>, body: FoundBody) -> Result<Source, ObjectError> {
+        match body {
+            FoundBody::Inline(body) => Ok(Source::Inline { manifest, body }),
+            FoundBody::Packed(at, pack) => {
                 let mut name = [0; UUID_CHARS];
                 let name = at.pack.0.hyphenated().encode_lower(&mut name);
                 let _reading = retain_reads::begin(core, BucketId::PACKS, name, at.pack);
                 Ok(Source::Packed { manifest, at, pack, _reading })
             }
-            (Body::Inline | Body::Packed(_), _) => {
-                Err(ObjectError::Internal("the body does not match the manifest".into()))
-            }
-            (Body::Deleted, _) => Err(ObjectError::Internal("a delete marker has no body".into())),
-            (Body::Chunked(_), _) => {
-                let owner = owner();
+            FoundBody::Parts(owner) => {
                 let _reading = retain_reads::begin(core, owner.bucket, &owner.key, owner.version);
                 Ok(Source::Chunked { manifest, owner, _reading })
             }
-            (Body::Remote(_), _) => Ok(Source::Remote { manifest, owner: owner() }),
-            (Body::Renamed(_), _) => {
-                Err(ObjectError::Internal("the chunks of a renamed object were not found".into()))
+            FoundBody::NotWanted => {
+                Err(ObjectError::Internal("only the metadata of the object was read".into()))
             }
         }
     }
@@ -343,7 +182,7 @@ impl Source {
     ) -> Result<Source, ObjectError> {
         for _ in 0..KEPT_ATTEMPTS {
             let found = borrowing::find(core, partition_op::GetKept { owner: lender.clone() }).await?;
-            let Some((manifest, mut small)) = found.filter(|(manifest, _)| manifest.has_range(range)) else {
+            let Some((manifest, small)) = found.filter(|(manifest, _)| manifest.has_range(range)) else {
                 break;
             };
             if expected.is_some_and(|expected| !expected.matches(&manifest)) {
@@ -351,8 +190,12 @@ impl Source {
                     "another object has replaced the body of this copy".into(),
                 ));
             }
-            if locate_chunks(core, &manifest, &mut small, true).await? {
-                return Source::of(core, (manifest, small), || Rc::new(lender.clone()));
+            let owner = || Rc::new(lender.clone());
+            if manifest.remote().is_some() {
+                return Ok(Source::Remote { manifest, owner: owner() });
+            }
+            if let Some(body) = locate(core, &manifest, small, Purpose::Body, owner).await? {
+                return Source::of(core, manifest, body);
             }
         }
         Err(not_found_in_time())

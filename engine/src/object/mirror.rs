@@ -5,7 +5,7 @@
 //! - An object there is not replaced while a version here still needs its bytes.
 //! - A write that may have arrived after that of a newer leader is followed by another one.
 
-use super::get::{CopySource, Found};
+use super::get::{CopySource, Found, Purpose};
 use super::remote_objects;
 use super::store::Store;
 use crate::api::{
@@ -103,11 +103,11 @@ async fn mirror(
     changed: &ChangedKey,
 ) -> Result<bool, ObjectError> {
     let (core, key) = (&store.core, changed.key.clone());
-    let found = existing(store.find(&bucket.name, &key, None, true).await)?;
+    let found = existing(store.find(&bucket.name, &key, None, Purpose::Body).await)?;
     // Every write there replaces it.
     let null = match bucket.settings.versioning {
         Versioning::Suspended => {
-            existing(store.find(&bucket.name, &key, Some(VersionId::Null), false).await)?
+            existing(store.find(&bucket.name, &key, Some(VersionId::Null), Purpose::Metadata).await)?
         }
         _ => None,
     };

@@ -1,5 +1,6 @@
 //! RenameObject: an object gets another key in its bucket. Large bodies stay where they are.
 
+use super::get::Purpose;
 use super::put::{BodyWriter, Stored, commit};
 use super::store::Store;
 use crate::api::{CustomerKey, ObjectError, ObjectInfo, RenameRequest, Versioning};
@@ -191,7 +192,7 @@ impl Store {
         key: Option<&DataKey>,
     ) -> Result<Stored, ObjectError> {
         let _turn = self.core.wait_for(&self.core.budgets.small_copies, 1).await;
-        let found = self.find(&request.bucket, &request.from, None, true).await?;
+        let found = self.find(&request.bucket, &request.from, None, Purpose::Body).await?;
         if found.manifest.object != manifest.object {
             // This node was so slow that the rename was given up.
             return Err(ObjectError::SlowDown);

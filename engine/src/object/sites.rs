@@ -6,7 +6,7 @@ mod version;
 pub use receive::Receiver;
 pub use version::SiteVersion;
 
-use super::get::ObjectReader;
+use super::get::{ObjectReader, Purpose};
 use super::store::Store;
 use crate::api::{
     BucketInfo, BucketSites, ObjectError, RemovedVersion, SITE_NUMBERS_RECORD, SiteBacklog, VersionId,
@@ -113,7 +113,7 @@ impl Store {
         if manifest.is_delete_marker() {
             return Ok(Some(SiteEntry::Version(Box::new(SiteVersion::of(&manifest)?), None)));
         }
-        match self.only(bucket.id).find(&bucket.name, key, Some(manifest.version()), true).await {
+        match self.only(bucket.id).find(&bucket.name, key, Some(manifest.version()), Purpose::Body).await {
             Ok(found) if found.manifest.order == place => {
                 let version = Box::new(SiteVersion::of(&found.manifest)?);
                 Ok(Some(SiteEntry::Version(version, Some(Box::new(self.reader(key, found)?)))))
@@ -134,7 +134,7 @@ impl Store {
         key: &str,
         version: Option<VersionId>,
     ) -> Result<u64, ObjectError> {
-        Ok(self.only(bucket.id).find(&bucket.name, key, version, false).await?.manifest.order)
+        Ok(self.only(bucket.id).find(&bucket.name, key, version, Purpose::Metadata).await?.manifest.order)
     }
 
     /// The digests of about `max` keys after `after`, up to `until`.

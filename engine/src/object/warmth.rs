@@ -3,7 +3,7 @@
 //! What must hold: a read writes nothing. It is noted in memory, and recorded later, at most once in half the time after which the object moves
 //! down. If a note is lost, the object only moves too early.
 
-use super::get::Found;
+use super::get::{Found, Purpose};
 use super::store::Store;
 use crate::api::{INTELLIGENT_TIERING, ObjectError, VersionId};
 use crate::core::Core;
@@ -11,7 +11,8 @@ use crate::net::message::partition_op;
 use crate::partition::borrowing;
 use crate::partition::classes::{Location, class_of, destination, warm_ms};
 use crate::records::lifecycle_rules::days_after;
-use crate::records::manifest::ChunkOwner;
+use crate::records::manifest::{ChunkOwner, Manifest};
+use buckets_ring::id::BucketId;
 use futures::{StreamExt, stream};
 use std::rc::Rc;
 
@@ -31,7 +32,8 @@ impl Store {
         days: u32,
     ) -> Result<Option<bool>, ObjectError> {
         let (core, id) = (&self.core, self.own_bucket(bucket, "RestoreObject").await?);
-        let Found { manifest, bucket: found_in, .. } = self.find(bucket, key, version, false).await?;
+        let Found { manifest, bucket: found_in, .. } =
+            self.find(bucket, key, version, Purpose::Metadata).await?;
         if !matches!(
             class_of(&manifest).and_then(|class| Location::of_class(core, class)),
             Some(Location::Tier(_))
@@ -54,19 +56,19 @@ impl Store {
                 && manifest.parts().iter().all(|part| part.remote().is_none()),
         ))
     }
+}
 
-    /// Notes that a version is read.
-    pub(super) fn note_read(&self, key: &str, found: &Found) {
-        let core = &self.core;
-        if class_of(&found.manifest) == Some(INTELLIGENT_TIERING)
-            && let Some(((_, until), [least, _])) = destination(core, &found.manifest).zip(warm_ms(core))
-            && until < core.wall_unix_ms().saturating_add(least)
-            && core.read_lately.borrow().len() < NOTED_MAX
+impl Core {
+    /// Notes that a client reads a version.
+    pub(super) fn note_read(&self, bucket: BucketId, key: &str, version: &Manifest) {
+        if class_of(version) == Some(INTELLIGENT_TIERING)
+            && let Some(((_, until), [least, _])) = destination(self, version).zip(warm_ms(self))
+            && until < self.wall_unix_ms().saturating_add(least)
+            && self.read_lately.borrow().len() < NOTED_MAX
         {
-            core.read_lately.borrow_mut().insert(
-                found.manifest.object,
-                ChunkOwner::of_version(found.bucket, key, found.manifest.object),
-            );
+            self.read_lately
+                .borrow_mut()
+                .insert(version.object, ChunkOwner::of_version(bucket, key, version.object));
         }
     }
 }

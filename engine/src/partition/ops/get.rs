@@ -237,8 +237,10 @@ async fn named_version(key: KeyTransaction<'_>, version: VersionId) -> Result<Lo
         if key.view.applied() != before {
             continue;
         }
-        let layer = lower_layer(&bucket_exists(key.core, key.group, key.view, key.bucket).await?);
-        let layer = layer.ok_or(ObjectError::NoSuchVersion)?;
+        let layer = match Layering::of(&bucket_exists(key.core, key.group, key.view, key.bucket).await?) {
+            Layering::Over(layer) => layer,
+            Layering::Plain | Layering::AllCopiedUp => return Err(ObjectError::NoSuchVersion.into()),
+        };
         if !key.is_covered(Epoch::PRESENT).await? {
             return Ok(Lookup::Below(Some(layer)));
         }
@@ -251,37 +253,62 @@ async fn named_version(key: KeyTransaction<'_>, version: VersionId) -> Result<Lo
     }
 }
 
-/// Where a bucket has the objects that it has no rows of.
-fn lower_layer(settings: &BucketSettings) -> Option<LowerLayer> {
-    match settings.lower() {
-        [] => settings.migration_source_with_keys().map(|_| LowerLayer::MigrationSource),
-        _ => Some(LowerLayer::ForkSource),
+/// Whether a bucket shows objects that it has no rows of.
+#[derive(Clone, Copy)]
+enum Layering {
+    Plain,
+    /// It shows what this layer has of each key without a whiteout.
+    Over(LowerLayer),
+    /// It is being migrated, and has all keys by now. The last of them may have arrived during this read.
+    AllCopiedUp,
+}
+
+impl Layering {
+    fn of(settings: &BucketSettings) -> Layering {
+        if settings.sharing.is_none() {
+            return Layering::Plain;
+        }
+        match (settings.lower(), settings.migration_source()) {
+            ([_, ..], _) => Layering::Over(LowerLayer::ForkSource),
+            ([], Some(source)) if source.has_all_keys => Layering::AllCopiedUp,
+            ([], Some(_)) => Layering::Over(LowerLayer::MigrationSource),
+            ([], None) => Layering::Plain,
+        }
     }
 }
 
 /// The answer for a key without a current object: it was deleted, never existed, or is in a lower layer. `None`: it has one now.
 async fn absent(key: KeyTransaction<'_>) -> Result<Option<Lookup>, Refusal> {
     let settings = bucket_exists(key.core, key.group, key.view, key.bucket).await?;
-    let layer = lower_layer(&settings);
-    let is_covered = layer.is_some() && key.is_covered(Epoch::PRESENT).await?;
-    // It may have been inherited since the first read.
-    if (is_covered || layer.is_none() && settings.migration_source().is_some())
-        && key.current().await?.is_some()
-    {
-        return Ok(None);
+    match Layering::of(&settings) {
+        Layering::Plain => {}
+        Layering::Over(layer) if !key.is_covered(Epoch::PRESENT).await? => {
+            // A key that is being copied up from a migration source may have some of its older versions already.
+            if layer == LowerLayer::ForkSource {
+                check_not_deleted(key, settings.versioning).await?;
+            }
+            return Ok(Some(Lookup::Below(Some(layer))));
+        }
+        Layering::Over(_) | Layering::AllCopiedUp => {
+            // It may have been copied up since the first read.
+            if key.current().await?.is_some() {
+                return Ok(None);
+            }
+        }
     }
-    let shown = layer.filter(|_| !is_covered);
-    // It may have some of its older versions already.
-    if shown == Some(LowerLayer::MigrationSource) {
-        return Ok(Some(Lookup::Below(shown)));
-    }
-    if settings.versioning != Versioning::Off
+    check_not_deleted(key, settings.versioning).await?;
+    Err(ObjectError::NoSuchKey.into())
+}
+
+/// Fails with `DeleteMarker` if a key without a current object has one.
+async fn check_not_deleted(key: KeyTransaction<'_>, versioning: Versioning) -> Result<(), Refusal> {
+    if versioning != Versioning::Off
         && let Some(marker) =
             key.newest_noncurrent(&BTreeSet::new()).await?.filter(Manifest::is_delete_marker)
     {
         return Err(deleted(&marker).into());
     }
-    if shown.is_some() { Ok(Some(Lookup::Below(shown))) } else { Err(ObjectError::NoSuchKey.into()) }
+    Ok(())
 }
 
 /// Reads an object's manifest and caches it. Fails with `NoSuchKey`.

@@ -1,0 +1,275 @@
+//! Finds a version, and where its body is.
+//!
+//! A plain read asks the partition of its key, and [`locate`] decides once what kind of body the manifest has. Snapshots, lower layers, renames
+//! and storage classes each leave that path at one test.
+
+use crate::api::{ObjectError, ObjectInfo, VersionId, Versioning};
+use crate::core::Core;
+use crate::net::message::results::{KeyVersions, Lookup, WithBody};
+use crate::net::message::{LowerLayer, Refusal, SmallBody, partition_op};
+use crate::object::store::Store;
+use crate::partition;
+use crate::partition::borrowing::{find_kept, find_pack};
+use crate::partition::classes::{class_of, hide_removed_class};
+use crate::records::manifest::{Body, ChunkOwner, Manifest, PackedAt};
+use buckets_env::panics::never_contain;
+use buckets_ring::id::{BucketId, ObjectId};
+use bytes::Bytes;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// How often a read begins again because chunks that another partition keeps are not where its manifest said.
+pub(super) const KEPT_ATTEMPTS: u32 = 3;
+
+/// Why a version is looked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::object) enum Purpose {
+    Metadata,
+    Body,
+    /// A client reads the body, which keeps it out of a tier.
+    ClientRead,
+}
+
+impl Purpose {
+    pub(super) fn wants_body(self) -> bool {
+        self != Purpose::Metadata
+    }
+}
+
+/// What is looked for.
+pub(super) struct Query<'a> {
+    pub(super) bucket_name: &'a str,
+    pub(super) bucket: BucketId,
+    /// As known to this node; determines whether the version id `null` is returned.
+    pub(super) versioning: Versioning,
+    pub(super) key: &'a str,
+    /// `None`: the current one.
+    pub(super) version: Option<VersionId>,
+    pub(super) purpose: Purpose,
+}
+
+impl Query<'_> {
+    pub(super) fn not_found(&self) -> ObjectError {
+        if self.version.is_some() { ObjectError::NoSuchVersion } else { ObjectError::NoSuchKey }
+    }
+}
+
+/// A version.
+pub(in crate::object) struct Found {
+    /// The bucket that has it: for a fork, that may be one below.
+    pub(in crate::object) bucket: BucketId,
+    /// That of the bucket that was asked, as known to this node.
+    pub(in crate::object) versioning: Versioning,
+    pub(in crate::object) manifest: Arc<Manifest>,
+    /// What clients see.
+    pub(in crate::object) info: ObjectInfo,
+    pub(super) body: FoundBody,
+    /// If it was renamed: the version whose chunks it has.
+    pub(in crate::object) kept_for: Option<Rc<ChunkOwner>>,
+    /// If it is below a fork: its id there.
+    pub(in crate::object) id_in_fork: Option<ObjectId>,
+}
+
+/// Where the body of a version is.
+pub(super) enum FoundBody {
+    NotWanted,
+    /// As it is stored.
+    Inline(Bytes),
+    /// With the manifest of the pack.
+    Packed(PackedAt, Arc<Manifest>),
+    /// In the parts of the manifest, whose chunks were written for this version.
+    Parts(Rc<ChunkOwner>),
+}
+
+impl Store {
+    /// Finds a version, or the current one. Fails with `NoSuchKey`, `NoSuchVersion` or `DeleteMarker`.
+    pub(in crate::object) async fn find(
+        &self,
+        bucket_name: &str,
+        key: &str,
+        version: Option<VersionId>,
+        purpose: Purpose,
+    ) -> Result<Found, ObjectError> {
+        let find = async |bucket, versioning| {
+            let query = &Query { bucket_name, bucket, versioning, key, version, purpose };
+            for _ in 0..KEPT_ATTEMPTS {
+                // What is rare is boxed, so that plain reads do not need its memory.
+                let found = match self.epoch {
+                    Some(epoch) => Box::pin(self.find_in_snapshots(query, Some(epoch))).await?,
+                    None => match self.ask(query).await? {
+                        Lookup::Object(manifest, small) => {
+                            let describe = |manifest: &Manifest| manifest.info(query.versioning);
+                            self.with_body(query, query.bucket, (manifest, small), describe).await?
+                        }
+                        Lookup::Below(layer) => Box::pin(self.find_below(query, layer)).await?,
+                    },
+                };
+                if let Some(found) = found {
+                    return Ok(found);
+                }
+            }
+            Err(not_found_in_time())
+        };
+        self.read_bucket(bucket_name, find).await
+    }
+
+    /// Asks the leader of the key's partition. If that is on this core, it needs no request.
+    async fn ask(&self, query: &Query<'_>) -> Result<Lookup, Refusal> {
+        let core = &self.core;
+        let group = core.map.group_for(query.bucket, query.key);
+        if let Some(view) = core.own_view(group) {
+            let mut read = pin!(partition::get(
+                core,
+                group,
+                &view,
+                query.bucket,
+                query.key,
+                query.version,
+                query.purpose.wants_body()
+            ));
+            // `None` if everything was in memory.
+            let mut waited_since = None;
+            let answer = poll_fn(|cx| {
+                let polled = never_contain(|| read.as_mut().poll(cx));
+                if polled.is_pending() && waited_since.is_none() {
+                    waited_since = Some(core.env.now());
+                }
+                polled
+            })
+            .await;
+            if matches!(answer, Ok(_) | Err(Refusal::Object(_))) {
+                if let Some(start) = waited_since {
+                    core.note_answer(group, core.map.disk_of(view.disk()), false, start, start);
+                }
+                return answer;
+            }
+        }
+        let Query { bucket, key, version, purpose, .. } = *query;
+        let body = purpose.wants_body();
+        // Boxed, so that a read that needs no request does not need its memory either.
+        Box::pin(core.ask_group(group, partition_op::Get { bucket, key: key.to_owned(), version, body }))
+            .await
+    }
+
+    /// Finds a key that has no rows in a fork, or in a bucket that is being migrated. `None`: look again.
+    async fn find_below(
+        &self,
+        query: &Query<'_>,
+        layer: Option<LowerLayer>,
+    ) -> Result<Option<Found>, ObjectError> {
+        let layer = match layer {
+            Some(layer) => layer,
+            // Another node has replied. This one may not know of a migration yet, but a bucket is a fork from its creation on.
+            None if self.lower_of(query.bucket_name, query.bucket)?.is_empty() => LowerLayer::MigrationSource,
+            None => LowerLayer::ForkSource,
+        };
+        match layer {
+            LowerLayer::ForkSource => self.find_in_snapshots(query, None).await,
+            LowerLayer::MigrationSource => match self.take_over(query.bucket, query.key, Vec::new()).await? {
+                KeyVersions::MayExist => Ok(None),
+                KeyVersions::Absent => Err(query.not_found()),
+            },
+        }
+    }
+
+    /// Adds to a manifest of `bucket` where its body is, and what clients see. `None` if the body has moved on: look again.
+    pub(super) async fn with_body(
+        &self,
+        query: &Query<'_>,
+        bucket: BucketId,
+        (mut manifest, small): WithBody,
+        describe: impl FnOnce(&Manifest) -> ObjectInfo,
+    ) -> Result<Option<Found>, ObjectError> {
+        let (body, kept_for) = match &manifest.body {
+            // The metadata of an upload includes its parts.
+            Body::Renamed(owner) if query.purpose.wants_body() || manifest.etag.parts() > 0 => {
+                let owner = Rc::new((**owner).clone());
+                (
+                    Box::pin(follow_rename(&self.core, &mut manifest, &owner, query.purpose)).await?,
+                    Some(owner),
+                )
+            }
+            _ => {
+                let owner = || Rc::new(ChunkOwner::of_version(bucket, query.key, manifest.object));
+                (locate(&self.core, &manifest, small, query.purpose, owner).await?, None)
+            }
+        };
+        let Some(body) = body else { return Ok(None) };
+        let mut info = describe(&manifest);
+        if class_of(&manifest).is_some() {
+            hide_removed_class(&self.core, &mut info.headers);
+            if query.purpose == Purpose::ClientRead {
+                self.core.note_read(bucket, query.key, &manifest);
+            }
+        }
+        Ok(Some(Found {
+            bucket,
+            versioning: query.versioning,
+            manifest,
+            info,
+            body,
+            kept_for,
+            id_in_fork: None,
+        }))
+    }
+}
+
+/// Gives a renamed version the body that the partition of its former key keeps. `None` if it was removed or renamed again since.
+async fn follow_rename(
+    core: &Rc<Core>,
+    manifest: &mut Arc<Manifest>,
+    owner: &Rc<ChunkOwner>,
+    purpose: Purpose,
+) -> Result<Option<FoundBody>, ObjectError> {
+    let Some(kept) = find_kept(core, owner).await? else { return Ok(None) };
+    *manifest = Arc::new(manifest.with_chunks_of(&kept));
+    locate(core, manifest, None, purpose, || owner.clone()).await
+}
+
+/// Finds a body on the disks. `small`: what its partition has returned of it. `owner`: the version that its chunks were written for. `None` if
+/// it has moved on.
+pub(super) async fn locate(
+    core: &Rc<Core>,
+    manifest: &Manifest,
+    mut small: Option<SmallBody>,
+    purpose: Purpose,
+    owner: impl FnOnce() -> Rc<ChunkOwner>,
+) -> Result<Option<FoundBody>, ObjectError> {
+    if let (Body::Packed(at), None, true) = (&manifest.body, &small, purpose.wants_body()) {
+        // Since a split, another partition has the pack.
+        let Some(pack) = Box::pin(find_pack(core, at.pack)).await? else { return Ok(None) };
+        small = Some(SmallBody::Packed(pack));
+    }
+    let packed = match &small {
+        Some(SmallBody::Packed(pack)) => pack.only_part(),
+        _ => None,
+    };
+    let newest = manifest.own_parts().chain(packed).map(|part| part.placement.generation).max();
+    if newest.is_some_and(|generation| u64::from(generation) > core.map.generation()) {
+        // This node does not know the disks yet that have the newest part.
+        Box::pin(core.refresh_root()).await?;
+    }
+    let invalid = |why: &str| Err(ObjectError::Internal(why.into()));
+    Ok(Some(match (&manifest.body, small) {
+        _ if !purpose.wants_body() => FoundBody::NotWanted,
+        (Body::Inline, Some(SmallBody::Inline(body))) if body.len() as u64 == manifest.small_len() => {
+            FoundBody::Inline(body)
+        }
+        (&Body::Packed(at), Some(SmallBody::Packed(pack))) if at.pack == pack.object => {
+            FoundBody::Packed(at, pack)
+        }
+        (Body::Chunked(_), _) => FoundBody::Parts(owner()),
+        (Body::Inline | Body::Packed(_) | Body::Remote(_), _) => {
+            return invalid("the body does not match the manifest");
+        }
+        (Body::Deleted, _) => return invalid("a delete marker has no body"),
+        (Body::Renamed(_), _) => return invalid("the chunks of a renamed object were not found"),
+    }))
+}
+
+pub(super) fn not_found_in_time() -> ObjectError {
+    let why = "the object is being renamed or moved: retry the read; if that lasts, its body was in a lost partition";
+    ObjectError::Unavailable(why.into())
+}

@@ -1,7 +1,7 @@
 //! Erasure-coded bodies: split into chunks on the disks of a set, and read from any K of them.
 
-pub(crate) mod homes;
 mod inventory;
+pub(crate) mod lenders;
 mod located;
 mod read;
 mod reconstruct;

@@ -8,7 +8,7 @@ use crate::api::{
 use crate::body::block_reader::BlockReader;
 use crate::body::compression::{BLOCK_BYTES, CompressingStream, read_block};
 use crate::body::encryption::{DataKey, EncryptingBody};
-use crate::chunk::homes::{self, PART_BYTES_MIN};
+use crate::chunk::lenders::{self, Destination, PART_BYTES_MIN};
 use crate::chunk::{drop_part, write_part};
 use crate::core::Core;
 use crate::digest::{BodyDigest, Digested};
@@ -25,6 +25,7 @@ use buckets_env::AlignedBuf;
 use buckets_md5::Md5;
 use buckets_ring::id::{BucketId, ObjectId};
 use bytes::Bytes;
+use futures::future::Either;
 use std::rc::Rc;
 
 /// Maximum size of the body of a PUT or a part, in bytes (AWS: 5 GiB).
@@ -46,9 +47,15 @@ impl Store {
             Kind::Gateway(id, gateway) => return self.put_through((id, gateway), request, body).await,
         };
         let is_large = request.length.is_some_and(|length| length >= core.limits.spread_bytes_min);
-        let home =
-            homes::for_new_body(core, &request.headers, request.length, is_large, || core.env.random_u64());
-        homes::check_reserve(core, home.as_ref(), bucket, &request.key)?;
+        let number = || core.env.random_u64();
+        let destination = lenders::destination(
+            core,
+            (bucket, &request.key),
+            &request.headers,
+            request.length,
+            is_large,
+            number,
+        )?;
         let algorithm = request.checksum.as_ref().map_or(ChecksumAlgorithm::Crc64Nvme, |c| c.algorithm);
         let digest = BodyDigest::new(request.etags, request.content_md5, algorithm);
         let object = ObjectId::from_random(core.env.random_id());
@@ -62,19 +69,10 @@ impl Store {
 
         let data_key = data_key.as_ref();
         let is_compressed = is_compressed(request.compression.as_deref(), &request.key, &request.headers);
-        let writer = BodyWriter {
-            core,
-            object,
-            owner: home.as_ref().unwrap_or(&owner),
-            may_inline: true,
-            is_compressed,
-            key: data_key,
-        };
-        let (mut stored, digested) =
-            writer.write_verified(request.length, body, digest, request.checksum.as_ref()).await?;
-        if let Some(home) = &home {
-            stored = Box::pin(leave_at(core, home, stored, &owner)).await?;
-        }
+        let writer =
+            BodyWriter { core, object, owner: &owner, may_inline: true, is_compressed, key: data_key };
+        let (stored, digested) =
+            writer.write_to(&destination, request.length, body, digest, request.checksum.as_ref()).await?;
 
         let manifest = Manifest {
             object,
@@ -170,9 +168,15 @@ impl Store {
         check_length(request.length)?;
         let is_large = request.length.is_some_and(|length| length >= PART_BYTES_MIN);
         let upload = self.upload_record(bucket, &request).await?;
-        let number = || homes::number_of(request.upload, request.number);
-        let home = homes::for_new_body(core, &upload.headers, request.length, is_large, number);
-        homes::check_reserve(core, home.as_ref(), bucket, &request.key)?;
+        let number = || lenders::number_of(request.upload, request.number);
+        let destination = lenders::destination(
+            core,
+            (bucket, &request.key),
+            &upload.headers,
+            request.length,
+            is_large,
+            number,
+        )?;
         let expected = upload.checksum.map(|(algorithm, _)| algorithm);
         let sent = request.checksum.as_ref().map(|checksum| checksum.algorithm);
         if let (Some(expected), Some(sent)) = (expected, sent)
@@ -196,19 +200,9 @@ impl Store {
         };
         let key = data_key.as_ref();
         let is_compressed = is_compressed(request.compression.as_deref(), &request.key, &upload.headers);
-        let writer = BodyWriter {
-            core,
-            object,
-            owner: home.as_ref().unwrap_or(&owner),
-            may_inline: false,
-            is_compressed,
-            key,
-        };
-        let (mut stored, Digested { etag, checksum, stored: stored_checksum, size }) =
-            writer.write_verified(request.length, body, digest, request.checksum.as_ref()).await?;
-        if let Some(home) = &home {
-            stored = Box::pin(leave_at(core, home, stored, &owner)).await?;
-        }
+        let writer = BodyWriter { core, object, owner: &owner, may_inline: false, is_compressed, key };
+        let (stored, Digested { etag, checksum, stored: stored_checksum, size }) =
+            writer.write_to(&destination, request.length, body, digest, request.checksum.as_ref()).await?;
         let part = stored
             .part()
             .unwrap_or(BodyPart::Gap(Gap { object, number: 0, len: 0 }))
@@ -268,20 +262,20 @@ pub(super) async fn commit_part(
     }
 }
 
-/// Gives a part that was written for `home` to that partition, and borrows it from there.
-pub(super) async fn leave_at(
+/// Gives a part that was written for `lender` to that record, and borrows it from there.
+async fn leave_at(
     core: &Rc<Core>,
-    home: &ChunkOwner,
+    lender: &ChunkOwner,
     stored: Stored,
     borrower: &ChunkOwner,
 ) -> Result<Stored, ObjectError> {
     let Stored::Chunked(part) = &stored else { return Ok(stored) };
-    let (id, loan, borrowed) = new_loan(core, home, 0..part.body_len(), borrower);
-    let manifest = Box::new(Manifest::of_shared_part(home.version, part.clone().into(), None));
-    let op = partition_op::LendNew { lender: home.clone(), manifest, id, loan };
-    let answer = match commit(core, op, &stored, home).await {
+    let (id, loan, borrowed) = new_loan(core, lender, 0..part.body_len(), borrower);
+    let manifest = Box::new(Manifest::of_shared_part(lender.version, part.clone().into(), None));
+    let op = partition_op::LendNew { lender: lender.clone(), manifest, id, loan };
+    let answer = match commit(core, op, &stored, lender).await {
         // Its leader was lost meanwhile. The next one knows whether it has the part.
-        Err(Refusal::Unknown) => find_part(core, part.object, home, &stored).await,
+        Err(Refusal::Unknown) => find_part(core, part.object, lender, &stored).await,
         answer => answer.map(drop),
     };
     Ok(answer.map(|()| Stored::Borrowed(borrowed))?)
@@ -347,7 +341,27 @@ pub(super) fn is_compressed(rules: Option<&CompressionRules>, key: &str, headers
     rules.is_some_and(|rules| rules.match_object(key, headers))
 }
 
-impl BodyWriter<'_> {
+impl<'a> BodyWriter<'a> {
+    /// As [`BodyWriter::write_verified`]. If the destination is a lender, the result is borrowed from it. Not `async`, so that its future holds no
+    /// second copy of the digest.
+    pub(super) fn write_to(
+        self,
+        destination: &'a Destination,
+        length: Option<u64>,
+        body: &'a mut dyn BodySource,
+        digest: BodyDigest,
+        checksum: Option<&'a ChecksumRequest>,
+    ) -> impl Future<Output = Result<(Stored, Digested), ObjectError>> {
+        match destination {
+            Destination::OwnPartition => Either::Left(self.write_verified(length, body, digest, checksum)),
+            Destination::Lender(lender) => Either::Right(Box::pin(async move {
+                let writer = BodyWriter { owner: lender, ..self };
+                let (stored, digested) = writer.write_verified(length, body, digest, checksum).await?;
+                Ok((leave_at(self.core, lender, stored, self.owner).await?, digested))
+            })),
+        }
+    }
+
     /// Reads and stores the whole body, and compares its digests with those that the client has sent.
     pub(super) async fn write_verified(
         self,

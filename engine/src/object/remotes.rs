@@ -12,7 +12,7 @@ use crate::api::{
     REMOTES_MAX, RemoteAccess, RemoteId, RemoteRequest, RemoteStatus, RemoteUsage, RemoteWrite,
     SettingsChange,
 };
-use crate::chunk::homes::has_set;
+use crate::chunk::lenders::has_set;
 use crate::core::Core;
 use crate::core::remotes::Remote;
 use crate::net::message::root_op;

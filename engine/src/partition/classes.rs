@@ -11,7 +11,7 @@ use super::proposal::Proposal;
 use crate::api::{
     CLASS_BODY_BYTES_MIN, INTELLIGENT_TIERING, LABELLED_CLASSES, ObjectHeaders, RemoteId, STORAGE_CLASS,
 };
-use crate::chunk::homes::has_set;
+use crate::chunk::lenders::has_set;
 use crate::core::Core;
 use crate::records::manifest::{BodyPart, ChunkOwner, Manifest, SHARED_PARTS};
 use crate::records::rows::{self, Queued, RowKind};

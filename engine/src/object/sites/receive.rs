@@ -9,12 +9,12 @@ use crate::api::{
     ObjectLock, RemovedVersion, STORAGE_CLASS,
 };
 use crate::body::encryption::DataKey;
-use crate::chunk::homes;
+use crate::chunk::lenders;
 use crate::digest::BodyDigest;
 use crate::net::message::partition_op::InBucket;
 use crate::net::message::results::Merged;
 use crate::net::message::{Refusal, SiteOp, TypedRequest, site_op};
-use crate::object::put::{BodyWriter, Stored, commit, is_compressed, leave_at};
+use crate::object::put::{BodyWriter, Stored, commit, is_compressed};
 use crate::object::store::Store;
 use crate::partition::borrowing::find_kept;
 use crate::partition::classes::Location;
@@ -181,10 +181,17 @@ impl Receiver<'_> {
         body: &mut dyn BodySource,
     ) -> Result<Stored, ObjectError> {
         let (core, length, is_whole) = (&self.store.core, manifest.size, owner.upload.is_none());
-        let is_large = length >= if is_whole { core.limits.spread_bytes_min } else { homes::PART_BYTES_MIN };
-        let home =
-            homes::for_new_body(core, &manifest.headers, Some(length), is_large, || core.env.random_u64());
-        homes::check_reserve(core, home.as_ref(), self.bucket.id, self.key)?;
+        let is_large =
+            length >= if is_whole { core.limits.spread_bytes_min } else { lenders::PART_BYTES_MIN };
+        let number = || core.env.random_u64();
+        let destination = lenders::destination(
+            core,
+            (self.bucket.id, self.key),
+            &manifest.headers,
+            Some(length),
+            is_large,
+            number,
+        )?;
         // Packs know an inline body by the id of its version, which may have been here before, with another key.
         let is_inline =
             is_whole && (length == 0 || key.is_none() && length <= core.map.inline_bytes_max as u64);
@@ -192,7 +199,7 @@ impl Receiver<'_> {
             core,
             // An inline body begins with the id of its version.
             object: if is_inline { manifest.object } else { ObjectId::from_random(core.env.random_id()) },
-            owner: home.as_ref().unwrap_or(owner),
+            owner,
             may_inline: is_inline,
             is_compressed: is_compressed(self.compression, self.key, &manifest.headers),
             key,
@@ -200,12 +207,10 @@ impl Receiver<'_> {
         let expected = sent.expected_checksum(is_whole);
         let algorithm = expected.as_ref().map_or(ChecksumAlgorithm::Crc64Nvme, |expected| expected.algorithm);
         let digest = BodyDigest::new(ETagDigest::Crc64Nvme, None, algorithm);
-        let (stored, _) = writer.write_verified(Some(length), body, digest, expected.as_ref()).await?;
+        let (stored, _) =
+            writer.write_to(&destination, Some(length), body, digest, expected.as_ref()).await?;
         count(&core.counters.bytes_written, length);
-        match &home {
-            Some(home) => Box::pin(leave_at(core, home, stored, owner)).await,
-            None => Ok(stored),
-        }
+        Ok(stored)
     }
 
     async fn commit<Op: TypedRequest<Message = SiteOp>>(

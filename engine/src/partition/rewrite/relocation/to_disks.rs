@@ -5,7 +5,7 @@ use super::pieces::{self, Piece, Pieces, PiecesStream, Source};
 use crate::api::{BodyError, ChecksumAlgorithm, ETagDigest, ObjectError};
 use crate::body::block_reader::BlockReader;
 use crate::body::encryption::EncryptingBody;
-use crate::chunk::{Located, drop_part, homes, write_part};
+use crate::chunk::{Located, drop_part, lenders, write_part};
 use crate::core::Core;
 use crate::core::groups::Lead;
 use crate::core::pace::{Class, Pace, Pacer};
@@ -116,12 +116,13 @@ async fn write(
 ) -> Result<BodyPart, Refusal> {
     let (number, size) = (core.env.random_u64(), piece.extent.size);
     let home = match &body.target {
-        Location::Class(class) => Some(homes::class_home(core, class, number).ok_or_else(|| {
+        Location::Class(class) => Some(lenders::of_class(core, class, number).ok_or_else(|| {
             ObjectError::Unavailable(format!("the sets of the class {class} are full, or lack disks"))
         })?),
-        _ if body.manifest.size >= core.limits.spread_bytes_min => {
-            homes::home(core, xxh3_64_with_seed(body.owner.version.as_bytes(), before / SPREAD_BYTES))
-        }
+        _ if body.manifest.size >= core.limits.spread_bytes_min => lenders::of_large_body(
+            core,
+            xxh3_64_with_seed(body.owner.version.as_bytes(), before / SPREAD_BYTES),
+        ),
         _ => None,
     };
     let owner = home.as_ref().unwrap_or(&body.owner);

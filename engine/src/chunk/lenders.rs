@@ -1,4 +1,5 @@
-//! Chooses other partitions for bodies: for large ones, so that one key does not fill the disks of its own, and for those of a storage class.
+//! Chooses a *lender* for a body: a record in another partition, from which the version borrows it. That is done for large bodies, so that one key
+//! does not fill the disks of its own partition, and for those of a storage class.
 //!
 //! What must hold: nothing is spread while every partition has all disks, or before the format level of borrowed parts.
 
@@ -23,34 +24,34 @@ pub(crate) fn number_of(upload: UploadId, part: u16) -> u64 {
     xxh3_64_with_seed(upload.as_bytes(), (part.saturating_sub(1) / PARTS_TOGETHER).into())
 }
 
-/// The record for a large body; `None` if it stays with its key.
-pub(crate) fn home(core: &Core, number: u64) -> Option<ChunkOwner> {
+/// The lender for a large body; `None` if it stays with its key.
+pub(crate) fn of_large_body(core: &Core, number: u64) -> Option<ChunkOwner> {
     let topology = core.map.topology();
     let has_other_disks = topology.disks().nth(topology.partitions.first()?.places.len()).is_some();
     if topology.level < LEVEL_OF_SHARING || !has_other_disks {
         return None;
     }
     let version = ObjectId::from_random(core.env.random_id());
-    let mut homes =
+    let mut lenders =
         (0..ATTEMPTS).map(|attempt| ChunkOwner::of_shared_part(number.wrapping_add(attempt), version));
-    homes.find(|home| takes_writes(core, home))
+    lenders.find(|lender| takes_writes(core, lender))
 }
 
 /// Another set that is down does not keep a key from being written.
-fn takes_writes(core: &Core, home: &ChunkOwner) -> bool {
-    let disks = core.map.disks_for_key(home.bucket, &home.key);
+fn takes_writes(core: &Core, lender: &ChunkOwner) -> bool {
+    let disks = core.map.disks_for_key(lender.bucket, &lender.key);
     let has_room =
-        |disk: &&DiskIndex| home.bucket != BucketId::CLASS_PARTS || !core.map.disk(**disk).is_nearly_full();
+        |disk: &&DiskIndex| lender.bucket != BucketId::CLASS_PARTS || !core.map.disk(**disk).is_nearly_full();
     let usable = disks.disks.iter().filter(|disk| core.map.in_service(**disk)).filter(has_room).count();
-    let group = core.map.group_for(home.bucket, &home.key);
-    !core.map.is_full(home.bucket, &home.key)
+    let group = core.map.group_for(lender.bucket, &lender.key);
+    !core.map.is_full(lender.bucket, &lender.key)
         && usable >= disks.disks.len().min(usize::from(disks.coding.k()) + 1)
         && core.map.is_serving(group)
         && core.map.voters_in_service(group).are_majority()
 }
 
-/// The record for a body on a set of this storage class; `None` if no such set takes it now.
-pub(crate) fn class_home(core: &Core, class: &str, number: u64) -> Option<ChunkOwner> {
+/// The lender for a body on a set of this storage class; `None` if no such set takes it now.
+pub(crate) fn of_class(core: &Core, class: &str, number: u64) -> Option<ChunkOwner> {
     let topology = core.map.topology();
     if !has_set(&topology, class) {
         return None;
@@ -60,10 +61,10 @@ pub(crate) fn class_home(core: &Core, class: &str, number: u64) -> Option<ChunkO
     let first = number.checked_rem(partitions.len() as u64)?;
     partitions.rotate_left(first as usize);
     let version = ObjectId::from_random(core.env.random_id());
-    let home = |partition: u16| {
+    let lender = |partition: u16| {
         ChunkOwner::numbered(BucketId::CLASS_PARTS, u64::from(partition) << 48 | number >> 16, version)
     };
-    partitions.into_iter().map(home).find(|home| takes_writes(core, home))
+    partitions.into_iter().map(lender).find(|lender| takes_writes(core, lender))
 }
 
 /// Whether a set in use has this storage class.
@@ -71,29 +72,32 @@ pub(crate) fn has_set(topology: &TopologyJson, class: &str) -> bool {
     topology.sets.iter().any(|set| set.state == MemberState::Active && set.class.as_deref() == Some(class))
 }
 
-/// The record for a new body with these headers; `None` if it stays with its key. `is_large`: whether it is spread otherwise. If the sets of its
-/// class take nothing now, it moves there later.
-pub(crate) fn for_new_body(
+/// Which partition gets the chunks of a new body.
+pub(crate) enum Destination {
+    /// That of its key.
+    OwnPartition,
+    /// That of this record, which lends the body.
+    Lender(ChunkOwner),
+}
+
+/// The destination of a new body with these headers. `is_large`: whether it is spread unless it has a class. If the sets of its class take
+/// nothing now, it moves there later. Fails like [`Core::check_reserve`].
+pub(crate) fn destination(
     core: &Core,
+    (bucket, key): (BucketId, &str),
     headers: &ObjectHeaders,
     length: Option<u64>,
     is_large: bool,
     number: impl Fn() -> u64,
-) -> Option<ChunkOwner> {
-    let class = headers
-        .iter()
-        .find(|(name, _)| name == STORAGE_CLASS)
-        .filter(|_| length >= Some(CLASS_BODY_BYTES_MIN));
-    let of_class = class.and_then(|(_, class)| class_home(core, class, number()));
-    of_class.or_else(|| is_large.then(|| home(core, number()))?)
-}
-
-/// As [`Core::check_reserve`]. A home has room.
-pub(crate) fn check_reserve(
-    core: &Core,
-    home: Option<&ChunkOwner>,
-    bucket: BucketId,
-    key: &str,
-) -> Result<(), ObjectError> {
-    home.map_or_else(|| core.check_reserve(bucket, key), |_| Ok(()))
+) -> Result<Destination, ObjectError> {
+    if length >= Some(CLASS_BODY_BYTES_MIN)
+        && let Some((_, class)) = headers.iter().find(|(name, _)| name == STORAGE_CLASS)
+        && let Some(lender) = of_class(core, class, number())
+    {
+        return Ok(Destination::Lender(lender));
+    }
+    if is_large && let Some(lender) = of_large_body(core, number()) {
+        return Ok(Destination::Lender(lender));
+    }
+    core.check_reserve(bucket, key).map(|()| Destination::OwnPartition)
 }

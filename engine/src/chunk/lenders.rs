@@ -60,6 +60,7 @@ pub(crate) fn of_class(core: &Core, class: &str, number: u64) -> Option<ChunkOwn
     let mut partitions: Vec<u16> = topology.groups.keyless.iter().copied().filter(is_of_class).collect();
     let first = number.checked_rem(partitions.len() as u64)?;
     partitions.rotate_left(first as usize);
+    debug_assert!(topology.level >= LEVEL_OF_SHARING, "older nodes cannot read a borrowed part");
     let version = ObjectId::from_random(core.env.random_id());
     let lender = |partition: u16| {
         ChunkOwner::numbered(BucketId::CLASS_PARTS, u64::from(partition) << 48 | number >> 16, version)

@@ -93,6 +93,10 @@ impl PartStream {
     }
 
     fn of(reader: PartReader, range: Range<u64>) -> PartStream {
+        debug_assert!(
+            range.start <= range.end && range.end <= reader.part.size,
+            "{range:?} is not in the part"
+        );
         let stripes = reader.stripes(&range);
         let decompressed_bytes = reader.part.uncompressed_len.map_or(0, |_| compression::MEMORY_BYTES);
         PartStream {
@@ -444,6 +448,8 @@ impl PartReader {
     ) -> Result<Window, ObjectError> {
         let mut window = Window::new();
         let lost: Vec<u8> = wanted.iter().copied().filter(|number| !have.contains_key(number)).collect();
+        debug_assert!(have.values().all(|blocks| self.fits(&stripes, blocks)));
+        debug_assert!(lost.is_empty() || have.len() >= usize::from(self.part.placement.k));
         for (i, stripe) in stripes.clone().enumerate() {
             for (number, blocks) in have.iter().filter(|(number, _)| wanted.contains(number)) {
                 window.insert((*number, stripe), blocks[i].clone());

@@ -35,6 +35,7 @@ pub(crate) async fn reconstruct(
     owner: Bytes,
     moving: Option<&Pacer<'_>>,
 ) -> Result<Vec<u8>, Refusal> {
+    debug_assert!(chunks.iter().all(|(number, _)| usize::from(*number) < part.placement.disks.len()));
     let mut readable = part.clone();
     readable.placement.missing |= unread;
     let reader = PartReader::new(core, &readable, None)?;

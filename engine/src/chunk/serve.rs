@@ -12,6 +12,7 @@ use std::rc::Rc;
 pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
     answer! { match request: Request in request {
         ChunkAppend { disk, chunk, block, data, len, finish } => {
+            debug_assert!(len as usize <= data.len());
             let disk = core.own_disk(disk)?;
             let chunks = disk.chunks();
             let written = match (chunks.append(chunk, block, data, len).await, finish) {

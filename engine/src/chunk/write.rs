@@ -268,6 +268,11 @@ impl<'a> PartWriter<'a> {
         let disks = disks.chain(absent.iter().map(|_| None)).map(Cell::new).collect();
         let present = places.len();
         places.extend(absent);
+        debug_assert!(
+            k <= quorum && usize::from(quorum) <= present,
+            "{quorum} of {present} chunks, {k} with data"
+        );
+        debug_assert!(places.len() <= usize::from(coding.n()), "a place would get no chunk");
         Ok(PartWriter {
             core,
             object,
@@ -364,6 +369,7 @@ impl<'a> PartWriter<'a> {
             ObjectError::Unavailable(_) if self.full.get() => ObjectError::NoSpace,
             error => error,
         })?;
+        debug_assert!(length.is_none_or(|length| length == size), "{size} bytes were written of {length:?}");
         if !finished {
             self.finish(stripes).await?;
         }

@@ -101,6 +101,7 @@ impl Core {
         let start = self.env.now();
         let proposed = self.host.propose_with_sums(group, term, &batch, sums).await;
         if let Ok(entry) = proposed {
+            debug_assert_eq!(entry.term, term, "a batch is committed in the term that decided it");
             let last_flush = || self.map.disk_of(self.host.last_flush(group, entry)?);
             self.partitions.slow_commits.note(group, start, self.env.now(), last_flush);
         }

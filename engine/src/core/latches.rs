@@ -130,7 +130,8 @@ impl Drop for OpenBucket {
     fn drop(&mut self) {
         let mut state = self.latches.state.borrow_mut();
         if let Some(used) = state.buckets.get_mut(&self.bucket) {
-            used.open.remove(&self.number);
+            let was_open = used.open.remove(&self.number);
+            debug_assert!(was_open, "a write ends once");
             if used.open.is_empty() && !used.closed {
                 state.buckets.remove(&self.bucket);
             }

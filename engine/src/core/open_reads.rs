@@ -32,6 +32,8 @@ impl OpenReads {
     /// Returns the number of the read.
     pub(crate) fn begin(&self, since: Instant, hash: KeyHash, partition: u16, version: ObjectId) -> u64 {
         let mut open = self.0.borrow_mut();
+        // `long` stops at the first read that is not long.
+        debug_assert!(open.reads.last_key_value().is_none_or(|(_, last)| last.since <= since));
         let number = open.begun;
         open.begun += 1;
         open.reads.insert(number, OpenRead { since, hash, partition, version });
@@ -39,7 +41,8 @@ impl OpenReads {
     }
 
     pub(crate) fn end(&self, number: u64) {
-        self.0.borrow_mut().reads.remove(&number);
+        let ended = self.0.borrow_mut().reads.remove(&number);
+        debug_assert!(ended.is_some(), "a read ends once");
     }
 
     /// The versions whose reads take longer than [`times::LONG_READ`], and how long ago the first of these reads began.

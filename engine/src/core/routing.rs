@@ -126,6 +126,7 @@ impl Core {
 
     /// Reads what a write with an unknown outcome has left. Only with a majority, as for a write: what is read without one may get lost.
     pub(super) async fn send_with_majority(self: &Rc<Self>, group: GroupId, op: PartitionOp) -> Answer {
+        debug_assert!(op.is_read());
         let request =
             |group, _| Request::Partition { group, op: op.clone(), from: ReadFrom::Leader(Vec::new()) };
         self.follow_key(group, &op, false, request).await
@@ -156,6 +157,7 @@ impl Core {
         at_once: usize,
         work: impl AsyncFn(Share) -> Result<T, Refusal>,
     ) -> Result<Vec<T>, Refusal> {
+        debug_assert!(at_once > 0, "nothing would ever begin");
         let (mut shares, mut done) = (self.map.shares(), Vec::new());
         while !shares.is_empty() {
             let results =
@@ -371,6 +373,7 @@ impl Core {
         request: Request,
         timeout: Duration,
     ) -> Answer {
+        debug_assert_ne!(to.node, self.map.own);
         let reply = pin!(self.nodes.send_request(to, &request, times::REQUEST_TIMEOUT));
         let known = || self.leaders.borrow().get(&group).copied();
         let before = known();

@@ -50,6 +50,7 @@ pub(crate) struct Exchange {
 
 impl Exchange {
     pub(crate) fn new(env: Env, this_core: usize, cores: Vec<CoreSender<CoreMessage>>) -> Exchange {
+        assert!(this_core < cores.len());
         Exchange { env, this_core, cores, next_id: Cell::new(0), waiting: RefCell::default() }
     }
 
@@ -70,7 +71,8 @@ impl Exchange {
         }
         let id = self.next_id.replace(self.next_id.get() + 1);
         let (answer_tx, answer_rx) = oneshot::channel();
-        self.waiting.borrow_mut().insert(id, answer_tx);
+        let replaced = self.waiting.borrow_mut().insert(id, answer_tx);
+        debug_assert!(replaced.is_none(), "two requests would get the same reply");
         let _forget = Forget { exchange: self, id };
         self.send(core, CoreMessage::Request { from: self.this_core, id, request })?;
         match self.env.timeout(limit, answer_rx).await {
@@ -81,6 +83,7 @@ impl Exchange {
 
     /// Passes a reply to the caller that waits for it.
     pub(crate) fn complete(&self, id: u64, answer: Answer) {
+        debug_assert!(id < self.next_id.get(), "a reply to a request that was never sent");
         if let Some(waiting) = self.waiting.borrow_mut().remove(&id) {
             let _ = waiting.send(answer);
         }

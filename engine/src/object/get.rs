@@ -209,6 +209,7 @@ impl Source {
         depth: u8,
         queue: &mut VecDeque<Segment>,
     ) -> (Option<Segment>, Option<Reading>) {
+        debug_assert!(depth <= LENDERS_MAX);
         match self {
             Source::Other(read) => (Some(Segment::Other(read(range))), None),
             Source::Remote { manifest, owner } => {
@@ -461,6 +462,7 @@ impl BodyStream {
                         self.current = Some(stream.await?);
                         continue;
                     }
+                    debug_assert_eq!(body.len() as u64, manifest.size);
                     // The body is in memory, so its length is a `usize`.
                     let body = body.slice(range.start as usize..range.end as usize);
                     count(&self.core.counters.bytes_read, body.len() as u64);

@@ -4,6 +4,7 @@
 //! is returned once; a page ends only where every partition has been read up to that point; if a partition does not
 //! reply, the request fails instead of returning a shorter page.
 
+use super::invariants;
 use super::overlay::{self, Side};
 use super::store::Store;
 use crate::api::{
@@ -48,6 +49,10 @@ impl Store {
                 true => self.list_in((id, None), &request).await?,
                 false => self.list_over(id, self.epoch, &lower, request.clone()).await?,
             };
+            // Not in production, where it would compare every key once more.
+            if cfg!(debug_assertions) {
+                self.core.enforce(invariants::is_in_order(&page.entries, request.versions), &bucket)?;
+            }
             for entry in &mut page.entries {
                 if let ListEntry::Object(object) = entry {
                     hide_removed_class(&self.core, &mut object.headers);
@@ -195,6 +200,7 @@ impl Store {
             Some(last) => (Some(last.text().to_owned()), last.marker()),
             None => (request.after.clone(), request.after_version),
         };
+        debug_assert!(page.len() <= request.max_keys);
         // One more shows that the page is not the last one.
         let max_keys = run.limit.min(request.max_keys - page.len() + 1);
         let request = ListRequest { after, after_version, max_keys, ..request.clone() };

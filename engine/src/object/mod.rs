@@ -7,6 +7,7 @@ mod decrypt;
 mod feed;
 mod gateway;
 pub mod get;
+mod invariants;
 pub(crate) mod list;
 mod lost_partitions;
 mod migration;

@@ -1,5 +1,6 @@
 //! PutObject and UploadPart: from reading the body to the durable manifest.
 
+use super::invariants;
 use super::store::{Kind, Store};
 use crate::api::{
     BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme, Filling,
@@ -104,11 +105,13 @@ impl Store {
         manifest: Manifest,
         stored: &Stored,
     ) -> Result<PutOutcome, ObjectError> {
+        debug_assert!(owner.version == manifest.object && owner.key == request.key && owner.upload.is_none());
         let mut outcome = PutOutcome::of(&manifest);
         let inline = match stored {
             Stored::Inline(row) if outcome.size > 0 => Some(row.clone()),
             _ => None,
         };
+        self.core.enforce(invariants::has_body(&manifest, inline.as_deref()), &owner.key)?;
         let op = partition_op::Put {
             bucket: owner.bucket,
             key: request.key,
@@ -269,6 +272,7 @@ async fn leave_at(
     stored: Stored,
     borrower: &ChunkOwner,
 ) -> Result<Stored, ObjectError> {
+    debug_assert!(lender.is_single_part() && !borrower.is_single_part());
     let Stored::Chunked(part) = &stored else { return Ok(stored) };
     let (id, loan, borrowed) = new_loan(core, lender, 0..part.body_len(), borrower);
     let manifest = Box::new(Manifest::of_shared_part(lender.version, part.clone().into(), None));

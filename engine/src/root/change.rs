@@ -41,7 +41,7 @@ pub(super) fn change(
         RootOp::GetNewer { .. }
         | RootOp::GetDocument { .. }
         | RootOp::GetUsageHistory { .. }
-        | RootOp::GetLastUses { .. } => {}
+        | RootOp::GetLastUses { .. } => debug_assert!(false, "a read takes no turn among the changes"),
         RootOp::RecordUsage { unix_ms, sample, outdated } => {
             outdated.into_iter().for_each(|unix_ms| batch.delete(rows::root_usage(unix_ms)));
             batch.put(rows::root_usage(unix_ms), sample);

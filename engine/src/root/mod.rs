@@ -6,6 +6,7 @@
 pub(crate) mod bucket_changes;
 mod change;
 mod deployment_key;
+mod invariants;
 mod key_replacement;
 pub(crate) mod snapshots;
 mod space;
@@ -96,7 +97,13 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
     }
     let topology = state.topology.clone().unwrap_or_else(|| core.map.topology());
     let fits = space.map_or(Ok(()), |space| space.check(&topology));
-    let (batch, reply) = match fits.and_then(|()| change(&state, &topology, op)) {
+    let decided = fits.and_then(|()| change(&state, &topology, op)).and_then(|(batch, reply)| {
+        for (subject, violation) in invariants::violations(&state, &batch) {
+            core.enforce(Err(violation), &subject)?;
+        }
+        Ok((batch, reply))
+    });
+    let (batch, reply) = match decided {
         Ok(change) => change,
         Err(error) => {
             // There is no proposal that would confirm the leadership.
@@ -115,6 +122,7 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
             return Err(refusal);
         }
     };
+    debug_assert!(position.index > state.version, "the state was newer than the log");
     // The next entry tells every voter that this one is committed. Without it, no bucket could be read if the majority
     // is lost before the next heartbeat.
     let _ = core.propose(GroupId::ROOT, lead.term, WriteBatch::new()).await;

@@ -37,6 +37,9 @@ impl Core {
                 root_op::BeginSettings { name: name.clone(), id, change: SettingsChange::Sharing(begin) };
             let BegunSettings { number, settings } = self.ask_root(begin).await?;
             let begun = settings.snapshots().get(number.into()).cloned();
+            debug_assert!(
+                begun.as_ref().is_some_and(|begun| !begun.is_complete) && settings.epoch().get() == number
+            );
             let start = partition_op::BeginCut { bucket: id, number, settings };
             let has_paused = self.all_return(start, BarrierStart::Paused).await;
             let has_held =

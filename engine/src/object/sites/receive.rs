@@ -14,6 +14,7 @@ use crate::digest::BodyDigest;
 use crate::net::message::partition_op::InBucket;
 use crate::net::message::results::Merged;
 use crate::net::message::{Refusal, SiteOp, TypedRequest, site_op};
+use crate::object::invariants;
 use crate::object::put::{BodyWriter, Stored, commit, is_compressed};
 use crate::object::store::Store;
 use crate::partition::borrowing::find_kept;
@@ -83,6 +84,7 @@ impl Receiver<'_> {
             manifest.sharing.part_etags.clear();
         }
         let manifest = Box::new(Manifest { encryption: sealed, ..manifest });
+        self.store.core.enforce(invariants::has_body(&manifest, inline.as_deref()), &self.key)?;
         let op = site_op::Merge { key: self.key.to_owned(), from: self.from, manifest, inline, parts: None };
         match self.commit(op, &stored, &owner).await {
             Err(Refusal::Object(ObjectError::PreconditionFailed)) => Ok(()),
@@ -209,6 +211,9 @@ impl Receiver<'_> {
         let digest = BodyDigest::new(ETagDigest::Crc64Nvme, None, algorithm);
         let (stored, _) =
             writer.write_to(&destination, Some(length), body, digest, expected.as_ref()).await?;
+        if let Some(part) = stored.part() {
+            core.enforce(invariants::has_new_id(manifest.object, &part), &self.key)?;
+        }
         count(&core.counters.bytes_written, length);
         Ok(stored)
     }

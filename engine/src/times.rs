@@ -286,7 +286,7 @@ pub(crate) const MOVE_STRIPE_PAUSE_MAX: Duration = Duration::from_millis(100);
 // ---- Buckets, packs and uploads ----
 
 /// How long writes to a bucket wait at most while a snapshot is taken. If that takes longer, it is tried again.
-pub(crate) const CUT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const WRITE_BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often schedules of snapshots are looked at, and what snapshots and loans have left behind.
 pub(crate) const SHARING_INTERVAL: Duration = Duration::from_secs(10);
 /// A request to a remote store has ended long before: its client has timeouts that depend on its length.
@@ -375,7 +375,7 @@ const fn is_less(time: Duration, than: Duration) -> bool {
 }
 
 // A request gives up by itself before its sender does.
-const _: () = assert!(is_less(CUT_TIMEOUT, LATCH_TIMEOUT));
+const _: () = assert!(is_less(WRITE_BARRIER_TIMEOUT, LATCH_TIMEOUT));
 const _: () = assert!(is_less(LATCH_TIMEOUT, REQUEST_TIMEOUT) && is_less(COUNT_TIME_MAX, REQUEST_TIMEOUT));
 const _: () =
     assert!(is_less(NETWORK_TEST_TIME_MAX.saturating_add(NETWORK_TEST_ANSWER_TIMEOUT), REQUEST_TIMEOUT));

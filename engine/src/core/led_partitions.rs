@@ -1,6 +1,5 @@
 //! What a core has in memory for the partitions that it leads. Their next leader makes its own from their rows.
 
-use super::cuts::Cuts;
 use super::event_queue::EventQueue;
 use super::garbage_queue::GarbageQueue;
 use super::latches::Latches;
@@ -8,6 +7,7 @@ use super::lock_clocks::LockClocks;
 use super::recent_rate::RecentRate;
 use super::repair_queue::RepairQueue;
 use super::unpacked_bodies::UnpackedBodies;
+use super::write_barriers::WriteBarriers;
 use crate::limits::Limits;
 use crate::map::DiskIndex;
 use crate::stats::counters::CoreCounters;
@@ -27,7 +27,7 @@ const DAMAGED_REPORTED_MAX: usize = 10;
 /// The state of the partitions that a core leads.
 pub(crate) struct LedPartitions {
     pub(crate) latches: Latches,
-    pub(crate) cuts: Cuts,
+    pub(crate) write_barriers: WriteBarriers,
     pub(crate) garbage: GarbageQueue,
     pub(crate) repairs: RepairQueue,
     pub(crate) events: EventQueue,
@@ -100,7 +100,7 @@ impl LedPartitions {
     ) -> LedPartitions {
         LedPartitions {
             latches: Latches::default(),
-            cuts: Cuts::default(),
+            write_barriers: WriteBarriers::default(),
             garbage: GarbageQueue::default(),
             repairs: RepairQueue::new(limits.queued_repairs_max),
             events: EventQueue::new(events_waiting_max),

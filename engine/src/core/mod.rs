@@ -14,7 +14,6 @@ pub(crate) mod budget;
 pub(crate) mod budgets;
 pub(crate) mod caches;
 pub(crate) mod codecs;
-pub(crate) mod cuts;
 mod disk_workers;
 pub(crate) mod eras;
 pub(crate) mod event_queue;
@@ -46,6 +45,7 @@ pub(crate) mod splits;
 pub(crate) mod unpacked_bodies;
 mod watched_nodes;
 pub(crate) mod workers;
+pub(crate) mod write_barriers;
 
 use crate::api::Remotes;
 use crate::format::DiskSizes;

@@ -5,20 +5,20 @@
 //! reply, the request fails instead of returning a shorter page.
 
 use super::invariants;
-use super::overlay::{self, Side};
+
 use super::store::Store;
 use crate::api::{
-    BucketRemote, Epoch, Layer, ListEntry, ListPage, ListRequest, ListUploadsRequest, ListedVersion,
-    ObjectError, PartsPage, REPLICATION_TO, UploadInfo, UploadsPage, rolled_up,
+    BucketRemote, ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage, UploadInfo,
+    UploadsPage, rolled_up,
 };
 use crate::map::{CoreId, DiskIndex, Share};
 use crate::net::message::results::Listed;
 use crate::net::message::{LayerRows, ReadFrom, Refusal, partition_op, request};
 use crate::partition::classes::hide_removed_class;
-use crate::partition::inherited_id;
+
 use buckets_ring::id::{BucketId, UploadId};
 use buckets_ring::topology::LEVEL_OF_SPLITS;
-use futures::future::{LocalBoxFuture, join_all, try_join_all};
+use futures::future::{join_all, try_join_all};
 use std::cmp::Ordering;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -61,48 +61,6 @@ impl Store {
             Ok(page)
         };
         self.read_bucket(bucket, list).await
-    }
-
-    /// The same without the objects that a fork shows of its source.
-    pub async fn list_own(&self, bucket: &str, request: ListRequest) -> Result<ListPage, ObjectError> {
-        self.list_in((self.known_bucket(bucket).await?, None), &request).await
-    }
-
-    /// Lists a bucket, or its snapshot with this epoch, over the layers below it.
-    fn list_over<'a>(
-        &'a self,
-        bucket: BucketId,
-        epoch: Option<u64>,
-        lower: &'a [Layer],
-        request: ListRequest,
-    ) -> LocalBoxFuture<'a, Result<ListPage, ObjectError>> {
-        let own = (bucket, epoch.map(LayerRows::Snapshot));
-        let Some((next, rest)) = lower.split_first() else {
-            return Box::pin(async move { self.list_in(own, &request).await });
-        };
-        let side = move |side, request: ListRequest| -> LocalBoxFuture<'a, _> {
-            Box::pin(async move {
-                match side {
-                    Side::Own => self.list_in(own, &request).await,
-                    Side::Covered => {
-                        let keys = ListRequest { versions: false, ..request };
-                        self.list_in(
-                            (bucket, Some(LayerRows::Covered(epoch.unwrap_or(Epoch::PRESENT.get())))),
-                            &keys,
-                        )
-                        .await
-                    }
-                    Side::Lower => {
-                        let mut page = self.list_over(next.bucket, Some(next.epoch), rest, request).await?;
-                        page.entries.iter_mut().for_each(|entry| show_inherited(bucket, entry));
-                        Ok(page)
-                    }
-                }
-            })
-        };
-        Box::pin(
-            async move { overlay::list(&side, &request, self.core.limits.listed_headers_bytes_max).await },
-        )
     }
 
     pub(super) async fn list_in(
@@ -339,21 +297,6 @@ fn first_share(max_keys: usize, some: usize, all: usize) -> usize {
 
 /// A bucket, and which of its rows are listed if not its present objects.
 pub(super) type ListedRows = (BucketId, Option<LayerRows>);
-
-/// Makes an entry of a lower layer what it will be once the fork has inherited it.
-fn show_inherited(fork: BucketId, entry: &mut ListEntry) {
-    if let ListEntry::Object(object) = entry {
-        object.headers.retain(|(name, _)| !name.starts_with(REPLICATION_TO));
-        if let Some(version) = &mut object.version {
-            *version = ListedVersion {
-                object: inherited_id(fork, version.object),
-                order: 0,
-                is_null: true,
-                ..*version
-            };
-        }
-    }
-}
 
 /// Who is asked for entries.
 enum Source {

@@ -5,7 +5,7 @@
 //! - A record is removed only when nothing is left that needs it: no body, no row `E`, and no bucket.
 
 use super::store::Store;
-use super::{gateway, mirror, warmth};
+use super::{gateway, mirror, restore_expiry};
 use crate::api::{
     BucketFeatures, BucketInfo, BucketRemote, BucketSettings, FeatureChange, Gateway, INTELLIGENT_TIERING,
     IdentityChange, IntelligentTiering, LABELLED_CLASSES, MigrationSource, NewBucket, ObjectError,
@@ -39,7 +39,7 @@ const REMOVAL_ATTEMPTS: u32 = 5;
 pub(crate) fn maintain_remotes(core: &Rc<Core>) {
     let (busy, mut last) = (mirror::Busy::default(), core.env.now());
     core.work_every("reads and mirrored changes", times::POLL, async move |core| {
-        warmth::record_reads(core).await;
+        restore_expiry::record_reads(core).await;
         // Otherwise there are only rows of migrations that have ended.
         if !core.known_remotes().stores.is_empty()
             || core.env.now().since(last) >= times::HOUSEKEEPING_INTERVAL

@@ -1,16 +1,13 @@
-//! Snapshots and forks of buckets, and what they hold.
+//! Snapshots of buckets, and what they hold.
 
 use super::store::Store;
 use crate::api::{
-    BucketFeatures, BucketInfo, BucketSettings, Difference, DifferencePage, FORK_DEPTH_MAX, Layer, ListEntry,
-    ListPage, ListRequest, NewBucket, ObjectError, ObjectSummary, SharedUsage, Snapshot, SnapshotKind,
-    SnapshotUsage,
+    BucketInfo, Difference, DifferencePage, ListEntry, ListPage, ListRequest, ObjectError, ObjectSummary,
+    SharedUsage, Snapshot, SnapshotKind, SnapshotUsage,
 };
-use crate::net::message::{partition_op, root_op};
 use buckets_ring::id::BucketId;
 use futures::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// Keys of each side that one page of differences compares.
 const COMPARED_KEYS: usize = 1000;
@@ -39,85 +36,6 @@ impl Store {
         // This node may have been cut off when it was taken.
         self.core.refresh_root().await?;
         find().await?.ok_or(ObjectError::NoSuchSnapshot)
-    }
-
-    /// The names of the forks of a bucket by the epochs of their snapshots, as far as this node knows.
-    pub fn forks_of(&self, bucket: BucketId) -> BTreeMap<u64, Vec<String>> {
-        self.core.root.state.load().forks_of(bucket)
-    }
-
-    /// The bucket and the snapshot that a fork was made from, as far as this node knows.
-    pub fn source_of(&self, fork: &BucketInfo) -> Option<(Arc<BucketInfo>, Snapshot)> {
-        self.snapshot_of(*fork.settings.lower().first()?)
-    }
-
-    fn snapshot_of(&self, layer: Layer) -> Option<(Arc<BucketInfo>, Snapshot)> {
-        let root = self.core.root.state.load();
-        let source = &root.buckets.values().find(|record| record.info.id == layer.bucket)?.info;
-        Some((source.clone(), source.settings.snapshots().get(layer.epoch.into())?.clone()))
-    }
-
-    /// Creates a bucket that begins with the objects of a snapshot; `None`: of a new one, which goes with the fork. It gets the default encryption
-    /// of its source, and no other settings. Fails like [`Store::add_bucket`], with `NoSuchSnapshot` or with `InvalidBucketState`.
-    pub async fn add_fork(
-        &self,
-        bucket: NewBucket,
-        source: &BucketInfo,
-        epoch: Option<u64>,
-    ) -> Result<(), ObjectError> {
-        let core = &self.core;
-        if source.settings.lower().len() >= FORK_DEPTH_MAX {
-            let why = format!(
-                "A chain of forks has at most {FORK_DEPTH_MAX}. Copy the objects to a new bucket instead."
-            );
-            return Err(ObjectError::InvalidBucketState(why));
-        }
-        if self.cached_bucket(&bucket.name).is_some()
-            && self.buckets().await?.iter().any(|known| known.name == bucket.name)
-        {
-            return Err(ObjectError::BucketExists);
-        }
-        let epoch = match epoch {
-            Some(epoch) => epoch,
-            None => core.take_snapshot(source, "", SnapshotKind::OfFork).await?.epoch,
-        };
-        let lower = [&[Layer { bucket: source.id, epoch }], source.settings.lower()].concat();
-        let settings = BucketSettings {
-            encryption: source.settings.encryption.clone(),
-            sharing: Some(Arc::new(BucketFeatures { lower, ..BucketFeatures::default() })),
-            ..BucketSettings::default()
-        };
-        // Before any client can know the bucket: a partition that takes it for an ordinary one would not cover what is deleted.
-        let id = BucketId::from_random(core.env.random_id());
-        core.ask_all_partitions(partition_op::SetSettings {
-            bucket: id,
-            number: 0,
-            settings: settings.clone(),
-        })
-        .await?;
-        let (name, has_lock) = (bucket.name.clone(), bucket.has_lock);
-        let op = root_op::CreateFork { id, created_unix_ms: core.wall_unix_ms(), bucket, settings };
-        let created = self.create_with(op, name.clone(), id, has_lock).await;
-        let is_refused = matches!(
-            created,
-            Err(ObjectError::BucketExists
-                | ObjectError::TooManyBuckets
-                | ObjectError::OperationAborted
-                | ObjectError::InvalidBucketState(_)
-                | ObjectError::NoSuchSnapshot)
-        );
-        if is_refused && self.cached_bucket(&name).is_none_or(|known| known.id != id) {
-            // The partitions then clean up as after a removed bucket.
-            let _ = core.ask_all_partitions(partition_op::Seal { bucket: id, attempt: 0 }).await;
-        }
-        created
-    }
-
-    /// Removes a snapshot if it was taken for a fork, and has no other. If that fails, the root group's leader does it later.
-    pub(super) async fn remove_snapshot_of_fork(&self, layer: Layer) {
-        if let Some((source, Snapshot { kind: SnapshotKind::OfFork, .. })) = self.snapshot_of(layer) {
-            let _ = self.core.remove_snapshots(&source, vec![layer.epoch]).await;
-        }
     }
 
     /// What each snapshot of a bucket holds, by its epoch. Those that hold nothing may be missing.

@@ -1,15 +1,11 @@
-//! The interface of the store for the front end on one core. The other modules of this folder add the operations; those that only change or delete
-//! versions are here.
+//! The interface of the store for the front end on one core. The other modules of this folder add the operations.
 
-use crate::api::{
-    ChangeableHeader, Deleted, Deletion, EventHandler, Gateway, LockChange, ObjectError, Requester,
-    VersionId, WriteCondition,
-};
+use crate::api::{EventHandler, Gateway, ObjectError};
 use crate::core::{Core, Next};
-use crate::net::message::{Refusal, partition_op};
+use crate::net::message::Refusal;
 use crate::stats::activity::CountActivity;
 use buckets_ring::id::{BucketId, GroupId};
-use std::collections::BTreeMap;
+
 use std::rc::Rc;
 
 /// The store, on one core. Cheap to clone; `!Send`.
@@ -61,100 +57,7 @@ impl Store {
         &self.core.env
     }
 
-    /// Changes the lock of a version. Fails like `head`, or with `Locked` or `NoObjectLock`.
-    pub async fn set_lock(
-        &self,
-        bucket: &str,
-        key: &str,
-        version: Option<VersionId>,
-        change: LockChange,
-    ) -> Result<(), ObjectError> {
-        let bucket = self.own_bucket(bucket, "locks").await?;
-        let group = self.core.map.group_for(bucket, key);
-        self.core
-            .ask_group(group, partition_op::SetLock { bucket, key: key.to_owned(), version, change })
-            .await?;
-        Ok(())
-    }
-
-    /// Deletes a key, or permanently removes one of its versions. Succeeds if it does not exist.
-    pub async fn delete(
-        &self,
-        bucket: &str,
-        key: &str,
-        version: Option<VersionId>,
-        condition: WriteCondition,
-    ) -> Result<Deleted, ObjectError> {
-        let deletion = Deletion { key: key.to_owned(), version, condition, bypasses_governance: false };
-        let mut results = self.delete_many(bucket, vec![deletion], None).await;
-        results.pop().ok_or_else(|| ObjectError::Internal("a deletion has no result".into()))?
-    }
-
-    /// Executes several deletions; returns a result for each, in order. `requester`: who deletes, if the bucket has notifications.
-    pub async fn delete_many(
-        &self,
-        bucket: &str,
-        deletions: Vec<Deletion>,
-        requester: Option<Box<Requester>>,
-    ) -> Vec<Result<Deleted, ObjectError>> {
-        let bucket = match self.kind_of(bucket).await {
-            Ok(Kind::Own(bucket)) => bucket,
-            Ok(Kind::Gateway(id, gateway)) => {
-                return Box::pin(self.delete_through((bucket, id, gateway), deletions)).await;
-            }
-            Err(error) => return vec![Err(error); deletions.len()],
-        };
-        let mut results = vec![Ok(Deleted::default()); deletions.len()];
-        let mut left: Vec<usize> = (0..deletions.len()).collect();
-        while !left.is_empty() {
-            let mut of_group: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
-            for at in left.drain(..) {
-                of_group.entry(self.core.map.group_for(bucket, &deletions[at].key)).or_default().push(at);
-            }
-            let answers = of_group.into_iter().map(async |(group, places)| {
-                let deletions = places.iter().map(|at| deletions[*at].clone()).collect();
-                let op = partition_op::Delete { bucket, deletions, requester: requester.clone() };
-                (places, self.core.ask_group(group, op).await)
-            });
-            for (places, answer) in futures::future::join_all(answers).await {
-                let of_group = match answer {
-                    Ok(of_group) if of_group.len() == places.len() => of_group,
-                    Ok(_) => {
-                        vec![Err(ObjectError::Internal("a deletion has no result".into())); places.len()]
-                    }
-                    Err(Refusal::Split) => {
-                        left.extend(places);
-                        continue;
-                    }
-                    Err(refusal) => vec![Err(ObjectError::from(refusal)); places.len()],
-                };
-                for (at, result) in places.into_iter().zip(of_group) {
-                    results[at] = result;
-                }
-            }
-        }
-        results
-    }
-
-    /// Replaces a header of an object, such as its tags, and returns the version. `requester` as in [`Store::delete_many`]. Fails
-    /// with `NoSuchKey`, `NoSuchVersion`, `DeleteMarker` or `PreconditionFailed`.
-    pub async fn set_header(
-        &self,
-        bucket: &str,
-        key: &str,
-        version: Option<VersionId>,
-        (header, value): (ChangeableHeader, Option<String>),
-        condition: WriteCondition,
-        requester: Option<Box<Requester>>,
-    ) -> Result<Option<VersionId>, ObjectError> {
-        let bucket = self.own_bucket(bucket, "tags or access control lists of objects").await?;
-        let group = self.core.map.group_for(bucket, key);
-        let key = key.to_owned();
-        let op = partition_op::SetHeader { bucket, key, version, header, value, condition, requester };
-        Ok(self.core.ask_group(group, op).await?)
-    }
-
-    /// Whether the format level allows [`WriteCondition::IfNewest`], and setting [`ChangeableHeader::ReplicationTo`] to pending.
+    /// Whether the format level allows [`crate::api::WriteCondition::IfNewest`], and setting [`crate::api::ChangeableHeader::ReplicationTo`] to pending.
     pub fn orders_replication(&self) -> bool {
         crate::records::format_level::ORDERED_REPLICATION.check(&self.core.map.topology()).is_ok()
     }

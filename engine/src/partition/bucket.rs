@@ -65,8 +65,8 @@ pub(crate) async fn open_bucket(
 
 /// Waits while a snapshot is taken. The guard is taken before another one can begin.
 async fn begin_write(core: &Core, group: GroupId, bucket: BucketId) -> Result<latches::OpenBucket, Refusal> {
-    while core.partitions.cuts.is_paused((group, bucket)) {
-        Box::pin(core.partitions.cuts.wait(&core.env, (group, bucket))).await;
+    while core.partitions.write_barriers.is_paused((group, bucket)) {
+        Box::pin(core.partitions.write_barriers.wait(&core.env, (group, bucket))).await;
     }
     Ok(core.partitions.latches.open_bucket(group, bucket).ok_or(ObjectError::OperationAborted)?)
 }

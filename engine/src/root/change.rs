@@ -1,7 +1,9 @@
 //! Decides what an operation on the root group changes, or why it is refused. Does no I/O.
 
+mod features;
+mod forks;
 mod remote;
-mod sharing;
+mod snapshots;
 
 use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, IDENTITIES_MAX,
@@ -51,17 +53,17 @@ pub(super) fn change(
         }
         RootOp::CreateFork { id, created_unix_ms, bucket, settings } => {
             if settings.gateway().is_none() {
-                sharing::check_source(state, &settings, bucket.owner)?;
+                forks::check_source(state, &settings, bucket.owner)?;
             }
             create_bucket(&mut batch, state, id, created_unix_ms, bucket, settings)?;
         }
         RootOp::EndSnapshot { name, id, number } => {
-            let record = sharing::with_complete_snapshot(existing(state, &name, id)?, number)?;
+            let record = snapshots::with_complete_snapshot(existing(state, &name, id)?, number)?;
             batch.put(rows::root_bucket(&name), records::encode_bucket(&record));
         }
         RootOp::MarkDeleting { name, id } => {
             let record = existing(state, &name, id)?;
-            sharing::check_no_snapshots(record)?;
+            snapshots::check_no_snapshots(record)?;
             remote::check_removable(record.newest_settings())?;
             let marked = BucketRecord { deleting: Some(next_attempt(state)), ..BucketRecord::clone(record) };
             reply = root_op::MarkDeleting::reply(RemovalAttempt(next_attempt(state)));
@@ -91,7 +93,7 @@ pub(super) fn change(
             let record = existing(state, &name, id)?;
             remote::check_change(record.newest_settings(), &change)?;
             let settings = match change {
-                SettingsChange::Sharing(change) => sharing::changed(state, record, change, number)?,
+                SettingsChange::Sharing(change) => features::changed(state, record, change, number)?,
                 change => {
                     put_rules(&mut batch, id, &change);
                     changed_settings(record.newest_settings(), change, number)?

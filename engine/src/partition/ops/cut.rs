@@ -1,4 +1,4 @@
-//! A partition begins the epoch of a snapshot, and says what snapshots hold. [`crate::core::cuts`] says why that is consistent.
+//! A partition begins the epoch of a snapshot, and says what snapshots hold. [`crate::core::write_barriers`] says why that is consistent.
 
 use crate::api::BucketSettings;
 use crate::core::Core;
@@ -28,8 +28,12 @@ pub(in crate::partition) async fn begin(
     let _one_at_a_time = latch(core, group, rows::bucket_state(bucket)).await?;
     let lead = core.lead(group)?;
     let epoch = state_of(core, &lead.view, group, bucket).await?.settings.epoch();
-    let is_paused =
-        core.partitions.cuts.begin((group, bucket), lead.term, [epoch, number.into()], core.env.now());
+    let is_paused = core.partitions.write_barriers.begin(
+        (group, bucket),
+        lead.term,
+        [epoch, number.into()],
+        core.env.now(),
+    );
     core.partitions.latches.writes_ended(group, bucket).await;
     record_settings(core, &lead, group, bucket, number, settings).await?;
     let is_consistent = is_paused && !may_pass_on_body(core, &lead, group, bucket).await?;
@@ -63,7 +67,7 @@ pub(in crate::partition) async fn end(
     number: u64,
 ) -> Result<BarrierEnd, Refusal> {
     let term = core.lead(group)?.term;
-    let has_waited = core.partitions.cuts.end((group, bucket), term, number.into());
+    let has_waited = core.partitions.write_barriers.end((group, bucket), term, number.into());
     // Another leader would have accepted writes.
     core.confirm_leader(group, term).await?;
     Ok(if has_waited { BarrierEnd::Held } else { BarrierEnd::Broken })

@@ -1,4 +1,4 @@
-//! Holds up the writes to a bucket while its partitions begin the epoch of a snapshot.
+//! Write barriers: they hold up the writes to a bucket while its partitions begin the epoch of a snapshot.
 //!
 //! What must hold: a snapshot is consistent if no partition writes in its epoch before all have begun it. A pause exists only in the
 //! memory of a leader and ends by itself, so nothing has to be undone after a crash. Whoever takes the snapshot learns whether it has lasted.
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The pauses in the partitions that a core leads.
 #[derive(Default)]
-pub(crate) struct Cuts {
+pub(crate) struct WriteBarriers {
     pauses: RefCell<BTreeMap<(GroupId, BucketId), Pause>>,
     ended: NotifyAll,
 }
@@ -26,7 +26,7 @@ struct Pause {
     until: Instant,
 }
 
-impl Cuts {
+impl WriteBarriers {
     /// Pauses writes for the snapshot with the epoch `next`. False if there may have been some in that epoch already.
     pub(crate) fn begin(
         &self,
@@ -43,13 +43,13 @@ impl Cuts {
         if pauses.get(&of).map_or(present, |pause| pause.epoch_before) >= next {
             return false;
         }
-        let until = now.after(times::CUT_TIMEOUT);
+        let until = now.after(times::WRITE_BARRIER_TIMEOUT);
         let new = || Pause { term, epoch_before: present, snapshots: BTreeSet::new(), until };
         pauses.entry(of).or_insert_with(new).snapshots.insert(next);
         true
     }
 
-    /// Returns whether writes have waited since [`Cuts::begin`], which was in this term.
+    /// Returns whether writes have waited since [`WriteBarriers::begin`], which was in this term.
     pub(crate) fn end(&self, of: (GroupId, BucketId), term: u64, epoch: Epoch) -> bool {
         let mut pauses = self.pauses.borrow_mut();
         let Some(pause) = pauses.get_mut(&of) else { return false };
@@ -61,7 +61,7 @@ impl Cuts {
         has_lasted
     }
 
-    /// Whether writes have to [`Cuts::wait`].
+    /// Whether writes have to [`WriteBarriers::wait`].
     pub(crate) fn is_paused(&self, of: (GroupId, BucketId)) -> bool {
         self.pauses.borrow().contains_key(&of)
     }
@@ -84,15 +84,15 @@ mod tests {
 
     #[test]
     fn a_snapshot_needs_a_pause_from_before_its_epoch_in_one_term() {
-        let (cuts, of, now) = (Cuts::default(), (GroupId(1), BucketId::PACKS), Instant(0));
-        let begin = |term, epochs: [u64; 2], now| cuts.begin(of, term, epochs.map(Epoch::from), now);
-        let end = |term, epoch: u64| cuts.end(of, term, epoch.into());
-        assert!(!begin(1, [5, 5], now) && !cuts.is_paused(of));
+        let (barriers, of, now) = (WriteBarriers::default(), (GroupId(1), BucketId::PACKS), Instant(0));
+        let begin = |term, epochs: [u64; 2], now| barriers.begin(of, term, epochs.map(Epoch::from), now);
+        let end = |term, epoch: u64| barriers.end(of, term, epoch.into());
+        assert!(!begin(1, [5, 5], now) && !barriers.is_paused(of));
         // A later snapshot overtakes an earlier one.
         assert!(begin(1, [5, 9], now) && begin(1, [9, 7], now));
-        assert!(end(1, 9) && cuts.is_paused(of) && end(1, 7) && !cuts.is_paused(of));
+        assert!(end(1, 9) && barriers.is_paused(of) && end(1, 7) && !barriers.is_paused(of));
         assert!(begin(1, [9, 11], now) && !end(3, 11));
-        assert!(begin(3, [11, 12], now) && begin(3, [12, 13], now.after(times::CUT_TIMEOUT)));
+        assert!(begin(3, [11, 12], now) && begin(3, [12, 13], now.after(times::WRITE_BARRIER_TIMEOUT)));
         assert!(!end(3, 12) && end(3, 13));
     }
 }

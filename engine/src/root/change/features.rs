@@ -1,0 +1,44 @@
+//! Decides about the settings of a bucket that S3 does not have: snapshots, deduplication, a remote store and other sites.
+
+use super::{forks, snapshots};
+use crate::api::{BucketSettings, FeatureChange, ObjectError};
+use crate::records::root_state::RootState;
+use crate::records::root_state::records::BucketRecord;
+use std::sync::Arc;
+
+/// The settings after a change, or why it is refused. `number`: higher than that of all changes before.
+pub(super) fn changed(
+    state: &RootState,
+    record: &BucketRecord,
+    change: FeatureChange,
+    number: u64,
+) -> Result<BucketSettings, ObjectError> {
+    let mut settings = record.newest_settings().clone();
+    let sharing = Arc::make_mut(settings.sharing.get_or_insert_default());
+
+    match change {
+        FeatureChange::BeginSnapshot { .. } if record.deleting.is_some() => {
+            return Err(ObjectError::OperationAborted);
+        }
+        FeatureChange::BeginSnapshot { unix_ms, name, kind } => {
+            snapshots::begin(sharing, number, unix_ms, name, kind)?
+        }
+        FeatureChange::RemoveSnapshots(epochs) => {
+            forks::check_none_of(state, record.info.id, &epochs)?;
+            sharing.snapshots.retain(|snapshot| !epochs.contains(&snapshot.epoch));
+        }
+        FeatureChange::Schedule(schedule) => {
+            schedule.map(snapshots::check_schedule).transpose()?;
+            sharing.schedule = schedule;
+        }
+        FeatureChange::Deduplication(is_on) => sharing.deduplication = is_on.then_some(record.info.owner),
+        FeatureChange::Remote { to, .. } => sharing.remote = to,
+        FeatureChange::Sites(Some(_)) if !record.newest_settings().may_have_sites() => {
+            return Err(ObjectError::Conflict(
+                "other sites cannot have a fork, or a bucket with a remote store".into(),
+            ));
+        }
+        FeatureChange::Sites(sites) => sharing.sites = sites,
+    }
+    Ok(settings)
+}

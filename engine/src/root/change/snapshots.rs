@@ -1,0 +1,86 @@
+//! Decides about snapshots.
+//!
+//! What must hold: the bucket of a snapshot stays as long as the snapshot does.
+
+use crate::api::{
+    BucketFeatures, ObjectError, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotKind,
+    SnapshotSchedule,
+};
+use crate::records::root_state::records::BucketRecord;
+use std::sync::Arc;
+
+/// The shortest period of a schedule. Each snapshot holds up the bucket's writes for a moment.
+const EVERY_SECONDS_MIN: u64 = 60;
+/// A schedule leaves room for other snapshots.
+const KEEP_MAX: u16 = 400;
+
+/// Adds an incomplete snapshot, which begins this epoch.
+pub(super) fn begin(
+    sharing: &mut BucketFeatures,
+    epoch: u64,
+    unix_ms: u64,
+    name: String,
+    kind: SnapshotKind,
+) -> Result<(), ObjectError> {
+    if sharing.snapshots.len() >= SNAPSHOTS_MAX {
+        return Err(ObjectError::Conflict(format!(
+            "the bucket has {SNAPSHOTS_MAX} snapshots, which is the maximum: remove one first"
+        )));
+    }
+    if !is_name(&name) {
+        return Err(ObjectError::Conflict(format!(
+            "the name of a snapshot has at most {SNAPSHOT_NAME_BYTES_MAX} bytes, no control characters, and not only digits"
+        )));
+    }
+    // The last digits differ between snapshots of one millisecond, also if the earlier one is removed.
+    let after_last = sharing.snapshots.last().map_or(0, |last| last.version + 1);
+    let version = (unix_ms.saturating_mul(1_000_000).saturating_add(epoch % 1_000_000)).max(after_last);
+    sharing.snapshots.push(Snapshot { epoch, version, name, kind, is_complete: false });
+    sharing.epoch = epoch;
+    Ok(())
+}
+
+pub(super) fn check_schedule(
+    SnapshotSchedule { every_seconds, keep }: SnapshotSchedule,
+) -> Result<(), ObjectError> {
+    if every_seconds < EVERY_SECONDS_MIN || !(1..=KEEP_MAX).contains(&keep) {
+        return Err(ObjectError::Conflict(format!(
+            "a schedule takes a snapshot once a minute at most, and keeps 1 to {KEEP_MAX} of them"
+        )));
+    }
+    Ok(())
+}
+
+/// Numbers are versions.
+fn is_name(name: &str) -> bool {
+    name.len() <= SNAPSHOT_NAME_BYTES_MAX && !name.contains(char::is_control) && name.parse::<u64>().is_err()
+}
+
+/// The record after the snapshot that began with this change was found consistent. Fails if that was removed meanwhile.
+pub(super) fn with_complete_snapshot(
+    record: &BucketRecord,
+    number: u64,
+) -> Result<BucketRecord, ObjectError> {
+    let begun = record.newest_settings().sharing.as_ref().and_then(|sharing| sharing.snapshot(number));
+    let complete = Snapshot { is_complete: true, ..begun.ok_or(ObjectError::OperationAborted)?.clone() };
+    let mut record = record.clone();
+    let shown = &mut Arc::make_mut(&mut record.info).settings;
+    if let Some((_, settings)) = record.changing.take_if(|(begun, _)| *begun == number) {
+        *shown = settings;
+    }
+    for settings in record.changing.iter_mut().map(|(_, settings)| settings).chain([shown]) {
+        let BucketFeatures { epoch, snapshots, .. } = Arc::make_mut(settings.sharing.get_or_insert_default());
+        *epoch = number.max(*epoch);
+        snapshots.retain(|snapshot| snapshot.epoch != number);
+        snapshots.insert(snapshots.partition_point(|snapshot| snapshot.epoch < number), complete.clone());
+    }
+    Ok(record)
+}
+
+/// Fails if a bucket that is to be removed has snapshots.
+pub(super) fn check_no_snapshots(record: &BucketRecord) -> Result<(), ObjectError> {
+    match record.newest_settings().sharing.as_ref().map_or(0, |sharing| sharing.snapshots.len()) {
+        0 => Ok(()),
+        _ => Err(ObjectError::has_snapshots()),
+    }
+}

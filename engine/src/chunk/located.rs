@@ -53,12 +53,12 @@ impl RemotePart {
         let Some((remote, body)) = RemoteId::of_bucket(lender.bucket).zip(record.remote()) else {
             return Vec::new();
         };
-        let within = body.extents_with_ranges().take_while(|(place, ..)| place.start < range.end).filter_map(
-            |(place, start, extent)| {
-                let (from, to) = (range.start.max(place.start), range.end.min(place.end));
+        let within = body.extents_with_ranges().take_while(|(plain, ..)| plain.start < range.end).filter_map(
+            |(plain, start, extent)| {
+                let (from, to) = (range.start.max(plain.start), range.end.min(plain.end));
                 (from < to).then(|| {
                     (
-                        from - place.start..to - place.start,
+                        from - plain.start..to - plain.start,
                         RemotePart { remote, record: record.clone(), start, extent },
                     )
                 })

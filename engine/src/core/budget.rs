@@ -18,10 +18,10 @@ pub(crate) struct Reservation {
     bytes: usize,
 }
 
-/// The place of a task in the queue. If the task gives up waiting, there may be enough for those after it.
-struct Place<'a>(&'a Budget);
+/// A task that waits in the queue. If it gives up waiting, there may be enough for those after it.
+struct Waiter<'a>(&'a Budget);
 
-impl Drop for Place<'_> {
+impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.0.serve_waiting();
     }
@@ -43,7 +43,7 @@ impl Budget {
             if let Some(held) = self.try_take_for(sender, bytes) {
                 return held;
             }
-            let _place = Place(self);
+            let _waiter = Waiter(self);
             let (turn_tx, turn_rx) = oneshot::channel();
             self.0.borrow_mut().wait(sender, bytes, turn_tx);
             self.serve_waiting();

@@ -6,7 +6,7 @@ use super::Core;
 use crate::api::ObjectError;
 use crate::net::message::Refusal;
 use buckets_ring::id::GroupId;
-use buckets_ring::plan::Change;
+use buckets_ring::plan::Change as TopologyChange;
 use std::rc::Rc;
 
 impl Core {
@@ -20,7 +20,7 @@ impl Core {
         if written() < era {
             let _one_at_a_time = self.root.era_lock.lock().await;
             if written() < era {
-                let noted = Box::pin(self.change_topology(Change::NoteEra { partition, era })).await;
+                let noted = Box::pin(self.change_topology(TopologyChange::NoteEra { partition, era })).await;
                 Box::pin(self.refresh_root()).await?;
                 match noted {
                     Err(Refusal::Object(ObjectError::Conflict(_))) if written() < era => {
@@ -49,7 +49,7 @@ async fn change_era(core: &Rc<Core>, group: GroupId) {
 /// excluded them may be lost by now.
 pub(crate) async fn next_era(core: &Rc<Core>, partition: u16, present: u64) -> Result<u64, String> {
     let era = core.map.topology().eras_of(partition).begun.max(present) + 1;
-    let change = Change::BeginEra { partition, from: present, era };
+    let change = TopologyChange::BeginEra { partition, from: present, era };
     let begun = core.change_topology(change).await;
     begun.map(|()| era).map_err(|refusal| refusal.to_string())
 }

@@ -60,9 +60,9 @@ pub(crate) struct EventQueue {
 }
 
 /// A notification that is being sent: each may hold some MiB of an object in memory.
-pub(crate) struct SendingPlace(Rc<Cell<usize>>);
+pub(crate) struct SendingSlot(Rc<Cell<usize>>);
 
-impl Drop for SendingPlace {
+impl Drop for SendingSlot {
     fn drop(&mut self) {
         self.0.set(self.0.get() - 1);
     }
@@ -195,10 +195,10 @@ impl EventQueue {
         of_queue == 0 || of_queue < of_queue_max && self.sending_to(target, is_large).get() < of_target_max
     }
 
-    pub(crate) fn place(&self, target: &str, is_large: bool) -> SendingPlace {
+    pub(crate) fn begin_sending(&self, target: &str, is_large: bool) -> SendingSlot {
         let sending = self.sending_to(target, is_large);
         sending.set(sending.get() + 1);
-        SendingPlace(sending)
+        SendingSlot(sending)
     }
 
     pub(crate) fn waiting_max(&self) -> usize {

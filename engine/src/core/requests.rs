@@ -65,7 +65,7 @@ impl Core {
         self: &Rc<Self>,
         op: Q,
     ) -> Result<Vec<Q::Result>, Refusal> {
-        self.in_all_partitions(usize::MAX, async |share| self.ask_group(share.group, op.clone()).await).await
+        self.in_all_partitions(usize::MAX, async |range| self.ask_group(range.group, op.clone()).await).await
     }
 
     /// Reads what a write with an unknown outcome has left: see [`Core::send_with_majority`].

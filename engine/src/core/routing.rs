@@ -5,7 +5,7 @@
 
 use super::Core;
 use crate::api::{ObjectError, SharedUsage};
-use crate::map::Share;
+use crate::map::KeyRange;
 use crate::map::{CoreId, DiskIndex, Voters};
 use crate::net::message::results::EpochSums;
 use crate::net::message::{
@@ -19,7 +19,7 @@ use crate::times;
 use buckets_env::Instant;
 use buckets_env::panics::never_contain;
 use buckets_ring::id::{BucketId, GroupId};
-use buckets_ring::plan::Change;
+use buckets_ring::plan::Change as TopologyChange;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::{StreamExt, stream};
@@ -155,16 +155,16 @@ impl Core {
     pub(crate) async fn in_all_partitions<T>(
         &self,
         at_once: usize,
-        work: impl AsyncFn(Share) -> Result<T, Refusal>,
+        work: impl AsyncFn(KeyRange) -> Result<T, Refusal>,
     ) -> Result<Vec<T>, Refusal> {
         debug_assert!(at_once > 0, "nothing would ever begin");
-        let (mut shares, mut done) = (self.map.shares(), Vec::new());
-        while !shares.is_empty() {
+        let (mut ranges, mut done) = (self.map.all_ranges(), Vec::new());
+        while !ranges.is_empty() {
             let results =
-                stream::iter(std::mem::take(&mut shares)).map(async |share| (share, work(share).await));
-            for (share, result) in results.buffered(at_once).collect::<Vec<_>>().await {
+                stream::iter(std::mem::take(&mut ranges)).map(async |range| (range, work(range).await));
+            for (range, result) in results.buffered(at_once).collect::<Vec<_>>().await {
                 match result {
-                    Err(Refusal::Split) => shares.extend(self.map.successors(share)),
+                    Err(Refusal::Split) => ranges.extend(self.map.successors(range)),
                     result => done.push(result?),
                 }
             }
@@ -230,14 +230,14 @@ impl Core {
     pub(super) async fn send_to_root(self: &Rc<Self>, op: RootOp) -> Answer {
         let reply = self.find_leader(GroupId::ROOT, false, |_| Request::Root(op.clone())).await?;
         if self.map.disks_of(self.map.own).next().is_none() {
-            // Other nodes send no updates to a gateway, so it has to fetch its own change.
+            // Other nodes send no updates to a proxy node, so it has to fetch its own change.
             self.fetch_root().await;
         }
         Ok(reply)
     }
 
     /// Asks the root group to change the topology.
-    pub(crate) async fn change_topology(self: &Rc<Self>, change: Change) -> Result<(), Refusal> {
+    pub(crate) async fn change_topology(self: &Rc<Self>, change: TopologyChange) -> Result<(), Refusal> {
         self.ask_root(root_op::ChangeTopology(Box::new(change))).await
     }
 

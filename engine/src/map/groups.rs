@@ -7,15 +7,15 @@ use buckets_ring::id::{BucketId, GroupId};
 
 use super::NodeMap;
 
-/// The keys of a group, also after it has split.
+/// The range of key hashes of a group, also after it has split.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Share {
+pub(crate) struct KeyRange {
     pub(crate) group: GroupId,
     /// The number of partitions at a time when the group had them.
     partitions: u16,
 }
 
-impl Share {
+impl KeyRange {
     pub(crate) fn partition(self) -> u16 {
         self.group.as_partition().unwrap_or_default()
     }
@@ -58,23 +58,25 @@ impl NodeMap {
     }
 
     /// All keys, by partition.
-    pub(crate) fn shares(&self) -> Vec<Share> {
+    pub(crate) fn all_ranges(&self) -> Vec<KeyRange> {
         let topology = self.topology.load();
         let partitions = topology.partitions.len() as u16;
         (0..partitions)
             .filter(|partition| !topology.is_keyless(*partition))
-            .map(|partition| Share { group: topology.group_of(partition), partitions })
+            .map(|partition| KeyRange { group: topology.group_of(partition), partitions })
             .collect()
     }
 
     /// The groups that have these keys now.
-    pub(crate) fn successors(&self, share: Share) -> Vec<Share> {
+    pub(crate) fn successors(&self, range: KeyRange) -> Vec<KeyRange> {
         let topology = self.topology.load();
         let count = topology.partitions.len() as u16;
         let had_keys =
-            |new: &u16| topology.lineage(*new).find(|old| *old < share.partitions) == Some(share.partition());
-        let partitions = [share.partition()].into_iter().chain((share.partitions..count).filter(had_keys));
-        partitions.map(|partition| Share { group: topology.group_of(partition), partitions: count }).collect()
+            |new: &u16| topology.lineage(*new).find(|old| *old < range.partitions) == Some(range.partition());
+        let partitions = [range.partition()].into_iter().chain((range.partitions..count).filter(had_keys));
+        partitions
+            .map(|partition| KeyRange { group: topology.group_of(partition), partitions: count })
+            .collect()
     }
 
     /// Whether a group takes requests and does its background work, as far as this node knows.

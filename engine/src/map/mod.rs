@@ -25,7 +25,7 @@ use buckets_ring::id::{BucketId, DeploymentId, DiskUuid};
 use buckets_ring::topology::{MemberState, TopologyJson};
 pub(crate) use chunk_disks::{FormerCode, NewPlacement, spares_clients};
 pub use disk::{DiskState, MappedDisk};
-pub(crate) use groups::Share;
+pub(crate) use groups::KeyRange;
 pub use node::{MappedNode, NodeState};
 use places::MappedPartition;
 pub(crate) use places::PlaceMove;

@@ -35,7 +35,7 @@ const NOTICE_BYTES: usize = 1 << 20;
 /// How a node connects to the others.
 #[derive(Clone)]
 pub struct Network {
-    /// The address for other nodes; `None` for a gateway, which other nodes never contact.
+    /// The address for other nodes; `None` for a proxy node, which other nodes never contact.
     pub listen: Option<SocketAddr>,
     /// The deployment's secrets.
     pub secrets: SharedSecrets,

@@ -1,6 +1,6 @@
 //! CopyObject, UploadPartCopy and restores from snapshots. The copy borrows the body of its source, where that gives what was asked for.
 
-use super::get::{ObjectReader, Origin};
+use super::get::{LendableBody, ObjectReader};
 use super::put::{Stored, commit_part, is_compressed, owner_of_part};
 use super::store::Store;
 use crate::api::{
@@ -34,9 +34,9 @@ impl Store {
     /// [`Store::open_to_copy`], the copy may have its ETag, its checksum and its parts.
     pub async fn copy(&self, request: PutRequest, source: ObjectReader) -> Result<PutOutcome, ObjectError> {
         let owner = self.new_version(&request).await?;
-        let origin = source.origin.as_deref().filter(|origin| self.may_share(origin, &request));
-        let data_key = match origin {
-            Some(origin) => self.data_key_of_copy(origin, &request, &owner).await?,
+        let lendable = source.lendable.as_deref().filter(|lendable| self.may_share(lendable, &request));
+        let data_key = match lendable {
+            Some(lendable) => self.data_key_of_copy(lendable, &request, &owner).await?,
             None => None,
         };
         self.share_or_copy(request, source, owner, data_key).await
@@ -53,7 +53,8 @@ impl Store {
         request.encryption = None;
         let is_plain = source.info().encryption.is_none();
         let is_as_it_was = !is_plain || self.encryption_for(&request.bucket, None).is_none();
-        let has_same_key = source.origin.as_ref().is_some_and(|origin| origin.sealed_for.key == request.key);
+        let has_same_key =
+            source.lendable.as_ref().is_some_and(|lendable| lendable.sealed_for.key == request.key);
         self.share_or_copy(
             request,
             source,
@@ -69,19 +70,19 @@ impl Store {
     }
 
     /// Whether a body that was written for this request would differ from the source in nothing but its encryption.
-    fn may_share(&self, origin: &Origin, request: &PutRequest) -> bool {
-        let source = &origin.manifest;
+    fn may_share(&self, lendable: &LendableBody, request: &PutRequest) -> bool {
+        let source = &lendable.manifest;
         let has_checksum = request.checksum.as_ref().is_none_or(|wanted| {
             source.checksum.as_ref().is_some_and(|known| known.algorithm == wanted.algorithm)
         });
-        let place = |headers: &ObjectHeaders| {
+        let stored_class = |headers: &ObjectHeaders| {
             let (_, class) = headers.iter().find(|(name, _)| name == STORAGE_CLASS)?;
             (class == INTELLIGENT_TIERING || Location::of_class(&self.core, class).is_some())
                 .then(|| class.clone())
         };
         let is_gateway = self.look_at_bucket(&request.bucket, |bucket| bucket.settings.gateway().is_some());
         self.is_worth_a_loan(source, source.size)
-            && place(&source.headers) == place(&request.headers)
+            && stored_class(&source.headers) == stored_class(&request.headers)
             && is_gateway == Some(false)
             && has_checksum
             && has_fitting_etag(source.etag, request.etags)
@@ -103,16 +104,17 @@ impl Store {
     /// `None` if the copy is to be encrypted in another way or with another key.
     async fn data_key_of_copy(
         &self,
-        origin: &Origin,
+        lendable: &LendableBody,
         request: &PutRequest,
         owner: &ChunkOwner,
     ) -> Result<Option<DataKeyOfCopy>, ObjectError> {
         let wanted = self.encryption_for(&request.bucket, request.encryption.clone());
-        match (&origin.manifest.encryption, &wanted) {
+        match (&lendable.manifest.encryption, &wanted) {
             (None, None) => Ok(Some(DataKeyOfCopy::Own(None))),
             (Some(sealed), Some(wanted)) if sealed.scheme == wanted.scheme() => {
                 let customer = if let Encryption::Customer(key) = wanted { Some(key) } else { None };
-                let sealed = self.core.shared_data_key(sealed, [&origin.sealed_for, owner], customer).await?;
+                let sealed =
+                    self.core.shared_data_key(sealed, [&lendable.sealed_for, owner], customer).await?;
                 Ok(sealed.map(|sealed| DataKeyOfCopy::Own(Some(sealed))))
             }
             _ => Ok(None),
@@ -128,9 +130,9 @@ impl Store {
         data_key: Option<DataKeyOfCopy>,
     ) -> Result<PutOutcome, ObjectError> {
         let (core, size) = (&self.core, source.info().size);
-        if let (Some(origin), Some(data_key)) = (source.origin.as_deref(), data_key) {
+        if let (Some(lendable), Some(data_key)) = (source.lendable.as_deref(), data_key) {
             match (
-                borrow_all(core, (origin.lender.clone(), origin.manifest.clone()), &owner).await?,
+                borrow_all(core, (lendable.lender.clone(), lendable.manifest.clone()), &owner).await?,
                 data_key,
             ) {
                 (Some(copy), data_key) => {
@@ -139,7 +141,7 @@ impl Store {
                     match data_key {
                         DataKeyOfCopy::Own(sealed) => copy.encryption = sealed,
                         DataKeyOfCopy::OfSource => {
-                            let ChunkOwner { bucket, version, .. } = origin.sealed_for;
+                            let ChunkOwner { bucket, version, .. } = lendable.sealed_for;
                             copy.sharing.sealed_for = copy.encryption.as_ref().map(|_| (bucket, version));
                         }
                     }
@@ -169,8 +171,8 @@ impl Store {
         range: Range<u64>,
     ) -> Result<(PartInfo, Option<EncryptionScheme>), ObjectError> {
         let bucket = self.known_bucket(&request.bucket).await?;
-        if let Some(origin) = source.origin.as_deref()
-            && let Some(info) = self.share_part(bucket, &request, origin, &range).await?
+        if let Some(lendable) = source.lendable.as_deref()
+            && let Some(info) = self.share_part(bucket, &request, lendable, &range).await?
         {
             return Ok((info, None));
         }
@@ -182,10 +184,10 @@ impl Store {
         &self,
         bucket: BucketId,
         request: &UploadPartRequest,
-        origin: &Origin,
+        lendable: &LendableBody,
         range: &Range<u64>,
     ) -> Result<Option<PartInfo>, ObjectError> {
-        let (core, source, size) = (&self.core, &origin.manifest, range.end - range.start);
+        let (core, source, size) = (&self.core, &lendable.manifest, range.end - range.start);
         let is_plain = source.encryption.is_none() && request.customer_key.is_none();
         let whole = whole_part(source, range).filter(|(number, etag, _)| {
             (request.number <= PARTS_OF_ANY_SOURCE || request.number == *number)
@@ -210,7 +212,8 @@ impl Store {
             return Ok(None);
         }
         let owner = owner_of_part(bucket, request);
-        let Some(part) = borrow(core, (origin.lender.clone(), source.clone()), range.clone(), &owner).await?
+        let Some(part) =
+            borrow(core, (lendable.lender.clone(), source.clone()), range.clone(), &owner).await?
         else {
             return Ok(None);
         };

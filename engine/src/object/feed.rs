@@ -3,7 +3,7 @@
 use super::store::Store;
 use crate::api::{EventDetails, FeedPage, FeedPosition, ObjectError};
 use crate::core::event_queue::FEED_DAYS;
-use crate::map::Share;
+use crate::map::KeyRange;
 use crate::net::message::results::FeedPart;
 use crate::net::message::{Refusal, partition_op};
 use buckets_ring::id::{BucketId, GroupId};
@@ -30,7 +30,7 @@ impl Store {
         let unix_ms = self.core.wall_unix_ms();
         let bucket = self.bucket(bucket).await?;
         let Some(feed) = bucket.settings.feed else { return Ok(None) };
-        let end = async |share: Share| self.feed_part(share.group, (bucket.id, feed), None, 0).await;
+        let end = async |range: KeyRange| self.feed_part(range.group, (bucket.id, feed), None, 0).await;
         let parts = self.core.in_all_partitions(usize::MAX, end).await?;
         Ok(Some(FeedPosition { feed, unix_ms, last: self.positions(&parts) }))
     }
@@ -63,16 +63,16 @@ impl Store {
             return Ok(None);
         }
         let of_each = max.div_ceil(partitions.max(1));
-        let read = async |share: Share| {
+        let read = async |range: KeyRange| {
             let after = match after {
                 // Both halves of a partition have its entries with their numbers, and go on with higher ones.
                 Some(after) => ranges
-                    .lineage(self.index_of(share.group))
+                    .lineage(self.index_of(range.group))
                     .find_map(|had| after.last.get(usize::from(had)))
                     .copied(),
-                None => Some(self.feed_start(share.group, (bucket.id, feed), oldest_unix_ms, of_each).await?),
+                None => Some(self.feed_start(range.group, (bucket.id, feed), oldest_unix_ms, of_each).await?),
             };
-            self.feed_part(share.group, (bucket.id, feed), after, of_each).await
+            self.feed_part(range.group, (bucket.id, feed), after, of_each).await
         };
         let parts = self.core.in_all_partitions(usize::MAX, read).await?;
         let (mut changes, mut read_until) = (Vec::new(), unix_ms);

@@ -60,7 +60,7 @@ impl Store {
             sharing: Some(Arc::new(BucketFeatures { lower, ..BucketFeatures::default() })),
             ..BucketSettings::default()
         };
-        // Before any client can know the bucket: a partition that takes it for an ordinary one would not cover what is deleted.
+        // Before any client can know the bucket: a partition that takes it for an ordinary one would write no whiteouts for what is deleted.
         let id = BucketId::from_random(core.env.random_id());
         core.ask_all_partitions(partition_op::SetSettings {
             bucket: id,
@@ -114,7 +114,7 @@ impl Store {
             Box::pin(async move {
                 match side {
                     Side::Own => self.list_in(own, &request).await,
-                    Side::Covered => {
+                    Side::Whiteouts => {
                         let keys = ListRequest { versions: false, ..request };
                         self.list_in(
                             (bucket, Some(LayerRows::Covered(epoch.unwrap_or(Epoch::PRESENT.get())))),
@@ -124,7 +124,7 @@ impl Store {
                     }
                     Side::Lower => {
                         let mut page = self.list_over(next.bucket, Some(next.epoch), rest, request).await?;
-                        page.entries.iter_mut().for_each(|entry| show_inherited(bucket, entry));
+                        page.entries.iter_mut().for_each(|entry| show_in_fork(bucket, entry));
                         Ok(page)
                     }
                 }
@@ -137,7 +137,7 @@ impl Store {
 }
 
 /// Makes an entry of a lower layer what it will be once the fork has inherited it.
-fn show_inherited(fork: BucketId, entry: &mut ListEntry) {
+fn show_in_fork(fork: BucketId, entry: &mut ListEntry) {
     if let ListEntry::Object(object) = entry {
         object.headers.retain(|(name, _)| !name.starts_with(REPLICATION_TO));
         if let Some(version) = &mut object.version {

@@ -77,8 +77,8 @@ impl Store {
             return self.open_through((bucket, gateway), key, version, true).await;
         }
         let found = self.find(bucket, key, version, Purpose::Body).await?;
-        let origin = Some(Box::new(Origin::of(&found, key)));
-        Ok(ObjectReader { origin, ..self.reader(key, found)? })
+        let lendable = Some(Box::new(LendableBody::of(&found, key)));
+        Ok(ObjectReader { lendable, ..self.reader(key, found)? })
     }
 
     pub(super) fn reader(&self, key: &str, found: Found) -> Result<ObjectReader, ObjectError> {
@@ -86,22 +86,22 @@ impl Store {
         let lock =
             manifest.encryption.clone().map(|sealed| (sealed, Rc::new(manifest.sealed_owner(bucket, key))));
         let source = Source::of(&self.core, manifest, body)?;
-        Ok(ObjectReader { core: self.core.clone(), info, lock, source, customer_key: None, origin: None })
+        Ok(ObjectReader { core: self.core.clone(), info, lock, source, customer_key: None, lendable: None })
     }
 }
 
 /// What is needed to borrow the body of an object.
-pub(super) struct Origin {
+pub(super) struct LendableBody {
     pub(super) lender: ChunkOwner,
     pub(super) manifest: Arc<Manifest>,
     /// What its data key was encrypted for.
     pub(super) sealed_for: ChunkOwner,
 }
 
-impl Origin {
-    fn of(found: &Found, key: &str) -> Origin {
+impl LendableBody {
+    fn of(found: &Found, key: &str) -> LendableBody {
         let own = || ChunkOwner::of_version(found.bucket, key, found.manifest.object);
-        Origin {
+        LendableBody {
             lender: found.kept_for.as_deref().map_or_else(own, ChunkOwner::clone),
             manifest: found.manifest.clone(),
             sealed_for: found.manifest.sealed_owner(found.bucket, key),
@@ -118,7 +118,7 @@ pub struct ObjectReader {
     source: Source,
     customer_key: Option<CustomerKey>,
     /// Only if it was opened to be copied.
-    pub(super) origin: Option<Box<Origin>>,
+    pub(super) lendable: Option<Box<LendableBody>>,
 }
 
 enum Source {
@@ -270,7 +270,7 @@ impl ObjectReader {
             lock: None,
             source: Source::Other(body),
             customer_key: None,
-            origin: None,
+            lendable: None,
         }
     }
 
@@ -292,7 +292,7 @@ impl ObjectReader {
 
     /// A copy of it gets bytes, an ETag and a checksum of its own.
     pub fn unshared(self) -> ObjectReader {
-        ObjectReader { origin: None, ..self }
+        ObjectReader { lendable: None, ..self }
     }
 
     /// Reads a range of the body. Panics if `range` exceeds the body.

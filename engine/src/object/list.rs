@@ -11,7 +11,7 @@ use crate::api::{
     BucketRemote, ListEntry, ListPage, ListRequest, ListUploadsRequest, ObjectError, PartsPage, UploadInfo,
     UploadsPage, rolled_up,
 };
-use crate::map::{CoreId, DiskIndex, Share};
+use crate::map::{CoreId, DiskIndex, KeyRange};
 use crate::net::message::results::Listed;
 use crate::net::message::{LayerRows, ReadFrom, Refusal, partition_op, request};
 use crate::partition::classes::hide_removed_class;
@@ -72,15 +72,15 @@ impl Store {
             return Ok(ListPage { entries: Vec::new(), next: None, next_version: None });
         }
         let _turn = self.core.reserve_listing().await?;
-        let shares = self.core.map.shares();
-        let partitions = shares.len();
+        let ranges = self.core.map.all_ranges();
+        let partitions = ranges.len();
         let run = |source: Source| {
             let limit = first_share(request.max_keys, source.partitions(), partitions);
             Run { source, entries: Vec::new().into_iter(), more: true, limit }
         };
         let sources = match listed.1 {
-            None => self.sources(shares),
-            Some(_) => shares.into_iter().map(Source::Partition).collect(),
+            None => self.sources(ranges),
+            Some(_) => ranges.into_iter().map(Source::Partition).collect(),
         };
         let mut runs: Vec<Run> = sources.into_iter().map(run).collect();
         let mut entries: Vec<ListEntry> = Vec::new();
@@ -89,7 +89,7 @@ impl Store {
             // Also refills runs that will be empty after their next entry, to save round trips.
             let dry = runs.iter_mut().filter(|run| run.entries.len() <= 1 && run.more);
             let others = try_join_all(dry.map(|run| self.refill(listed, run, &entries, request))).await?;
-            runs.extend(others.into_iter().flatten().map(|share| run(Source::Partition(share))));
+            runs.extend(others.into_iter().flatten().map(|range| run(Source::Partition(range))));
             let ready: usize = runs.iter().map(|run| run.entries.len()).sum();
             entries.reserve(ready.min(request.max_keys - entries.len()));
             let mut merged = BinaryHeap::from(runs);
@@ -124,22 +124,22 @@ impl Store {
     }
 
     /// Who is asked for these keys.
-    fn sources(&self, shares: Vec<Share>) -> Vec<Source> {
+    fn sources(&self, ranges: Vec<KeyRange>) -> Vec<Source> {
         let (map, mut sources) = (&self.core.map, Vec::new());
         // Nodes of earlier versions do not know that request.
         let do_all_merge = map.topology().level >= LEVEL_OF_SPLITS;
-        let mut of_cores: BTreeMap<CoreId, (DiskIndex, Vec<Share>)> = BTreeMap::new();
-        for share in shares {
-            match self.core.leading_core(share.group).filter(|(core, _)| do_all_merge || core.node == map.own)
+        let mut of_cores: BTreeMap<CoreId, (DiskIndex, Vec<KeyRange>)> = BTreeMap::new();
+        for range in ranges {
+            match self.core.leading_core(range.group).filter(|(core, _)| do_all_merge || core.node == map.own)
             {
-                Some((core, disk)) => of_cores.entry(core).or_insert((disk, Vec::new())).1.push(share),
-                None => sources.push(Source::Partition(share)),
+                Some((core, disk)) => of_cores.entry(core).or_insert((disk, Vec::new())).1.push(range),
+                None => sources.push(Source::Partition(range)),
             }
         }
-        for (core, (disk, shares)) in of_cores {
-            match shares.len() < if core.node == map.own { MERGED_HERE_MIN } else { 2 } {
-                true => sources.extend(shares.into_iter().map(Source::Partition)),
-                false => sources.push(Source::Core(disk, shares)),
+        for (core, (disk, ranges)) in of_cores {
+            match ranges.len() < if core.node == map.own { MERGED_HERE_MIN } else { 2 } {
+                true => sources.extend(ranges.into_iter().map(Source::Partition)),
+                false => sources.push(Source::Core(disk, ranges)),
             }
         }
         sources
@@ -153,7 +153,7 @@ impl Store {
         run: &mut Run,
         page: &[ListEntry],
         request: &ListRequest,
-    ) -> Result<Vec<Share>, ObjectError> {
+    ) -> Result<Vec<KeyRange>, ObjectError> {
         let (after, after_version) = match run.entries.as_slice().last().or(page.last()) {
             Some(last) => (Some(last.text().to_owned()), last.marker()),
             None => (request.after.clone(), request.after_version),
@@ -164,28 +164,29 @@ impl Store {
         let request = ListRequest { after, after_version, max_keys, ..request.clone() };
         let core = &self.core;
         let answer = match &run.source {
-            Source::Partition(share) => match rows {
-                None => core.ask_group(share.group, partition_op::List { bucket, request }).await,
+            Source::Partition(range) => match rows {
+                None => core.ask_group(range.group, partition_op::List { bucket, request }).await,
                 Some(rows) => {
-                    core.ask_group(share.group, partition_op::ListLayer { bucket, rows, request }).await
+                    core.ask_group(range.group, partition_op::ListLayer { bucket, rows, request }).await
                 }
             },
-            Source::Core(disk, shares) => {
-                let from = |share: &Share| (share.group, ReadFrom::Leader(core.own_voter_terms(share.group)));
+            Source::Core(disk, ranges) => {
+                let from =
+                    |range: &KeyRange| (range.group, ReadFrom::Leader(core.own_voter_terms(range.group)));
                 let (request, began) = (
-                    request::List { groups: shares.iter().map(from).collect(), bucket, request },
+                    request::List { groups: ranges.iter().map(from).collect(), bucket, request },
                     core.env.now(),
                 );
-                let answer = core.ask_leader(shares[0].group, *disk, request, Duration::ZERO).await;
-                core.note_answer(shares[0].group, Some(*disk), false, began, began);
+                let answer = core.ask_leader(ranges[0].group, *disk, request, Duration::ZERO).await;
+                core.note_answer(ranges[0].group, Some(*disk), false, began, began);
                 answer
             }
         };
         let others = match (&answer, &run.source) {
-            (Err(Refusal::Split), Source::Partition(share)) => core.map.successors(*share),
+            (Err(Refusal::Split), Source::Partition(range)) => core.map.successors(*range),
             // More requests would not help.
             (Ok(_) | Err(Refusal::Overloaded), _) | (Err(_), Source::Partition(_)) => Vec::new(),
-            (Err(_), Source::Core(_, shares)) => shares.clone(),
+            (Err(_), Source::Core(_, ranges)) => ranges.clone(),
         };
         if !others.is_empty() {
             (run.entries, run.more) = (Vec::new().into_iter(), false);
@@ -233,16 +234,16 @@ impl Store {
         }
         let bucket = self.known_bucket(bucket).await?;
         let _turn = self.core.reserve_listing().await?;
-        let shares = self.core.map.shares();
-        let mut share = first_share(request.max_uploads, 1, shares.len());
+        let ranges = self.core.map.all_ranges();
+        let mut of_each = first_share(request.max_uploads, 1, ranges.len());
         let mut uploads: Vec<UploadInfo> = Vec::new();
         // The partitions that may have more uploads of this page, each with what it continues after. All uploads of a key are in one
         // partition. The page must not end where that has more than its share: some clients, such as Elasticsearch, only read the first page.
-        let mut unread: Vec<_> = shares.into_iter().map(|keys| (keys, request.after.clone())).collect();
+        let mut unread: Vec<_> = ranges.into_iter().map(|keys| (keys, request.after.clone())).collect();
         while !unread.is_empty() {
             let requests = unread.iter().map(|(keys, after)| {
                 let request =
-                    ListUploadsRequest { after: after.clone(), max_uploads: share, ..request.clone() };
+                    ListUploadsRequest { after: after.clone(), max_uploads: of_each, ..request.clone() };
                 self.core.ask_group(keys.group, partition_op::ListUploads { bucket, request })
             });
             let replies = join_all(requests).await;
@@ -264,7 +265,7 @@ impl Store {
                 truncated.retain(|(_, after)| *after < beyond);
             }
             unread = truncated;
-            share = (2 * share).min(request.max_uploads + 1);
+            of_each = (2 * of_each).min(request.max_uploads + 1);
         }
         let more = uploads.len() > request.max_uploads;
         uploads.truncate(request.max_uploads);
@@ -300,16 +301,16 @@ pub(super) type ListedRows = (BucketId, Option<LayerRows>);
 
 /// Who is asked for entries.
 enum Source {
-    Partition(Share),
+    Partition(KeyRange),
     /// A core, with the disk that leads the first of these partitions.
-    Core(DiskIndex, Vec<Share>),
+    Core(DiskIndex, Vec<KeyRange>),
 }
 
 impl Source {
     fn partitions(&self) -> usize {
         match self {
             Source::Partition(_) => 1,
-            Source::Core(_, shares) => shares.len(),
+            Source::Core(_, ranges) => ranges.len(),
         }
     }
 }

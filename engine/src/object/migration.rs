@@ -1,4 +1,4 @@
-//! Live migrations: a bucket shows the objects of its former server, and takes them over.
+//! Live migrations: a bucket shows the objects of its former server, and copies their keys up.
 //! [`crate::partition::ops::take_over`] says what must hold.
 
 use super::overlay::{self, Side};
@@ -119,7 +119,7 @@ impl Store {
         Ok(MigrationPage { entries, has_more })
     }
 
-    /// Takes over these keys, and returns a result for each. Their bodies follow in the background.
+    /// Copies these keys up, and returns a result for each. Their bodies follow in the background.
     pub async fn take_over_all(
         &self,
         bucket: BucketId,
@@ -127,13 +127,13 @@ impl Store {
     ) -> Vec<Result<(), ObjectError>> {
         let taken = stream::iter(&page.entries).map(async |entry| {
             let listed = Some(&entry.versions).filter(|versions| versions.len() <= LISTED_VERSIONS_MAX);
-            self.take_over(bucket, &entry.text, listed.cloned().unwrap_or_default()).await.map(drop)
+            self.copy_up(bucket, &entry.text, listed.cloned().unwrap_or_default()).await.map(drop)
         });
         taken.buffered(TAKEN_AT_ONCE).collect().await
     }
 
-    /// Returns whether the key may have versions now.
-    pub(super) async fn take_over(
+    /// Gives a key the versions that the migration source has of it.
+    pub(super) async fn copy_up(
         &self,
         bucket: BucketId,
         key: &str,
@@ -145,7 +145,7 @@ impl Store {
         Ok(borrowing::ask(&self.core, partition_op::TakeOver { bucket, key: key.to_owned(), listed }).await?)
     }
 
-    /// Records that all keys were taken over: the former server is not asked for any again.
+    /// Records that all keys were copied up: the former server is not asked for any again.
     pub async fn note_all_keys(&self, bucket: &BucketInfo) -> Result<(), ObjectError> {
         self.change_remote(
             bucket,
@@ -190,7 +190,7 @@ impl Store {
             Box::pin(async move {
                 match side {
                     Side::Own => self.list_in((bucket, None), &request).await,
-                    Side::Covered => {
+                    Side::Whiteouts => {
                         self.list_in(
                             (bucket, Some(LayerRows::Covered(u64::MAX))),
                             &ListRequest { versions: false, ..request },
@@ -200,7 +200,7 @@ impl Store {
                     Side::Lower if !request.versions => {
                         Ok(page_of(remote.list(&self.core, listing_of(&request)).await?, false))
                     }
-                    // The keys are taken over, and are then among the own ones, with the ids and the order of their versions.
+                    // The keys are copied up, and are then among the own ones, with the ids and the order of their versions.
                     Side::Lower => {
                         let root = self.core.root.state.load_full();
                         let versions = root

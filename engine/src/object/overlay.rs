@@ -1,8 +1,8 @@
-//! Lists an overlay: own objects over a lower layer, of which some keys are covered.
+//! Lists an overlay: own objects over a lower layer, in which *whiteouts* hide some keys.
 //!
 //! What must hold:
-//! - A key of the lower layer is shown unless it is covered. A common prefix is shown if any key below it is.
-//! - In each round, the covered keys are read before the own objects. A key is covered in the batch that gives it an own object, so it is
+//! - A key of the lower layer is shown unless it has a whiteout. A common prefix is shown if any key below it is.
+//! - In each round, the whiteouts are read before the own objects. A key gets its whiteout in the batch that gives it an own object, so it is
 //!   never missing from both.
 //! - It asks for nothing but pages, so the lower layer may be anything that can be listed.
 
@@ -17,7 +17,7 @@ const ROUND_ENTRIES_MAX: usize = 1000;
 #[derive(Clone, Copy)]
 pub(super) enum Side {
     Own,
-    Covered,
+    Whiteouts,
     Lower,
 }
 
@@ -35,17 +35,17 @@ pub(super) async fn list(
     // One more shows that the page is not the last one.
     let mut round = ListRequest { max_keys: request.max_keys.saturating_add(1), ..request.clone() };
     loop {
-        let (lower, covered) =
-            try_join(side(Side::Lower, round.clone()), side(Side::Covered, round.clone())).await?;
+        let (lower, whiteouts) =
+            try_join(side(Side::Lower, round.clone()), side(Side::Whiteouts, round.clone())).await?;
         let own = side(Side::Own, round.clone()).await?;
         // Only the own side has several versions of a key, so it comes first among equal ones.
-        let ends = [(&own.next, own.next_version), (&lower.next, None), (&covered.next, None)];
+        let ends = [(&own.next, own.next_version), (&lower.next, None), (&whiteouts.next, None)];
         let end = ends
             .into_iter()
             .filter_map(|(key, version)| Some((key.clone()?, version)))
             .min_by(|a, b| a.0.cmp(&b.0));
         let is_known = |entry: &ListEntry| end.as_ref().is_none_or(|(end, _)| entry.text() <= end.as_str());
-        let hidden: BTreeSet<&str> = covered.entries.iter().map(ListEntry::text).collect();
+        let hidden: BTreeSet<&str> = whiteouts.entries.iter().map(ListEntry::text).collect();
         let mut own = own.entries.into_iter().take_while(is_known).peekable();
         let mut lower = lower.entries.into_iter().take_while(is_known).peekable();
         loop {

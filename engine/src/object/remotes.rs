@@ -435,9 +435,9 @@ impl Store {
         let of = async |group, bucket| {
             core.sums_in(group, bucket).await.map(|mut sums| sums.pop().unwrap_or_default().1)
         };
-        let all = core.in_all_partitions(usize::MAX, async |share| {
+        let all = core.in_all_partitions(usize::MAX, async |range| {
             let (bodies, changes) =
-                join(of(share.group, id.bucket()), of(share.group, id.bucket_of_changes())).await;
+                join(of(range.group, id.bucket()), of(range.group, id.bucket_of_changes())).await;
             Ok((bodies?, changes?.0))
         });
         Ok(all.await?.into_iter().fold(RemoteUsage::default(), |sum, ((bodies, bytes), changes)| {

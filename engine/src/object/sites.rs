@@ -23,7 +23,7 @@ const SPARE_KEYS: usize = 16;
 /// The most keys of one partition: they must fit a message between nodes.
 const KEYS_OF_PARTITION_MAX: usize = 500;
 
-/// What a key has at a place, which is the order of a version or [`crate::api::NULL_REMOVAL`].
+/// What a key has at an order: that of a version, or [`crate::api::NULL_REMOVAL`].
 pub enum SiteEntry {
     /// A version, and its body unless it is a delete marker.
     Version(Box<SiteVersion>, Option<Box<ObjectReader>>),
@@ -81,7 +81,7 @@ impl Store {
         self.core.ask_group(self.core.map.group_for(bucket, key), InBucket(bucket, op)).await
     }
 
-    /// The places and digests of all versions and removals of a key, the oldest first.
+    /// The orders and digests of all versions and removals of a key, the oldest first.
     pub async fn entries(&self, bucket: &BucketInfo, key: &str) -> Result<Vec<(u64, u64)>, ObjectError> {
         let mut all = BTreeMap::new();
         // In the order in which an entry changes.
@@ -90,31 +90,33 @@ impl Store {
             while let Some(from) = next {
                 let op = site_op::ListEntries { key: key.to_owned(), of_removals, from };
                 let EntryDigests { entries, more } = self.ask_about(bucket.id, key, op).await?;
-                next = entries.last().filter(|_| more).and_then(|(place, _)| place.checked_sub(1));
+                next = entries.last().filter(|_| more).and_then(|(order, _)| order.checked_sub(1));
                 all.extend(entries);
             }
         }
         Ok(all.into_iter().collect())
     }
 
-    /// What a key has at a place; `None` if a later version `null` has replaced it. Fails with `Unsupported` for SSE-C.
+    /// What a key has at an order; `None` if a later version `null` has replaced it. Fails with `Unsupported` for SSE-C.
     pub async fn entry(
         &self,
         bucket: &BucketInfo,
         key: &str,
-        place: u64,
+        order: u64,
     ) -> Result<Option<SiteEntry>, ObjectError> {
-        let manifest =
-            match self.ask_about(bucket.id, key, site_op::GetEntry { key: key.to_owned(), place }).await? {
-                Entry::Version(manifest) => manifest,
-                Entry::Removal(removed) => return Ok(Some(SiteEntry::Removed(removed))),
-                Entry::Nothing => return Ok(None),
-            };
+        let manifest = match self
+            .ask_about(bucket.id, key, site_op::GetEntry { key: key.to_owned(), place: order })
+            .await?
+        {
+            Entry::Version(manifest) => manifest,
+            Entry::Removal(removed) => return Ok(Some(SiteEntry::Removed(removed))),
+            Entry::Nothing => return Ok(None),
+        };
         if manifest.is_delete_marker() {
             return Ok(Some(SiteEntry::Version(Box::new(SiteVersion::of(&manifest)?), None)));
         }
         match self.only(bucket.id).find(&bucket.name, key, Some(manifest.version()), Purpose::Body).await {
-            Ok(found) if found.manifest.order == place => {
+            Ok(found) if found.manifest.order == order => {
                 let version = Box::new(SiteVersion::of(&found.manifest)?);
                 Ok(Some(SiteEntry::Version(version, Some(Box::new(self.reader(key, found)?)))))
             }
@@ -145,7 +147,7 @@ impl Store {
         until: Option<&str>,
         max: usize,
     ) -> Result<KeyDigests, ObjectError> {
-        let each = (max / self.core.map.shares().len().max(1) + SPARE_KEYS).min(KEYS_OF_PARTITION_MAX);
+        let each = (max / self.core.map.all_ranges().len().max(1) + SPARE_KEYS).min(KEYS_OF_PARTITION_MAX);
         let op = site_op::DigestKeys { after: after.to_owned(), until: until.map(str::to_owned), max: each };
         let (mut all, mut last) = (Vec::new(), None::<String>);
         for DigestsPage { keys, more } in self.core.ask_all_partitions(InBucket(bucket.id, op)).await? {

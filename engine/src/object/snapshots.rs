@@ -45,7 +45,7 @@ impl Store {
     ) -> Result<BTreeMap<u64, SnapshotUsage>, ObjectError> {
         let core = &self.core;
         let all =
-            core.in_all_partitions(usize::MAX, async |share| core.sums_in(share.group, bucket).await).await?;
+            core.in_all_partitions(usize::MAX, async |range| core.sums_in(range.group, bucket).await).await?;
         let mut usages: BTreeMap<u64, SnapshotUsage> = BTreeMap::new();
         for (epoch, (objects, bytes)) in all.into_iter().flatten() {
             let usage = usages.entry(epoch).or_default();
@@ -59,7 +59,7 @@ impl Store {
     pub async fn shared_usage(&self) -> Result<SharedUsage, ObjectError> {
         let core = &self.core;
         let all =
-            core.in_all_partitions(usize::MAX, async |share| core.shared_usage_in(share.group).await).await?;
+            core.in_all_partitions(usize::MAX, async |range| core.shared_usage_in(range.group).await).await?;
         let topology = core.map.topology();
         let of_classes = try_join_all(
             topology

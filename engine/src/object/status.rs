@@ -11,7 +11,7 @@ use crate::placement::lost_disks::heal_delays;
 use crate::stats::report::{DiskLatency, HealDelay, LinkStats, NodeReport, ScrubProgress, shares};
 use buckets_env::{DiskHealth, DiskSpace};
 use buckets_ring::id::{DeploymentId, DiskUuid, GroupId};
-use buckets_ring::plan::Change;
+use buckets_ring::plan::Change as TopologyChange;
 use buckets_ring::topology::{MemberState, TopologyJson};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -175,8 +175,11 @@ impl Store {
         match self.core.ask_at(to, request::Drain(draining)).await {
             Ok(_) => Ok(()),
             Err(_) if !draining && map.node(node).state() != NodeState::Up => {
-                self.change_topology(Change::MaintainNode { node: name.to_owned(), is_drained: false })
-                    .await?;
+                self.change_topology(TopologyChange::MaintainNode {
+                    node: name.to_owned(),
+                    is_drained: false,
+                })
+                .await?;
                 Ok(())
             }
             Err(refusal @ (Refusal::Unreachable | Refusal::Unknown)) => {

@@ -8,7 +8,7 @@ use crate::placement::{lost_root, rebalance, recovery};
 use crate::records::format_level::LOST_PARTITIONS;
 use crate::stats::report::CheckSpace;
 use buckets_ring::placement;
-use buckets_ring::plan::{Change, Rebalancing};
+use buckets_ring::plan::{Change as TopologyChange, Rebalancing};
 use buckets_ring::topology::{LEVEL_OF_ROOT_COPIES, TopologyJson};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,21 +25,21 @@ impl Store {
 
     /// Changes the disks of the deployment. Data moves in the background, while all requests are served. Fails with
     /// `Conflict` and the reason if the change is not possible.
-    pub async fn change_topology(&self, change: Change) -> Result<Arc<TopologyJson>, ObjectError> {
+    pub async fn change_topology(&self, change: TopologyChange) -> Result<Arc<TopologyJson>, ObjectError> {
         if matches!(
             change,
-            Change::CancelMoves
-                | Change::Recode { .. }
-                | Change::LoseDisks { .. }
-                | Change::RefoundPartitions { .. }
+            TopologyChange::CancelMoves
+                | TopologyChange::Recode { .. }
+                | TopologyChange::LoseDisks { .. }
+                | TopologyChange::RefoundPartitions { .. }
         ) {
             // They are checked against the states of the disks.
             self.core.watch_all_nodes().await;
         }
         self.check_change(&change)?;
         match change {
-            Change::LoseDisks { disks } => recovery::lose_disks(&self.core, disks).await?,
-            Change::RefoundPartitions { groups } => {
+            TopologyChange::LoseDisks { disks } => recovery::lose_disks(&self.core, disks).await?,
+            TopologyChange::RefoundPartitions { groups } => {
                 LOST_PARTITIONS.check(&self.topology())?;
                 let lost = self.lost_partitions().await?;
                 if let Some(group) =
@@ -47,7 +47,7 @@ impl Store {
                 {
                     return Err(ObjectError::Conflict(format!("{group} is not lost: it can be read")));
                 }
-                self.core.change_topology(Change::RefoundPartitions { groups }).await?;
+                self.core.change_topology(TopologyChange::RefoundPartitions { groups }).await?;
             }
             change => self.core.change_topology(change).await?,
         }
@@ -75,14 +75,18 @@ impl Store {
     }
 
     /// Fails with `Conflict` and the reason if this node refuses a change that the topology permits. Dry runs ask this, too.
-    pub fn check_change(&self, change: &Change) -> Result<(), ObjectError> {
+    pub fn check_change(&self, change: &TopologyChange) -> Result<(), ObjectError> {
         let has_network = self.core.nodes.has_network();
         match change {
-            Change::CancelMoves => self.check_returns(),
-            Change::Recode { .. } => self.check_recode(change),
-            Change::LoseDisks { disks } => self.check_lost(disks),
-            Change::NameNode { .. } if has_network => Err(ObjectError::Conflict(HAS_CLUSTER_FILE.to_owned())),
-            Change::AddSet { disks } | Change::AddClassSet { disks, .. } | Change::AddDisks { disks, .. }
+            TopologyChange::CancelMoves => self.check_returns(),
+            TopologyChange::Recode { .. } => self.check_recode(change),
+            TopologyChange::LoseDisks { disks } => self.check_lost(disks),
+            TopologyChange::NameNode { .. } if has_network => {
+                Err(ObjectError::Conflict(HAS_CLUSTER_FILE.to_owned()))
+            }
+            TopologyChange::AddSet { disks }
+            | TopologyChange::AddClassSet { disks, .. }
+            | TopologyChange::AddDisks { disks, .. }
                 if !has_network && disks.iter().any(|disk| disk.endpoint.node().is_some()) =>
             {
                 Err(ObjectError::Conflict(NO_CLUSTER_FILE.to_owned()))
@@ -119,7 +123,7 @@ impl Store {
 
     /// Fails if a disk is not in service of partitions whose objects have to be written again: with the new code fewer may be missing than now. To
     /// return to the code that most objects still have, most of its voters are enough.
-    fn check_recode(&self, change: &Change) -> Result<(), ObjectError> {
+    fn check_recode(&self, change: &TopologyChange) -> Result<(), ObjectError> {
         let (now, map) = (self.topology(), &self.core.map);
         // The root group says why a change is not possible.
         let Ok(next) = now.after(change) else { return Ok(()) };
@@ -167,7 +171,7 @@ impl Store {
 
     /// Fails if a disk that would get places back is not in service.
     fn check_returns(&self) -> Result<(), ObjectError> {
-        match missing_for_return(&self.core.map, &Change::CancelMoves) {
+        match missing_for_return(&self.core.map, &TopologyChange::CancelMoves) {
             Some(disk) => Err(ObjectError::Conflict(format!(
                 "{} would get its chunks back, but is not in service: wait until it is, or let the change continue",
                 self.core.map.disk_name(disk)

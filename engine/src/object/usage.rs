@@ -17,8 +17,8 @@ impl Store {
         let bucket = self.known_bucket(bucket).await?;
         let usages = self
             .core
-            .in_all_partitions(usize::MAX, async |share| {
-                self.usages_in(share.group, Some(bucket), None).await
+            .in_all_partitions(usize::MAX, async |range| {
+                self.usages_in(range.group, Some(bucket), None).await
             })
             .await?;
         let mut sum = Usage::default();
@@ -30,7 +30,7 @@ impl Store {
     pub async fn usage_of_all(&self) -> Result<BTreeMap<BucketId, Usage>, ObjectError> {
         let sums = RefCell::default();
         self.core
-            .in_all_partitions(ASKED_AT_ONCE, async |share| self.add_usages_in(share.group, &sums).await)
+            .in_all_partitions(ASKED_AT_ONCE, async |range| self.add_usages_in(range.group, &sums).await)
             .await?;
         Ok(sums.into_inner())
     }

@@ -579,9 +579,9 @@ async fn notify(
         async move { core.confirm_leader(group, term).await.is_ok() }.boxed_local()
     };
     let send = |notification: Notification| {
-        let place = core.partitions.events.place(target, notification.is_large);
+        let sending = core.partitions.events.begin_sending(target, notification.is_large);
         async move {
-            let _place = place;
+            let _sending = sending;
             let sent = handler.notify(target, &notification.content, confirm_lead).await;
             (notification, sent)
         }

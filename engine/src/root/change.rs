@@ -472,7 +472,7 @@ fn changed_settings(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::root_state::RowChange;
+
     use buckets_ring::coding::Coding;
     use buckets_ring::id::{DeploymentId, DiskUuid};
     use buckets_ring::topology::{Move, MovePhase, NewDisk, TopologySet, partitions_max};
@@ -574,7 +574,7 @@ mod tests {
             replaces: replaces.map(DocumentId::of),
             text: Some(Bytes::from_static(text)),
         };
-        let mut changes: Vec<RowChange> = Vec::new();
+        let mut changes = Vec::new();
         for (op, is_refused) in [
             (RootOp::CreateBucket { id, created_unix_ms: 12, bucket }, false),
             (replace(Some(b"a="), b"b="), true),
@@ -628,7 +628,7 @@ mod tests {
             let needs_no_buckets_of = None;
             RootOp::ChangeIdentities(vec![IdentityChange { name, present: None, next, needs_no_buckets_of }])
         };
-        let mut changes: Vec<RowChange> = Vec::new();
+        let mut changes = Vec::new();
         for op in (1..BUCKETS_MAX).map(create).chain((1..IDENTITIES_MAX).map(add)) {
             let (batch, _) = change(&RootState::default(), &founded(), op).unwrap();
             changes.extend(batch.iter().map(|(row, record)| (row.clone(), record.cloned())));
@@ -663,7 +663,7 @@ mod tests {
             bucket: NewBucket { name: number.to_string(), owner, ..NewBucket::default() },
         };
         let [tenant, other] = ["123456789012", "210987654321"].map(|id| AccountId::parse(id).unwrap());
-        let mut changes: Vec<RowChange> = Vec::new();
+        let mut changes = Vec::new();
         for number in 0..BUCKETS_OF_ACCOUNT_MAX {
             let (batch, _) = change(&RootState::default(), &founded(), create(number, tenant)).unwrap();
             changes.extend(batch.iter().map(|(row, record)| (row.clone(), record.cloned())));

@@ -17,7 +17,7 @@ use crate::core::{Core, View};
 use crate::net::message::results::{Document, LastUses};
 use crate::net::message::{Answer, ReadFrom, Refusal, RootOp, TypedRequest, root_op};
 use crate::records::root_state::records::{self, UsageSample};
-use crate::records::root_state::{RootQuery, RootState, RootUpdate, RowChange};
+use crate::records::root_state::{RootQuery, RootState, RootUpdate};
 use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId};
@@ -113,7 +113,7 @@ async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
     };
     // Nodes do not share documents.
     let shown = batch.iter().filter(|(row, _)| rows::is_on_every_node(row));
-    let changes: Vec<RowChange> = shown.map(|(row, record)| (row.clone(), record.cloned())).collect();
+    let changes: Vec<_> = shown.map(|(row, record)| (row.clone(), record.cloned())).collect();
     let position = match core.propose(GroupId::ROOT, lead.term, batch).await {
         Ok(position) => position,
         Err(refusal) => {
@@ -275,7 +275,7 @@ pub(crate) async fn load_root_without_majority(core: &Rc<Core>) -> Result<(), Re
 
 async fn load(core: &Rc<Core>, view: &View, version: u64) -> Result<RootState, Refusal> {
     let (mut scan, is_partial) = view.scan_shown(RowKind::RootBucket.start());
-    let mut changes: Vec<RowChange> = Vec::new();
+    let mut changes = Vec::new();
     while let Some((row, record)) =
         scan.next().await.map_err(|error| core.index_refusal(GroupId::ROOT, &error))?
         && row < RowKind::RootIdentity.end()

@@ -9,7 +9,7 @@ use crate::net::message::{Refusal, RootOp};
 use crate::placement::reserve::disk_usages;
 use crate::stats::report::{CheckSpace, DiskUsage};
 use buckets_ring::id::GroupId;
-use buckets_ring::plan::Change;
+use buckets_ring::plan::Change as TopologyChange;
 use buckets_ring::topology::TopologyJson;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use std::rc::Rc;
 /// A change that leaves less space, and how full the disks are.
 pub(super) struct SpaceCheck {
     check: CheckSpace,
-    change: Change,
+    change: TopologyChange,
     usages: BTreeMap<DiskIndex, DiskUsage>,
 }
 
@@ -29,17 +29,21 @@ impl SpaceCheck {
         };
         let leaves_less = matches!(
             **change,
-            Change::RemoveDisks { .. }
-                | Change::RemoveSet { .. }
-                | Change::LabelNode { .. }
-                | Change::Recode { .. }
-                | Change::KeepReserve(true)
+            TopologyChange::RemoveDisks { .. }
+                | TopologyChange::RemoveSet { .. }
+                | TopologyChange::LabelNode { .. }
+                | TopologyChange::Recode { .. }
+                | TopologyChange::KeepReserve(true)
         );
         if !leaves_less {
             return Ok(None);
         }
         core.lead(GroupId::ROOT)?;
-        Ok(Some(SpaceCheck { check, change: Change::clone(change), usages: disk_usages(core).await? }))
+        Ok(Some(SpaceCheck {
+            check,
+            change: TopologyChange::clone(change),
+            usages: disk_usages(core).await?,
+        }))
     }
 
     /// Fails with `Conflict` if the change is possible, but does not fit.

@@ -301,17 +301,17 @@ requests! {
         GetAt { bucket: BucketId, key: String, epoch: u64, body: bool } -> Lookup,
         /// As `List`, for other rows.
         ListLayer { bucket: BucketId, rows: LayerRows, request: ListRequest } -> Listed,
-        /// As `SetSettings`, for settings that begin a snapshot. Writes wait until `EndCut`.
+        /// As `SetSettings`, for settings that begin a snapshot. A write barrier holds up writes until `EndCut`.
         BeginCut { bucket: BucketId, number: u64, settings: BucketSettings } -> BarrierStart,
-        /// Lets writes go on.
+        /// Ends the write barrier of a snapshot.
         EndCut { bucket: BucketId, number: u64 } -> BarrierEnd,
         /// Returns the sums of what snapshots preserve of a bucket, or those of shared bytes.
         GetSums { bucket: BucketId } -> Vec<EpochSums>,
         /// Asks for a look at where the body of a record is: its lender has moved, or wants it to leave.
         Relocate { owner: ChunkOwner, queue: Option<RemoteId>, due_unix_ms: u64 } -> (),
-        /// Changes [`crate::records::manifest::ManifestExtensions::warm_until_unix_ms`]. Fails with `NoSuchVersion`.
+        /// Changes the restore expiry of a version. Fails with `NoSuchVersion`.
         KeepWarm { owner: ChunkOwner, until_unix_ms: u64 } -> (),
-        /// Takes over a key from the server that its bucket is migrated from.
+        /// Copies a key up from the server that its bucket is migrated from.
         TakeOver {
             bucket: BucketId,
             key: String,
@@ -343,7 +343,7 @@ impl<Op: TypedRequest<Message = SiteOp>> TypedRequest for InBucket<Op> {
 pub enum LayerRows {
     /// The objects that the snapshot with this epoch sees.
     Snapshot(u64),
-    /// The keys that a fork has covered before this epoch.
+    /// The keys that have got a whiteout before this epoch.
     Covered(u64),
 }
 

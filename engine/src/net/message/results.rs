@@ -190,7 +190,7 @@ pub(crate) struct RowsDigest {
     pub(crate) applied: u64,
 }
 
-/// The places and digests of a page of versions or removals.
+/// The orders and digests of a page of versions or removals.
 pub(crate) struct EntryDigests {
     pub(crate) entries: Vec<(u64, u64)>,
     pub(crate) more: bool,

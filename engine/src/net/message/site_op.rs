@@ -13,7 +13,7 @@ requests! {
     pub enum SiteOp {
         /// Lists the orders and digests of a page of the versions of a key, or of its removals, the newest first.
         ListEntries { key: String, of_removals: bool, from: u64 } -> EntryDigests,
-        /// Returns the version or the removal at a place.
+        /// Returns the version or the removal with an order.
         GetEntry { key: String, place: u64 } -> Entry,
         /// Returns a digest of the versions of each key after `after`, up to `until`.
         DigestKeys { after: String, until: Option<String>, max: usize } -> DigestsPage,

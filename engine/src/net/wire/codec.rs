@@ -73,7 +73,7 @@ impl<T, C: Codec<T>> Codec<Option<T>> for C {
 /// Implements [`Wire`] for enums and structs. For example
 ///
 /// ```text
-/// wire! { enum Change "topology change" {
+/// wire! { enum TopologyChange "topology change" {
 ///     4 => RemoveSet { set },
 ///     9 => SetThrottle(throttle),
 ///     11 => CancelMoves,
@@ -81,7 +81,7 @@ impl<T, C: Codec<T>> Codec<Option<T>> for C {
 /// wire! { struct Throttle { paused, bytes_per_second, rebalance } }
 /// ```
 ///
-/// sends `Change::RemoveSet` as the byte 4 and the set, and a throttle as its fields in this order. Other numbers are refused: "topology change 99
+/// sends `TopologyChange::RemoveSet` as the byte 4 and the set, and a throttle as its fields in this order. Other numbers are refused: "topology change 99
 /// is not known to this build". A missing variant or field does not compile.
 ///
 /// What is sent can also be in brackets on the left. Then the right side may contain other values, and a field may name its [`Codec`]:

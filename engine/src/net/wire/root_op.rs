@@ -9,7 +9,7 @@ use crate::net::message::{EndedPhase, Removal, RootOp};
 use crate::records::manifest::{decode_settings, encode_settings};
 use crate::records::root_state::{RootQuery, RootUpdate};
 use buckets_fields::{BadField, Fields, PutFields};
-use buckets_ring::plan::{Change, PlaceMove, Rebalancing};
+use buckets_ring::plan::{Change as TopologyChange, PlaceMove, Rebalancing};
 use buckets_ring::topology::{MovePhase, NewDisk, NodeLabels, RecodePhase, Throttle};
 use bytes::BytesMut;
 
@@ -43,7 +43,7 @@ wire! { enum RootOp "root operation" {
     },
 } }
 
-wire! { enum Change "topology change" {
+wire! { enum TopologyChange "topology change" {
     1 => AddSet { disks },
     2 => AddDisks { set, disks },
     3 => RemoveDisks { disks },

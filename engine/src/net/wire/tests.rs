@@ -40,7 +40,7 @@ use buckets_fields::BadField;
 use buckets_meta::{GroupBody, GroupMessage, LogPosition, SnapshotRequest};
 use buckets_peer::Message;
 use buckets_ring::id::{BucketId, DiskUuid, GroupId, ObjectId, UploadId};
-use buckets_ring::plan::{Change, PlaceMove, Rebalancing};
+use buckets_ring::plan::{Change as TopologyChange, PlaceMove, Rebalancing};
 use buckets_ring::topology::{MovePhase, NewDisk, NodeLabels, RecodePhase, Throttle};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -464,41 +464,41 @@ fn root_update() -> RootUpdate {
     }
 }
 
-fn changes() -> Vec<Change> {
+fn changes() -> Vec<TopologyChange> {
     let disk = |number: u8| NewDisk {
         uuid: DiskUuid::from_bytes([number; 16]),
         endpoint: format!("http://n{number}:9100/d").parse().unwrap(),
         capacity_bytes: 1 << 40,
     };
     vec![
-        Change::AddSet { disks: vec![disk(1), disk(2)] },
-        Change::AddDisks { set: 513, disks: vec![disk(3)] },
-        Change::RemoveDisks { disks: vec![513, 2] },
-        Change::RemoveSet { set: 513 },
-        Change::ReplaceDisk { old: disk(4).uuid, new: disk(5) },
-        Change::LoseDisks { disks: vec![513, 2] },
-        Change::RelieveDisks { disks: vec![513, 2], room: vec![(514, 3), (515, 0)] },
-        Change::ReadmitDisk { disk: 513 },
-        Change::NoteSizes { sizes: vec![(513, 3 << 40), (514, 5)] },
-        Change::LevelSet { set: 513 },
-        Change::CancelMoves,
-        Change::Recode { set: Some(513), coding: "4+2".parse().unwrap() },
-        Change::BeginEra { partition: 513, from: 3, era: 1 << 20 },
-        Change::NoteEra { partition: 513, era: 1 << 20 },
-        Change::MaintainNode { node: "n1:9100".into(), is_drained: true },
-        Change::NameNode { node: "n1:9100".parse().unwrap() },
-        Change::RaiseLevel { level: 513 },
-        Change::SetThrottle(Throttle {
+        TopologyChange::AddSet { disks: vec![disk(1), disk(2)] },
+        TopologyChange::AddDisks { set: 513, disks: vec![disk(3)] },
+        TopologyChange::RemoveDisks { disks: vec![513, 2] },
+        TopologyChange::RemoveSet { set: 513 },
+        TopologyChange::ReplaceDisk { old: disk(4).uuid, new: disk(5) },
+        TopologyChange::LoseDisks { disks: vec![513, 2] },
+        TopologyChange::RelieveDisks { disks: vec![513, 2], room: vec![(514, 3), (515, 0)] },
+        TopologyChange::ReadmitDisk { disk: 513 },
+        TopologyChange::NoteSizes { sizes: vec![(513, 3 << 40), (514, 5)] },
+        TopologyChange::LevelSet { set: 513 },
+        TopologyChange::CancelMoves,
+        TopologyChange::Recode { set: Some(513), coding: "4+2".parse().unwrap() },
+        TopologyChange::BeginEra { partition: 513, from: 3, era: 1 << 20 },
+        TopologyChange::NoteEra { partition: 513, era: 1 << 20 },
+        TopologyChange::MaintainNode { node: "n1:9100".into(), is_drained: true },
+        TopologyChange::NameNode { node: "n1:9100".parse().unwrap() },
+        TopologyChange::RaiseLevel { level: 513 },
+        TopologyChange::SetThrottle(Throttle {
             paused: true,
             bytes_per_second: Some(7),
             rebalance: "22:00-06:00".parse().unwrap(),
         }),
-        Change::Rebalance(Rebalancing {
+        TopologyChange::Rebalance(Rebalancing {
             generation: 1 << 40,
             is_automatic: true,
             moves: vec![PlaceMove { partition: 513, place: 3, from: 514, to: 515, bytes: 1 << 41 }],
         }),
-        Change::LabelNode {
+        TopologyChange::LabelNode {
             node: "n1:9100".into(),
             labels: NodeLabels { zone: None, rack: Some("r2".into()) },
         },
@@ -579,13 +579,13 @@ fn requests_of_splits() -> Vec<Request> {
     ];
     all.extend(ops.map(|op| Request::Partition { group, op, from: ReadFrom::NewestLog }));
     let changes = [
-        Change::SplitPartitions { partitions: 513 },
-        Change::BeginSplit { group, term: 1 << 40 },
-        Change::CancelSplit { group },
-        Change::FinishSplit { lower: group },
-        Change::SpreadRoot,
-        Change::RefoundPartitions { groups: vec![group, GroupId(5)] },
-        Change::OpenGroup { group },
+        TopologyChange::SplitPartitions { partitions: 513 },
+        TopologyChange::BeginSplit { group, term: 1 << 40 },
+        TopologyChange::CancelSplit { group },
+        TopologyChange::FinishSplit { lower: group },
+        TopologyChange::SpreadRoot,
+        TopologyChange::RefoundPartitions { groups: vec![group, GroupId(5)] },
+        TopologyChange::OpenGroup { group },
     ];
     all.extend(changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change)))));
     all
@@ -1084,14 +1084,15 @@ fn every_request_survives() {
 
 #[test]
 fn changes_of_the_reserve_survive() {
-    let changes = [Change::KeepReserve(true), Change::NoteFull { sets: vec![513, 2] }];
+    let changes = [TopologyChange::KeepReserve(true), TopologyChange::NoteFull { sets: vec![513, 2] }];
     let requests = changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change))));
     check(&requests, encode_request, decode_request);
 }
 
 #[test]
 fn diversions_survive() {
-    let changes = [None, Some(514)].map(|set| Change::Divert { generation: 1 << 40, partition: 513, set });
+    let changes =
+        [None, Some(514)].map(|set| TopologyChange::Divert { generation: 1 << 40, partition: 513, set });
     let requests = changes.map(|change| Request::Root(RootOp::ChangeTopology(Box::new(change))));
     check(&requests, encode_request, decode_request);
 }

@@ -167,7 +167,7 @@ impl Store {
         };
         match layer {
             LowerLayer::ForkSource => self.find_in_snapshots(query, None).await,
-            LowerLayer::MigrationSource => match self.take_over(query.bucket, query.key, Vec::new()).await? {
+            LowerLayer::MigrationSource => match self.copy_up(query.bucket, query.key, Vec::new()).await? {
                 KeyVersions::MayExist => Ok(None),
                 KeyVersions::Absent => Err(query.not_found()),
             },

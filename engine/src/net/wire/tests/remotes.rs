@@ -12,7 +12,7 @@ use crate::records::manifest::{
 use crate::records::packages;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::{BucketId, GroupId};
-use buckets_ring::plan::Change;
+use buckets_ring::plan::Change as TopologyChange;
 use std::sync::Arc;
 
 const REMOTE: RemoteId = RemoteId(1 << 50);
@@ -82,7 +82,7 @@ pub(super) fn requests() -> Vec<Request> {
     let change = SettingsChange::Sharing(FeatureChange::Remote { from: Some(GATEWAY), to: Some(ORIGIN) });
     let of_root = [
         RootOp::BeginSettings { name: "photos".to_owned(), id: BUCKET, change },
-        RootOp::ChangeTopology(Box::new(Change::AddClassSet {
+        RootOp::ChangeTopology(Box::new(TopologyChange::AddClassSet {
             disks: Vec::new(),
             class: "HDD".to_owned(),
             coding: Coding::new(12, 4),

@@ -63,18 +63,21 @@ impl Store {
             && self.encryption_for(&request.bucket, request.encryption.clone()).is_some();
         match takes_parts(&found) && !becomes_encrypted {
             true => self.add_part(request, customer_key, found.bucket, &found.manifest, offset, body).await,
-            false => self.write_longer(request, customer_key, found, body).await,
+            false => {
+                let writing = self.write_longer(request, customer_key, found, body)?;
+                writing.await
+            }
         }
     }
 
-    /// Replaces an object by a longer one, unless it has changed meanwhile.
-    async fn write_longer(
-        &self,
+    /// Replaces an object by a longer one, unless it has changed meanwhile. Not `async`, so that its future does not hold `found`.
+    fn write_longer<'a>(
+        &'a self,
         request: PutRequest,
         customer_key: Option<CustomerKey>,
         found: Found,
-        body: &mut dyn BodySource,
-    ) -> Result<PutOutcome, ObjectError> {
+        body: &'a mut dyn BodySource,
+    ) -> Result<impl Future<Output = Result<PutOutcome, ObjectError>>, ObjectError> {
         let object = found.id_in_fork.unwrap_or(found.manifest.object);
         // Others may add a part to it meanwhile.
         let may_grow = takes_parts(&found) || found.id_in_fork.is_some();
@@ -108,8 +111,10 @@ impl Store {
             checksum: checksum.map(|known| ChecksumRequest { algorithm: known.algorithm, expected: None }),
             ..request
         };
-        let before = Some(reader.copied(0..size, false).await);
-        self.put(whole, &mut LongerBody { before, added: &mut added }).await.map_err(wrong_offset)
+        Ok(async move {
+            let before = Some(reader.copied(0..size, false).await);
+            self.put(whole, &mut LongerBody { before, added: &mut added }).await.map_err(wrong_offset)
+        })
     }
 
     async fn add_part(

@@ -1,29 +1,13 @@
-//! Checks what an operation has put together, before it is sent to a partition or returned to a client. Does no I/O.
+//! Checks what an operation has put together, before it is sent to a partition or returned to a client. Does no I/O. The
+//! partition checks each new version itself.
 
 use crate::api::ListEntry;
 use crate::core::invariants::{Violation, expect_stored, require};
-use crate::records::manifest::{Body, BodyPart, Manifest};
+use crate::records::manifest::BodyPart;
 use buckets_ring::id::ObjectId;
 
-const HAS_BODY: &str = "a new version has a body of its size";
 const NEW_CHUNK_IDS: &str = "the chunks of a version from another site have new ids";
 const IN_ORDER: &str = "the entries of a listing are in byte order, and only the versions of a key repeat it";
-
-/// Checks a new version. `inline`: the row with its inline body.
-pub(super) fn has_body(manifest: &Manifest, inline: Option<&[u8]>) -> Result<(), Violation> {
-    let holds = match (&manifest.body, inline) {
-        (Body::Inline, None) => manifest.size == 0,
-        (Body::Inline, Some(row)) => {
-            let body = row.strip_prefix(manifest.object.as_bytes());
-            body.is_some_and(|body| body.len() as u64 == manifest.small_len())
-        }
-        (Body::Chunked(_), None) => {
-            manifest.parts().iter().map(BodyPart::body_len).sum::<u64>() == manifest.size
-        }
-        _ => false,
-    };
-    require(HAS_BODY, holds)
-}
 
 /// Checks a part that was written for a version of another site. The id of that version may come back, but that of chunks may not.
 pub(super) fn has_new_id(version: ObjectId, part: &BodyPart) -> Result<(), Violation> {
@@ -43,39 +27,19 @@ pub(super) fn is_in_order(entries: &[ListEntry], of_versions: bool) -> Result<()
 mod tests {
     use super::*;
     use crate::api::ObjectSummary;
-    use crate::records::manifest::Gap;
+    use crate::records::manifest::{Gap, Manifest};
 
     const VERSION: ObjectId = ObjectId(uuid::Uuid::from_bytes([1; 16]));
     const OTHER: ObjectId = ObjectId(uuid::Uuid::from_bytes([2; 16]));
 
-    fn part(object: ObjectId, len: u64) -> BodyPart {
-        BodyPart::Gap(Gap { object, number: 0, len })
-    }
-
-    #[test]
-    fn a_new_version_has_a_body_of_its_size() {
-        let row = |id: ObjectId, body: &[u8]| Some([id.as_bytes(), body].concat());
-        for (size, body, inline, holds) in [
-            (0, Body::Inline, None, true),
-            (3, Body::Inline, row(VERSION, b"abc"), true),
-            (3, Body::of_parts(vec![part(OTHER, 1), part(OTHER, 2)]), None, true),
-            (3, Body::Inline, None, false),
-            (3, Body::Inline, row(VERSION, b"ab"), false),
-            (3, Body::Inline, row(OTHER, b"abc"), false),
-            (3, Body::of_part(part(OTHER, 2)), None, false),
-            (3, Body::of_part(part(OTHER, 3)), row(VERSION, b"abc"), false),
-            (0, Body::Deleted, None, false),
-        ] {
-            let manifest = Manifest { size, body, ..Manifest::delete_marker(VERSION, 1) };
-            let expected = if holds { Ok(()) } else { Err(Violation::Introduced(HAS_BODY)) };
-            assert_eq!(has_body(&manifest, inline.as_deref()), expected, "{manifest:?}");
-        }
+    fn part(object: ObjectId) -> BodyPart {
+        BodyPart::Gap(Gap { object, number: 0, len: 1 })
     }
 
     #[test]
     fn received_chunks_do_not_have_the_id_of_their_version() {
-        assert_eq!(has_new_id(VERSION, &part(OTHER, 1)), Ok(()));
-        assert_eq!(has_new_id(VERSION, &part(VERSION, 1)), Err(Violation::Introduced(NEW_CHUNK_IDS)));
+        assert_eq!(has_new_id(VERSION, &part(OTHER)), Ok(()));
+        assert_eq!(has_new_id(VERSION, &part(VERSION)), Err(Violation::Introduced(NEW_CHUNK_IDS)));
     }
 
     #[test]

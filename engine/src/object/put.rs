@@ -1,6 +1,5 @@
 //! PutObject and UploadPart: from reading the body to the durable manifest.
 
-use super::invariants;
 use super::store::{Kind, Store};
 use crate::api::{
     BodyError, BodySource, ChecksumAlgorithm, ChecksumRequest, CompressionRules, EncryptionScheme, Filling,
@@ -111,7 +110,6 @@ impl Store {
             Stored::Inline(row) if outcome.size > 0 => Some(row.clone()),
             _ => None,
         };
-        self.core.enforce(invariants::has_body(&manifest, inline.as_deref()), &owner.key)?;
         let op = partition_op::Put {
             bucket: owner.bucket,
             key: request.key,

@@ -84,7 +84,6 @@ impl Receiver<'_> {
             manifest.sharing.part_etags.clear();
         }
         let manifest = Box::new(Manifest { encryption: sealed, ..manifest });
-        self.store.core.enforce(invariants::has_body(&manifest, inline.as_deref()), &self.key)?;
         let op = site_op::Merge { key: self.key.to_owned(), from: self.from, manifest, inline, parts: None };
         match self.commit(op, &stored, &owner).await {
             Err(Refusal::Object(ObjectError::PreconditionFailed)) => Ok(()),

@@ -8,6 +8,7 @@ use buckets_engine::manifest::{Manifest, RenameRecord};
 use buckets_engine::object::store::Store;
 use buckets_engine::rows;
 use buckets_env::sim::{SimNode, Simulation};
+use buckets_meta::parse_sums;
 use buckets_ring::coding::Coding;
 use buckets_ring::id::GroupId;
 use bytes::Bytes;
@@ -84,6 +85,10 @@ fn interrupted_rename(content: Content, damaged: u8) -> (Simulation, SimNode) {
         let begun = RenameRecord { is_copied: false, ..RenameRecord::decode(&rename).unwrap() };
         all.insert(rows::being_renamed(rows::parse_bucket(&row).unwrap(), b"from"), begun.encode());
         all.insert(row, locked.encode());
+        // Both keys count.
+        let (row, usage) = of_kind(all, b'q');
+        let doubled = parse_sums(&usage).unwrap().map(|sum| (2 * sum).to_le_bytes());
+        all.insert(row, doubled.concat().into());
     });
     damage_records(&node, layout(), move |row| row[0] == damaged);
     (simulation, node)
@@ -137,6 +142,32 @@ fn a_large_object_can_be_replaced_or_deleted_and_its_new_key_keeps_the_chunks() 
         });
         assert_eq!((count_rows(&node, layout(), b"Zzg"), chunks(&node)), (0, 0));
     }
+}
+
+#[test]
+fn a_snapshot_keeps_a_renamed_object_that_is_deleted_while_its_next_rename_is_damaged() {
+    let (_simulation, node) = model::new_node(1, layout());
+    with_store(&node, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        put(store, "first", LARGE, WriteCondition::Always).await.unwrap();
+        rename(store, "first", "from", LARGE).await.unwrap();
+        store.take_snapshot(&store.bucket(BUCKET).await.unwrap(), "before").await.unwrap();
+    });
+    edit_rows(&node, |all| {
+        let (row, manifest) = of_kind(all, b'o');
+        let locked = Manifest { is_being_renamed: true, ..Manifest::decode(&manifest).unwrap() };
+        all.insert(rows::being_renamed(rows::parse_bucket(&row).unwrap(), b"from"), "damaged".into());
+        all.insert(row, locked.encode());
+    });
+    with_store(&node, async |store| {
+        delete(store, "from").await;
+        store.env().sleep(LONG).await;
+        let epoch = store.snapshot_named(BUCKET, "before").await.unwrap().epoch;
+        check_content(&store.clone().at(Some(epoch)), "from", LARGE).await;
+        store.remove_snapshots(&store.bucket(BUCKET).await.unwrap(), vec![epoch]).await.unwrap();
+        store.env().sleep(2 * LONG).await;
+    });
+    assert_eq!((count_rows(&node, layout(), b"ZzgHO"), chunks(&node)), (0, 0));
 }
 
 #[test]

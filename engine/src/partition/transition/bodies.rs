@@ -63,14 +63,10 @@ fn small_body_of(version: &Manifest) -> Option<Order> {
 /// Ends the rename of a removed object. Returns true if the new key may refer to its body, which is then kept for that key.
 fn end_rename(key: &KeyTransaction<'_>, proposal: &mut Proposal, removed: &Manifest, cause: Cause) -> bool {
     proposal.batch.delete(rows::being_renamed(key.bucket, key.key.as_bytes()));
-    let is_copied = match cause {
-        Cause::RenameFrom { is_copied } => is_copied,
-        // Only an object whose rename has a damaged record can be replaced.
-        _ => {
-            proposal.removes_damage = true;
-            false
-        }
-    };
+    // Only an object whose rename has a damaged record can be replaced.
+    let is_damaged = !matches!(cause, Cause::RenameFrom { .. });
+    let is_copied = cause == Cause::RenameFrom { is_copied: true };
+    proposal.removes_damage |= is_damaged;
     match removed.body {
         Body::Chunked(_) if !is_copied => {
             let kept = Manifest { is_being_renamed: false, headers: Vec::new(), ..removed.clone() };
@@ -78,6 +74,8 @@ fn end_rename(key: &KeyTransaction<'_>, proposal: &mut Proposal, removed: &Manif
             key.free_small_body(proposal, removed);
             true
         }
+        // Snapshots find the chunks only through this record. The new key borrows them: see `may_pass_on_body`.
+        Body::Renamed(_) if is_damaged && removed.sharing.lending == Lending::Lent => false,
         // The partition of its first key keeps the chunks.
         Body::Renamed(_) => !is_copied,
         Body::Chunked(_) | Body::Inline | Body::Packed(_) | Body::Remote(_) | Body::Deleted => false,

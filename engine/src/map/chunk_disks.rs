@@ -266,7 +266,9 @@ impl NodeMap {
     /// Whether a part has all parity chunks of its erasure code, as far as this node knows the topology.
     pub(crate) fn has_all_parity(&self, placement: &Placement) -> bool {
         let topology = self.topology.load();
-        let of_partition = &topology.partitions[usize::from(placement.partition)];
+        let Some(of_partition) = topology.partitions.get(usize::from(placement.partition)) else {
+            return true;
+        };
         let has_all = |place: &u8| placement.m >= of_partition.coding_of(*place).m();
         u64::from(placement.generation) > topology.generation || placement.disks.iter().all(has_all)
     }

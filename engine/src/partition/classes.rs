@@ -98,6 +98,17 @@ pub(crate) fn destination(core: &Core, version: &Manifest) -> Option<(Location, 
     (version.size >= bytes_min).then_some((location, until))
 }
 
+/// Whether a version of [`INTELLIGENT_TIERING`] has no destination only because its tier is being emptied. That may be stopped, or the class may
+/// get another tier, so the version keeps a row `C` meanwhile.
+pub(super) fn waits_for_tier(core: &Core, version: &Manifest) -> bool {
+    if class_of(version) != Some(INTELLIGENT_TIERING) || version.size == 0 {
+        return false;
+    }
+    let known = core.known_remotes();
+    let tier = known.intelligent.as_ref().and_then(|setting| known.tier(&setting.class));
+    tier.is_some_and(|tier| tier.record.is_draining)
+}
+
 /// Adds the row by which a new or changed version is found, if its body may be in the wrong place.
 pub(super) fn schedule(
     core: &Core,
@@ -122,6 +133,7 @@ pub(super) fn schedule(
         Some((location, _)) => remote.or(location.queue()),
         // This node may not know the class yet.
         None if may_be_elsewhere
+            || waits_for_tier(core, version)
             || class.is_some_and(|class| {
                 !LABELLED_CLASSES.contains(&class) && Location::of_class(core, class).is_none()
             }) =>

@@ -8,7 +8,9 @@ use crate::core::groups::Lead;
 use crate::marks::{self, Mark};
 use crate::net::message::{Refusal, partition_op};
 use crate::partition::borrowing::{self, borrow_all};
-use crate::partition::classes::{Location, class_of, destination, enqueue, is_removed, set_class};
+use crate::partition::classes::{
+    Location, class_of, destination, enqueue, is_removed, set_class, waits_for_tier,
+};
 use crate::partition::proposal::Proposal;
 use crate::partition::references;
 use crate::partition::rewrite::commit_copies;
@@ -80,8 +82,10 @@ pub(super) async fn examine(core: &Rc<Core>, group: GroupId, row: Row) -> Result
             // A tier that is being emptied has its rows examined early. The class may have a place again when they are due.
             let is_early = queued.due_unix_ms > core.wall_unix_ms();
             let when_due = is_early.then_some((Location::Standard, queued.due_unix_ms));
-            end(&key, &lead, &row.0, (&owner, &manifest), later.filter(|_| location.is_none()).or(when_due))
-                .await?;
+            let tomorrow = (Location::Standard, core.wall_unix_ms() + core.options.day_ms);
+            let while_emptied = (is_version && waits_for_tier(core, &manifest)).then_some(tomorrow);
+            let next = later.filter(|_| location.is_none()).or(when_due).or(while_emptied);
+            end(&key, &lead, &row.0, (&owner, &manifest), next).await?;
         }
     }
     Ok(None)

@@ -100,6 +100,23 @@ fn an_intelligent_object_that_was_not_due_while_its_tier_was_emptied_still_moves
 }
 
 #[test]
+fn intelligent_objects_move_after_the_emptying_of_their_tier_is_stopped() {
+    for is_written_meanwhile in [false, true] {
+        run(0, async |nodes, _, store| {
+            store.add_tier("COLD", Cloud::access()).await.unwrap();
+            let setting = IntelligentTiering { class: "COLD".to_owned(), days: 1 };
+            store.set_intelligent_tiering(Some(setting)).await.unwrap();
+            store.drain_tier("COLD", is_written_meanwhile).await.unwrap();
+            put(&store, BUCKET, "key", with_class("INTELLIGENT_TIERING", LARGE)).await;
+            store.drain_tier("COLD", true).await.unwrap();
+            store.env().sleep(Duration::from_secs(20)).await;
+            store.drain_tier("COLD", false).await.unwrap();
+            wait_for_places(nodes, &store, IN_TIER).await;
+        });
+    }
+}
+
+#[test]
 fn a_tier_whose_store_is_gone_is_abandoned_once_no_object_needs_it() {
     run(0, async |nodes, env, store| {
         store.add_tier("COLD", Cloud::access()).await.unwrap();

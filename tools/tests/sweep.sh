@@ -23,12 +23,13 @@ sweep() {
     say "$((goal - seeds)) new seeds; what fails is added to $failures"
     while [ "$seeds" -lt "$goal" ]; do
         if [ $# -gt 0 ]; then
-            run_new_seeds 10 --test all --test server -- "$@"
+            run_new_seeds 20 --test all --test server -- "$@"
         else
-            # About half of the time is for those in which all kinds of faults meet.
+            # Most of the time is for those in which all features or all kinds of faults meet. The model needs 1,500 seeds to check its marks.
+            run_new_seeds 20 --test server -- model::
             run_new_seeds 24 --test all -- faults::
             run_new_seeds 1 --test all -- --skip faults::
-            run_new_seeds 10 --test server -- sites::random random_changes
+            run_new_seeds 10 --test server -- random_changes
         fi
     done
     rm "$progress"
@@ -42,7 +43,7 @@ run_new_seeds() {
     first=$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')
     BUCKETS_SIM_FIRST_SEED="$first" BUCKETS_SIM_TIMES="$times" nice -n 19 cargo test --profile fuzz --locked --workspace \
         --no-fail-fast "$@" --nocapture --skip real --skip encrypted >"$log" 2>&1
-    grep -E "replay with|the smallest plan that still fails|^BUCKETS_SIM_SEED=|didn't exit successfully" "$log" | tee -a "$failures"
+    grep -E "replay with|the smallest plan that still fails|^BUCKETS_SIM_SEED=|runs has reached|didn't exit successfully" "$log" | tee -a "$failures"
     # The last of these lines of each test: "NAME: 100 of 100 seeds, ..."
     ran=$(sed -n 's/^\(.* \)\{0,1\}\([^ ]*\): \([0-9]*\) of [0-9]* seeds, .*/\2 \3/p' "$log" |
         awk '{ last[$1] = $2 } END { for (name in last) sum += last[name]; print sum + 0 }')

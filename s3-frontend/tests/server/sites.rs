@@ -1,7 +1,6 @@
 //! Deployments that keep each other equal.
 
 mod access;
-mod random;
 mod refusals;
 mod returning;
 pub mod world;

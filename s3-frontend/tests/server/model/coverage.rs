@@ -3,7 +3,7 @@
 //! What must hold: a long sweep fails if one of them never is. Otherwise a change could keep the model from a feature without anybody noticing.
 
 use super::operations::OPERATIONS;
-use buckets_engine::marks;
+use buckets_engine::marks::Mark;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
@@ -21,12 +21,12 @@ struct Counts {
 }
 
 impl Coverage {
-    /// Adds the run that has just ended on this thread, in which these operations had an effect.
-    pub fn add_run(&self, effective: &BTreeSet<&str>) {
+    /// Adds a run in which these operations had an effect, and each mark was reached so often.
+    pub fn add_run(&self, effective: &BTreeSet<&str>, marks: &[(Mark, u64)]) {
         let operations = OPERATIONS
             .iter()
             .map(|operation| (operation.name.to_owned(), effective.contains(operation.name)));
-        let marks = marks::take_counts().map(|(mark, count)| (format!("{mark:?}"), count > 0));
+        let marks = marks.iter().map(|(mark, count)| (format!("{mark:?}"), *count > 0));
         let mut counts = self.0.lock().unwrap();
         counts.runs += 1;
         for (name, is_reached) in operations.chain(marks) {

@@ -28,6 +28,7 @@ mod storage;
 mod stores;
 mod writing;
 
+use buckets_engine::marks::{self, Mark};
 use buckets_env::sim::{Plan as _, SimRng, sweep_plans};
 use coverage::Coverage;
 use operations::{Needs, buckets, sharing, sites};
@@ -56,14 +57,15 @@ fn target_of(run: &mut Run, step: &Step) -> Target {
     target
 }
 
-/// Returns the names of the operations that have had an effect.
-fn run_plan(seed: u64, plan: &Plan) -> BTreeSet<&'static str> {
+fn run_plan(seed: u64, plan: &Plan, coverage: &Coverage) {
     let is_replay = ["BUCKETS_SIM_PLAN", "RUST_LOG"].iter().any(|name| std::env::var(name).is_ok());
     if is_replay {
         // RUST_LOG=debug adds the log of the nodes.
         let filter = tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| "off".into());
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init().ok();
     }
+    // An earlier run may have failed.
+    marks::take_counts().for_each(drop);
     let run = &mut Run::start(seed, &plan.setup, is_replay);
     run.tell(|| plan.to_string());
     if plan.setup.joined == 1 {
@@ -81,7 +83,14 @@ fn run_plan(seed: u64, plan: &Plan) -> BTreeSet<&'static str> {
     }
     run.random = SimRng::new(seed);
     ending::check_end(run);
-    effective
+    let marks = Vec::from_iter(marks::take_counts());
+    // The search for unused loans would otherwise hide that a loan was forgotten, or end one that is needed.
+    let has_ended_loan = marks.iter().any(|(mark, count)| *mark == Mark::UnusedLoanEnds && *count > 0);
+    assert!(
+        !has_ended_loan || run.has_interrupted_write,
+        "a loan was ended as unused, but no write has failed"
+    );
+    coverage.add_run(&effective, &marks);
 }
 
 /// Plans that have found a fault, with their seeds.
@@ -96,7 +105,7 @@ const FOUND: &[(u64, &str)] = &[
 #[test]
 fn all_features_keep_their_promises_together() {
     let coverage = Coverage::default();
-    sweep_plans(0..80, FOUND, |seed, plan| coverage.add_run(&run_plan(seed, plan)));
+    sweep_plans(0..80, FOUND, |seed, plan| run_plan(seed, plan, &coverage));
     coverage.check();
 }
 

@@ -50,6 +50,8 @@ pub struct Run {
     pub are_sites_cut: bool,
     /// Whether requests may fail: there has been a fault, or a change of the topology.
     pub is_disturbed: bool,
+    /// Whether a write may have ended between borrowing a body and committing its record.
+    pub has_interrupted_write: bool,
     /// Whether status 500 is the right answer, because data is lost.
     pub may_fail_internally: bool,
     /// The sites with a fault that has not ended.
@@ -74,6 +76,7 @@ impl Run {
             simulation,
             are_sites_cut: false,
             is_disturbed: false,
+            has_interrupted_write: false,
             may_fail_internally: false,
             faulty_sites: Vec::new(),
             unanswered_at: None,
@@ -130,6 +133,7 @@ impl Run {
     /// Notes that a site has a fault until [`Run::end_faults`].
     pub fn begin_fault(&mut self, site: usize) {
         self.is_disturbed = true;
+        self.has_interrupted_write = true;
         self.faulty_sites.push(site);
     }
 
@@ -229,6 +233,7 @@ impl Run {
 
     /// Notes that a request has ended without an answer, and may still have its effect.
     pub fn note_unanswered(&mut self, request: &Request) {
+        self.has_interrupted_write = true;
         assert!(self.is_disturbed, "nothing has failed, but this has no answer: {}", describe(request, None));
         self.unanswered_at = Some(self.simulation.now());
     }

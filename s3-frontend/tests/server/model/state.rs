@@ -130,6 +130,7 @@ pub struct Bucket {
     pub was_removed: bool,
     pub fork: Option<Fork>,
     pub migration: Option<Migration>,
+    pub was_migrated: bool,
     pub keys: BTreeMap<String, History>,
     pub snapshots: Vec<Snapshot>,
     pub uploads: Vec<Upload>,

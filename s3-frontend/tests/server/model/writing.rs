@@ -3,11 +3,12 @@
 use super::history::{Body, Encryption, Known, Lock, Object, Version, current};
 use super::permissions::check_no_site_allows_more;
 use super::reading::{CLASS, ENCRYPTION, WRITE, encryption_of, plain_etag, with_key};
-use super::run::{Run, code_of, describe};
+use super::run::{Caller, Run, code_of, describe};
 use super::setup::BODY_SIZES;
 use super::state::{INTELLIGENT, SET_CLASS, TIER, Target, Tier};
 use crate::client::{Reply, Request, amz_date};
 use buckets_env::sim::SimRng;
+use std::time::Duration;
 
 /// So few bodies of each size that many objects are equal.
 const BODIES_PER_SIZE: u64 = 3;
@@ -114,6 +115,25 @@ impl Run {
         reply
     }
 
+    /// Sends writes to different keys of one site within a few milliseconds, and among them one more request if there is one. Returns its response.
+    pub fn perform_together(&mut self, writes: Vec<Write>, other: Option<Request>) -> Option<Reply> {
+        let site = writes[0].effects[0].target.site;
+        let requests = writes.iter().map(|write| write.request.clone()).chain(other);
+        let spread_us = *self.random.pick(&[500, 4000]);
+        let requests = Vec::from_iter(
+            requests.map(|request| (Duration::from_micros(self.random.below(spread_us)), request)),
+        );
+        let replies = self.send_together(site, Caller::Root, &requests);
+        for ((_, request), _) in requests.iter().zip(&replies).filter(|(_, reply)| reply.is_none()) {
+            self.note_unanswered(request);
+        }
+        let mut replies = replies.into_iter();
+        for write in writes {
+            self.conclude(write, replies.next()?);
+        }
+        replies.next()?
+    }
+
     /// Checks the response to a write, and notes what may have changed. Returns the response if the write has succeeded.
     pub fn conclude(&mut self, mut write: Write, reply: Option<Reply>) -> Option<Reply> {
         let is_known = write.effects.iter().all(|effect| self.state.knows(&effect.target));
@@ -130,6 +150,7 @@ impl Run {
                 "{what}, instead of {statuses:?} for {effects:?}"
             );
             if is_refused {
+                self.has_interrupted_write |= write.adds_version;
                 return None;
             }
             if write.adds_version {

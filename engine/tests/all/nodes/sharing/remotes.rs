@@ -1,8 +1,7 @@
-//! Storage classes and tiers, each by itself. All at once and under faults in [`super::random`].
+//! Storage classes and tiers, each by itself. All at once and under faults in the model of `s3-frontend/tests/server/model`.
 
 mod borrowers;
 mod gateways;
-mod migration;
 mod new_class_sets;
 mod removal;
 mod repeated_ids;
@@ -42,7 +41,7 @@ fn run(seed: u64, drive: impl AsyncFnOnce(&Nodes, Env, Store)) {
 }
 
 /// Adds the set `HDD`, which keeps three copies.
-pub(super) async fn add_class_set(nodes: &Nodes, env: &Env, store: &Store) {
+async fn add_class_set(nodes: &Nodes, env: &Env, store: &Store) {
     let mut disks = Vec::new();
     for node in 0..3 {
         disks.extend(nodes.format_added(node, &["/hdd"]).await);
@@ -55,7 +54,7 @@ pub(super) async fn add_class_set(nodes: &Nodes, env: &Env, store: &Store) {
 }
 
 /// Moves the current and the older versions with each prefix to its class, after so many days.
-pub(super) async fn set_transitions(store: &Store, bucket: &str, all: &[(&str, &str, u32)]) {
+async fn set_transitions(store: &Store, bucket: &str, all: &[(&str, &str, u32)]) {
     let rule = |&(prefix, class, days): &(&str, &str, u32)| {
         let transitions =
             vec![Transition { class: class.to_owned(), days: Some(days), ..Transition::default() }];
@@ -76,7 +75,7 @@ pub(super) async fn set_transitions(store: &Store, bucket: &str, all: &[(&str, &
 }
 
 /// After all objects are gone.
-pub(super) async fn check_tier_is_left_empty(nodes: &Nodes, store: &Store) {
+async fn check_tier_is_left_empty(nodes: &Nodes, store: &Store) {
     check_nothing_stays(store).await;
     wait_until(store.env(), "the tier can be removed", async || store.remove_tier("COLD").await.is_ok())
         .await;

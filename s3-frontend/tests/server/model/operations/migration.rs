@@ -38,6 +38,8 @@ fn former_server(run: &mut Run, target: &Target) -> Option<FormerServer> {
 fn fill_former_server(run: &mut Run, target: &Target) -> Vec<(String, Vec<Version>)> {
     let is_versioned = run.state.bucket(target).versioning != Versioning::Off;
     let ids = run.random.pick(&[Some(IDS[0]), Some(IDS[0]), Some(IDS[1]), None]).filter(|_| is_versioned);
+    // Only in the first migration can no body be kept under one of the ids.
+    let keeps_ids = !run.state.bucket(target).was_migrated && ids != Some(IDS[1]);
     let server = run.sites[target.site].stores.named(&target.bucket);
     let mut server = server.state();
     server.objects.clear();
@@ -58,7 +60,9 @@ fn fill_former_server(run: &mut Run, target: &Target) -> Vec<(String, Vec<Versio
             if let Some(ids) = ids {
                 server.objects.get_mut(&key).unwrap()[number].version = Some(ids[number].to_owned());
             }
-            versions.insert(0, Version { id: (!is_versioned).then(|| NULL.to_owned()), object });
+            let id = server.objects[&key][number].version.clone();
+            let id = if is_versioned { id.filter(|_| keeps_ids) } else { Some(NULL.to_owned()) };
+            versions.insert(0, Version { id, object });
         }
         all.push((key, versions));
     }
@@ -81,6 +85,7 @@ pub fn migrate(run: &mut Run, target: &Target) -> Option<()> {
     run.insist(target.site, &request).expect(204);
     let bucket = run.state.bucket(target);
     bucket.migration = Some(migration);
+    bucket.was_migrated = true;
     for (key, versions) in keys {
         bucket.keys.insert(key.clone(), History::of(versions));
         bucket.history(&key);

@@ -79,6 +79,7 @@ pub static OPERATIONS: &[Operation] = &[
     operation("put", Objects, 24, AnyKey, objects::put),
     operation("put-if", Objects, 3, AnyKey, objects::put_if),
     operation("copy", Objects, 12, Object, objects::copy),
+    operation("copy-during-write", Objects, 3, Object, objects::copy_during_write),
     operation("delete", Objects, 6, Object, objects::delete),
     operation("delete-many", Objects, 2, Object, objects::delete_many),
     operation("tag", Objects, 3, Object, objects::tag),

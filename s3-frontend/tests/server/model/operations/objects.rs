@@ -9,18 +9,29 @@ use crate::model::state::{Target, Versioning, key_name};
 use crate::model::writing::{Effect, Write, with_attributes};
 use crate::sites::{tags, with_md5};
 
-pub fn put_of(run: &mut Run, target: &Target, object: Object) -> Write {
+fn put_of(run: &mut Run, target: &Target, object: Object) -> Write {
     let request = Request::new("PUT", &target.path()).body(object.body.0.to_vec());
     let request = with_attributes(request, &object);
     let request = if object.lock.has_legal_hold { with_md5(request) } else { request };
     run.write_of(target, request, Some(object))
 }
 
+/// A request that replaces or deletes the current object of a key.
+pub fn replacement_of(run: &mut Run, target: &Target) -> Write {
+    if run.random.one_in(3) {
+        return run.write_of(target, Request::new("DELETE", &target.path()), None);
+    }
+    let object = run.some_object(target.site);
+    put_of(run, target, object)
+}
+
 pub fn put(run: &mut Run, target: &Target) -> Option<()> {
     let mut object = run.some_object(target.site);
     object.lock.has_legal_hold = run.state.bucket(target).has_lock && run.random.one_in(8);
+    // So that the next steps often find the body where its class says.
+    let pause_ms = if object.class.is_some() && run.random.one_in(3) { 1500 } else { 0 };
     let write = put_of(run, target, object);
-    run.perform(write).map(drop)
+    run.perform(write).map(|_| run.wait(pause_ms))
 }
 
 /// Sites refuse SSE-C.
@@ -234,9 +245,8 @@ impl Source {
     }
 }
 
-/// Copies the target to a key of any bucket.
-pub fn copy(run: &mut Run, from: &Target) -> Option<()> {
-    let source = Source::of(run, from)?;
+/// A request that copies a source to a key of any bucket.
+fn copy_of(run: &mut Run, from: &Target, source: &Source) -> Option<Write> {
     let bucket = run.pick(&run.state.buckets_at(from.site))?;
     let to = Some(some_key(run, &bucket)).filter(|to| to != from)?;
     let Object { body, write, tag, encryption, .. } = source.object.clone();
@@ -256,7 +266,21 @@ pub fn copy(run: &mut Run, from: &Target) -> Option<()> {
     }
     let write = run.write_of(&to, request, Some(object));
     let has_uncertain_source = !source.is_certain || run.state.bucket(from).known == Known::Nowhere;
-    run.perform(Write { has_uncertain_source, ..write }).map(drop)
+    Some(Write { has_uncertain_source, ..write })
+}
+
+pub fn copy(run: &mut Run, from: &Target) -> Option<()> {
+    let source = Source::of(run, from)?;
+    let write = copy_of(run, from, &source)?;
+    run.perform(write).map(drop)
+}
+
+/// Copies an object while it is replaced or deleted.
+pub fn copy_during_write(run: &mut Run, from: &Target) -> Option<()> {
+    let source = Source { is_certain: false, ..Source::of(run, from)? };
+    let writes = vec![copy_of(run, from, &source)?, replacement_of(run, from)];
+    run.perform_together(writes, None);
+    Some(())
 }
 
 /// A GET of the current object.

@@ -1,18 +1,17 @@
 //! Snapshots, restores, forks and deduplication.
 
 use super::buckets::change;
-use super::objects::{put_of, some_key};
+use super::objects::{replacement_of, some_key};
 use crate::client::{Reply, Request};
 use crate::model::history::{History, Lock, NULL, Object, Version, current};
 use crate::model::removal::snapshots_request;
-use crate::model::run::{Caller, Run, admin, describe, json_of};
+use crate::model::run::{Run, admin, describe, json_of};
 use crate::model::state::{Bucket, Fork, Snapshot, Target};
 use crate::model::writing::Write;
 use buckets_admin_api::{DEDUPLICATION_PATH, KeyChange, SnapshotChanges, SnapshotInfo};
 use buckets_ring::topology::LEVEL_OF_CLASSES;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 const FORKS_MAX: usize = 3;
 const SNAPSHOTS_MAX: usize = 4;
@@ -74,28 +73,14 @@ pub fn snapshot_during_writes(run: &mut Run, target: &Target) -> Option<()> {
     let keys = BTreeSet::from_iter((0..4).map(|_| some_key(run, target).key));
     let mut writes = Vec::new();
     for target in keys.iter().map(|key| target.with_key(key)) {
-        let object = run.some_object(target.site);
-        writes.push(match run.random.one_in(4) {
-            true => run.write_of(&target, Request::new("DELETE", &target.path()), None),
-            false => put_of(run, &target, object),
-        });
+        writes.push(replacement_of(run, &target));
     }
     let racing = writes.iter().map(|write| &write.effects[0]);
     let racing = BTreeMap::from_iter(
         racing.map(|effect| (effect.target.key.clone(), current(&effect.before).cloned())),
     );
     let take = snapshots_request(target, json!({ "take": {} }));
-    let requests = writes.iter().map(|write| write.request.clone()).chain([take]);
-    let requests =
-        Vec::from_iter(requests.map(|request| (Duration::from_micros(run.random.below(4000)), request)));
-    let mut replies = run.send_together(target.site, Caller::Root, &requests);
-    for ((_, request), _) in requests.iter().zip(&replies).filter(|(_, reply)| reply.is_none()) {
-        run.note_unanswered(request);
-    }
-    let taken = replies.pop()?;
-    for (write, reply) in writes.into_iter().zip(replies) {
-        run.conclude(write, reply);
-    }
+    let taken = run.perform_together(writes, Some(take));
     note_snapshot(run, target, taken?, &racing)
 }
 

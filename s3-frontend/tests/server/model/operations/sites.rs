@@ -37,6 +37,8 @@ pub fn join(run: &mut Run, _: &Target) -> Option<()> {
         SiteRequest::Add { own: Some((name_of(0), url(0))), sites: (1..run.setup.sites).map(new).collect() };
     run.insist(0, &admin(SITES_PATH, json!(request))).expect(204);
     run.state.are_sites_joined = true;
+    // A version that arrives from another site may be outdated by then.
+    run.has_interrupted_write = true;
     for bucket in run.state.buckets.values_mut().filter(|bucket| bucket.fork.is_none()) {
         bucket.known = Known::At(0);
         bucket.keys.values_mut().for_each(|history| history.known = history.known.after_change(0, true));

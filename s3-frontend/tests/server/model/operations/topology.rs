@@ -14,6 +14,7 @@ const DISKS_PER_NODE_MAX: usize = 5;
 /// The deployment may refuse a change because of another one. That needs no check: all that it has begun must end.
 fn change(run: &mut Run, site: usize, change: Change) -> Option<()> {
     run.is_disturbed = true;
+    run.has_interrupted_write = true;
     let what = format!("{change:?}");
     let result = run.call(site, async |store| store.change_topology(change).await.map(drop));
     run.tell(|| format!("  site {site}: {what} -> {result:?}"));

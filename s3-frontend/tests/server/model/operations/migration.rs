@@ -5,7 +5,7 @@ use super::sharing::has_sharing;
 use crate::client::Request;
 use crate::model::history::{Encryption, History, NULL, Object, Version, current};
 use crate::model::reading::WRITE;
-use crate::model::run::{Run, admin, describe, json_of};
+use crate::model::run::{Caller, Run, admin, describe, json_of};
 use crate::model::state::{Migration, Target, Versioning, key_name};
 use crate::model::stores::{keys, location};
 use buckets_admin_api::{FormerServer, LiveMigration, MIGRATIONS_PATH};
@@ -108,7 +108,8 @@ pub fn finish(run: &mut Run, target: &Target) -> Option<()> {
     }
     run.eventually("a migration ends", |run| {
         let Some(former) = former_server(run, target) else { return Ok(()) };
-        run.insist(target.site, &begin_request(target, migration, false));
+        // This resumes the job. It is refused if the job changes the bucket at that moment.
+        run.try_read(target.site, Caller::Root, &begin_request(target, migration, false));
         if former.left.is_none_or(|left| left.changes > 0) {
             return Err(format!("{former:?}"));
         }

@@ -35,7 +35,6 @@ pub fn check_end(run: &mut Run) {
             run.sites[site].stores.set_mood(Mood::Away);
         } else if run.random.one_in(3) {
             classes::remove_tier(run, &Target { site, bucket: String::new(), key: key_name(0) });
-            run.state.buckets_at(site).iter().for_each(|bucket| run.check_bucket(bucket));
         }
     }
     delete_everything(run);

@@ -100,6 +100,11 @@ const FOUND: &[(u64, &str)] = &[
         8,
         "sites=1 nodes=1 disks=1 partitions=1 level=5 keys=3 sizes=24 day=3600 buckets=plain; migrate:0.5.2.897 migrate:0.1.1.111",
     ),
+    // A listing during a migration showed the class of a removed tier.
+    (
+        1,
+        "sites=1 nodes=1 disks=1 partitions=1 level=6 keys=3 sizes=1 day=30 buckets=plain; open-tier:0.0.0.1 migrate:0.0.0.2 put:0.0.0.1 put:0.0.1.2 put:0.0.2.3 remove-tier:0.0.0.1",
+    ),
 ];
 
 #[test]

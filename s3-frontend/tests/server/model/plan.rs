@@ -56,6 +56,8 @@ fn draw_setup(random: &mut SimRng, features: &BTreeSet<Feature>) -> Setup {
     let has = |feature| features.contains(&feature);
     let sites = if has(Feature::Sites) { *random.pick(&[2, 2, 2, 3]) } else { 1 };
     let is_cluster = has(Feature::Faults) && random.one_in(if sites == 1 { 2 } else { 8 });
+    // A code without parity takes no further set.
+    let disks_min = if has(Feature::ClassSets) || has(Feature::Topology) { 2 } else { 1 };
     let mut kinds = vec![BucketKind::Plain; 2];
     kinds.extend([BucketKind::Versioned; 2].iter().filter(|_| has(Feature::Versions)));
     kinds.extend([BucketKind::Locked; 2].iter().filter(|_| has(Feature::Locks)));
@@ -66,7 +68,7 @@ fn draw_setup(random: &mut SimRng, features: &BTreeSet<Feature>) -> Setup {
         sites,
         joined: usize::from(!joins_later),
         nodes: if is_cluster { 3 } else { 1 },
-        disks: if is_cluster { 1 } else { *random.pick(&[1, 1, 1, 2, 3]) },
+        disks: if is_cluster { 1 } else { disks_min.max(*random.pick(&[1, 1, 1, 2, 3])) },
         partitions: *random.pick(&[1, 1, 2, 3]),
         level: if has(Feature::Upgrades) { *random.pick(&[3, 4, 4, 5]) } else { LEVEL_NEWEST.into() },
         buckets: (0..*random.pick(&[1, 2, 2, 3])).map(|_| *random.pick(&kinds)).collect(),

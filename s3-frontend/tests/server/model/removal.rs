@@ -7,6 +7,8 @@ use super::writing::{Effect, Write};
 use crate::client::Request;
 use crate::sites::{hold, with_md5};
 use buckets_admin_api::{SNAPSHOTS_PATH, Snapshots};
+use buckets_engine::api::ObjectError;
+use buckets_engine::object::store::Store;
 use serde_json::{Value, json};
 
 pub const BYPASS: &str = "x-amz-bypass-governance-retention";
@@ -123,5 +125,18 @@ impl Run {
             let reply = self.insist(target.site, &request);
             assert!(matches!(reply.status, 204 | 404), "{target}: {}", reply.text());
         }
+        // One that was interrupted is not listed. The deployment removes it after a minute.
+        let has_snapshots = async |store: &Store| match store.bucket(&target.bucket).await {
+            Err(ObjectError::NoSuchBucket) => Ok(false),
+            bucket => {
+                Ok(bucket?.settings.sharing.as_ref().is_some_and(|sharing| !sharing.snapshots.is_empty()))
+            }
+        };
+        self.eventually("interrupted snapshots are removed", |run| {
+            match run.call(target.site, has_snapshots)? {
+                true => Err(format!("{target} has one")),
+                false => Ok(()),
+            }
+        });
     }
 }

@@ -220,9 +220,14 @@ pub fn await_expiry(run: &mut Run, target: &Target) -> Option<()> {
 }
 
 pub fn transition(run: &mut Run, target: &Target) -> Option<()> {
-    run.state.bucket(target).fork.is_none().then_some(())?;
     let class = run.pick(&run.classes_at(target.site))?;
-    let (prefix, days) = (some_prefix(run, target), run.below(4) / 3);
+    let days = run.below(4) / 3;
+    transition_to(run, target, class, days)
+}
+
+pub fn transition_to(run: &mut Run, target: &Target, class: &str, days: usize) -> Option<()> {
+    run.state.bucket(target).fork.is_none().then_some(())?;
+    let prefix = some_prefix(run, target);
     let rule = format!(
         "<Rule><Status>Enabled</Status><Filter><And><Prefix>{prefix}</Prefix><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></And></Filter>\
          <Transition><Days>{days}</Days><StorageClass>{class}</StorageClass></Transition><NoncurrentVersionTransition>\

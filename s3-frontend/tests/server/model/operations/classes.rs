@@ -78,6 +78,7 @@ pub fn remove_tier(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
     remove_with(run, site, &admin(REMOTES_PATH, json!({ "removeTier": { "name": TIER } })));
     let left = Vec::from_iter(run.sites[site].stores.named(TIER_STORE).state().objects.keys().cloned());
     assert!(left.is_empty(), "a removed tier has {left:?}");
+    run.state.buckets_at(site).iter().for_each(|bucket| run.check_bucket(bucket));
     Some(())
 }
 

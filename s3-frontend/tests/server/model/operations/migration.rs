@@ -44,10 +44,11 @@ fn fill_former_server(run: &mut Run, target: &Target) -> Vec<(String, Vec<Versio
     let mut server = server.state();
     server.objects.clear();
     server.is_versioned = is_versioned;
+    // Then the current versions of all keys have the same id.
+    let has_single_versions = !is_versioned || run.random.one_in(2);
     let mut all = Vec::new();
     for key in (0..run.setup.keys).map(key_name) {
-        let count =
-            if is_versioned { [1, 1, 2, 3, 0][run.below(5)] } else { usize::from(!run.random.one_in(5)) };
+        let count = if has_single_versions { usize::from(!run.random.one_in(5)) } else { run.below(4) };
         let mut versions = Vec::new();
         for number in 0..count {
             let body = run.some_body();

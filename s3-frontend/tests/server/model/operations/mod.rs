@@ -6,6 +6,7 @@ pub mod classes;
 mod faults;
 pub mod migration;
 mod objects;
+mod sequences;
 pub mod sharing;
 pub mod sites;
 mod topology;
@@ -49,14 +50,16 @@ pub enum Needs {
     Object,
 }
 
+/// Returns `None` if it has had no effect: it does not apply to the present state, was refused, or had no answer.
+pub type Action = fn(&mut Run, &Target) -> Option<()>;
+
 pub struct Operation {
     pub name: &'static str,
     pub feature: Feature,
     /// How often it is drawn, compared with the others, before the seed weights it.
     pub weight: u64,
     pub needs: Needs,
-    /// Returns `None` if it has had no effect: it does not apply to the present state, was refused, or had no answer.
-    pub run: fn(&mut Run, &Target) -> Option<()>,
+    pub run: Action,
 }
 
 const fn operation(
@@ -64,7 +67,7 @@ const fn operation(
     feature: Feature,
     weight: u64,
     needs: Needs,
-    run: fn(&mut Run, &Target) -> Option<()>,
+    run: Action,
 ) -> Operation {
     Operation { name, feature, weight, needs, run }
 }
@@ -124,9 +127,12 @@ pub static OPERATIONS: &[Operation] = &[
     operation("restore-object", Tiers, 2, Object, classes::restore_object),
     operation("check-places", Tiers, 1, AnyKey, classes::check_places),
     operation("verify-without-tier", Tiers, 1, AnyKey, classes::verify_without_tier),
+    operation("share-across-tier", Tiers, 3, AnyKey, sequences::share_across_tier),
+    operation("interrupt-tiering", Tiers, 1, AnyKey, sequences::interrupt_tiering),
     operation("pause-jobs", Tiers, 1, AnyKey, topology::pause_jobs),
     operation("add-class-set", ClassSets, 5, AnyKey, topology::add_class_set),
     operation("migrate", Migration, 7, AnyKey, migration::migrate),
+    operation("reuse-migrated-ids", Migration, 3, AnyKey, sequences::reuse_migrated_ids),
     operation("join", Sites, 3, AnyKey, sites::join),
     operation("cut-link", Sites, 1, AnyKey, sites::cut),
     operation("isolate-site", Sites, 2, AnyKey, sites::isolate),

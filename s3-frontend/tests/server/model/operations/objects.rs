@@ -5,7 +5,7 @@ use crate::model::history::{Body, Encryption, Known, Object, Version, current};
 use crate::model::reading::{Which, with_key, with_key_as};
 use crate::model::removal::BYPASS;
 use crate::model::run::Run;
-use crate::model::state::{Target, Versioning, key_name};
+use crate::model::state::{INTELLIGENT, Target, Versioning, key_name};
 use crate::model::writing::{Effect, Write, with_attributes};
 use crate::sites::{tags, with_md5};
 
@@ -41,6 +41,12 @@ pub fn some_encryption(run: &mut Run) -> Encryption {
 
 pub fn put_encrypted(run: &mut Run, target: &Target) -> Option<()> {
     let object = Object { encryption: some_encryption(run), ..run.some_object(target.site) };
+    let write = put_of(run, target, object);
+    run.perform(write).map(drop)
+}
+
+pub fn put_intelligent(run: &mut Run, target: &Target) -> Option<()> {
+    let object = Object { class: Some(INTELLIGENT.to_owned()), ..run.some_object(target.site) };
     let write = put_of(run, target, object);
     run.perform(write).map(drop)
 }

@@ -149,6 +149,11 @@ pub fn fork_name(site: usize, number: usize) -> String {
 }
 
 pub fn fork(run: &mut Run, source: &Target) -> Option<()> {
+    new_fork(run, source).map(drop)
+}
+
+/// Returns the name of the fork.
+pub fn new_fork(run: &mut Run, source: &Target) -> Option<String> {
     let name = (0..FORKS_MAX)
         .map(|number| fork_name(source.site, number))
         .find(|name| !run.state.buckets.contains_key(name))?;
@@ -178,8 +183,8 @@ pub fn fork(run: &mut Run, source: &Target) -> Option<()> {
         has_had_default_encryption,
         ..Bucket::default()
     };
-    run.state.buckets.insert(name, bucket);
-    Some(())
+    run.state.buckets.insert(name.clone(), bucket);
+    Some(name)
 }
 
 pub fn discard_fork(run: &mut Run, target: &Target) -> Option<()> {

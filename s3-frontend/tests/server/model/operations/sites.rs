@@ -1,6 +1,7 @@
 //! Joins the sites, cuts the links between them, and lets two of them change the same key meanwhile.
 
-use super::{buckets, migration, objects, sharing, topology};
+use super::sequences::some_of;
+use super::{Action, buckets, migration, objects, sharing, topology};
 use crate::fixture::{ACCESS_KEY, SECRET_KEY};
 use crate::model::deployment::S3_PORT;
 use crate::model::history::{Known, current};
@@ -10,8 +11,6 @@ use crate::sites::world::name_of;
 use buckets_admin_api::{NewSite, SITES_PATH, SiteRequest};
 use buckets_ring::topology::LEVEL_NEWEST;
 use serde_json::json;
-
-type Action = fn(&mut Run, &Target) -> Option<()>;
 
 /// The first site then copies what it has to the others.
 pub fn join(run: &mut Run, _: &Target) -> Option<()> {
@@ -92,14 +91,15 @@ pub fn compare(run: &mut Run, target: &Target) -> Option<()> {
 /// While two sites are apart, one gives an object up, and the other keeps or changes it.
 pub fn conflict(run: &mut Run, target: &Target) -> Option<()> {
     run.state.is_shared(&target.bucket).then_some(())?;
-    if current(&run.versions_of(target)).is_none() {
-        objects::put(run, target)?;
+    if current(&run.versions_of(target)).is_none() || run.random.one_in(2) {
+        let put = *run.random.pick::<Action>(&[objects::put, objects::put_encrypted]);
+        put(run, target)?;
     }
     run.settle();
     run.state.bucket(target).exists.then_some(())?;
     let other = target.at_site(other_site(run, target.site)?);
     isolate(run, target);
-    let sharing: [Action; 3] = [objects::copy, sharing::snapshot, sharing::fork];
+    some_of(run, target, &[objects::copy, sharing::snapshot, sharing::fork]);
     let giving_up: [Action; 6] = [
         objects::delete_version,
         objects::delete_version,
@@ -110,11 +110,7 @@ pub fn conflict(run: &mut Run, target: &Target) -> Option<()> {
     ];
     let keeping: [Action; 8] =
         [lock, lock, lock, objects::retain, objects::tag, objects::put, objects::append, sharing::snapshot];
-    for share in sharing {
-        if run.random.one_in(2) {
-            share(run, target);
-        }
-    }
+
     let mut actions = [(*run.random.pick(&keeping), &other), (*run.random.pick(&giving_up), target)];
     if run.random.one_in(2) {
         actions.reverse();

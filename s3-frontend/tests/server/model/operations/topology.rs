@@ -82,8 +82,17 @@ pub fn add_class_set(run: &mut Run, &Target { site, .. }: &Target) -> Option<()>
     let has_had_one = run.sites[site].topology().sets.iter().any(|set| set.class.is_some());
     (has_sharing(run, site) && !has_had_one).then_some(())?;
     let disks = disks_of_new_set(run, site)?;
+    let is_removed = run.random.one_in(3);
+    // The nodes then find the new disks only after the faults have ended.
+    if is_removed && run.random.one_in(2) {
+        run.begin_fault(site);
+        for node in &run.sites[site].nodes {
+            let new = disks.iter().filter(|disk| node.disks.contains(&disk.endpoint));
+            new.for_each(|disk| node.machine.disk(disk.endpoint.path()).remove());
+        }
+    }
     change(run, site, Change::AddClassSet { disks, class: SET_CLASS.to_owned(), coding: None })?;
-    if run.random.one_in(4) {
+    if is_removed {
         remove_set_numbered(run, site, run.sites[site].set_of(SET_CLASS)?);
     }
     Some(())

@@ -40,12 +40,13 @@ impl Store {
                     return Box::pin(self.list_through(gateway, &request)).await;
                 }
                 Some(BucketRemote::Origin(origin)) if !origin.has_all_keys => {
-                    return Box::pin(self.list_over_origin(id, origin, &request)).await;
+                    let page = Box::pin(self.list_over_origin(id, origin, &request)).await?;
+                    return Ok(self.without_removed_classes(page));
                 }
                 _ => {}
             }
             let lower = self.lower_of(bucket, id)?;
-            let mut page = match lower.is_empty() && self.epoch.is_none() || request.max_keys == 0 {
+            let page = match lower.is_empty() && self.epoch.is_none() || request.max_keys == 0 {
                 true => self.list_in((id, None), &request).await?,
                 false => self.list_over(id, self.epoch, &lower, request.clone()).await?,
             };
@@ -53,14 +54,18 @@ impl Store {
             if cfg!(debug_assertions) {
                 self.core.enforce(invariants::is_in_order(&page.entries, request.versions), &bucket)?;
             }
-            for entry in &mut page.entries {
-                if let ListEntry::Object(object) = entry {
-                    hide_removed_class(&self.core, &mut object.headers);
-                }
-            }
-            Ok(page)
+            Ok(self.without_removed_classes(page))
         };
         self.read_bucket(bucket, list).await
+    }
+
+    fn without_removed_classes(&self, mut page: ListPage) -> ListPage {
+        for entry in &mut page.entries {
+            if let ListEntry::Object(object) = entry {
+                hide_removed_class(&self.core, &mut object.headers);
+            }
+        }
+        page
     }
 
     pub(super) async fn list_in(

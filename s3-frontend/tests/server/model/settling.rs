@@ -117,28 +117,32 @@ impl Run {
         }
     }
 
-    /// Checks that a new object reaches all sites, and expires there.
+    /// Checks that a new object reaches all sites, and that each site applies the rules of its bucket.
     fn check_other_buckets_go_on(&mut self) {
         let path = format!("/{BYSTANDER}");
-        let rule = "<Rule><Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration></Rule>";
+        let rule = "<Rule><Status>Enabled</Status><Filter/><AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation>\
+                    </AbortIncompleteMultipartUpload></Rule>";
         self.insist(0, &Request::new("PUT", &path));
         self.insist(0, &Request::new("PUT", &format!("{path}/key"))).expect(200);
-        let wait_for_keys = |run: &mut Run, what: &str, count: usize| {
+        let wait_for_keys = |run: &mut Run, what: &str, listing: &str, count: usize| {
             for site in run.state.used_sites() {
-                run.eventually(what, |run| match run.get(site, &path).elements("Key") {
+                run.eventually(what, |run| match run.get(site, listing).elements("Key") {
                     keys if keys.len() == count => Ok(()),
                     keys => Err(format!("site {site} has {keys:?}")),
                 });
             }
         };
-        wait_for_keys(self, "an object is copied while another bucket is held", 1);
+        wait_for_keys(self, "an object is copied while another bucket is held", &path, 1);
         if self.has_short_days() {
+            // Sites share no uploads, so no site can do this for another one.
+            for site in self.state.used_sites() {
+                self.insist(site, &Request::new("POST", &format!("{path}/key?uploads"))).expect(200);
+            }
             self.insist(0, &rules_request(BYSTANDER, rule)).expect(200);
-            wait_for_keys(self, "an object expires while another bucket is held", 0);
-            self.insist(0, &Request::new("DELETE", &format!("{path}?lifecycle"))).expect(204);
+            wait_for_keys(self, "a rule applies while another bucket is held", &format!("{path}?uploads"), 0);
         }
         self.insist(0, &Request::new("DELETE", &format!("{path}/key"))).expect(204);
-        wait_for_keys(self, "a deletion is copied while another bucket is held", 0);
+        wait_for_keys(self, "a deletion is copied while another bucket is held", &path, 0);
     }
 
     /// Whether a run can afford to wait for days.

@@ -7,10 +7,11 @@ use crate::model::state::{TIER, Target, Tier};
 /// Long enough for a body to be packed, or to move to the tier.
 const BACKGROUND_WORK_MS: u64 = 2500;
 
-/// Runs each of these with a chance of one half.
+/// Runs about half of these, or nearly all.
 pub fn some_of(run: &mut Run, target: &Target, actions: &[Action]) {
+    let skips_one_in = *run.random.pick(&[2, 8]);
     for action in actions {
-        if run.random.one_in(2) {
+        if !run.random.one_in(skips_one_in) {
             action(run, target);
         }
     }

@@ -64,9 +64,13 @@ impl Node {
         self.process().is_some()
     }
 
-    /// Its engine, if that takes requests.
+    /// Its engine, once that has started.
     pub fn store(&self) -> Option<Store> {
-        self.process()?.store.get().filter(|store| store.ready().is_ok()).cloned()
+        self.process()?.store.get().cloned()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.store().is_some_and(|store| store.ready().is_ok())
     }
 
     fn new_disk(&mut self) -> NewDisk {
@@ -214,7 +218,7 @@ impl Deployment {
 
     /// The nodes that clients can use.
     pub fn usable_nodes(&self) -> Vec<usize> {
-        let is_usable = |node: &usize| self.avoided != Some(*node) && self.nodes[*node].store().is_some();
+        let is_usable = |node: &usize| self.avoided != Some(*node) && self.nodes[*node].is_ready();
         (0..self.nodes.len()).filter(is_usable).collect()
     }
 

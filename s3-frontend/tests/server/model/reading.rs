@@ -277,7 +277,14 @@ impl Run {
         if self.state.knows(target) {
             let expected = self.state.history(target).versions.clone();
             self.expect_versions(target, &expected, &found);
-            self.state.history(target).versions = found.clone();
+            let mut named = found.clone();
+            // Only this site may have encrypted it, on its arrival.
+            for (named, expected) in named.iter_mut().zip(expected) {
+                if let (Some(named), Some(expected)) = (&mut named.object, expected.object) {
+                    named.encryption = expected.encryption;
+                }
+            }
+            self.state.history(target).versions = named;
             return found;
         }
         let history = self.state.history(target);

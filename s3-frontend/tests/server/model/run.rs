@@ -289,8 +289,18 @@ impl Run {
         call: impl AsyncFnOnce(&Store) -> Result<T, ObjectError>,
     ) -> Result<T, String> {
         let node = self.some_node(site);
+        self.call_node(site, node, call)
+    }
+
+    /// As [`Run::call`], on a node that need not be ready.
+    pub fn call_node<T>(
+        &self,
+        site: usize,
+        node: usize,
+        call: impl AsyncFnOnce(&Store) -> Result<T, ObjectError>,
+    ) -> Result<T, String> {
         let node = &self.sites[site].nodes[node];
-        let store = node.store().unwrap();
+        let store = node.store().ok_or("the node has not started")?;
         let result = node.machine.try_run(0, |_| call(&store)).map_err(|crashed| crashed.to_string())?;
         result.map_err(|error| error.to_string())
     }

@@ -16,7 +16,10 @@ fn change(run: &mut Run, site: usize, change: Change) -> Option<()> {
     run.is_disturbed = true;
     run.has_interrupted_write = true;
     let what = format!("{change:?}");
-    let result = run.call(site, async |store| store.change_topology(change).await.map(drop));
+    // No node is ready while new partitions open, but operators do not wait for that.
+    let nodes = Vec::from_iter((0..run.setup.nodes).filter(|node| run.sites[site].avoided != Some(*node)));
+    let node = run.pick(&nodes)?;
+    let result = run.call_node(site, node, async |store| store.change_topology(change).await.map(drop));
     run.tell(|| format!("  site {site}: {what} -> {result:?}"));
     result.ok()
 }

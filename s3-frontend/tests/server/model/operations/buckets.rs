@@ -202,10 +202,13 @@ pub fn expire(run: &mut Run, target: &Target) -> Option<()> {
 
 /// Waits until the rules of a bucket have removed the current objects that they apply to.
 pub fn await_expiry(run: &mut Run, target: &Target) -> Option<()> {
-    (run.has_short_days() && !run.state.bucket(target).expiring.is_empty()).then_some(())?;
+    run.has_short_days().then_some(())?;
+    if run.state.bucket(target).expiring.is_empty() {
+        expire(run, target)?;
+    }
     run.settle();
     let bucket = run.state.bucket(target).clone();
-    // A migration has rules only for the keys that it has reached. A locked version `null` is not replaced by a delete marker.
+    // A migration has rules only for the keys that it has reached.
     (bucket.migration.is_none() && bucket.exists).then_some(())?;
     let key = run.pick(&Vec::from_iter(bucket.keys.keys().filter(|key| bucket.may_expire(key))))?;
     let target = target.with_key(key);

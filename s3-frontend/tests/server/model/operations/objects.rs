@@ -189,6 +189,10 @@ pub fn append(run: &mut Run, target: &Target) -> Option<()> {
 
 pub fn rename(run: &mut Run, from: &Target) -> Option<()> {
     let to = some_key(run, from);
+    rename_to(run, from, to)
+}
+
+pub fn rename_to(run: &mut Run, from: &Target, to: Target) -> Option<()> {
     let bucket = run.state.bucket(from);
     (to != *from && bucket.versioning == Versioning::Off && bucket.migration.is_none()).then_some(())?;
     let before = run.versions_of(from);

@@ -26,7 +26,18 @@ fn check_all_buckets(run: &mut Run, target: &Target) -> Option<()> {
 pub fn share_across_tier(run: &mut Run, target: &Target) -> Option<()> {
     (run.state.sites[target.site].tier == Tier::Open).then_some(())?;
     objects::put(run, target)?;
-    some_of(run, target, &[objects::append, sharing::snapshot, objects::append, objects::tag, objects::copy]);
+    if run.random.one_in(5) {
+        // There and back, so that the following steps find the renamed object.
+        let other = objects::some_key(run, target);
+        objects::rename_to(run, target, other.clone())
+            .and_then(|()| objects::rename_to(run, &other, target.clone()));
+    } else {
+        some_of(
+            run,
+            target,
+            &[objects::append, sharing::snapshot, objects::append, objects::tag, objects::copy],
+        );
+    }
     run.wait(BACKGROUND_WORK_MS);
     buckets::transition_to(run, target, TIER, 0)?;
     run.wait(BACKGROUND_WORK_MS);

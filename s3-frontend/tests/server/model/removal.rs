@@ -102,8 +102,13 @@ impl Run {
         }
         let request =
             Request::new("DELETE", &format!("/{}", fork.bucket)).header("x-minio-force-delete", "true");
-        let reply = self.insist(fork.site, &request);
-        assert!(reply.status == 204 || reply.status == 404 && self.is_disturbed, "{fork}: {}", reply.text());
+        // An interrupted snapshot that no node shows yet also goes only after a minute.
+        self.eventually("a fork is discarded", |run| {
+            let reply = run.insist(fork.site, &request);
+            let what = format!("{fork}: {}", reply.text());
+            assert!(reply.status == 204 || run.has_interrupted_write, "{what}");
+            if matches!(reply.status, 204 | 404) { Ok(()) } else { Err(what) }
+        });
         self.state.buckets.remove(&fork.bucket);
     }
 

@@ -307,6 +307,10 @@ pub(crate) const REMOTE_UNUSED_AFTER: Duration = Duration::from_secs(600);
 pub(crate) const LOAN_ASKED_AFTER: Duration = Duration::from_secs(60);
 /// A removal of a bucket that is still there after this long is stuck; it normally takes seconds.
 pub(crate) const BUCKET_REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the removal of a bucket waits for the clock to pass the timestamps of its deletions.
+pub(crate) const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Sites whose clocks differ by more refuse each other's signatures.
+pub(crate) const SITE_CLOCK_SKEW_MAX: Duration = Duration::from_secs(15 * 60);
 /// How often packs are rewritten and removed, and parts are joined, at least.
 pub(crate) const REWRITE_INTERVAL_MAX: Duration = Duration::from_secs(180);
 /// How often bodies to pack are searched for, unless they are packed at a much lower or higher age.

@@ -4,6 +4,7 @@
 //! writes. Settings are read while the key's latch is held, so that no write uses settings that were replaced before an
 //! earlier write to the key.
 
+use super::commit_wait::wait_for_deletions;
 use super::events::wait_until_routed;
 use super::lock_clock;
 use super::proposal::Proposal;
@@ -318,6 +319,9 @@ pub(super) async fn seal(
         || has_rows(core, &lead, group, RowKind::Version, bucket).await?
     {
         return Err(ObjectError::BucketNotEmpty.into());
+    }
+    if state.settings.sites().is_some() {
+        wait_for_deletions(core, &lead, group, bucket).await?;
     }
     if state.settings.notification.is_some() {
         wait_until_routed(core, &lead, group, bucket).await?;

@@ -13,6 +13,7 @@ pub(crate) mod borrowing;
 mod bucket;
 pub(crate) mod classes;
 mod cleanup;
+mod commit_wait;
 mod events;
 mod holders;
 mod lifecycle;

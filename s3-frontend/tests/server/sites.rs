@@ -249,6 +249,42 @@ fn a_removed_bucket_goes_everywhere_unless_it_was_written_to() {
     assert_eq!(world.get(0, "/plain").elements("Key"), ["new"]);
 }
 
+#[test]
+fn a_write_to_a_bucket_that_came_back_does_not_lose_to_an_earlier_deletion() {
+    let world = two_sites(1000);
+    world.node(1).jump_wall_clock(60_000);
+    world.write(1, "/plain/key", "by the fast clock");
+    world.settle(0..2);
+    world.isolate(0);
+    world.delete(0, "/plain/key").expect(204);
+    let refusal = world.delete(0, "/plain");
+    if refusal.status != 204 {
+        world.wait(60_000);
+        world.delete(0, "/plain").expect(204);
+    }
+    world.write(1, "/plain/other", "brings the bucket back");
+    world.expect_equal(0..2);
+    world.write(0, "/plain/key", "acknowledged");
+    world.expect_equal(0..2);
+    assert_eq!(world.get(1, "/plain/key").text(), "acknowledged");
+    assert!(refusal.expect(503).text().contains("the clock of another site is ahead"));
+}
+
+#[test]
+fn the_removal_of_a_bucket_waits_for_a_clock_that_is_a_second_ahead_but_not_for_a_wrong_date() {
+    let world = two_sites(1000);
+    world.isolate(0);
+    for (key, ahead_ms) in [("/plain/wrong-date", 86_400_000), ("/plain/key", 1000)] {
+        world.node(0).jump_wall_clock(ahead_ms);
+        world.write(0, key, "ahead");
+        world.node(0).jump_wall_clock(-ahead_ms);
+        world.delete(0, key).expect(204);
+    }
+    let before = world.simulation.now();
+    world.delete(0, "/plain").expect(204);
+    assert!(world.simulation.now().since(before).as_millis() > 900);
+}
+
 fn expire(world: &World, bucket: &str, action: &str) {
     let rules = format!(
         "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>{action}</Rule></LifecycleConfiguration>"

@@ -71,6 +71,8 @@ pub fn remove(run: &mut Run, target: &Target) -> Option<()> {
     run.remove_snapshots(target);
     run.remove_versions(target);
     let request = Request::new("DELETE", &format!("/{}", target.bucket));
+    // A site with a slow clock refuses until that has passed the timestamps of the deletions.
+    run.is_disturbed |= run.setup.skew > 0;
     let reply = run.insist(target.site, &request);
     let is_shared = run.state.is_shared(&target.bucket);
     let is_removed = reply.status == 204 || reply.status == 404;

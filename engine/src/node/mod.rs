@@ -268,9 +268,7 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
     if options.cache_bytes.is_none() {
         caches::follow_memory(core);
     }
-    if let Some(age_max) = options.upload_age_max {
-        partition::expire_uploads(core, age_max);
-    }
+    partition::expire_uploads(core, options.upload_age_max, options.lifecycle_day);
     partition::pack_bodies(core, options.pack_after);
     if options.pack_after.is_some() {
         partition::pack_new_bodies(core);

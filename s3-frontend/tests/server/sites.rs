@@ -1,6 +1,7 @@
 //! Deployments that keep each other equal.
 
 mod access;
+mod leftovers;
 mod refusals;
 mod returning;
 pub mod world;

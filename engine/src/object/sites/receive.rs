@@ -11,7 +11,7 @@ use crate::api::{
 use crate::body::encryption::DataKey;
 use crate::chunk::lenders;
 use crate::digest::BodyDigest;
-use crate::net::message::partition_op::InBucket;
+use crate::net::message::partition_op::{AbortUpload, InBucket};
 use crate::net::message::results::Merged;
 use crate::net::message::{Refusal, SiteOp, TypedRequest, site_op};
 use crate::object::invariants;
@@ -135,6 +135,17 @@ impl Receiver<'_> {
         });
         let op = site_op::GatherPart { key: self.key.to_owned(), upload, record, part };
         Ok(self.commit(op, &stored, &owner).await?)
+    }
+
+    /// Frees the parts of a version that the other site no longer has.
+    pub async fn abandon(self, version: &SiteVersion) -> Result<(), ObjectError> {
+        let Some(upload) = UploadId::of_copy(version.own_id()) else { return Ok(()) };
+        let core = &self.store.core;
+        let op = AbortUpload { bucket: self.bucket.id, key: self.key.to_owned(), upload };
+        match core.ask_group(core.map.group_for(self.bucket.id, self.key), op).await {
+            Err(Refusal::Object(ObjectError::NoSuchUpload)) => Ok(()),
+            aborted => Ok(aborted?),
+        }
     }
 
     fn manifest_of(self, version: &SiteVersion) -> Manifest {

@@ -6,6 +6,7 @@
 //! - An upload is removed under the same latch as when a client aborts it: a concurrent completion happens before, or
 //!   finds no upload.
 //! - If a lifecycle rule of the bucket aborts uploads, the general age limit does not apply.
+//! - The parts that another site has begun to send expire even without an age limit: no client can list or abort them.
 //! - The age of an upload does not depend on wall clocks. Each partition has an upload clock, a row to which its leader
 //!   adds the time since its last check. So a clock that jumps expires nothing, and uploads do not age while a
 //!   partition has no leader.
@@ -42,9 +43,27 @@ const CHECKS_PER_AGE_MAX: u32 = 8;
 /// The name of [`clean_up_removed_buckets`] where it fails.
 pub(in crate::partition) const CLEAN_UP: &str = "remove the uploads of removed buckets";
 
+/// The age limit of the parts that another site has sent, if the uploads of clients have none.
+const SITE_UPLOAD_DAYS_MAX: u32 = 7;
+
+/// Which uploads are removed, and when.
+#[derive(Clone, Copy)]
+struct Expiry {
+    age_max: Duration,
+    spares_clients: bool,
+}
+
+impl Expiry {
+    fn applies_to(self, upload_row: &[u8]) -> bool {
+        !self.spares_clients || rows::parse_upload(upload_row).is_some_and(|(_, upload)| upload.is_of_copy())
+    }
+}
+
 /// Removes uploads older than `age_max`. Uploads may be removed early by one interval.
-pub(crate) fn expire_uploads(core: &Rc<Core>, age_max: Duration) {
-    let interval = (age_max / CHECKS_PER_AGE_MAX).min(times::OLD_UPLOADS_INTERVAL_MAX);
+pub(crate) fn expire_uploads(core: &Rc<Core>, age_max: Option<Duration>, day: Duration) {
+    let expiry =
+        Expiry { age_max: age_max.unwrap_or(day * SITE_UPLOAD_DAYS_MAX), spares_clients: age_max.is_none() };
+    let interval = (expiry.age_max / CHECKS_PER_AGE_MAX).min(times::OLD_UPLOADS_INTERVAL_MAX);
     // The terms of the groups led at the previous check: only a leader that led throughout the interval may add its
     // length to the clock.
     let mut led: BTreeMap<GroupId, u64> = BTreeMap::new();
@@ -53,7 +72,7 @@ pub(crate) fn expire_uploads(core: &Rc<Core>, age_max: Duration) {
         for group in core.led_groups() {
             let Ok(lead) = core.lead(group) else { continue };
             if led.get(&group) == Some(&lead.term) {
-                core.attempted("remove old uploads", group, expire_in(core, group, interval, age_max).await);
+                core.attempted("remove old uploads", group, expire_in(core, group, interval, expiry).await);
             }
             leads.insert(group, lead.term);
         }
@@ -61,25 +80,27 @@ pub(crate) fn expire_uploads(core: &Rc<Core>, age_max: Duration) {
     });
 }
 
-/// Advances the clock of a partition that has uploads, and removes those that are too old.
-async fn expire_in(
-    core: &Rc<Core>,
-    group: GroupId,
-    passed: Duration,
-    age_max: Duration,
-) -> Result<(), Refusal> {
+/// Advances the clock of a partition that has uploads which expire, and removes those that are too old.
+async fn expire_in(core: &Rc<Core>, group: GroupId, passed: Duration, expiry: Expiry) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     let Range { start, end } = rows::all_uploads_by_age();
-    if read_rows(core, &lead, group, Bound::Included(start.clone()), &end, 1).await?.is_empty() {
-        return Ok(());
+    let mut scan = lead.view.scan(Bound::Included(start.clone()), Bound::Excluded(end));
+    loop {
+        match next_row(core, group, &mut scan).await? {
+            Some((_, row)) if expiry.applies_to(&row) => break,
+            Some(_) => core.env.yield_if_needed().await,
+            None => return Ok(()),
+        }
     }
+    drop(scan);
     let clock_ms = upload_clock_ms(core, &lead, group).await? + passed.as_millis() as u64;
     let mut batch = WriteBatch::new();
     batch.put(rows::upload_clock(), encode_number(clock_ms));
     core.propose(group, lead.term, batch).await?;
-    let Some(due_ms) = clock_ms.checked_sub(age_max.as_millis() as u64) else { return Ok(()) };
+    let Some(due_ms) = clock_ms.checked_sub(expiry.age_max.as_millis() as u64) else { return Ok(()) };
     let end = rows::upload_by_age(due_ms + 1, UploadId::from_bytes([0; 16]));
-    remove_uploads(core, group, start, end, async |_, row| expire_upload(core, group, row).await).await
+    let expire = async |_, row: Bytes| Ok(expiry.applies_to(&row) && expire_upload(core, group, row).await?);
+    remove_uploads(core, group, start, end, expire).await
 }
 
 /// Removes the uploads, the kept chunks, the covered keys and the usage of buckets that were sealed and have been removed since, and later their states. A

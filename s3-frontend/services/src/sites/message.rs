@@ -94,6 +94,8 @@ pub(super) enum AboutKey {
     Whole(String),
     /// The same for one of several parts.
     Part { number: u16, part: String },
+    /// Nothing. The remaining parts of this version will not come.
+    Abandon(String),
     /// Nothing.
     Removed(RemovedVersion),
     /// The order of a version, or of the current one, if there is one.

@@ -115,7 +115,10 @@ impl Sender<'_> {
             }
             if round < ROUNDS_MAX {
                 // The first one decides about the key that encrypts all.
-                let Some(sent) = self.part(place, &version, *first, access).await? else { return Ok(bytes) };
+                let Some(sent) = self.part(place, &version, *first, access).await? else {
+                    self.abandon(described).await;
+                    return Ok(bytes);
+                };
                 let others = stream::iter(others)
                     .map(|number| self.part(place, &version, *number, access))
                     .buffer_unordered(PARTS_AT_ONCE);
@@ -123,12 +126,18 @@ impl Sender<'_> {
                     .try_fold(Some(sent), async |sum, sent| Ok(sum.zip(sent).map(|(sum, sent)| sum + sent)))
                     .await?
                 else {
+                    self.abandon(described).await;
                     return Ok(bytes);
                 };
                 bytes += all;
             }
         }
         Err("it does not keep the parts of the object".into())
+    }
+
+    /// Lets the other site free the parts of a version that is gone here. If that fails, as with an older release, they expire there.
+    async fn abandon(&self, described: String) {
+        self.channel.ask::<()>(&self.message(AboutKey::Abandon(described), &AccessStamps::new())).await.ok();
     }
 
     /// `None` if the version is gone here.

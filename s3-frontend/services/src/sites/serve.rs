@@ -160,6 +160,7 @@ async fn about_key(
         AboutKey::Version(version) => return Ok(json!(receiver.described(&read(&version)?).await?)),
         AboutKey::Whole(version) => receiver.whole(&read(&version)?, body).await?,
         AboutKey::Part { number, part } => receiver.part(number, &read(&part)?, body).await?,
+        AboutKey::Abandon(version) => receiver.abandon(&read(&version)?).await?,
         AboutKey::Removed(removed) => receiver.removal(removed).await?,
         AboutKey::Find(version) => match store
             .order_of(&bucket, key, version.as_deref().and_then(VersionId::parse))

@@ -1,6 +1,7 @@
 //! Buckets and their settings.
 
 use super::bucket_features::{BucketFeatures, FeatureChange};
+use super::error::ObjectError;
 use super::lock::BucketLock;
 use super::remote::{BucketRemote, Gateway, MigrationSource};
 use super::sites::BucketSites;
@@ -191,6 +192,16 @@ impl BucketSettings {
     /// See [`BucketFeatures::sites`].
     pub fn sites(&self) -> Option<&BucketSites> {
         self.sharing.as_ref()?.sites.as_ref()
+    }
+
+    /// Fails with `refusal` if the bucket has snapshots. If all of them are incomplete, the caller is told to try again instead: nobody can
+    /// list or remove these, and within about a minute they are complete or gone.
+    pub fn check_has_no_snapshots(&self, refusal: ObjectError) -> Result<(), ObjectError> {
+        match self.snapshots().all {
+            [] => Ok(()),
+            all if all.iter().any(|snapshot| snapshot.is_complete) => Err(refusal),
+            _ => Err(ObjectError::OperationAborted),
+        }
     }
 
     /// Whether other sites can have the bucket: all its objects are its own.

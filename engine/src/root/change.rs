@@ -63,7 +63,7 @@ pub(super) fn change(
         }
         RootOp::MarkDeleting { name, id } => {
             let record = existing(state, &name, id)?;
-            snapshots::check_no_snapshots(record)?;
+            record.newest_settings().check_has_no_snapshots(ObjectError::has_snapshots())?;
             remote::check_removable(record.newest_settings())?;
             let marked = BucketRecord { deleting: Some(next_attempt(state)), ..BucketRecord::clone(record) };
             reply = root_op::MarkDeleting::reply(RemovalAttempt(next_attempt(state)));

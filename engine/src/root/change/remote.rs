@@ -42,15 +42,13 @@ fn check_may_migrate(present: &BucketSettings) -> Result<(), ObjectError> {
         let why = "a bucket that other sites have cannot be the destination of a live migration: migrate without `--live`";
         return Err(ObjectError::Conflict(why.into()));
     }
-    let is_in_use = |of: &crate::api::BucketFeatures| {
-        !of.lower.is_empty() || !of.snapshots.is_empty() || of.schedule.is_some()
-    };
-    match present.sharing.as_deref().is_some_and(is_in_use) {
-        true => Err(ObjectError::Conflict(
-            "a fork or a bucket with snapshots cannot be the destination of a live migration".into(),
-        )),
-        false => Ok(()),
+    let refusal = ObjectError::Conflict(
+        "a fork or a bucket with snapshots cannot be the destination of a live migration".into(),
+    );
+    if present.sharing.as_deref().is_some_and(|of| !of.lower.is_empty() || of.schedule.is_some()) {
+        return Err(refusal);
     }
+    present.check_has_no_snapshots(refusal)
 }
 
 /// Fails for a bucket that is being migrated.

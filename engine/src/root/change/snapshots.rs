@@ -76,11 +76,3 @@ pub(super) fn with_complete_snapshot(
     }
     Ok(record)
 }
-
-/// Fails if a bucket that is to be removed has snapshots.
-pub(super) fn check_no_snapshots(record: &BucketRecord) -> Result<(), ObjectError> {
-    match record.newest_settings().sharing.as_ref().map_or(0, |sharing| sharing.snapshots.len()) {
-        0 => Ok(()),
-        _ => Err(ObjectError::has_snapshots()),
-    }
-}

@@ -7,8 +7,6 @@ use super::writing::{Effect, Write};
 use crate::client::Request;
 use crate::sites::{hold, with_md5};
 use buckets_admin_api::{SNAPSHOTS_PATH, Snapshots};
-use buckets_engine::api::ObjectError;
-use buckets_engine::object::store::Store;
 use serde_json::{Value, json};
 
 pub const BYPASS: &str = "x-amz-bypass-governance-retention";
@@ -102,13 +100,8 @@ impl Run {
         }
         let request =
             Request::new("DELETE", &format!("/{}", fork.bucket)).header("x-minio-force-delete", "true");
-        // An interrupted snapshot that no node shows yet also goes only after a minute.
-        self.eventually("a fork is discarded", |run| {
-            let reply = run.insist(fork.site, &request);
-            let what = format!("{fork}: {}", reply.text());
-            assert!(reply.status == 204 || run.has_interrupted_write, "{what}");
-            if matches!(reply.status, 204 | 404) { Ok(()) } else { Err(what) }
-        });
+        let reply = self.insist(fork.site, &request);
+        assert!(reply.status == 204 || reply.status == 404 && self.is_disturbed, "{fork}: {}", reply.text());
         self.state.buckets.remove(&fork.bucket);
     }
 
@@ -130,18 +123,5 @@ impl Run {
             let reply = self.insist(target.site, &request);
             assert!(matches!(reply.status, 204 | 404), "{target}: {}", reply.text());
         }
-        // One that was interrupted is not listed. The deployment removes it after a minute.
-        let has_snapshots = async |store: &Store| match store.bucket(&target.bucket).await {
-            Err(ObjectError::NoSuchBucket) => Ok(false),
-            bucket => {
-                Ok(bucket?.settings.sharing.as_ref().is_some_and(|sharing| !sharing.snapshots.is_empty()))
-            }
-        };
-        self.eventually("interrupted snapshots are removed", |run| {
-            match run.call(target.site, has_snapshots)? {
-                true => Err(format!("{target} has one")),
-                false => Ok(()),
-            }
-        });
     }
 }

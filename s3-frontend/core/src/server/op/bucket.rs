@@ -19,12 +19,11 @@ pub(crate) async fn head_bucket(call: &Call<'_>) -> S3Result<Response> {
 
 pub(crate) async fn delete_bucket(call: &Call<'_>) -> S3Result<Response> {
     let sharing = call.allowed_bucket()?.info.settings.sharing.clone();
-    let has_snapshots = sharing.is_some_and(|sharing| !sharing.snapshots.is_empty());
+    let has_snapshots =
+        sharing.is_some_and(|sharing| sharing.snapshots.iter().any(|snapshot| snapshot.is_complete));
     if force_delete::is_requested(call) {
         call.allowed_bucket()?.info.settings.check_has_no_remote()?;
-        if has_snapshots {
-            return Err(ObjectError::has_snapshots().into());
-        }
+        call.allowed_bucket()?.info.settings.check_has_no_snapshots(ObjectError::has_snapshots())?;
         force_delete::delete_all(call).await?;
         if force_delete::discards_fork(call) {
             call.allowed_store()?.delete_without_own_objects(call.bucket()).await?;

@@ -319,7 +319,11 @@ pub fn json_of<T: serde::de::DeserializeOwned>(reply: Reply) -> T {
 pub fn code_of(reply: &Reply) -> String {
     let start = String::from_utf8_lossy(&reply.body[..reply.body.len().min(1000)]).into_owned();
     let between = |open: &str, close: &str| Some(start.split_once(open)?.1.split_once(close)?.0.to_owned());
-    between("<Error><Code>", "<").or_else(|| between("{\"code\":\"", "\"")).unwrap_or_default()
+    // In the response to DeleteObjects, the key comes first.
+    between("<Error><Code>", "<")
+        .or_else(|| between("</Key><Code>", "<"))
+        .or_else(|| between("{\"code\":\"", "\""))
+        .unwrap_or_default()
 }
 
 /// Whether a response says what has become of its request.

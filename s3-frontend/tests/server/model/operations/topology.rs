@@ -120,6 +120,10 @@ pub fn pause_jobs(run: &mut Run, &Target { site, .. }: &Target) -> Option<()> {
 
 pub fn raise_level(run: &mut Run, site: usize, level: u16) {
     run.eventually("the format level is raised", |run| {
+        // An attempt without an answer may have done it.
+        if run.sites[site].topology().level >= level {
+            return Ok(());
+        }
         let result = run.call(site, async |store| store.change_topology(Change::RaiseLevel { level }).await);
         result.map(drop).inspect_err(|_| run.become_quiet())
     });

@@ -1,8 +1,9 @@
 //! What all HTTP clients here share.
 
-use crate::{IntegrationsError, authorities};
+use crate::{IntegrationsError, authorities, trust};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, ClientBuilder, Response, Url};
+use reqwest::{Client, ClientBuilder, Response, Url};
+use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::path::Path;
@@ -13,8 +14,8 @@ const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 /// A client whose requests take so long at most. It trusts the certificates that the machine trusts, and follows no redirects: a POST would
 /// become a GET without a body and count as delivered, or take its secrets to another host.
-pub(crate) fn client(timeout: Duration) -> reqwest::Result<Client> {
-    builder(timeout).build()
+pub(crate) fn client(timeout: Duration) -> Result<Client, String> {
+    build(Client::builder().timeout(timeout), Vec::new())
 }
 
 /// The same, which also trusts the CAs in `ca_file`. `section`: that of the configuration, for errors.
@@ -23,17 +24,21 @@ pub(crate) fn client_with_ca(
     timeout: Duration,
     ca_file: Option<&Path>,
 ) -> Result<Client, IntegrationsError> {
-    let failed = |error: reqwest::Error| IntegrationsError(format!("{section}: {}", causes(&error)));
-    let more = authorities(section, ca_file)?;
-    let more = more.iter().map(|certificate| Certificate::from_der(certificate));
-    let more: Vec<Certificate> = more.collect::<Result<_, _>>().map_err(failed)?;
-    builder(timeout).tls_certs_merge(more).build().map_err(failed)
+    let client = build(Client::builder().timeout(timeout), authorities(section, ca_file)?);
+    client.map_err(|why| IntegrationsError(format!("{section}: {why}")))
 }
 
-pub(crate) fn builder(timeout: Duration) -> ClientBuilder {
+/// Every HTTP client is built here, so that all trust the same certificates. `more`: CAs for this client only.
+pub(crate) fn build(
+    mut builder: ClientBuilder,
+    more: Vec<CertificateDer<'static>>,
+) -> Result<Client, String> {
     // Fails if the process has one already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    Client::builder().timeout(timeout).redirect(Policy::none())
+    if let Some(config) = trust::custom_config(more).map_err(|error| causes(&error))? {
+        builder = builder.tls_backend_preconfigured(config);
+    }
+    builder.redirect(Policy::none()).build().map_err(|error| causes(&error))
 }
 
 /// The JSON document of a response. A server that sends without an end cannot use up the memory.

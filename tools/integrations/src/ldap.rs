@@ -4,13 +4,12 @@
 
 mod entry;
 
-use crate::{IntegrationsError, SignIns, authorities, path_text, read_secret};
+use crate::{IntegrationsError, SignIns, authorities, path_text, read_secret, trust};
 use buckets_identity::{SignInError, SignInResult, SignedIn};
 use entry::{Entry, GROUP_NUMBER};
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, ldap_escape, parse_filter};
 use reqwest::Url;
 use rustls::ClientConfig;
-use rustls_platform_verifier::Verifier;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -39,6 +38,9 @@ pub struct LdapSection {
     pub bind_dn: Option<String>,
     /// Required with `bind_dn`. Example: `"ldap.password"`.
     pub bind_password_file: Option<PathBuf>,
+    /// The password itself, from MinIO's variable.
+    #[serde(skip)]
+    pub bind_password: Option<String>,
     /// Where users are. Example: `"ou=people,dc=example,dc=com"`.
     pub users: String,
     /// The attribute with the sign-in name; `sAMAccountName` in Active Directory. Default: `"uid"`.
@@ -82,6 +84,7 @@ impl LdapSection {
             ca_file,
             bind_dn,
             bind_password_file,
+            bind_password: _,
             users,
             user_name,
             user_filter,
@@ -108,7 +111,9 @@ impl LdapSection {
 
     /// The password of `bind_dn`, from its file as it is now.
     fn bind_password(&self) -> Result<String, String> {
-        let Some(path) = &self.bind_password_file else { return Ok(String::new()) };
+        let Some(path) = &self.bind_password_file else {
+            return Ok(self.bind_password.clone().unwrap_or_default());
+        };
         let password = read_secret("ldap.bind_password_file", path)?;
         // The lookup would be anonymous, and could miss groups whose policies deny something.
         if password.is_empty() {
@@ -149,7 +154,7 @@ impl LdapSection {
             ),
             _ => return Err(format!("ldap.url: expected ldaps://HOST (found {:?})", self.url)),
         }
-        if self.bind_dn.is_some() != self.bind_password_file.is_some() {
+        if self.bind_dn.is_some() != (self.bind_password_file.is_some() || self.bind_password.is_some()) {
             return Err("ldap: `bind_dn` and `bind_password_file` are required together".to_owned());
         }
         // A filter that is the same for everybody would give everybody the same groups.
@@ -177,13 +182,8 @@ impl LdapSection {
             return Ok(None);
         }
         let failed = |error: rustls::Error| IntegrationsError(format!("ldap: {error}"));
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
         let more = authorities("ldap", self.ca_file.as_deref())?;
-        let verifier = Arc::new(Verifier::new_with_extra_roots(more, provider.clone()).map_err(failed)?);
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        // `rustls` calls every verifier dangerous that is not its own.
-        let builder = builder.map_err(failed)?.dangerous().with_custom_certificate_verifier(verifier);
-        Ok(Some(Arc::new(builder.with_no_client_auth())))
+        Ok(Some(Arc::new(trust::client_config(more).map_err(failed)?)))
     }
 }
 

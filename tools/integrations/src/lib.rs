@@ -11,6 +11,7 @@ mod openid;
 mod remotes;
 mod replication;
 mod token;
+mod trust;
 mod url;
 mod vault;
 mod webhook;
@@ -23,7 +24,7 @@ pub use events::{EventsSection, WhenFull};
 use futures::FutureExt;
 use ldap::Directory;
 pub use ldap::LdapSection;
-pub use openid::OpenIdSection;
+pub use openid::{MinioOpenId, OpenIdSection};
 use openid::{Provider, RegisteredProviders};
 pub use remotes::RemoteClients;
 pub use replication::ReplicationSection;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, SemaphorePermit};
+pub use trust::trust_certificates;
 pub use vault::{AppRoleSection, KmsSection, KubernetesSection, Vault};
 pub use webhook::{PostError, Webhook};
 
@@ -160,6 +162,7 @@ impl IdentityProviders for Integrations {
         let work = async move {
             match credentials {
                 Credentials::WebIdentityToken { token, registered } => {
+                    openid::discover_issuers(&providers, &token).await;
                     let registered = known.provider_of(&providers, &registered, &token).await;
                     let provider = match registered.as_deref() {
                         Some(provider) => provider,
@@ -174,8 +177,9 @@ impl IdentityProviders for Integrations {
                 }
                 Credentials::AuthorizationCode { provider, issuer, code, verifier, redirect_uri } => {
                     let provider = openid::named(&providers, &provider)?;
-                    provider.check_issuer(issuer.as_deref())?;
                     let _sign_in = provider.sign_ins.begin()?;
+                    provider.discover_issuer().await;
+                    provider.check_issuer(issuer.as_deref())?;
                     provider.redeem(&code, &verifier, &redirect_uri).await
                 }
                 Credentials::LdapPassword { user, password } => {

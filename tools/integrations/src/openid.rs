@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::Mutex;
 
@@ -60,11 +60,21 @@ pub struct OpenIdSection {
     pub ca_file: Option<PathBuf>,
     /// A bearer token, if the provider shows the document and the keys only with one. Example: `"openid.token"`.
     pub token_file: Option<PathBuf>,
+    #[serde(skip)]
+    pub minio: Option<MinioOpenId>,
+}
+
+/// A provider from MinIO's variables. These name no issuer, so the one in the discovery document counts. They may name a URL with http.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MinioOpenId {
+    pub client_secret: Option<String>,
+    /// The policies of everybody who signs in.
+    pub role_policies: Vec<String>,
 }
 
 impl OpenIdSection {
     /// With all defaults.
-    fn new(issuer: &str, audience: &str) -> OpenIdSection {
+    pub fn new(issuer: &str, audience: &str) -> OpenIdSection {
         OpenIdSection {
             name: String::new(),
             issuer: issuer.to_owned(),
@@ -78,6 +88,7 @@ impl OpenIdSection {
             keys_url: None,
             ca_file: None,
             token_file: None,
+            minio: None,
         }
     }
 
@@ -105,6 +116,7 @@ impl OpenIdSection {
             keys_url,
             ca_file,
             token_file,
+            minio: _,
         } = self;
         let settings = vec![
             ("issuer", issuer.clone()),
@@ -154,6 +166,18 @@ pub(crate) fn check_names(sections: &[OpenIdSection]) -> Result<(), Integrations
 /// The provider with this name in the configuration.
 pub(crate) fn named<'a>(providers: &'a [Provider], name: &str) -> Result<&'a Provider, SignInError> {
     providers.iter().find(|provider| provider.settings.name == name).ok_or(SignInError::NotConfigured)
+}
+
+/// Asks the providers whose issuers are not known yet, unless the token is for another one.
+pub(crate) async fn discover_issuers(providers: &[Provider], token: &str) {
+    let Ok(token) = Token::parse(token) else { return };
+    for provider in providers.iter().filter(|provider| provider.lacks_issuer()) {
+        if meant(token.unverified_claims(), &provider.settings.audience) != Meant::No
+            && let Ok(_sign_in) = provider.sign_ins.begin()
+        {
+            provider.discover_issuer().await;
+        }
+    }
 }
 
 /// The provider that a token names as its issuer. Whether that is true is not known before [`Provider::verify`].
@@ -227,6 +251,8 @@ pub(crate) struct Provider {
     /// The issuer without its scheme, as AWS names providers.
     name: String,
     http: Client,
+    /// See [`MinioOpenId`].
+    discovered_issuer: OnceLock<String>,
     /// The keys that were read last, and when. Locked only for a moment.
     keys: Mutex<Option<(Instant, KeySet)>>,
     /// When the provider was last asked for its keys, and what it answered. Locked until it answers.
@@ -264,7 +290,8 @@ impl Provider {
 
     pub(crate) fn new(settings: &OpenIdSection) -> Result<Provider, IntegrationsError> {
         let issuer = &settings.issuer;
-        let url = Url::parse(issuer).ok().filter(is_safe);
+        let is_allowed = |url: &Url| is_safe(url) || settings.minio.is_some() && url.scheme() == "http";
+        let url = Url::parse(issuer).ok().filter(is_allowed);
         let Some((_, name)) = url.and(issuer.split_once("://")) else {
             let message = format!(
                 "openid.issuer: expected the provider's URL with https (found {issuer:?}); http is possible only on this machine"
@@ -272,7 +299,7 @@ impl Provider {
             return Err(IntegrationsError(message));
         };
         for (setting, url) in [("discovery_url", &settings.discovery_url), ("keys_url", &settings.keys_url)] {
-            if url.as_ref().is_some_and(|url| !Url::parse(url).is_ok_and(|url| is_safe(&url))) {
+            if url.as_ref().is_some_and(|url| !Url::parse(url).is_ok_and(|url| is_allowed(&url))) {
                 let what = "expected a URL with https; http is possible only on this machine";
                 return Err(IntegrationsError(format!("openid.{setting}: {what}")));
             }
@@ -282,6 +309,7 @@ impl Provider {
             settings: settings.clone(),
             name: name.to_owned(),
             http,
+            discovered_issuer: OnceLock::new(),
             keys: Mutex::new(None),
             asked: Mutex::new(None),
             discovery: Mutex::new(None),
@@ -289,9 +317,24 @@ impl Provider {
         })
     }
 
+    fn issuer(&self) -> &str {
+        self.discovered_issuer.get().unwrap_or(&self.settings.issuer)
+    }
+
+    fn lacks_issuer(&self) -> bool {
+        self.settings.minio.is_some() && self.discovered_issuer.get().is_none()
+    }
+
+    pub(crate) async fn discover_issuer(&self) {
+        if self.lacks_issuer() {
+            // This reads the discovery document, logs a failure, and limits how often the provider is asked.
+            let _ = self.key(None).await;
+        }
+    }
+
     /// Whether a token names this provider, and no other one beside it, as its issuer.
     fn is_issuer(&self, claims: &Claims) -> bool {
-        claims.get("iss").and_then(Value::as_str) == Some(self.settings.issuer.as_str())
+        claims.get("iss").and_then(Value::as_str) == Some(self.issuer())
     }
 
     /// Who has the token.
@@ -324,11 +367,13 @@ impl Provider {
             token_claims.chain(texts(claims.get("aud")).map(|text| ("oaud".to_owned(), text.to_owned())));
         // A provider that may name no policies could still send a claim without a name.
         let names_in = |claim: &String| names(claims.get(claim).filter(|_| !claim.is_empty()));
+        let mut policies = names_in(policy_claim);
+        policies.extend(self.settings.minio.iter().flat_map(|minio| minio.role_policies.clone()));
         Ok(SignedIn {
             provider: self.name.clone(),
             subject: subject.to_owned(),
             audience: audience.clone(),
-            policies: names_in(policy_claim),
+            policies,
             groups: names_in(group_claim),
             claims: CLAIMS.iter().flat_map(said).collect(),
             token_claims: token_claims.collect(),
@@ -358,7 +403,7 @@ impl Provider {
     /// (RFC 9207). Not all providers say who they are, so the console also has another redirect URI for each.
     pub(crate) fn check_issuer(&self, issuer: Option<&str>) -> Result<(), SignInError> {
         match issuer {
-            Some(issuer) if issuer != self.settings.issuer => {
+            Some(issuer) if issuer != self.issuer() => {
                 Err(SignInError::Rejected("the code is from another identity provider".to_owned()))
             }
             _ => Ok(()),
@@ -370,6 +415,7 @@ impl Provider {
         let secret = self.settings.client_secret_file.as_deref();
         let secret = secret.map(|path| read_secret("openid.client_secret_file", path)).transpose();
         let secret = secret.map_err(SignInError::Unavailable)?;
+        let secret = secret.or_else(|| self.settings.minio.as_ref()?.client_secret.clone());
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("client_id", &self.settings.audience),
@@ -473,6 +519,10 @@ impl Provider {
         let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let document = self.settings.discovery_url.clone().unwrap_or_else(usual);
         let found: Discovery = self.read(&document).await?;
+        let issuer = match self.settings.minio {
+            Some(_) => self.discovered_issuer.get_or_init(|| found.issuer.clone()).as_str(),
+            None => issuer,
+        };
         if found.issuer != issuer {
             return Err(format!(
                 "{document} has another issuer: expected {issuer:?} (found {:?})",
@@ -512,11 +562,14 @@ impl Provider {
         url.ok_or_else(|| SignInError::Unavailable(format!("the provider has no {name} with https")))
     }
 
-    /// An address of the discovery document. Only a provider on this machine may name one without https: others could have the node send
+    /// An address of the discovery document. Only a provider that is reached with http may name one without https: others could have the node send
     /// requests to any service here.
     fn address(&self, url: &str) -> Option<Url> {
-        let is_local = self.settings.issuer.starts_with("http://");
-        Url::parse(url).ok().filter(|url| is_safe(url) && (is_local || url.scheme() == "https"))
+        let uses_http = self.settings.issuer.starts_with("http://");
+        Url::parse(url).ok().filter(|url| match url.scheme() {
+            "http" => uses_http && (is_safe(url) || self.settings.minio.is_some()),
+            scheme => scheme == "https",
+        })
     }
 }
 

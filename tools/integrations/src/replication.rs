@@ -1,6 +1,6 @@
 //! `[replication]`: other deployments, or other servers of S3, that objects are copied to.
 
-use crate::http::{causes, parse_url};
+use crate::http::{self, causes, parse_url};
 use crate::url::{last_part, parameter, user};
 use crate::{IntegrationsError, start_thread};
 use buckets_s3_core::server::{HttpClient, HttpRequest, HttpResponse, Replication, ReplicationTarget};
@@ -11,7 +11,6 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use http_body::{Body, Frame, SizeHint};
 use reqwest::header::{HeaderName, HeaderValue};
-use reqwest::redirect::Policy;
 use reqwest::{Client, Method};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -79,10 +78,7 @@ impl S3Client {
         if let Some(started) = &*started {
             return Ok(started.clone());
         }
-        // Fails if the process has one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = Client::builder().connect_timeout(CONNECT_TIMEOUT).redirect(Policy::none()).build();
-        let http = http.map_err(|error| causes(&error))?;
+        let http = http::build(Client::builder().connect_timeout(CONNECT_TIMEOUT), Vec::new())?;
         let runtime = start_thread("replication").map_err(|IntegrationsError(why)| why)?;
         Ok(started.insert((runtime, http)).clone())
     }

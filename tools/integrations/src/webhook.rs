@@ -52,7 +52,7 @@ impl Endpoint {
         Ok(Endpoint {
             url,
             headers: Box::default(),
-            http: http::client(TIMEOUT).map_err(|error| causes(&error))?,
+            http: http::client(TIMEOUT)?,
             paused_until: Mutex::new(None),
         })
     }
@@ -62,7 +62,7 @@ impl Endpoint {
         let Some(token) = token.map(str::trim) else { return Ok(self) };
         let scheme = if token.contains(' ') { "" } else { "Bearer " };
         let value = HeaderValue::try_from(format!("{scheme}{token}")).ok().filter(|_| !token.is_empty());
-        let mut value = value.ok_or("its token in events.tokens must be one line of text")?;
+        let mut value = value.ok_or("its token must be one line of text")?;
         value.set_sensitive(true);
         self.headers.insert(AUTHORIZATION, value);
         Ok(self)
@@ -143,6 +143,12 @@ impl Webhook {
         let runtime =
             Builder::new_current_thread().enable_all().build().map_err(|error| failed(causes(&error)))?;
         Ok(Webhook { endpoint, runtime })
+    }
+
+    /// Sends an `Authorization` header with each body. `setting`: the name of the setting with the URL, for errors.
+    pub fn with_token(self, setting: &str, token: Option<&str>) -> Result<Webhook, IntegrationsError> {
+        let failed = |why: String| IntegrationsError(format!("{setting}: {why}"));
+        Ok(Webhook { endpoint: self.endpoint.with_token(token).map_err(failed)?, runtime: self.runtime })
     }
 
     /// Sends lines of JSON. Fails unless the answer is a success.

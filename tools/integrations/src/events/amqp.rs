@@ -3,10 +3,12 @@
 
 use super::broker::Destination;
 use super::parameter;
+use crate::trust;
 use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
+use lapin::tcp::OwnedTLSConfig;
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 use reqwest::Url;
 use std::collections::HashMap;
@@ -87,7 +89,10 @@ impl Destination for Exchange {
     type Connection = Publisher;
 
     async fn connect(&self) -> Result<Publisher, String> {
-        let connection = Connection::connect(&self.url, ConnectionProperties::default()).await;
+        let tls = OwnedTLSConfig { identity: None, cert_chain: trust::added_as_pem() };
+        let runtime = lapin::runtime::default_runtime().map_err(|error| error.to_string())?;
+        let connection =
+            Connection::connect_with_config(&self.url, ConnectionProperties::default(), tls, runtime).await;
         let connection = connection.map_err(|error| error.to_string())?;
         let channel = connection.create_channel().await.map_err(|error| error.to_string())?;
         let confirmed = channel.confirm_select(ConfirmSelectOptions::default()).await;

@@ -8,6 +8,7 @@
 
 use super::broker::Destination;
 use super::{TIMEOUT, check_parameters, hosts, last_part, parameter, user};
+use crate::trust;
 use buckets_s3_core::server::Undelivered::{self, ForGood, ForNow};
 use futures::future::select_ok;
 use reqwest::Url;
@@ -22,9 +23,7 @@ use rskafka::protocol::primitives::{Boolean, Int16, Int32, NullableString, Recor
 use rskafka::protocol::record::{
     ControlBatchOrRecords, Record, RecordBatch, RecordBatchCompression, RecordBatchTimestampType,
 };
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls_platform_verifier::ConfigVerifierExt;
 use serde::Deserialize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -211,7 +210,7 @@ impl Destination for Topic {
     const TURN_TIMEOUT: Duration = Duration::from_secs(4);
 
     async fn connect(&self) -> Result<Partitions, String> {
-        let tls = self.has_tls.then(ClientConfig::with_platform_verifier).transpose();
+        let tls = self.has_tls.then(|| trust::client_config(Vec::new())).transpose();
         let tls = tls.map_err(|error| error.to_string())?.map(|config| TlsConnector::from(Arc::new(config)));
         // All at once, because one that hangs would take the time of the others.
         let asked = self.brokers.iter().map(|broker| Box::pin(self.partitions(broker, tls.as_ref())));

@@ -3,6 +3,7 @@
 
 use super::broker::Destination;
 use super::{TIMEOUT, check_parameters, hosts, last_part, user};
+use crate::trust;
 use async_nats::ConnectOptions;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::message::PublishMessage;
@@ -49,6 +50,13 @@ impl Destination for Subject {
             Some((name, password)) => options.user_and_password(name.clone(), password.clone()),
             None => options,
         };
+        if let Some(config) = trust::custom_config(Vec::new()).map_err(|error| error.to_string())? {
+            options = options.tls_client_config(config);
+            if !self.has_tls {
+                // Otherwise the configuration alone would demand TLS.
+                options = options.tls_optional();
+            }
+        }
         let options = options.connection_timeout(TIMEOUT);
         let client = options.connect(&self.servers).await.map_err(|error| error.to_string())?;
         let mut stream = jetstream::new(client);

@@ -148,13 +148,13 @@ impl Transport {
             .iter()
             .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
         // With HTTP/2, all requests would share the bandwidth of one connection.
-        let builder = http::builder(COMPLETE_TIMEOUT)
+        let builder = reqwest::Client::builder()
+            .timeout(COMPLETE_TIMEOUT)
             .http1_only()
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT);
-        let client = builder.default_headers(headers.collect()).build();
-        let failed =
-            |error| Failure::Unavailable(format!("this node has no HTTP client: {}", http::causes(&error)));
+        let client = http::build(builder.default_headers(headers.collect()), Vec::new());
+        let failed = |why| Failure::Unavailable(format!("this node has no HTTP client: {why}"));
         Ok(Transport(HttpClient::new(client.map_err(failed)?)))
     }
 

@@ -34,8 +34,12 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
     let is_minio_admin = is_admin && resource.bucket() == MINIO_BUCKET;
     // Sites do not know each other's regions, and their messages are encrypted with the secret key.
     let is_of_site = is_admin && !is_minio_admin && call.key() == PEER_KEY;
+    // MinIO's SDKs send these before they know the region.
+    let is_region_lookup = shared.options.is_as_minio()
+        && matches!(operation, Operation::GetBucketLocation | Operation::ListBuckets);
     let accepts_region = |region: &str| {
         shared.options.accepts_any_region
+            || is_region_lookup
             || match shared.store.cached_bucket(resource.bucket()) {
                 Some(known) => shared.options.region_of(&known) == region,
                 None => is_new || is_minio_admin || is_of_site,
@@ -81,6 +85,7 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
         refused_signatures::log(&shared.refused_signatures, shared.env.now(), context.client, error);
     }
     let (caller, signed_payload, signature) = authenticated?;
+    shared.options.minio.check_root_access(&caller)?;
     caller.last_use.note(unix_ms);
     if is_admin
         && !is_of_site

@@ -3,6 +3,7 @@
 use super::Shared;
 use super::access::bucket::BucketAccess;
 use super::response::{RequestContext, Response, ResponseBody};
+use super::socket::proxy::claims_https;
 use super::streams::receiver::Receiver;
 use crate::protocol::date::{self, DateText};
 use crate::protocol::http::head::Head;
@@ -287,7 +288,8 @@ impl<'a> Call<'a> {
     /// The URL of an object in the bucket, with the host that the client used.
     pub(crate) fn object_url(&self, key: &str, slash: Slash) -> String {
         let host = self.header("host").unwrap_or_default();
-        let scheme = if self.context.is_encrypted { "https" } else { "http" };
+        let is_https = self.context.is_encrypted || self.options.is_as_minio() && claims_https(self.head);
+        let scheme = if is_https { "https" } else { "http" };
         let key = encode(key, slash);
         match bucket_of_host(host, &self.options.domains) {
             Some(_) => format!("{scheme}://{host}/{key}"),

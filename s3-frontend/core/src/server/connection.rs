@@ -14,6 +14,7 @@
 use super::admission::{
     LongResponse, RequestPermit, SHORT_RESPONSE_BYTES_MAX, SenderId, Throttle, sender_of,
 };
+use super::default_cors;
 use super::early_response::EarlyResponse;
 use super::logs::audit;
 use super::logs::outcome::Outcome;
@@ -23,7 +24,7 @@ use super::response::{RequestContext, Response, error_response};
 use super::response_writer::{ResponseWriter, SendFailed};
 use super::services::control;
 use super::socket::connection_table::{ConnectionState, TableEntry};
-use super::socket::proxy::behind_proxy;
+use super::socket::proxy::{behind_proxy, warn_of_untrusted_proxy};
 use super::socket::read_buffer::ReadBuffer;
 use super::socket::transport::Transport;
 use super::{Shared, dispatch};
@@ -232,6 +233,9 @@ impl Connection {
         let request_id = std::str::from_utf8(&digits).unwrap_or_default();
         let (client, is_encrypted) =
             behind_proxy(head, &shared.options.trusted_proxies, *client, stream.is_encrypted());
+        if shared.options.is_as_minio() && shared.options.trusted_proxies.is_empty() {
+            warn_of_untrusted_proxy(head, client);
+        }
         let context = RequestContext {
             request_id,
             host_id: &shared.host_id,
@@ -265,6 +269,7 @@ impl Connection {
                 Err(error) => result = Err(error),
             }
         }
+        default_cors::add_headers(shared, head, target, operation, &mut result);
         let (response, error) = match result {
             Ok(response) => (response, None),
             Err(mut error) => {

@@ -8,15 +8,16 @@ use super::compressed_pages::{compress_answer, may_compress_answer};
 use super::console::{self, sign_in};
 use super::logs::outcome::Outcome;
 use super::logs::{audit, refused_signatures};
+use super::minio_options::MetricsAccess;
 use super::op::{self, bucket_cors, snapshots};
 use super::options::{Options, Serves};
 use super::request_body::RequestBody;
-use super::response::{RequestContext, Response};
+use super::response::{RequestContext, Response, ResponseBody};
 use super::services::query::{self, Service};
 use super::services::{ADMIN_PREFIX, MINIO_ADMIN_PREFIX, MINIO_KMS_PREFIX, control};
 use super::socket::connection_table::TrackedConnection;
 use super::telemetry::audit_log::AuditLog;
-use super::{Shared, minio_spelling, quota, website};
+use super::{Shared, default_cors, minio_spelling, quota, website};
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth::query_headers;
@@ -34,6 +35,10 @@ enum Endpoint {
     Metrics,
     /// The web console.
     Console,
+    /// The URL of the web console, which has another port.
+    ConsoleAt(String),
+    /// A preflight request that the origins of the server allow.
+    AllowedPreflight,
     /// Not served on this port.
     NotFound,
     /// A request of S3 Control, AWS's API for whole accounts, that is not served here.
@@ -81,7 +86,10 @@ pub(super) async fn dispatch<'a>(
     if shared.options.serves == Serves::Websites {
         return Box::pin(website::serve(shared, entry, head, resource, context)).await;
     }
-    let endpoint = endpoint_of(&shared.options, head, target, resource, host_bucket.is_some());
+    let endpoint = match default_cors::is_allowed_preflight(shared, head, resource.bucket()) {
+        true => Endpoint::AllowedPreflight,
+        false => endpoint_of(&shared.options, head, target, resource, host_bucket.is_some()),
+    };
     let (operation, result) = match endpoint {
         Endpoint::Health => (Operation::Health, Ok(plain_text(context, 200, "ok\n".to_owned()))),
         Endpoint::Ready => {
@@ -92,8 +100,9 @@ pub(super) async fn dispatch<'a>(
             (Operation::Health, Ok(plain_text(context, status, text)))
         }
         Endpoint::Metrics => {
-            // Everybody reaches the port for clients, and nobody is to learn the names of buckets there.
-            let with_buckets = shared.options.serves == Serves::Metrics;
+            // Everybody reaches the port for clients, so it names buckets only if the operator has asked for that.
+            let with_buckets = shared.options.serves == Serves::Metrics
+                || shared.options.minio.metrics == MetricsAccess::Public;
             let text = Box::pin(metrics(shared, with_buckets)).await;
             (Operation::Metrics, Ok(plain_text(context, 200, text)))
         }
@@ -101,11 +110,22 @@ pub(super) async fn dispatch<'a>(
             let result = match &shared.options.console {
                 Some(files) => match sign_in::serve(shared, head, target, context).await {
                     Some(response) => Ok(response),
-                    None => console::serve(&**files, head, target.path(), context),
+                    None => {
+                        console::serve(&**files, &shared.options.minio.console, head, target.path(), context)
+                    }
                 },
                 None => Ok(plain_text(context, 404, "this node does not serve the console\n".to_owned())),
             };
             (Operation::Console, result)
+        }
+        Endpoint::ConsoleAt(url) => {
+            let mut head = context.start_response(307);
+            head.header("Location", &url);
+            (Operation::Console, Ok(Response { head, body: ResponseBody::Empty }))
+        }
+        Endpoint::AllowedPreflight => {
+            let head = context.start_response(204);
+            (Operation::Preflight, Ok(Response { head, body: ResponseBody::NoContent }))
         }
         Endpoint::NotFound => {
             let text = "only /metrics is served here\n".to_owned();
@@ -152,12 +172,20 @@ fn endpoint_of(
     resource: Resource<'_>,
     is_bucket_of_host: bool,
 ) -> Endpoint {
-    let serves = options.serves;
+    let serves = match (options.serves, options.minio.metrics) {
+        (Serves::Everything, MetricsAccess::Token) => Serves::AllButMetrics,
+        (serves, _) => serves,
+    };
     if let Resource::Object { bucket: MINIO_BUCKET, key } = resource
         && !is_bucket_of_host
         && let Some(endpoint) = minio_endpoint(serves, head.method(), key, target)
     {
-        return endpoint;
+        return match endpoint {
+            Endpoint::S3(Ok(Operation::Metrics)) if options.minio.metrics == MetricsAccess::Public => {
+                Endpoint::Metrics
+            }
+            other => other,
+        };
     }
     if !is_signed(head, target) && !is_bucket_of_host && matches!(head.method(), Method::Get | Method::Head) {
         match target.path() {
@@ -166,11 +194,15 @@ fn endpoint_of(
             "/ready" if serves != Serves::Metrics => return Endpoint::Ready,
             path if serves != Serves::Metrics
                 && options.console.is_some()
-                && console::is_for_console(head, path) =>
+                && options.minio.console.is_requested(head, path) =>
             {
                 return Endpoint::Console;
             }
-            _ => {}
+            path => {
+                if let Some(url) = options.minio.console.redirect(head, path) {
+                    return Endpoint::ConsoleAt(url);
+                }
+            }
         }
     }
     if serves == Serves::Metrics {
@@ -205,7 +237,13 @@ fn endpoint_of(
 fn minio_endpoint(serves: Serves, method: Method, key: &str, target: &Target) -> Option<Endpoint> {
     let is_read = matches!(method, Method::Get | Method::Head);
     match key {
-        "v2/metrics/cluster" | "v2/metrics/node" | "v2/metrics/bucket" | "v2/metrics/resource" if is_read => {
+        "v2/metrics/cluster"
+        | "v2/metrics/node"
+        | "v2/metrics/bucket"
+        | "v2/metrics/resource"
+        | "prometheus/metrics"
+            if is_read =>
+        {
             // All answer the same, but who asks for buckets wants their names.
             let is_for_everybody = match serves {
                 Serves::Everything => key != "v2/metrics/bucket",

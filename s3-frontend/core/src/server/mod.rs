@@ -8,6 +8,7 @@ pub mod call;
 mod compressed_pages;
 mod connection;
 pub mod console;
+mod default_cors;
 mod dispatch;
 pub(crate) mod document;
 mod early_response;
@@ -15,6 +16,7 @@ pub mod event_rules;
 pub mod event_targets;
 pub(crate) mod form;
 pub mod logs;
+mod minio_options;
 mod minio_spelling;
 mod node_admin;
 pub mod op;
@@ -35,7 +37,9 @@ mod website;
 pub use admission::NodeUsage;
 pub use buckets_admin_api::EventTarget;
 pub use console::ConsoleFiles;
+pub use console::address::ConsoleAddress;
 pub use event_targets::{Delivered, EventTargets, Undelivered};
+pub use minio_options::{MetricsAccess, MinioOptions};
 pub use node_admin::NodeAdmin;
 pub use options::{Compatibility, Limits, Options, Process, RootKey, Serves};
 pub use redirect_options::{NodeUrl, Redirects, RequestKind};
@@ -191,7 +195,7 @@ impl Server {
     ) -> Server {
         let second = env.unix_millis() / 1000;
         let date = date::imf_fixdate(second);
-        let access = Access::new(&store, &options.root_key);
+        let access = Access::new(&store, &options);
         let shared = Rc::new(Shared {
             request_number: Cell::new(env.random_u64()),
             host_id: BASE64.encode(store.node_id()),

@@ -3,6 +3,7 @@
 use super::admission::NodeUsage;
 use super::console::ConsoleFiles;
 use super::event_targets::EventTargets;
+use super::minio_options::MinioOptions;
 use super::redirect_options::Redirects;
 use super::replication_options::Replication;
 use super::telemetry::audit_log::AuditLog;
@@ -71,6 +72,8 @@ pub struct Options {
     pub new_buckets_have_acls: bool,
     /// See [`Compatibility`].
     pub compatibility: Compatibility,
+    /// See [`MinioOptions`].
+    pub minio: MinioOptions,
     /// Which endpoints are served.
     pub serves: Serves,
     /// Proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` say where a request comes from.
@@ -189,6 +192,7 @@ impl Default for Options {
             accepts_sse_c_over_http: false,
             new_buckets_have_acls: false,
             compatibility: Compatibility::default(),
+            minio: MinioOptions::default(),
             trusted_proxies: Vec::new(),
             redirects: None,
             serves: Serves::default(),

@@ -93,6 +93,15 @@ pub(super) async fn set_compression(call: &Call<'_>, new: &Compression) -> Admin
             return Err(Code::InvalidRequest.with_message(message).into());
         }
     };
+    if call.options.minio.compression.is_some()
+        && !keeps_objects
+        && new.suffixes.is_empty()
+        && new.types.is_empty()
+    {
+        let message =
+            "This node compresses objects in all buckets: restart it without MINIO_COMPRESSION_ENABLE.";
+        return Err(Code::InvalidRequest.with_message(message).into());
+    }
     let change = |present: Compression| {
         let gzip = if keeps_gzip { present.gzip } else { new.gzip };
         Compression { gzip, ..if keeps_objects { present } else { new.clone() } }

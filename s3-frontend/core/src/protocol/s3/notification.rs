@@ -38,6 +38,9 @@ const MINIO_NAMES: &[(EventKind, &str)] = &[
     (EventKind::ExpiredWithMarker, "ObjectRemoved:DeleteMarkerCreated"),
 ];
 
+/// Reads are no events here, but `mc event add` names them by default.
+const READS: &str = "s3:ObjectAccessed:*";
+
 /// What AWS distinguishes. Here the configuration says what a target is.
 const KINDS: &[(&str, &str)] = &[
     ("QueueConfiguration", "Queue"),
@@ -137,6 +140,24 @@ impl NotificationRule {
         both.into_iter().filter_map(|(side, filter)| Some((side, filter.as_deref()?)))
     }
 
+    pub(crate) fn names_reads(&self) -> bool {
+        self.events.iter().any(|event| event == READS)
+    }
+
+    /// A rule that names only reads would never send anything, so it is always refused.
+    fn check_events(&self, is_as_minio: bool) -> S3Result<()> {
+        let names_changes = self.events.iter().any(|event| event != READS);
+        let is_of_minio = |event: &str| {
+            MINIO_NAMES.iter().any(|(_, name)| event.strip_prefix("s3:") == Some(*name))
+                || event == READS && names_changes
+        };
+        let is_known = |event: &str| EVENTS.contains(&event) || is_as_minio && is_of_minio(event);
+        match self.events.iter().find(|event| !is_known(event)) {
+            Some(event) => Err(unsupported_event(event)),
+            None => Ok(()),
+        }
+    }
+
     fn check_filters(&self, is_as_minio: bool) -> S3Result<()> {
         self.filters().try_for_each(|(side, filter)| side.check(filter, is_as_minio))
     }
@@ -213,9 +234,7 @@ impl NotificationRules {
             if rule.events.is_empty() {
                 return Err(Code::MalformedXML.into());
             }
-            if let Some(event) = rule.events.iter().find(|event| !EVENTS.contains(&event.as_str())) {
-                return Err(unsupported_event(event));
-            }
+            rule.check_events(is_as_minio)?;
             rule.check_filters(is_as_minio)?;
             if !target_of(&rule.arn).is_some_and(&has_target) {
                 let message = "Unable to validate the following destination configurations";

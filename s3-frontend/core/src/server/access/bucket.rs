@@ -154,11 +154,13 @@ pub struct BucketAccessCache {
     known: RefCell<HashMap<String, Rc<BucketAccess>>>,
     /// Held while documents are read: they are read once, however many requests wait for them.
     reading: FairLock,
+    /// For buckets without a setting of their own.
+    compression: Option<Arc<CompressionRules>>,
 }
 
 impl BucketAccessCache {
-    pub(super) fn new(store: Store) -> BucketAccessCache {
-        BucketAccessCache { store, known: RefCell::default(), reading: FairLock::default() }
+    pub(super) fn new(store: Store, compression: Option<Arc<CompressionRules>>) -> BucketAccessCache {
+        BucketAccessCache { store, known: RefCell::default(), reading: FairLock::default(), compression }
     }
 
     /// A bucket with its documents. Fails with `NoSuchBucket`.
@@ -172,7 +174,10 @@ impl BucketAccessCache {
         let info = self.store.bucket(name).await?;
         match needs_documents(&info) {
             true => Box::pin(self.read(name)).await,
-            false => Ok(remember(&mut self.known.borrow_mut(), BucketAccess::without_documents(info))),
+            false => Ok(remember(
+                &mut self.known.borrow_mut(),
+                BucketAccess::without_documents(info, self.compression.clone()),
+            )),
         }
     }
 
@@ -187,7 +192,7 @@ impl BucketAccessCache {
             if let Some(known) = self.find(&info) {
                 return Ok(known);
             }
-            let mut access = BucketAccess::without_documents(info.clone());
+            let mut access = BucketAccess::without_documents(info.clone(), self.compression.clone());
             let mut is_current = true;
             for (document, id) in &info.documents {
                 if !is_needed(&info, *document) {
@@ -231,7 +236,7 @@ fn unreadable(error: S3Error) -> ObjectError {
 }
 
 impl BucketAccess {
-    fn without_documents(info: Arc<BucketInfo>) -> BucketAccess {
+    fn without_documents(info: Arc<BucketInfo>, compression: Option<Arc<CompressionRules>>) -> BucketAccess {
         BucketAccess {
             info,
             policy: None,
@@ -242,7 +247,7 @@ impl BucketAccess {
             limits: RateLimits::default(),
             quota: Quota::default(),
             website: None,
-            compression: None,
+            compression,
             gzip: false,
             etags: ETagDigest::Md5,
             logging: None,
@@ -274,7 +279,10 @@ impl BucketAccess {
             BucketDocument::Website => self.website = Some(serde_json::from_str(text).map_err(invalid)?),
             BucketDocument::Compression => {
                 let Compression { suffixes, types, gzip } = serde_json::from_str(text).map_err(invalid)?;
-                self.compression = Some(Arc::new(CompressionRules { suffixes, types }));
+                // A setting that is only about gzip leaves the node's rules in force.
+                if self.compression.is_none() || !suffixes.is_empty() || !types.is_empty() {
+                    self.compression = Some(Arc::new(CompressionRules { suffixes, types }));
+                }
                 self.gzip = gzip;
             }
             BucketDocument::ETags => {
@@ -319,7 +327,7 @@ mod tests {
                 settings: BucketSettings::default(),
                 documents: documents.to_vec(),
             };
-            remember(known, BucketAccess::without_documents(Arc::new(info)))
+            remember(known, BucketAccess::without_documents(Arc::new(info), None))
         };
         let policy = [(BucketDocument::Policy, DocumentId(1))];
         add(&mut known, "policy".to_owned(), &policy);

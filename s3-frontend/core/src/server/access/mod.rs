@@ -8,13 +8,11 @@ pub(super) mod last_uses;
 mod parsing;
 pub mod usage;
 
-use super::options::RootKey;
+use super::options::Options;
 use super::telemetry::log_limit::LogLimit;
-use arc_swap::ArcSwap;
 use bucket::BucketAccessCache;
 use buckets_engine::object::store::Store;
 use callers::Callers;
-use std::sync::Arc;
 use usage::UsageCache;
 
 pub struct Access {
@@ -25,10 +23,10 @@ pub struct Access {
 }
 
 impl Access {
-    pub(crate) fn new(store: &Store, root_key: &Arc<ArcSwap<RootKey>>) -> Access {
+    pub(crate) fn new(store: &Store, options: &Options) -> Access {
         Access {
-            callers: Callers::new(store.clone(), root_key.clone()),
-            buckets: BucketAccessCache::new(store.clone()),
+            callers: Callers::new(store.clone(), options.root_key.clone()),
+            buckets: BucketAccessCache::new(store.clone(), options.minio.compression.clone()),
             usages: UsageCache::new(store.clone()),
             refused_sign_ins: LogLimit::default(),
         }

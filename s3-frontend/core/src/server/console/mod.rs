@@ -1,11 +1,13 @@
 //! Serves the files of the web console. They have no secrets: the console signs its requests like any other client.
 
+pub(super) mod address;
 pub mod sign_in;
 
 use super::response::{RequestContext, Response, ResponseBody};
 use super::streams::gzip::accepts_gzip;
 use crate::protocol::http::head::{Head, Method};
 use crate::protocol::s3::error::{Code, S3Result};
+use address::ConsoleAddress;
 use std::borrow::Cow;
 use std::fmt::Debug;
 
@@ -56,7 +58,7 @@ pub trait ConsoleFiles: Debug + Send + Sync {
 }
 
 /// Whether a request without a signature is for the console: by its path, or because a browser opens the node's address.
-pub(super) fn is_for_console(head: &Head, path: &str) -> bool {
+fn is_for_console(head: &Head, path: &str) -> bool {
     path.starts_with(PATH)
         || path == PATH.trim_end_matches('/')
         || path == "/" && head.header("accept").is_some_and(|accept| accept.contains("text/html"))
@@ -64,13 +66,14 @@ pub(super) fn is_for_console(head: &Head, path: &str) -> bool {
 
 pub(super) fn serve(
     files: &dyn ConsoleFiles,
+    address: &ConsoleAddress,
     head: &Head,
     path: &str,
     context: &RequestContext<'_>,
 ) -> S3Result<Response> {
-    let Some(name) = path.strip_prefix(PATH) else {
+    let Some(name) = address.without_prefix(path).strip_prefix(PATH) else {
         let mut response = context.start_response(303);
-        response.header("Location", PATH);
+        response.header("Location", &address.page());
         return Ok(Response { head: response, body: ResponseBody::Empty });
     };
     let name = if name.is_empty() { "index.html" } else { name };
@@ -140,7 +143,7 @@ mod tests {
                 tls_version: None,
                 client: None,
             };
-            let response = serve(&Files, &head, PATH, &context).unwrap();
+            let response = serve(&Files, &ConsoleAddress::default(), &head, PATH, &context).unwrap();
             assert_eq!(response.head.value("Content-Encoding"), expected, "{accepted}");
         }
     }

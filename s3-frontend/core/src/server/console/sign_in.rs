@@ -3,6 +3,7 @@
 //! The browser then asks STS for temporary credentials, with the code that it brings back.
 
 use super::PATH;
+use super::address::ConsoleAddress;
 use crate::protocol::http::head::Head;
 use crate::protocol::http::target::Target;
 use crate::server::Shared;
@@ -21,7 +22,7 @@ pub(in crate::server) async fn serve(
     target: &Target,
     context: &RequestContext<'_>,
 ) -> Option<Response> {
-    match target.path().strip_prefix(PATH)? {
+    match shared.options.minio.console.without_prefix(target.path()).strip_prefix(PATH)? {
         "sign-in" => Some(methods(shared, context)),
         "openid" => Some(send_to_provider(shared, head, target, context).await),
         _ => None,
@@ -30,11 +31,12 @@ pub(in crate::server) async fn serve(
 
 /// Whether a URL is the console, at the address that the client uses. With another one somebody could have the code sent to a page of theirs.
 /// Its query tells the console which provider has sent the code.
-pub fn is_console(head: &Head, url: &str) -> bool {
+pub fn is_console(console: &ConsoleAddress, head: &Head, url: &str) -> bool {
     let url = url.split_once('?').map_or(url, |(address, _)| address);
     let address = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
     let host = head.header("host").filter(|host| !host.is_empty());
-    address.zip(host).is_some_and(|(address, host)| address.strip_prefix(host) == Some(PATH))
+    let path = address.zip(host).and_then(|(address, host)| address.strip_prefix(host));
+    path.is_some_and(|path| path == PATH || path == console.page())
 }
 
 fn methods(shared: &Shared, context: &RequestContext<'_>) -> Response {
@@ -52,7 +54,7 @@ async fn send_to_provider(
     context: &RequestContext<'_>,
 ) -> Response {
     let value = |name| target.query(name).unwrap_or_default().to_owned();
-    if !is_console(head, &value("redirect_uri")) {
+    if !is_console(&shared.options.minio.console, head, &value("redirect_uri")) {
         let kind = ("Content-Type", "text/plain; charset=utf-8");
         return answer(context, 400, kind, "redirect_uri is not the address of this console.\n".to_owned());
     }
@@ -103,7 +105,7 @@ mod tests {
             ("https://example.org/?https://s3.example.com/buckets/console/", false),
             ("https://s3.example.com.example.org/buckets/console/", false),
         ] {
-            assert_eq!(is_console(&head, url), expected, "{url}");
+            assert_eq!(is_console(&ConsoleAddress::default(), &head, url), expected, "{url}");
         }
     }
 }

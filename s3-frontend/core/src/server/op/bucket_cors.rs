@@ -8,6 +8,7 @@ use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::Shared;
 use crate::server::access::Access;
 use crate::server::call::Call;
+use crate::server::default_cors;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::BucketDocument;
@@ -74,7 +75,12 @@ pub(crate) async fn add_cors_headers(
 
 /// The same headers for an answer that may begin before its operation has ended.
 pub(crate) async fn headers_of_answer(call: &Call<'_>) -> Vec<(&'static str, String)> {
-    cors_headers(&call.access, call.head, call.bucket(), call.head.method_text()).await
+    let of_bucket = cors_headers(&call.access, call.head, call.bucket(), call.head.method_text()).await;
+    if of_bucket.is_empty() {
+        default_cors::headers(call.shared, call.head, call.bucket())
+    } else {
+        of_bucket
+    }
 }
 
 /// The headers that let a website see the answer to a request with this method; empty for requests that no website sent.

@@ -304,8 +304,9 @@ fn object_headers(call: &Call<'_>, info: &ObjectInfo, visible: VisibleDetails, h
             head.header(name, value);
         }
     }
+    let is_beside_console = call.options.console.is_some() || call.options.minio.console.shares_origin();
     match content_type {
-        Some(content_type) if call.options.console.is_some() && console::may_run_scripts(content_type) => {
+        Some(content_type) if is_beside_console && console::may_run_scripts(content_type) => {
             head.header("Content-Security-Policy", console::SANDBOX);
         }
         Some(_) => {}

@@ -3,7 +3,7 @@
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::notification::NotificationRule;
 use crate::server::call::Call;
-use crate::server::op::bucket_notification::change_rules;
+use crate::server::op::bucket_notification::{change_rules, is_sdk_of_minio};
 use crate::server::response::{Response, ResponseBody, StreamedBody};
 use crate::server::streams::event_stream::{EventStream, Listener};
 use buckets_engine::api::{BucketInfo, FeedPosition};
@@ -20,6 +20,7 @@ pub(crate) async fn listen_bucket_notification(call: &Call<'_>) -> S3Result<Resp
         wanted: NotificationRule::of_listener(events, prefix, suffix, call.options.is_as_minio())?,
         with_requester: call.may_know_people(&bucket),
         wants_pings: call.target.has_query("ping"),
+        needs_last_ping: call.options.is_as_minio() || is_sdk_of_minio(call),
     };
     let position = feed_end(call, &bucket).await?;
     let receiver = call.receiver(Some(bucket.clone()));

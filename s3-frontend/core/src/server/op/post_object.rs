@@ -122,7 +122,10 @@ fn sender<'f>(call: &Call<'_>, field: &impl Fn(&str) -> Option<&'f str>) -> S3Re
     };
     let required = |name: &str| field(name).ok_or_else(|| missing(name));
     let token = field("x-amz-security-token");
-    let find = |access_key: &str| call.access.callers.find(access_key, token, call.context.unix_ms);
+    let find = |access_key: &str| {
+        let found = call.access.callers.find(access_key, token, call.context.unix_ms)?;
+        call.options.minio.check_root_access(&found.0).map(|()| found)
+    };
     if let Some(given) = field("x-amz-signature") {
         let credential = required("x-amz-credential")?;
         let parts: Vec<&str> = credential.rsplitn(5, '/').collect();

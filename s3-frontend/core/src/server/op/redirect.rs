@@ -15,6 +15,7 @@ use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, SignatureInfo, SignaturePlace};
 use crate::server::redirect_options::{Redirects, RequestKind};
 use crate::server::response::Response;
+use crate::server::socket::proxy::claims_https;
 use buckets_engine::object::get::ObjectReader;
 use std::ops::Range;
 
@@ -92,11 +93,7 @@ fn is_for_web_page(call: &Call<'_>) -> bool {
 
 /// Whether the client may use HTTPS. Here, also proxies that are not trusted are believed.
 fn may_be_encrypted(call: &Call<'_>) -> bool {
-    let says_https = |(name, value): (&str, &[u8])| {
-        matches!(name, "x-forwarded-proto" | "forwarded")
-            && value.windows(5).any(|word| word.eq_ignore_ascii_case(b"https"))
-    };
-    call.context.is_encrypted || call.head.sent_headers().any(says_https)
+    call.context.is_encrypted || claims_https(call.head)
 }
 
 /// Whether a URL that expires at this time is valid for long enough.

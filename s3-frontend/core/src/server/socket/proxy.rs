@@ -3,6 +3,7 @@
 use crate::protocol::http::head::Head;
 use buckets_policy::Network;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Once;
 
 /// The address of the client, and whether it uses TLS. A trusted proxy says that in headers.
 pub(in crate::server) fn behind_proxy(
@@ -26,6 +27,30 @@ pub(in crate::server) fn behind_proxy(
     };
     let is_encrypted = last("x-forwarded-proto").map_or(is_encrypted, |scheme| scheme == b"https");
     (client, is_encrypted)
+}
+
+/// Whether a proxy says that the client uses HTTPS. Anybody can send these headers, so no permission may depend on this.
+pub(in crate::server) fn claims_https(head: &Head) -> bool {
+    head.sent_headers().any(|(name, value)| {
+        matches!(name, "x-forwarded-proto" | "x-forwarded-scheme" | "forwarded")
+            && value.windows(5).any(|word| word.eq_ignore_ascii_case(b"https"))
+    })
+}
+
+/// MinIO believes everybody who names another client, so its users have never had to list their proxies. Logs one line per process.
+pub(in crate::server) fn warn_of_untrusted_proxy(head: &Head, peer: Option<SocketAddr>) {
+    static WARNED: Once = Once::new();
+    if !WARNED.is_completed()
+        && head.sent_headers().any(|(name, _)| matches!(name, "x-forwarded-for" | "x-real-ip" | "forwarded"))
+    {
+        WARNED.call_once(|| {
+            tracing::warn!(
+                sender = peer.map(|peer| tracing::field::display(peer.ip().to_canonical())),
+                "X-Forwarded-For, X-Real-IP and Forwarded are ignored, so aws:SourceIp, events and logs have the sender's address: \
+                 if it is your proxy, let it set X-Forwarded-For, and add it to trusted_proxies in the file of --config"
+            );
+        });
+    }
 }
 
 /// Some proxies add the port: `192.0.2.1:5000`, `[2001:db8::1]:5000`.

@@ -23,6 +23,8 @@ pub(crate) struct Listener {
     pub(crate) with_requester: bool,
     /// Whether a [`PING`] tells it that the connection lives, instead of a space.
     pub(crate) wants_pings: bool,
+    /// Whether a [`PING`] completes the last line. After a line of only spaces, `mc watch` fails instead of asking again.
+    pub(crate) needs_last_ping: bool,
 }
 
 /// Reads the change feed of a bucket from a position on.
@@ -39,6 +41,7 @@ pub struct EventStream {
     due: Instant,
     /// Known from the first event on.
     until: Option<Instant>,
+    has_ended: bool,
 }
 
 impl EventStream {
@@ -63,18 +66,28 @@ impl EventStream {
             has_more: true,
             due: Instant::default(),
             until: None,
+            has_ended: false,
         })
     }
 
     /// New events, one on each line after a sign that the connection lives. `None`: it has ended.
     pub(crate) async fn next(&mut self, shared: &Shared) -> Option<BodyBlock> {
+        if self.has_ended {
+            return None;
+        }
+        let lines = self.next_lines(shared).await;
+        self.has_ended = lines.is_none();
+        lines.or_else(|| self.listener.needs_last_ping.then(|| BodyBlock::Inline(PING.to_vec().into())))
+    }
+
+    async fn next_lines(&mut self, shared: &Shared) -> Option<BodyBlock> {
         let Shared { env, store, options, .. } = shared;
         let until = *self.until.get_or_insert_with(|| env.now().after(STREAM_TIME_MAX));
         // A client misses what happens while it connects again, and MinIO's clients do not expect that.
         if env.now() >= until && !options.is_as_minio() {
             return None;
         }
-        let Listener { wanted, with_requester, wants_pings } = &self.listener;
+        let Listener { wanted, with_requester, wants_pings, .. } = &self.listener;
         let mut lines = if *wants_pings { PING.to_vec() } else { b" ".to_vec() };
         if !self.has_more {
             env.sleep(INTERVAL).await;

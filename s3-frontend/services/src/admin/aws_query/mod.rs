@@ -135,6 +135,7 @@ async fn admit(
         return Ok((None, parameters));
     }
     let caller = auth::authenticate_query(head, target, service.name(), &form, unix_seconds, look_up)?;
+    shared.options.minio.check_root_access(&caller)?;
     caller.last_use.note(unix_ms);
     Ok((Some(caller), parameters))
 }

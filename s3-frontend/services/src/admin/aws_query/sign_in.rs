@@ -87,7 +87,7 @@ fn web_identity(call: &Call<'_>, action: &str, parameters: &Parameters) -> Query
         return Ok(Credentials::WebIdentityToken { token, registered });
     }
     let redirect_uri = required("RedirectUri")?;
-    if !is_console(call.head, &redirect_uri) {
+    if !is_console(&call.options.minio.console, call.head, &redirect_uri) {
         return Err(QueryError::invalid("RedirectUri is not the address of this console.".to_owned()));
     }
     Ok(Credentials::AuthorizationCode {

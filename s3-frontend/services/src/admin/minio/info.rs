@@ -24,10 +24,15 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
     let online = disks().filter(|disk| disk.condition.is_in_service()).count();
     let pools: BTreeMap<usize, Value> =
         info.sets.iter().enumerate().map(|(index, set)| (index, json!({ "0": erasure_set(set) }))).collect();
+    let targets = call.options.event_targets.iter().flat_map(|targets| targets.list());
+    let region = if call.options.accepts_any_region { "" } else { &call.options.region };
+    let arns: Vec<String> =
+        targets.map(|target| format!("arn:minio:sqs:{region}:{}:{}", target.name, target.kind)).collect();
     Ok(Answer::json(&json!({
         "mode": "online",
         "region": call.options.region,
         "domain": call.options.domains,
+        "sqsARN": arns,
         "deploymentID": info.deployment_id.to_string(),
         "buckets": { "count": usages.len() },
         "objects": { "count": sum(|usage| usage.objects) },

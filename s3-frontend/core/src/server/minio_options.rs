@@ -1,0 +1,47 @@
+//! The options of a server that MinIO's variables set. With the defaults, none has an effect.
+
+use super::console::address::ConsoleAddress;
+use crate::protocol::s3::error::{Code, S3Result};
+use buckets_engine::api::CompressionRules;
+use buckets_identity::{Caller, DEFAULT_ACCOUNT};
+use buckets_policy::IdentityKind;
+use std::sync::Arc;
+
+/// What `bucketsd server` takes from MinIO's variables.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MinioOptions {
+    /// The origins that are allowed where a bucket has no CORS rules, with the wildcards `*` and `?`.
+    pub cors_origins: Vec<String>,
+    /// Whether the default account's root user is refused, with all its access keys and sessions.
+    pub refuses_root: bool,
+    /// Who may read the metrics at the port for clients.
+    pub metrics: MetricsAccess,
+    /// Which new objects are compressed in buckets without a setting of their own.
+    pub compression: Option<Arc<CompressionRules>>,
+    /// Where browsers find the console.
+    pub console: ConsoleAddress,
+}
+
+/// Who may read the metrics at the port for clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MetricsAccess {
+    /// The paths that name buckets need a token.
+    #[default]
+    ByPath,
+    /// No path needs a token.
+    Public,
+    /// All paths need a token.
+    Token,
+}
+
+impl MinioOptions {
+    /// Fails if the sender of a request is root, and root is refused. Jobs that root has started are no requests, and go on.
+    pub fn check_root_access(&self, caller: &Caller) -> S3Result<()> {
+        let identity = &caller.identity;
+        if self.refuses_root && identity.kind == IdentityKind::Root && identity.account == DEFAULT_ACCOUNT {
+            let message = "The root user is disabled by MINIO_API_ROOT_ACCESS=off.";
+            return Err(Code::InvalidAccessKeyId.with_message(message));
+        }
+        Ok(())
+    }
+}

@@ -176,6 +176,8 @@ pub(crate) struct CoreOptions {
     pub(crate) day_ms: u64,
     /// Whether events are dropped if too many wait. Otherwise writes are refused.
     pub(crate) drops_events: bool,
+    /// Whether new objects are encrypted even without a default encryption.
+    pub(crate) always_encrypts: bool,
     /// Whether it works by itself. Otherwise it only answers requests.
     pub(crate) maintains: bool,
     /// Whether disks are rebuilt without an operator.

@@ -87,6 +87,8 @@ pub struct NodeOptions {
     pub events_waiting_max: usize,
     /// Whether events are dropped if too many wait for their targets. Otherwise writes to such buckets are refused.
     pub drops_events: bool,
+    /// Whether this node encrypts new objects (SSE-S3) even if neither their bucket nor the deployment has a default encryption.
+    pub always_encrypts: bool,
     /// Whether the node works by itself: repairs, moves, verifies, packs, expires and so on. Otherwise it only answers requests.
     pub maintains: bool,
 }
@@ -216,6 +218,7 @@ async fn start_core(env: Env, setup: CoreSetup) -> io::Result<Store> {
             scrub: options.scrub,
             day_ms: (options.lifecycle_day.as_millis() as u64).max(1),
             drops_events: options.drops_events,
+            always_encrypts: options.always_encrypts,
             maintains: options.maintains,
             heals: options.maintains && options.heal_after.is_some(),
             joins_parts: options.pack_after.is_some(),

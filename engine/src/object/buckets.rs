@@ -274,6 +274,9 @@ impl Store {
         if is_on {
             // Without a key, no object could be written any more.
             self.core.deployment_key().await?;
+        } else if self.core.options.always_encrypts {
+            let why = "this node encrypts all new objects: restart it without MINIO_KMS_AUTO_ENCRYPTION";
+            return Err(ObjectError::Conflict(why.to_owned()));
         }
         self.core.refresh_root().await?;
         let name = DEFAULT_ENCRYPTION_RECORD.to_owned();
@@ -284,7 +287,8 @@ impl Store {
 
     /// Whether the deployment does so, as far as this node knows.
     pub fn encrypts_by_default(&self) -> bool {
-        self.core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD)
+        self.core.options.always_encrypts
+            || self.core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD)
     }
 
     /// The encryption of new objects in a bucket with these settings, if their requests name none; as far as this node knows.

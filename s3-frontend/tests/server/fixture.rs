@@ -457,6 +457,7 @@ pub fn node_options(has_master_key: bool, events_waiting_max: usize) -> NodeOpti
         remotes: None,
         events_waiting_max,
         drops_events: false,
+        always_encrypts: false,
         maintains: true,
     }
 }

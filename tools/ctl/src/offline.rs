@@ -71,6 +71,7 @@ pub fn idle_node() -> NodeOptions {
         remotes: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: false,
+        always_encrypts: false,
         maintains: false,
     }
 }

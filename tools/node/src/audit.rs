@@ -33,6 +33,9 @@ pub struct AuditSection {
     pub file: Option<PathBuf>,
     /// The URL that gets the lines instead of a file. Example: `"https://logs.example.com/buckets"`.
     pub webhook: Option<String>,
+    /// For the webhook's `Authorization` header, from MinIO's variable.
+    #[serde(skip)]
+    pub token: Option<String>,
 }
 
 /// Which requests are logged.
@@ -102,7 +105,8 @@ impl AuditSection {
         let target = match (&self.webhook, &self.file) {
             (Some(_), Some(_)) => return Err(AuditError::TwoTargets),
             (Some(url), None) => {
-                let webhook = Webhook::new("audit.webhook", url)?;
+                let webhook =
+                    Webhook::new("audit.webhook", url)?.with_token("audit.webhook", self.token.as_deref())?;
                 Target::Webhook { webhook: Box::new(webhook), bytes_max: WRITE_BYTES_MAX }
             }
             (None, file) => {

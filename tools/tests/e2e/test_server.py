@@ -43,7 +43,7 @@ def test_the_parts_of_a_compose_file_for_minio():
         node.process.send_signal(signal.SIGHUP)
         assert "public" in node.beside("bucket", "list")
         assert node.terminate() == 0
-        assert "MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN is ignored: use [events.targets]" in node.log()
+        assert "MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN is ignored: its target is not enabled" in node.log()
         assert not [text for text in ("hidden", node.secret_key, "ERROR") if text in node.log()], node.log()
         assert os.listdir(node.folders[0]) == [".buckets.sys"] and not (node.directory / "home").exists()
 

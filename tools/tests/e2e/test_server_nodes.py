@@ -107,6 +107,7 @@ def test_a_wiped_node_is_replaced_and_a_new_one_added(nodes):
         node.start()
         wait_until(lambda: {disk["condition"] for one in first.info()["sets"] for disk in one["disks"]} == {"ok"}, tell=first.info)
         assert node.has_encrypted()
+        assert "BUCKETS_SERVER_DEFAULTS" not in node.log()
 
     wipe(lost)
     join(lost, "disk", "replace")

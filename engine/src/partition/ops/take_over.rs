@@ -182,8 +182,9 @@ async fn describe(
     let is_known =
         |class: &str| LABELLED_CLASSES.contains(&class) || Location::of_class(core, class).is_some();
     there.headers.retain(|(name, value)| name != STORAGE_CLASS || is_known(value));
-    let is_encrypted =
-        there.is_encrypted || core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD);
+    let is_encrypted = there.is_encrypted
+        || core.options.always_encrypts
+        || core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD);
     let encryption =
         match settings.encryption.clone().or_else(|| is_encrypted.then(DefaultEncryption::default)) {
             Some(default) => Some(

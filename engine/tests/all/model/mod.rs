@@ -221,6 +221,7 @@ pub(crate) fn options() -> NodeOptions {
         remotes: None,
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: false,
+        always_encrypts: false,
         maintains: true,
         master_keys: MasterKeys::new(vec![MASTER_KEY]).map(|keys| Arc::new(keys.into())),
     }

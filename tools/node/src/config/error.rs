@@ -95,7 +95,7 @@ pub enum ConfigError {
         "log.level: `{0}` is neither a level (error, warn, info, debug, trace or off) nor a filter such as info,buckets_disk=debug"
     )]
     LogLevel(String),
-    #[error("region: `{0}` is not a name of letters, digits and `-`")]
+    #[error("region: `{0}` is not a name of letters, digits, `-` and `_`")]
     Region(String),
     #[error("domains: `{0}` is not a domain such as s3.example.com, without a port")]
     Domain(String),

@@ -32,7 +32,7 @@ use buckets_env::real::IoSetting;
 use buckets_integrations::{EventsSection, KmsSection, LdapSection, OpenIdSection, ReplicationSection};
 use buckets_ring::Endpoint;
 use buckets_s3::Network;
-use buckets_s3::server::{Compatibility, Redirects};
+use buckets_s3::server::{Compatibility, MinioOptions, Redirects};
 use disks::absolute;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
@@ -115,6 +115,10 @@ pub struct NodeConfig {
     pub sse_c_over_http: bool,
     /// Whose behaviour the node has where AWS and MinIO differ.
     pub compatibility: Compatibility,
+    /// What `bucketsd server` takes from MinIO's variables for the servers of clients.
+    pub minio: MinioOptions,
+    /// Whether new objects are encrypted even without a default encryption.
+    pub always_encrypts: bool,
     pub log_format: LogFormat,
     /// Log level or filter.
     pub log_level: String,
@@ -204,7 +208,7 @@ impl NodeArgs {
         }
         let accepts_any_region = file.region.is_none();
         let region = file.region.unwrap_or_else(|| REGION_DEFAULT.to_owned());
-        if region.is_empty() || !region.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
+        if region.is_empty() || !region.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_') {
             return Err(ConfigError::Region(region));
         }
         let website_domains = file.websites.iter().flat_map(|websites| &websites.domains);
@@ -318,6 +322,8 @@ impl NodeArgs {
             },
             sse_c_over_http: file.sse_c_over_http,
             compatibility: file.compatibility.unwrap_or_default(),
+            minio: MinioOptions::default(),
+            always_encrypts: false,
             log_format: file.log.format.unwrap_or_default(),
             log_level: log_filter(file.log.level)?,
             audit: file.audit,
@@ -361,7 +367,7 @@ pub(crate) fn tls_files(
 }
 
 /// Whether a name is a host name. A name whose last label is a number is an IP address.
-fn is_domain(name: &str) -> bool {
+pub(crate) fn is_domain(name: &str) -> bool {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')

@@ -47,6 +47,7 @@ pub(super) fn adopt_master_key(config: &mut NodeConfig, assembly: &Assembly) {
     config.is_server = true;
     match config.master_keys {
         None => config.master_keys = Some(KeySource::OnDisk(path)),
+        Some(KeySource::Minio { .. }) => {}
         Some(_) => tracing::warn!(
             "{} is not used, because master keys are configured: what was encrypted with its key needs it among them for one start",
             path.display()

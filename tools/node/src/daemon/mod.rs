@@ -383,6 +383,7 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
         remotes: Some(Arc::new(RemoteClients::start()?)),
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: config.events.when_full == WhenFull::Drop,
+        always_encrypts: config.always_encrypts,
         maintains: true,
     })
 }
@@ -531,6 +532,7 @@ fn services(
             Options { serves: Serves::Websites, domains, console: None, redirects: None, ..options.clone() };
         services.push(Service { options, addresses: vec![(listen, None)] });
     }
+    options.minio = server::client_options(config);
     if let Some(address) = config.console_listen {
         // Its pages call S3 where they come from. If there are certificates, passwords are not sent without them.
         let addresses = vec![(address, certificates.cloned())];

@@ -42,6 +42,20 @@ pub enum KeySource {
     Command(String),
     /// The file that `bucketsd server` has made on a disk. Its mode is not checked, because some volumes of containers have none.
     OnDisk(PathBuf),
+    /// MINIO_KMS_SECRET_KEY, and the file that the node has made before it had this variable. Each can decrypt.
+    Minio {
+        key: GivenKey,
+        stored: Option<PathBuf>,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct GivenKey(pub(crate) Zeroizing<[u8; KEY_BYTES]>);
+
+impl std::fmt::Debug for GivenKey {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("a master key")
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -76,6 +90,7 @@ pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<Master
             Ok(Arc::new(parse(&text, MASTER_KEYS_VARIABLE)?.into()))
         }
         KeySource::Command(command) => from_command(command.clone(), START_MAX),
+        KeySource::Minio { key, stored } => Ok(Arc::new(with_stored(key, stored.as_deref())?.into())),
         KeySource::OnDisk(path) => {
             tracing::info!(
                 "the master key is beside the data, in {}: encryption protects a stolen disk only if the first start has {MASTER_KEYS_VARIABLE} or master_keys",
@@ -84,6 +99,22 @@ pub fn load(source: &KeySource, create_file: bool) -> Result<Arc<OnceLock<Master
             Ok(Arc::new(read_with_any_mode(path)?.beside_derived().into()))
         }
     }
+}
+
+fn with_stored(key: &GivenKey, stored: Option<&Path>) -> Result<MasterKeys, MasterKeysError> {
+    let given = Zeroizing::new(hex::encode(key.0.as_slice()));
+    let Some(path) = stored else {
+        tracing::info!(
+            "the master key is MINIO_KMS_SECRET_KEY: keep it, encrypted objects are lost without it"
+        );
+        return parse(&given, "MINIO_KMS_SECRET_KEY");
+    };
+    tracing::warn!(
+        "the key in {} decrypts objects even without MINIO_KMS_SECRET_KEY: see \"Keys in the folders\" in docs/server.md",
+        path.display()
+    );
+    let both = Zeroizing::new(format!("{}\n{}", *read_text(path)?, *given));
+    parse(&both, &path.display().to_string())
 }
 
 /// Loads the keys of a node whose configuration names none, from the file beside its root credentials. `create_file` as in [`load`]. `None` if
@@ -153,10 +184,13 @@ fn read(path: &Path) -> Result<MasterKeys, MasterKeysError> {
 }
 
 fn read_with_any_mode(path: &Path) -> Result<MasterKeys, MasterKeysError> {
+    parse(&read_text(path)?, &path.display().to_string())
+}
+
+fn read_text(path: &Path) -> Result<Zeroizing<String>, MasterKeysError> {
     let failed = |error| MasterKeysError::Io { path: path.to_owned(), error };
     let bytes = Zeroizing::new(std::fs::read(path).map_err(failed)?);
-    let text = Zeroizing::new(text_file::decode(&bytes).map_err(|error| failed(error.into()))?);
-    parse(&text, &path.display().to_string())
+    Ok(Zeroizing::new(text_file::decode(&bytes).map_err(|error| failed(error.into()))?))
 }
 
 /// Reads the keys from the output of a shell command. After `limit` the command and all its children are killed.

@@ -40,6 +40,22 @@ pub(super) fn find(folder: &Path) -> Result<Vec<CertificateFiles>, ServerError> 
     Ok(found)
 }
 
+/// The files that outgoing connections trust. As at MinIO, the node's own certificates are among them.
+pub(super) fn trusted(folder: &Path) -> Result<Vec<PathBuf>, ServerError> {
+    let authorities = folder.join(CA_DIR);
+    let mut files = match pem_file::entries(&authorities) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        Err(error) => {
+            let what = format!("{} cannot be read: {error}", authorities.display());
+            return Err(ServerError::setting("--certs-dir", what));
+        }
+    };
+    files.retain(|path| !path.is_dir());
+    files.extend(find(folder)?.into_iter().map(|own| own.certificate));
+    Ok(files)
+}
+
 /// The files for TLS between nodes. Without CAs, all nodes must have the same self-signed certificate.
 pub(super) fn between_nodes(folder: &Path, own: &CertificateFiles) -> TlsSection {
     let has_files = |cas: &PathBuf| pem_file::entries(cas).is_ok_and(|files| !files.is_empty());

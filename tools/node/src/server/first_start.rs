@@ -114,7 +114,7 @@ pub(super) fn format_node(
     // An interrupted start may have marked or formatted only some folders.
     record(id)?;
 
-    let text = compose(id, secret);
+    let text = compose(id, secret) + key_files::DEFAULTS_MARK;
     let mut cluster = ClusterFile::parse(&path, &text)?;
     cluster.disk_sizes = DiskSizes::OnDemand;
     execute(plan_cluster(&ClusterFormatRequest { cluster: &cluster, node, force: false }), fast_device)?;

@@ -19,6 +19,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
+/// Marks a deployment with the second defaults. It has no key, but must reach new disks in the same way.
+pub(super) const DEFAULTS_FILE: &str = "defaults";
+/// The content of [`DEFAULTS_FILE`], and a line of the cluster file. It is a comment, because earlier releases refuse unknown fields there.
+pub(super) const DEFAULTS_MARK: &str = "# Keep this line: server defaults 2\n";
+
 /// How often new disks are looked for.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a copy has failed.
@@ -85,6 +90,7 @@ fn is_intact(name: &str, text: &str) -> bool {
     match name {
         CLUSTER_FILE => ClusterFile::parse(Path::new(name), text).is_ok(),
         MASTER_KEYS_FILE => master_keys::parse(text, name).is_ok(),
+        DEFAULTS_FILE => true,
         _ => toml::from_str::<Credentials>(text).is_ok(),
     }
 }
@@ -92,7 +98,7 @@ fn is_intact(name: &str, text: &str) -> bool {
 /// Returns whether all disks have all files now.
 fn copy_missing(disks: &[Endpoint]) -> bool {
     let mut is_complete = true;
-    for name in [MASTER_KEYS_FILE, CLUSTER_FILE, CREDENTIALS_FILE] {
+    for name in [MASTER_KEYS_FILE, CLUSTER_FILE, CREDENTIALS_FILE, DEFAULTS_FILE] {
         if let Some(KeyFile { text: Some(text), .. }) = best(&read_all(disks, name))
             && let Err(error) = store(disks, name, text)
         {

@@ -7,6 +7,7 @@
 
 mod args;
 mod certificates;
+mod defaults;
 mod environment;
 mod error;
 mod first_start;
@@ -19,17 +20,19 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod unused_variables;
+mod variables;
 
 pub use args::server_arguments;
 pub use environment::Environment;
 pub use error::ServerError;
 pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks};
 pub use settings::{Server, local_access};
+pub(crate) use variables::client_options;
 
 use crate::cluster::CLUSTER_FILE;
 use crate::config::{DiskSettings, NodeConfig, tls_files};
 use crate::keys::credentials::{self, CREDENTIALS_FILE, Credentials, CredentialsError, Origin};
-use crate::keys::master_keys::MASTER_KEYS_FILE;
+use crate::keys::master_keys::{KeySource, MASTER_KEYS_FILE};
 use crate::local_disks::system_dir;
 use buckets_engine::format::DiskSizes;
 use buckets_ring::Endpoint;
@@ -41,6 +44,7 @@ impl Server {
     /// Finds this node's folders, formats them if this is the first start, and sets the disks and the cluster file of `config`. May wait for
     /// name servers and other nodes.
     pub(crate) fn prepare(&self, config: &mut NodeConfig) -> Result<(), ServerError> {
+        buckets_integrations::trust_certificates(&self.trusted);
         for warning in &self.warnings {
             tracing::warn!("{warning}");
         }
@@ -58,6 +62,7 @@ impl Server {
                 None
             }
         };
+        defaults::mark_if_new(&folders)?;
         let disks = folders.iter().map(|folder| folder.path().to_owned()).collect();
         let node = node.map(|node| node.name()).or_else(|| self.node.clone());
         (config.disks, config.cluster) =
@@ -124,6 +129,10 @@ impl Server {
             master_keys.is_none() && (default.exists() || default.with_file_name(MASTER_KEYS_FILE).exists());
         let new =
             disks.first().filter(|_| !has_keys_elsewhere).map(|disk| system_dir(disk).join(CREDENTIALS_FILE));
+        if let Some(KeySource::Minio { stored, .. }) = &mut config.master_keys {
+            *stored =
+                master_keys.or(Some(default.with_file_name(MASTER_KEYS_FILE)).filter(|path| path.exists()));
+        }
         if config.credentials.file.is_none()
             && let Some(file) = key_files::find(&disks, CREDENTIALS_FILE).or(new)
         {

@@ -1,11 +1,13 @@
 //! Combines the flags, MinIO's variables and the configuration file, in this order of precedence. Writes nothing.
 
 use super::args::ServerArgs;
+use super::defaults::Defaults;
 use super::environment::Environment;
 use super::error::ServerError;
 use super::layout::Layout;
-use super::{certificates, unused_variables};
-use crate::config::{ConfigFile, HttpsConfig, LogFormat, NodeConfig};
+use super::variables::bitnami;
+use super::{certificates, unused_variables, variables};
+use crate::config::{ConfigFile, HttpsConfig, LogFormat, NodeConfig, is_domain};
 use crate::keys::credentials::{ACCESS_KEY_VARIABLE, Credentials, SECRET_KEY_VARIABLE};
 use crate::keys::https::CertificateFiles;
 use crate::keys::tls::TlsSection;
@@ -24,6 +26,8 @@ pub struct Server {
     pub(super) cluster: Option<PathBuf>,
     pub(super) node: Option<String>,
     pub(super) tls: TlsSection,
+    /// Files with certificates that outgoing connections trust.
+    pub(super) trusted: Vec<PathBuf>,
     /// For the log, which does not exist yet.
     pub(super) warnings: Vec<String>,
 }
@@ -35,15 +39,34 @@ impl Server {
         environment: &Environment<'_>,
         names: &[String],
     ) -> Result<(Server, NodeConfig), ServerError> {
-        let args = ServerArgs::of(environment.words("MINIO_OPTS")?, arguments)?;
-        let mut warnings = unused_variables::warnings(environment, names);
+        // The folders say which defaults count, and only the settings name the folders. No older deployment runs with settings that fail here.
+        if let Ok((server, config)) =
+            Server::with_defaults(Defaults::First, arguments.clone(), environment, names)
+            && Defaults::of(&server.layout, environment)? == Defaults::First
+        {
+            return Ok((server, config));
+        }
+        Server::with_defaults(Defaults::Second, arguments, &environment.with_presets(Path::new("/"))?, names)
+    }
+
+    fn with_defaults(
+        defaults: Defaults,
+        arguments: Vec<OsString>,
+        environment: &Environment<'_>,
+        names: &[String],
+    ) -> Result<(Server, NodeConfig), ServerError> {
+        let mut args = ServerArgs::of(environment.words("MINIO_OPTS")?, arguments)?;
+        let mut warnings = Vec::new();
+        if defaults == Defaults::Second {
+            bitnami::add_flags(&mut args, environment)?;
+        }
         if args.anonymous {
             warnings.push(
                 "--anonymous is ignored: logs never contain secret keys, but may name buckets and hosts"
                     .to_owned(),
             );
         }
-        let mut file = args.node.clone().merge(settings_of(&args, environment)?)?;
+        let mut file = args.node.clone().merge(settings_of(&args, environment, &mut warnings)?)?;
         let patterns = patterns(&args, &file, environment, &mut warnings)?;
         let (cluster, node, tls) = (file.cluster.take(), file.node.take(), std::mem::take(&mut file.tls));
         let mut config = args.node.complete(file, (Vec::new(), None), |name| environment.of_process(name))?;
@@ -59,8 +82,17 @@ impl Server {
             ));
         }
         let root = root.filter(|_| !has_own_keys);
-        let mut server = Server { root, is_quiet: args.quiet, layout, cluster, node, tls, warnings };
+        let mut server =
+            Server { root, is_quiet: args.quiet, layout, cluster, node, tls, trusted: Vec::new(), warnings };
         server.use_certificates(&args, environment, &mut config)?;
+        if defaults == Defaults::Second {
+            if let Some(folder) = certificates_folder(&args, environment) {
+                server.trusted = certificates::trusted(&folder)?;
+            }
+            bitnami::check(environment, &server.layout, &config)?;
+            variables::apply(environment, names, &args, &mut config, &mut server.warnings)?;
+        }
+        server.warnings.extend(unused_variables::warnings(environment, names, defaults));
         Ok((server, config))
     }
 
@@ -101,7 +133,11 @@ impl Server {
 }
 
 /// The configuration file, with what MinIO's flags and variables say.
-fn settings_of(args: &ServerArgs, environment: &Environment<'_>) -> Result<ConfigFile, ServerError> {
+fn settings_of(
+    args: &ServerArgs,
+    environment: &Environment<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<ConfigFile, ServerError> {
     let mut file = args.node.config.as_deref().map(ConfigFile::load).transpose()?.unwrap_or_default();
     if file.gateway {
         return Err(ServerError::setting("gateway", "it cannot be used with `server`; remove one of them"));
@@ -111,8 +147,13 @@ fn settings_of(args: &ServerArgs, environment: &Environment<'_>) -> Result<Confi
         args.console_address.clone().or(environment.get("MINIO_CONSOLE_ADDRESS")).or(file.console_listen);
     file.console = environment.switch("MINIO_BROWSER")?.or(file.console);
     file.region = environment.region().or(file.region);
-    if let Some(domains) = environment.get("MINIO_DOMAIN") {
-        file.domains = domains.split(',').map(|domain| domain.trim().to_owned()).collect();
+    if let Some(domains) = environment.list("MINIO_DOMAIN") {
+        // MinIO starts with URLs and addresses here, which never match a host.
+        if !domains.iter().all(|domain| is_domain(domain)) {
+            warnings
+                .push("MINIO_DOMAIN is ignored where it is no host name, such as s3.example.com".to_owned());
+        }
+        file.domains = domains.into_iter().filter(|domain| is_domain(domain)).collect();
     }
     file.compatibility.get_or_insert(Compatibility::Minio);
     if args.json {
@@ -150,15 +191,19 @@ fn patterns(
     Ok(volumes)
 }
 
+fn certificates_folder(args: &ServerArgs, environment: &Environment<'_>) -> Option<PathBuf> {
+    let named = args.certs_dir.clone().or_else(|| Some(args.config_dir.as_ref()?.join("certs")));
+    let default =
+        || Some(Path::new(&environment.get("HOME")?).join(".minio/certs")).filter(|folder| folder.is_dir());
+    named.or_else(default)
+}
+
 /// The folder of certificates and what it has. `None` if it has none.
 fn certificates_of(
     args: &ServerArgs,
     environment: &Environment<'_>,
 ) -> Result<Option<(PathBuf, Vec<CertificateFiles>)>, ServerError> {
-    let named = args.certs_dir.clone().or_else(|| Some(args.config_dir.as_ref()?.join("certs")));
-    let default =
-        || Some(Path::new(&environment.get("HOME")?).join(".minio/certs")).filter(|folder| folder.is_dir());
-    let Some(folder) = named.or_else(default) else { return Ok(None) };
+    let Some(folder) = certificates_folder(args, environment) else { return Ok(None) };
     let files = certificates::find(&folder)?;
     Ok((!files.is_empty()).then_some((folder, files)))
 }

@@ -176,6 +176,51 @@ fn root_keys_come_from_files_however_they_were_saved() {
 }
 
 #[test]
+fn the_files_of_minios_image_count_unless_variables_replace_them() {
+    let top = tempfile::tempdir().unwrap();
+    let secrets = top.path().join("run/secrets");
+    let root = |variables: Variables<'_>| {
+        let get = |name: &str| {
+            variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+        };
+        let environment = Environment::load(&get).unwrap().with_presets(top.path()).unwrap();
+        environment.root().unwrap().map(|root| [root.access_key, root.secret_key])
+    };
+    assert_eq!(root(&[]), None);
+    fs::create_dir_all(&secrets).unwrap();
+    fs::write(secrets.join("access_key"), "mounted\n").unwrap();
+    fs::write(secrets.join("secret_key"), "mounted-secret\r\n").unwrap();
+    assert_eq!(root(&[]).unwrap(), ["mounted", "mounted-secret"]);
+    assert_eq!(root(&[("MINIO_ROOT_USER", "admin")]).unwrap(), ["admin", "mounted-secret"]);
+    assert_eq!(root(&[("MINIO_ACCESS_KEY", "old")]).unwrap(), ["old", "mounted-secret"]);
+    assert_eq!(
+        root(&[("MINIO_ACCESS_KEY", "old"), ("MINIO_SECRET_KEY", "12345678")]).unwrap(),
+        ["old", "12345678"]
+    );
+    fs::write(top.path().join("config.env"), "MINIO_ROOT_PASSWORD=in-the-file").unwrap();
+    assert_eq!(root(&[]).unwrap(), ["mounted", "in-the-file"]);
+}
+
+#[test]
+fn durations_and_the_variables_of_bitnami_become_settings() {
+    let variables = [
+        ("MINIO_API_PORT_NUMBER", "81"),
+        ("MINIO_CONSOLE_PORT_NUMBER", "82"),
+        ("MINIO_DATA_DIR", "/d"),
+        ("MINIO_API_STALE_UPLOADS_EXPIRY", "1.5h30m"),
+    ];
+    let (server, config) = configure("", &variables).unwrap();
+    assert_eq!(folders(&server), ["/d"]);
+    assert_eq!([config.listen.port(), config.console_listen.unwrap().port()], [81, 82]);
+    assert_eq!((config.upload_age_max.unwrap().as_secs(), server.warnings.len()), (7200, 0));
+    let (server, config) = configure("/e --address :1 --upload-age-max 5s", &variables).unwrap();
+    assert_eq!(
+        (config.listen.port(), config.upload_age_max.unwrap().as_secs(), server.warnings.len()),
+        (1, 5, 3)
+    );
+}
+
+#[test]
 fn unused_variables_are_named_without_their_values() {
     let variables = [
         ("MINIO_IDENTITY_LDAP_LOOKUP_BIND_PASSWORD", "hidden"),

@@ -2,10 +2,11 @@
 //!
 //! Invariant: a warning never contains the value, which may be a secret.
 
+use super::defaults::{self, Defaults};
 use super::environment::Environment;
 use std::collections::BTreeSet;
 
-/// The variables that have an effect, without `MINIO_`.
+/// The variables that have an effect in every deployment, without `MINIO_`. Others have one if they were read.
 const USED: [&str; 20] = [
     "ACCESS_KEY",
     "ACCESS_KEY_FILE",
@@ -29,22 +30,62 @@ const USED: [&str; 20] = [
     "VOLUMES",
 ];
 
+/// Beginnings of the names that only the second defaults follow or refuse.
+const OF_SECOND_DEFAULTS: &[&str] = &[
+    "API_CORS",
+    "API_PORT_NUMBER",
+    "API_ROOT_ACCESS",
+    "API_STALE_UPLOADS_EXPIRY",
+    "AUDIT_",
+    "BROWSER_REDIRECT",
+    "COMPRESS",
+    "CONSOLE_PORT_NUMBER",
+    "IDENTITY_",
+    "KMS_",
+    "NOTIFY_",
+    "PROMETHEUS_AUTH_TYPE",
+    "SCHEME",
+];
+
 /// Beginnings of names after `MINIO_`, and their replacement. The first match counts.
 const REPLACEMENTS: &[(&[&str], &str)] = &[
-    (&["KMS_AUTO_ENCRYPTION"], "to encrypt all new objects, run `bucketsctl bucket default-encryption on`"),
-    (&["KMS_SECRET_KEY"], "the master key is in the data folders unless you set BUCKETS_MASTER_KEYS"),
     (&["KMS_"], "use [kms] or master_keys_command in the file of --config"),
-    (&["IDENTITY_OPENID"], "use [openid] in the file of --config"),
-    (&["IDENTITY_LDAP"], "use [ldap] in the file of --config"),
-    (&["NOTIFY_"], "use [events.targets] in the file of --config"),
-    (&["AUDIT_"], "use [audit] in the file of --config"),
+    (
+        &["IDENTITY_OPENID_REDIRECT"],
+        "register the console's address with /buckets/console/ at the provider; see docs/sso.md",
+    ),
+    (
+        &["IDENTITY_LDAP_TLS_SKIP", "NOTIFY_KAFKA_TLS_SKIP", "NOTIFY_NATS_TLS_SKIP", "NOTIFY_NATS_CERT_AUTH"],
+        "certificates are always verified; put the CA into certs/CAs",
+    ),
+    (&["IDENTITY_OPENID"], "its provider is not enabled, or [openid] has no such setting"),
+    (&["IDENTITY_LDAP"], "the directory is not enabled, or [ldap] has no such setting"),
+    (
+        &[
+            "NOTIFY_WEBHOOK_QUEUE",
+            "NOTIFY_KAFKA_QUEUE",
+            "NOTIFY_NATS_QUEUE",
+            "NOTIFY_AMQP_QUEUE",
+            "API_SYNC_EVENTS",
+        ],
+        "events are stored with their writes until they are delivered",
+    ),
+    (
+        &["NOTIFY_WEBHOOK", "NOTIFY_KAFKA", "NOTIFY_NATS", "NOTIFY_AMQP", "AUDIT_"],
+        "its target is not enabled, or has no such setting; see docs/minio-variables.md",
+    ),
+    (&["NOTIFY_"], "events go only to webhooks, Kafka, NATS and AMQP"),
     (&["LOGGER_", "LOG_"], "the log goes to standard error; see --log-format and --log-level"),
     (&["COMPRESS", "API_GZIP"], "run `bucketsctl bucket compression` for each bucket"),
-    (&["PROMETHEUS_"], "/metrics needs no token, and --metrics-listen gives it a port of its own"),
-    (&["API_CORS"], "give each bucket a rule with `aws s3api put-bucket-cors`"),
+    (&["PROMETHEUS_"], "the console reads the metrics from the nodes"),
     (&["API_REQUESTS"], "use limits.requests_per_core_max in the file of --config"),
     (&["API_STALE_UPLOADS"], "use --upload-age-max"),
-    (&["API_ROOT_ACCESS"], "root can always sign in"),
+    (&["STS_DURATION", "BROWSER_SESSION"], "clients choose the duration, and the console asks for 12 hours"),
+    (
+        &["BROWSER_HSTS", "BROWSER_CONTENT", "BROWSER_REFERRER"],
+        "the console has fixed policies; set others at a proxy",
+    ),
+    (&["API_SELECT_PARQUET"], "Parquet files can always be queried"),
     (&["API_PORT"], "use --address"),
     (&["CONSOLE_PORT"], "use --console-address"),
     (&["SHUTDOWN_TIMEOUT"], "use limits.shutdown_seconds_max in the file of --config"),
@@ -64,22 +105,33 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
 const NO_REPLACEMENT: &str = "Buckets has no such setting; see \"Replacements\" in docs/minio.md";
 
 /// One warning for each variable that is set and has no effect. `names`: all variables of the process.
-pub(super) fn warnings(environment: &Environment<'_>, names: &[String]) -> Vec<String> {
+pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults: Defaults) -> Vec<String> {
     let warning = |name: &String| {
-        let value = environment.get(name)?;
+        let value = environment.peek(name)?;
         if name.starts_with("BUCKETS_") && environment.of_process(name).as_ref() != Some(&value) {
             return Some(format!("{name} is ignored in MINIO_CONFIG_ENV_FILE: set it in the environment"));
         }
         let rest = name.strip_prefix("MINIO_")?;
-        if USED.contains(&rest) || is_service_link(name, &value) {
+        if USED.contains(&rest) || environment.was_read(name) || is_service_link(name, &value) {
             return None;
+        }
+        if defaults == Defaults::First && OF_SECOND_DEFAULTS.iter().any(|start| rest.starts_with(start)) {
+            return Some(format!("{name} is ignored: this deployment needs {}=2 for it", defaults::VARIABLE));
         }
         let known =
             REPLACEMENTS.iter().find(|(starts, _)| starts.iter().any(|start| rest.starts_with(start)));
         Some(format!("{name} is ignored: {}", known.map_or(NO_REPLACEMENT, |(_, replacement)| replacement)))
     };
     let names: BTreeSet<&String> = names.iter().chain(environment.names_in_file()).collect();
-    names.into_iter().filter_map(warning).collect()
+    let mut warnings: Vec<String> = names.into_iter().filter_map(warning).collect();
+    if defaults == Defaults::First {
+        warnings.push(format!(
+            "this deployment keeps the defaults that it was created with: no CORS without a bucket's rule, no presets of MinIO's image, and \
+             certs/CAs only between nodes; {}=2 changes that, see \"Older deployments\" in docs/minio-variables.md",
+            defaults::VARIABLE
+));
+    }
+    warnings
 }
 
 /// Whether Kubernetes has set the variable, for a service whose name begins with `minio`.

@@ -1,0 +1,88 @@
+//! The variables for sign-in with OpenID Connect and LDAP.
+
+use super::instance::Instance;
+use crate::config::NodeConfig;
+use crate::server::environment::Environment;
+use crate::server::error::ServerError;
+use buckets_integrations::{LdapSection, MinioOpenId, OpenIdSection};
+
+pub(super) fn apply(
+    environment: &Environment<'_>,
+    names: &[String],
+    config: &mut NodeConfig,
+    warnings: &mut Vec<String>,
+) -> Result<(), ServerError> {
+    for provider in Instance::all(environment, names, "MINIO_IDENTITY_OPENID", "CONFIG_URL") {
+        if provider.is_off("ENABLE")? {
+            continue;
+        }
+        let section = openid(&provider)?;
+        if section.issuer.starts_with("http://") {
+            let name = provider.name("CONFIG_URL");
+            warnings
+                .push(format!("{name} has no TLS: anybody who can change the network traffic can sign in"));
+        }
+        config.openid.push(section);
+    }
+    for directory in Instance::all(environment, names, "MINIO_IDENTITY_LDAP", "SERVER_ADDR") {
+        if directory.is_off("ENABLE")? {
+            continue;
+        }
+        if config.ldap.replace(ldap(&directory)?).is_some() {
+            return Err(directory.error("SERVER_ADDR", "another directory is configured; remove one of them"));
+        }
+        let advice = "users get the policies of the groups here that are named like theirs, not those of `mc idp ldap policy`";
+        warnings.push(format!("{}: {advice}; see docs/sso.md", directory.name("SERVER_ADDR")));
+    }
+    Ok(())
+}
+
+fn openid(provider: &Instance<'_>) -> Result<OpenIdSection, ServerError> {
+    let url = provider.http_url("CONFIG_URL")?;
+    let issuer = url.split_once("/.well-known/").map_or(url.as_str(), |(issuer, _)| issuer);
+    let mut section = OpenIdSection::new(issuer, &provider.required("CLIENT_ID")?);
+    section.name =
+        provider.text("DISPLAY_NAME").unwrap_or_else(|| provider.id().unwrap_or_default().to_owned());
+    section.discovery_url = Some(url);
+    for scope in provider.list("SCOPES").iter().filter(|scope| *scope != "openid") {
+        section.scopes = format!("{} {scope}", section.scopes);
+    }
+    // At MinIO, the groups in a token grant nothing.
+    section.group_claim.clear();
+    let role_policies = provider.list("ROLE_POLICY");
+    if role_policies.is_empty() {
+        let claim = provider.text("CLAIM_NAME").unwrap_or(section.policy_claim);
+        section.policy_claim = provider.text("CLAIM_PREFIX").unwrap_or_default() + &claim;
+    } else {
+        section.policy_claim.clear();
+    }
+    section.minio = Some(MinioOpenId { client_secret: provider.secret("CLIENT_SECRET"), role_policies });
+    Ok(section)
+}
+
+fn ldap(directory: &Instance<'_>) -> Result<LdapSection, ServerError> {
+    let start_tls = directory.is_on("SERVER_STARTTLS")?;
+    let scheme = if directory.is_on("SERVER_INSECURE")? || start_tls { "ldap" } else { "ldaps" };
+    let base = |key: &str| match directory.required(key)? {
+        several if several.contains(';') => Err(directory.error(key, "it must be a single DN")),
+        one => Ok(one),
+    };
+    let user_filter = directory.required("USER_DN_SEARCH_FILTER")?;
+    let user_name = user_filter.split_once("=%s").and_then(|(before, _)| before.rsplit('(').next());
+    let no_name = || directory.error("USER_DN_SEARCH_FILTER", "it must be a filter such as (uid=%s)");
+    Ok(LdapSection {
+        url: format!("{scheme}://{}", directory.required("SERVER_ADDR")?),
+        start_tls,
+        ca_file: None,
+        bind_dn: directory.text("LOOKUP_BIND_DN"),
+        bind_password_file: None,
+        bind_password: directory.secret("LOOKUP_BIND_PASSWORD"),
+        users: base("USER_DN_SEARCH_BASE_DN")?,
+        user_name: user_name.ok_or_else(no_name)?.to_owned(),
+        user_filter: Some(user_filter),
+        groups: base("GROUP_SEARCH_BASE_DN")?,
+        group_member: "member".to_owned(),
+        group_filter: Some(directory.required("GROUP_SEARCH_FILTER")?),
+        nested_groups: false,
+    })
+}

@@ -1,0 +1,156 @@
+"""`bucketsd server` follows each variable of MinIO, names it in the log, or refuses to start. Older deployments stay as they are."""
+
+import base64
+import io
+import shutil
+
+import httpx
+import pytest
+from minio import Minio
+from minio.credentials import AssumeRoleProvider
+
+from bucketsd import wait_until
+from errors import refused
+from server_command import Server
+
+KEY = "main:" + base64.b64encode(b"Z" * 32).decode()
+TEXT = b"the salaries of this year"
+PREFLIGHT = {"Origin": "http://shop.test", "Access-Control-Request-Method": "PUT"}
+PRESETS = {
+    "MINIO_ROOT_USER_FILE": "access_key",
+    "MINIO_ROOT_PASSWORD_FILE": "secret_key",
+    "MINIO_KMS_SECRET_KEY_FILE": "kms_master_key",
+    "MINIO_CONFIG_ENV_FILE": "config.env",
+}
+
+
+def restart(node, **variables):
+    assert node.process is None or node.terminate() == 0
+    node.variables = variables
+    return node.start()
+
+
+def test_a_region_public_metrics_compression_and_presets_without_files():
+    variables = {"MINIO_REGION": "home_1", "MINIO_PROMETHEUS_AUTH_TYPE": '"public"', "MINIO_COMPRESSION_ENABLE": "on", **PRESETS}
+    ignored = {"MINIO_DOMAIN": "http://minio:9000", "MINIO_NOTIFY_REDIS_ENABLE": "on", "MINIO_WORM": "off"}
+    with Server("disk1", **variables, **ignored) as node:
+        node.start()
+
+        def sdk():
+            return Minio(f"{node.host}:{node.port}", node.access_key, node.secret_key, secure=False)
+
+        sdk().make_bucket("photos")
+        assert [bucket.name for bucket in sdk().list_buckets()] == ["photos"]
+        for key in ("a.log", "a.png"):
+            body = key.encode() * 50_000
+            sdk().put_object("photos", key, io.BytesIO(body), len(body))
+            assert sdk().get_object("photos", key).read() == body
+        with pytest.raises(AssertionError, match="MINIO_COMPRESSION_ENABLE"):
+            node.beside("bucket", "compression", "photos", "off")
+        for path in ("v2/metrics/bucket", "metrics/v3/api/requests", "prometheus/metrics"):
+            assert 'bucket="photos"' in node.ask(f"/minio/{path}")[1]
+        assert {name for name in variables | ignored if f"{name} is ignored" in node.log()} == set(ignored)
+        assert node.terminate() == 0 and node.has_on_disks(b"a.png" * 50) and not node.has_on_disks(b"a.log" * 50)
+
+
+def test_auto_encryption_uses_a_key_that_is_not_on_the_disks():
+    with Server("disk1", MINIO_KMS_SECRET_KEY=KEY, MINIO_KMS_AUTO_ENCRYPTION="on") as node:
+        node.start().store_encrypted()
+        s3 = node.client()
+        assert s3.put_object(Bucket="kept", Key="put", Body=TEXT)["ServerSideEncryption"] == "AES256"
+        assert s3.copy_object(Bucket="kept", Key="copy", CopySource="kept/put")["ServerSideEncryption"] == "AES256"
+        assert s3.create_multipart_upload(Bucket="kept", Key="parts")["ServerSideEncryption"] == "AES256"
+        assert "MINIO_KMS_AUTO_ENCRYPTION" in node.control("bucket", "default-encryption", "off").stderr
+        assert node.terminate() == 0 and not node.has_on_disks(TEXT) and not list(node.directory.rglob("master.keys"))
+        with refused(501):
+            restart(node).has_encrypted()
+        (file := node.directory / "key").write_text(f"\ufeff{KEY}\r\n")
+        assert restart(node, MINIO_KMS_SECRET_KEY_FILE=str(file)).has_encrypted()
+        assert restart(node, BUCKETS_MASTER_KEYS="5a" * 32).has_encrypted()
+        assert KEY[5:] not in node.log()
+
+
+def test_a_stored_master_key_stays_usable_until_it_is_removed():
+    with Server("disk1") as node:
+        node.start().store_encrypted()
+        assert restart(node, MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
+        assert restart(node).has_encrypted()
+        (node.disks[0] / ".buckets.sys/master.keys").unlink()
+        assert restart(node, MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
+
+
+def test_without_root_access_only_users_get_in():
+    with Server("disk1") as node:
+        node.start().store_encrypted()
+        node.tool("mc", "alias", "set", "it", node.endpoint, node.access_key, node.secret_key)
+        node.tool("mc", "admin", "user", "add", "it", "operator", "its-password")
+        node.tool("mc", "admin", "policy", "attach", "it", "consoleAdmin", "--user", "operator")
+        node.tool("mc", "admin", "user", "svcacct", "add", "it", node.access_key, "--access-key", "of-root", "--secret-key", "12345678")
+        session = AssumeRoleProvider(sts_endpoint=node.endpoint, access_key=node.access_key, secret_key=node.secret_key).retrieve()
+
+        restart(node, MINIO_API_ROOT_ACCESS="off", MINIO_PROMETHEUS_AUTH_TYPE="jwt")
+        assert node.has_encrypted("operator", "its-password")
+        of_session = node.client(session.access_key, session.secret_key, session_token=session.session_token)
+        for client in (node.client(), node.client("of-root", "12345678"), of_session):
+            with refused(403, "InvalidAccessKeyId"):
+                client.list_buckets()
+        form = node.client().generate_presigned_post("kept", "form")
+        assert "ROOT_ACCESS" in httpx.post(form["url"], data=form["fields"], files={"file": b"x"}, timeout=60).text
+        with pytest.raises(ValueError, match="403"):
+            AssumeRoleProvider(sts_endpoint=node.endpoint, access_key=node.access_key, secret_key=node.secret_key).retrieve()
+        assert node.control("info").returncode != 0
+        assert all(node.ask(path)[0] in (403, 404) for path in ("/metrics", "/minio/v2/metrics/cluster", "/minio/prometheus/metrics"))
+
+
+@pytest.mark.parametrize(
+    "variable",
+    [
+        "KMS_KES_ENDPOINT=https://127.0.0.1/hidden",
+        "KMS_SECRET_KEY=main:hidden",
+        "KMS_SECRET_KEY_FILE=hidden",
+        "KMS_AUTO_ENCRYPTION=maybe",
+        "POLICY_PLUGIN_URL=http://127.0.0.1/hidden",
+        "IDENTITY_TLS_ENABLE=on",
+        "IDENTITY_OPENID_CONFIG_URL=hidden",
+        "AUDIT_KAFKA_ENABLE_MAIN=on",
+        "API_ROOT_ACCESS=never",
+        "API_STALE_UPLOADS_EXPIRY=24",
+        "BROWSER_REDIRECT_URL=console.test",
+        "BROWSER_SESSION_DURATION=1h30m",
+        "PROMETHEUS_AUTH_TYPE=basic",
+        "SCHEME=https",
+        "DISTRIBUTED_MODE_ENABLED=yes",
+    ],
+)
+def test_what_cannot_be_followed_stops_the_first_start(variable):
+    name, value = f"MINIO_{variable}".split("=")
+    with Server("disk1", **{name: value}) as node:
+        why = node.refusal()
+        assert f"{name}: " in why and "hidden" not in why and not node.disks[0].exists()
+
+
+def test_an_older_deployment_changes_only_when_it_is_told_to():
+    with Server("disk1") as node:
+        node.start().store_encrypted()
+        # Earlier releases did not write it.
+        (node.disks[0] / ".buckets.sys/defaults").unlink()
+        variables = {"MINIO_API_ROOT_ACCESS": "off", "MINIO_KMS_SECRET_KEY": "invalid", "MINIO_IDENTITY_TLS_ENABLE": "on"}
+        for _ in range(2):
+            assert restart(node, **variables).has_encrypted()
+            assert httpx.options(f"{node.endpoint}/kept/object", headers=PREFLIGHT, timeout=60).status_code == 403
+            assert all(f"{name} is ignored" in node.log() for name in variables)
+        assert restart(node, BUCKETS_SERVER_DEFAULTS="2", MINIO_KMS_SECRET_KEY=KEY).has_encrypted()
+        assert httpx.options(f"{node.endpoint}/kept/object", headers=PREFLIGHT, timeout=60).status_code == 204
+
+
+@pytest.mark.long
+def test_an_added_folder_keeps_the_defaults_after_the_first_is_lost():
+    with Server("disk1") as node:
+        node.start()
+        node.disks[1].mkdir()
+        node.beside("disk", "add", node.disks[1], "--disks", node.disks[0], "--wait")
+        wait_until((node.disks[1] / ".buckets.sys/defaults").exists)
+        assert node.terminate() == 0
+        shutil.rmtree(node.disks[0])
+        node.folders, node.variables = node.disks[:2], {"MINIO_WORM": "on"}
+        assert "MINIO_WORM: " in node.refusal()

@@ -6,6 +6,7 @@ use crate::ctl::{CtlError, Output, ServerArgs, write_json};
 use buckets_admin_api::{AccountInfo, Identities, IdentityRequest, LimitHolder, RemoteKind};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError, retry};
+use buckets_tools_node::server::Environment;
 use buckets_tools_node::verdict::Exit;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -112,7 +113,12 @@ pub(super) fn is_of_minio(buckets: &Value) -> bool {
 
 /// Changes the settings of MinIO's buckets so that they have the same effect here.
 pub(super) fn translate_from_minio(buckets: &mut BTreeMap<String, Bucket>) {
-    allow_all_websites(buckets);
+    // A bucket's rule would override the variable.
+    if Environment::load(&|name| std::env::var(name).ok()).is_ok_and(|minio| minio.limits_origins()) {
+        note("the buckets get no CORS rule for all origins, because MINIO_API_CORS_ALLOW_ORIGIN is set");
+    } else {
+        allow_all_websites(buckets);
+    }
     for (name, bucket) in buckets {
         let Some(settings) = &mut bucket.settings else { continue };
         translate_bucket_policy(name, settings).iter().for_each(|text| note(text));

@@ -15,7 +15,7 @@ use highway::{HighwayHash, HighwayHasher};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const CHECKSUM_BYTES: usize = 32;
@@ -35,6 +35,20 @@ pub(crate) enum Place {
     Inline(Arc<[u8]>),
     /// With a file for each part.
     Folder(PathBuf),
+}
+
+impl Place {
+    /// Where a drive has its shard. A file comes first: its folder belongs to one upload, whereas the bytes in `xl.meta` may be left from an earlier
+    /// version with the same ID.
+    pub(crate) fn find(inline: Option<&Arc<[u8]>>, key_folder: &Path, layout: &Layout) -> Place {
+        let folder = key_folder.join(layout.folder.to_string());
+        match (inline, &layout.parts[..]) {
+            (Some(shard), [only]) if !folder.join(format!("part.{}", only.number)).is_file() => {
+                Place::Inline(shard.clone())
+            }
+            _ => Place::Folder(folder),
+        }
+    }
 }
 
 /// The stored bytes of a part.

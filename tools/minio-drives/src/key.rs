@@ -121,10 +121,7 @@ impl Drives {
         let object = record.layout.as_ref().map(|layout| {
             let shard = |(held, folder): &(Record, PathBuf)| Shard {
                 index: held.shard,
-                place: held
-                    .inline
-                    .clone()
-                    .map_or_else(|| Place::Folder(folder.join(layout.folder.to_string())), Place::Inline),
+                place: Place::find(held.inline.as_ref(), folder, layout),
             };
             // A few drives that contradict the others may have the wrong shard.
             let confirmed = write.holders.iter().filter(|(held, _)| held.is_shard_confirmed);

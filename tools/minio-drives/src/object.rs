@@ -28,6 +28,8 @@ pub struct Object {
     pub headers: BTreeMap<String, String>,
     /// Why the body cannot be read, if that is known before trying.
     pub obstacle: Option<String>,
+    /// The name of the remote tier that has its body.
+    pub tier: Option<String>,
     layout: Layout,
     shards: Vec<Shard>,
     key: Option<Secret>,
@@ -86,6 +88,7 @@ impl Object {
             parts: parts.unwrap_or_default(),
             headers,
             obstacle,
+            tier: record.tier(),
             layout: layout.clone(),
             shards,
             key,

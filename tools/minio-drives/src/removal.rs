@@ -14,8 +14,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 impl Drives {
-    /// Removes a key with all its versions, unless it has changed since it was read. Returns the bytes of its files.
-    pub fn remove(&self, key: &Key) -> io::Result<u64> {
+    /// The files that [`Drives::remove`] would remove. Fails if it would refuse.
+    pub fn files_to_remove(&self, key: &Key) -> io::Result<Vec<PathBuf>> {
+        let metas =
+            key.files.iter().map(|file| file.folder.join(if file.is_freed { FREED_META } else { META }));
+        Ok(self.parts_to_remove(key)?.into_iter().chain(metas).collect())
+    }
+
+    fn parts_to_remove(&self, key: &Key) -> io::Result<Vec<PathBuf>> {
         if self.key(&key.bucket, &key.name)?.files != key.files {
             return Err(io::Error::other("it has changed on the drives; is MinIO running?"));
         }
@@ -24,6 +30,12 @@ impl Drives {
         for folder in self.roots().map(|root| key.folder(root)) {
             parts.extend(checked_parts(key, &folder).map_err(|error| named(&folder, &error))?);
         }
+        Ok(parts)
+    }
+
+    /// Removes a key with all its versions, unless it has changed since it was read. Returns the bytes of its files.
+    pub fn remove(&self, key: &Key) -> io::Result<u64> {
+        let parts = self.parts_to_remove(key)?;
         for file in key.files.iter().filter(|file| !file.is_freed) {
             fs::rename(file.folder.join(META), file.folder.join(FREED_META))
                 .map_err(|error| named(&file.folder, &error))?;

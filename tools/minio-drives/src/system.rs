@@ -77,6 +77,12 @@ impl Drives {
         Ok(SETTINGS.into_iter().filter_map(document).collect())
     }
 
+    /// The quota of a bucket, as MinIO's admin API shows it. Empty if it never had one.
+    pub fn quota(&self, bucket: &str) -> io::Result<Vec<u8>> {
+        let fields = self.record(&format!("buckets/{bucket}/.metadata.bin"))?.unwrap_or(rmpv::Value::Nil);
+        Ok(fields["QuotaConfigJSON"].as_slice().unwrap_or_default().to_vec())
+    }
+
     /// Users, groups, policies and access keys, as the files of `mc admin cluster iam export` have them, by the names of these without `.json`.
     /// Fails if one cannot be read, because it may deny something.
     pub fn identities(&self) -> io::Result<BTreeMap<&'static str, Value>> {

@@ -35,7 +35,7 @@ pub(crate) struct Record {
     pub(crate) shard: usize,
     /// Whether the record names this shard as its own. When MinIO copies an object onto itself, it writes the position there instead.
     pub(crate) is_shard_confirmed: bool,
-    /// The shard, if it is in this file.
+    /// The shard that this file has under the version's ID.
     pub(crate) inline: Option<Arc<[u8]>>,
 }
 
@@ -156,8 +156,8 @@ fn object(fields: &Value, shards: &Value, position: usize) -> Option<Record> {
     let folder = Uuid::from_slice(fields["DDir"].as_slice()?).ok()?;
     let layout = Layout { folder, data_shards: data as usize, block_bytes, parts };
     let record = version(fields)?;
-    let inline = record.internal.contains_key("inline-data");
-    let inline = inline.then(|| shards[record.name().as_str()].as_slice().unwrap_or_default().into());
+    // The mark `inline-data` says nothing: a copy inherits it from its original, wherever its own shards are.
+    let inline = shards[record.name().as_str()].as_slice().filter(|shard| !shard.is_empty()).map(Arc::from);
     Some(Record { layout: Some(layout), shard: shard as usize, is_shard_confirmed, inline, ..record })
 }
 
@@ -183,6 +183,12 @@ impl Record {
     /// Whether the body was moved to a remote tier.
     pub(crate) fn is_tiered(&self) -> bool {
         self.internal.get("transition-status").is_some_and(|status| status == b"complete")
+    }
+
+    /// The name of the remote tier that has the body.
+    pub(crate) fn tier(&self) -> Option<String> {
+        let name = self.internal.get("transition-tier")?;
+        self.is_tiered().then(|| String::from_utf8_lossy(name).into_owned())
     }
 
     /// Whether it was deleted, and only stays until that is replicated.

@@ -2,7 +2,7 @@
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
-use crate::names::{DEFAULT_ACCOUNT, check_name};
+use crate::names::{DEFAULT_ACCOUNT, check_iam_name};
 use crate::record::{
     AccessKey, Account, AccountName, AccountUsage, Group, Policy, PolicyVersion, Role, User, UserQuota,
     list_of_account,
@@ -11,7 +11,7 @@ use crate::record::{
 impl Edit<'_> {
     /// Adds an account and returns its id, which is generated if it is `None`. Its root user gets access keys like any user.
     pub fn create_account(&mut self, name: &str, id: Option<&str>) -> Result<String, IdentityError> {
-        check_name("account", name)?;
+        check_iam_name("account", name)?;
         let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_digit());
         if id.is_some_and(|id| !is_id(id) || id == DEFAULT_ACCOUNT) {
             return Err(

@@ -2,7 +2,7 @@
 
 use crate::error::{IdentityError, Problem};
 use crate::names::random_text;
-use crate::record::{Record, Records, decode, encode, in_account, row};
+use crate::record::{AccessKey, Group, Policy, Record, Records, User, decode, encode, in_account, row};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ impl<'a> Edit<'a> {
     }
 
     pub(crate) fn get<R: Record>(&mut self, path: &str) -> Result<R, IdentityError> {
-        let name = path.rsplit('/').next().unwrap_or(path);
+        let name = name_in::<R>(path);
         let missing =
             || Problem::NoSuchEntity.because(format!("{} with name {name} cannot be found.", R::NOUN));
         self.find(path)?.ok_or_else(missing)
@@ -108,7 +108,7 @@ impl<'a> Edit<'a> {
     /// Adds a record. Fails if it exists.
     pub(crate) fn add<R: Record>(&mut self, path: &str, record: &R) -> Result<(), IdentityError> {
         if self.touch::<R>(path).1.is_some() {
-            let name = path.rsplit('/').next().unwrap_or(path);
+            let name = name_in::<R>(path);
             let message = format!("{} with name {name} already exists.", R::NOUN);
             return Err(Problem::EntityAlreadyExists.because(message));
         }
@@ -129,4 +129,14 @@ impl<'a> Edit<'a> {
     pub(crate) fn random_text(&self, prefix: &str, len: usize) -> String {
         random_text(self.random, prefix, len)
     }
+}
+
+/// What messages call the record with this path.
+fn name_in<R: Record>(path: &str) -> &str {
+    let split = match R::KIND {
+        AccessKey::KIND => None,
+        User::KIND | Group::KIND | Policy::KIND => path.split_once('/'),
+        _ => path.rsplit_once('/'),
+    };
+    split.map_or(path, |(_, name)| name)
 }

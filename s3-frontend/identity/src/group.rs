@@ -2,7 +2,7 @@
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
-use crate::names::{check_name, check_path};
+use crate::names::{check_iam_name, check_name, check_path};
 use crate::record::{Group, User, in_account, list_of_account};
 
 /// Users of a group that is renamed: the records of all of them change at once.
@@ -41,7 +41,7 @@ impl Edit<'_> {
             self.set(&former, &group);
             return Ok(());
         };
-        check_name("group", new_name)?;
+        check_iam_name("group", new_name)?;
         if group.members > RENAMED_MEMBERS_MAX {
             let message = format!("A group with more than {RENAMED_MEMBERS_MAX} users cannot be renamed.");
             return Err(Problem::LimitExceeded.because(message));

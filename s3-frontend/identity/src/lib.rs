@@ -40,8 +40,8 @@ pub use caller::{Caller, CallerError, LastUse, NewSession, explain_anonymous, pa
 pub use edit::{Edit, RecordChange};
 pub use error::{IdentityError, Problem};
 pub use names::{
-    DEFAULT_ACCOUNT, canonical_id, check_access_key, group_arn, openid_provider_arn, openid_provider_name,
-    policy_arn, role_arn, user_arn,
+    DEFAULT_ACCOUNT, canonical_id, check_access_key, check_iam_name, check_name, check_secret_key, group_arn,
+    names_in_arn, openid_provider_arn, openid_provider_name, policy_arn, role_arn, user_arn,
 };
 pub use permissions::Holder;
 pub use policy::{

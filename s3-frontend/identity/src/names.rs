@@ -5,10 +5,13 @@ use crate::error::{IdentityError, Problem};
 /// The account that every deployment has.
 pub const DEFAULT_ACCOUNT: &str = "000000000000";
 
-/// The longest name of a user, group, role or policy.
+/// The longest name that IAM gives to anything.
 const NAME_CHARS_MAX: usize = 128;
-const ACCESS_KEY_CHARS: std::ops::RangeInclusive<usize> = 3..=128;
-const SECRET_KEY_CHARS: std::ops::RangeInclusive<usize> = 8..=128;
+/// At MinIO, each name is that of a folder.
+const NAME_BYTES_MAX: usize = 255;
+const ACCESS_KEY_BYTES_MIN: usize = 3;
+/// MinIO has no upper limit. Here every node has all secret keys in memory.
+const SECRET_KEY_BYTES: std::ops::RangeInclusive<usize> = 8..=4096;
 
 /// Letters and digits of generated ids and keys: 5 bits each, none that look alike.
 const CHARACTERS: &[u8; 32] = b"ABCDEFGHJKLMNPQRSTUVWXYZ23456789";
@@ -58,16 +61,27 @@ pub fn openid_provider_name(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, name)| name)
 }
 
-/// The name of a managed policy: of its ARN, or the name itself. Policies of AWS and of the deployment are found by the same name.
-pub(crate) fn policy_of_arn(arn: &str) -> &str {
-    match arn.strip_prefix("arn:").and_then(|rest| rest.split_once(":policy/")) {
-        Some((_, name)) => name.rsplit('/').next().unwrap_or(name),
-        None => arn,
+/// The names that an ARN may end with, the shortest first. There are several, because both paths and names can have slashes.
+pub fn names_in_arn(arn: &str) -> impl Iterator<Item = &str> {
+    arn.rmatch_indices('/').map(|(at, _)| &arn[at + 1..]).take_while(|name| name.len() <= NAME_BYTES_MAX)
+}
+
+fn is_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.trim() == name && !name.contains(char::is_control)
+}
+
+/// Refuses names that no user, group or managed policy can have. As at MinIO, they have more kinds of characters than IAM allows.
+pub fn check_name(what: &str, name: &str) -> Result<(), IdentityError> {
+    if is_name(name) {
+        return Ok(());
     }
+    Err(Problem::InvalidInput.because(format!(
+        "The name of a {what} has 1 to {NAME_BYTES_MAX} bytes, no control characters, and no space at either end (found {name:?})."
+    )))
 }
 
 /// Refuses names that IAM would refuse.
-pub(crate) fn check_name(what: &str, name: &str) -> Result<(), IdentityError> {
+pub fn check_iam_name(what: &str, name: &str) -> Result<(), IdentityError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
     if !(1..=NAME_CHARS_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
         let message = format!(
@@ -89,18 +103,20 @@ pub(crate) fn check_path(path: &str) -> Result<(), IdentityError> {
 
 /// Refuses access keys that cannot be part of a signature.
 pub fn check_access_key(key: &str) -> Result<(), IdentityError> {
-    let is_plain = key.bytes().all(|byte| byte.is_ascii_graphic());
-    if ACCESS_KEY_CHARS.contains(&key.len()) && is_plain && !key.contains(['/', ',', '=']) {
+    // A comma ends a field of the `Authorization` header.
+    if is_name(key) && key.len() >= ACCESS_KEY_BYTES_MIN && !key.contains(',') {
         return Ok(());
     }
-    let message = "An access key, and so the name of a new user, has 3 to 128 printable ASCII characters, none of them / , or =.";
-    Err(Problem::InvalidInput.because(message))
+    Err(Problem::InvalidInput.because(format!(
+        "An access key, and so the name of a new user, has {ACCESS_KEY_BYTES_MIN} to {NAME_BYTES_MAX} bytes, no commas or control characters, \
+         and no space at either end."
+    )))
 }
 
-/// Refuses secret keys that are too short to be secret.
-pub(crate) fn check_secret_key(key: &str) -> Result<(), IdentityError> {
-    if SECRET_KEY_CHARS.contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic()) {
+/// Refuses secret keys that are too short to be secret, or too long to be kept.
+pub fn check_secret_key(key: &str) -> Result<(), IdentityError> {
+    if SECRET_KEY_BYTES.contains(&key.len()) {
         return Ok(());
     }
-    Err(Problem::InvalidInput.because("A secret key has 8 to 128 printable ASCII characters."))
+    Err(Problem::InvalidInput.because("A secret key has 8 to 4096 bytes."))
 }

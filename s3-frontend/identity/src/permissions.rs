@@ -2,7 +2,7 @@
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
-use crate::names::check_name;
+use crate::names::check_iam_name;
 use crate::policy::{check_new_policy, is_builtin};
 use crate::record::{Group, Permissions, Policy, Role, User, in_account};
 use buckets_policy::{PolicyKind, minio, policy_chars};
@@ -74,7 +74,7 @@ impl Edit<'_> {
         name: &str,
         text: &str,
     ) -> Result<(), IdentityError> {
-        check_name("policy", name)?;
+        check_iam_name("policy", name)?;
         check_new_policy(text, PolicyKind::Identity)?;
         self.change_permissions(account, holder, |permissions| {
             permissions.inline.insert(name.to_owned(), text.to_owned());

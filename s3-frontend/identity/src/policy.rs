@@ -2,7 +2,7 @@
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
-use crate::names::{check_name, check_path, policy_arn, policy_of_arn};
+use crate::names::{check_name, check_path, names_in_arn, policy_arn};
 use crate::record::{Policy, PolicyVersion, Records, get, in_account, list_of_account};
 use crate::tags::check_tags;
 use buckets_policy::{BUILTIN_POLICIES, Document, PolicyKind, check_managed_policy_size};
@@ -36,9 +36,10 @@ pub fn arn_of_policy(account: &str, name: &str, policy: &Policy) -> String {
 
 /// The managed policy of this ARN, if the account can use it, and its name.
 pub fn find_policy<'a>(records: &Records, account: &str, arn: &'a str) -> Option<(&'a str, Policy)> {
-    let name = policy_of_arn(arn);
-    let policy = managed_policy(records, account, name)?;
-    (arn_of_policy(account, name, &policy) == arn).then_some((name, policy))
+    names_in_arn(arn).find_map(|name| {
+        let policy = managed_policy(records, account, name)?;
+        (arn_of_policy(account, name, &policy) == arn).then_some((name, policy))
+    })
 }
 
 fn builtin(text: &str) -> Policy {

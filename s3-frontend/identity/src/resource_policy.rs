@@ -1,6 +1,6 @@
 //! Whom the policies of buckets and roles name.
 
-use crate::names::{role_arn, user_arn};
+use crate::names::{names_in_arn, role_arn, user_arn};
 use crate::record::{Records, ResourcePolicy, Role, User, get_of_account};
 use buckets_policy::{Document, PolicyError, PolicyKind, Problem};
 use serde_json::Value;
@@ -77,10 +77,10 @@ fn id_of(records: &Records, arn: &str) -> Option<String> {
     match (service, kind) {
         // Policies from AWS can name CloudFront, which nobody is here.
         _ if account == "cloudfront" => Some(arn.to_owned()),
-        ("iam", "user") => {
+        ("iam", "user") => names_in_arn(arn).find_map(|name| {
             let user: User = get_of_account(records, account, name)?;
             (user_arn(account, &user.path, name) == arn).then_some(user.id)
-        }
+        }),
         ("iam", "role") => {
             let role: Role = get_of_account(records, account, name)?;
             (role_arn(account, &role.path, name) == arn).then_some(role.id)

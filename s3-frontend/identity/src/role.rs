@@ -2,7 +2,7 @@
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
-use crate::names::{check_name, check_path};
+use crate::names::{check_iam_name, check_path};
 use crate::record::{ResourcePolicy, Role, in_account};
 use crate::tags::check_identity_tags;
 use buckets_policy::{Document, PolicyKind, check_managed_policy_size};
@@ -19,7 +19,7 @@ impl Edit<'_> {
         trust: &str,
         role: Role,
     ) -> Result<Role, IdentityError> {
-        check_name("role", name)?;
+        check_iam_name("role", name)?;
         check_path(&role.path)?;
         check_identity_tags(&role.tags)?;
         let trust = self.trust_policy(trust)?;

@@ -2,7 +2,7 @@
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
-use crate::names::{check_name, check_path};
+use crate::names::{check_iam_name, check_name, check_path, names_in_arn};
 use crate::permissions::Holder;
 use crate::record::{AccessKey, Group, RateLimits, User, UserQuota, in_account};
 use crate::tags::check_identity_tags;
@@ -22,6 +22,7 @@ impl Edit<'_> {
     ) -> Result<User, IdentityError> {
         check_name("user", name)?;
         check_path(path)?;
+        self.check_arn_is_free(account, name, &format!("{path}{name}"))?;
         check_identity_tags(&tags)?;
         // So that nothing changes if the account is removed meanwhile.
         self.account(account)?;
@@ -50,17 +51,36 @@ impl Edit<'_> {
             check_path(path)?;
             path.clone_into(&mut user.path);
         }
+        self.check_arn_is_free(account, name, &format!("{}{}", user.path, new_name.unwrap_or(name)))?;
         let Some(new_name) = new_name.filter(|new| *new != name) else {
             self.set(&former, &user);
             return Ok(());
         };
-        check_name("user", new_name)?;
+        check_iam_name("user", new_name)?;
         self.add(&in_account(account, new_name), &user)?;
         self.remove::<User>(&former);
         for access_key in &user.keys {
             let key: AccessKey = self.get(access_key)?;
             let owner = Some((new_name.to_owned(), user.id.clone()));
             self.set(access_key, &AccessKey { user: owner, ..key });
+        }
+        Ok(())
+    }
+
+    /// Fails if another user than `own` has this end of an ARN. Policies could not tell the user `a/b` from the user `b` with the path `/a/`.
+    fn check_arn_is_free(
+        &mut self,
+        account: &str,
+        own: &str,
+        path_and_name: &str,
+    ) -> Result<(), IdentityError> {
+        for name in names_in_arn(path_and_name).filter(|name| *name != own) {
+            let other: Option<User> = self.find(&in_account(account, name))?;
+            if other.is_some_and(|other| other.path + name == path_and_name) {
+                return Err(
+                    Problem::EntityAlreadyExists.because(format!("User with name {name} already exists."))
+                );
+            }
         }
         Ok(())
     }

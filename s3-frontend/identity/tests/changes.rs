@@ -254,12 +254,12 @@ fn names_policies_and_keys_are_checked() {
         let new = key(access_key);
         store.edit(|edit| edit.create_key(DEFAULT_ACCOUNT, Some("alice"), new)).map(drop)
     };
-    assert_eq!(create(&mut store, "a/b"), Err(Problem::InvalidInput));
+    assert_eq!(create(&mut store, "a,b"), Err(Problem::InvalidInput));
     assert_eq!(create(&mut store, ROOT), Err(Problem::EntityAlreadyExists));
     assert_eq!(create(&mut store, "another"), Ok(()));
     assert_eq!(create(&mut store, "another"), Err(Problem::EntityAlreadyExists));
     for (name, expected) in
-        [("", Problem::InvalidInput), ("a b", Problem::InvalidInput), ("alice", Problem::EntityAlreadyExists)]
+        [("", Problem::InvalidInput), ("ab ", Problem::InvalidInput), ("alice", Problem::EntityAlreadyExists)]
     {
         let created = store.edit(|edit| edit.create_user(DEFAULT_ACCOUNT, name, "/", Default::default()));
         assert_eq!(created.map(drop), Err(expected), "{name}");

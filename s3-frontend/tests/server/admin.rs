@@ -234,7 +234,7 @@ fn invalid_admin_requests_get_errors_in_json() {
             ("", "InvalidRequest"),
             ("{\"addUser\":{\"nmae\":\"typo\"}}", "InvalidRequest"),
             ("{\"addUser\":{\"name\":\"a\"}}", "InvalidInput"),
-            ("{\"addUser\":{\"name\":\"a/b/c\"}}", "InvalidInput"),
+            ("{\"addUser\":{\"name\":\"a,b,c\"}}", "InvalidInput"),
             ("{\"addUser\":{\"name\":\"alice\",\"secretKey\":\"short\"}}", "InvalidInput"),
         ] {
             let reply = root.post(IDENTITIES, body).await.expect(400);

@@ -8,9 +8,9 @@ use std::fmt;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Credentials {
-    /// 3 to 128 letters, digits, `-`, `_` or `.`.
+    /// 3 to 255 bytes in one line, with no comma, and no space at either end.
     pub access_key: String,
-    /// 8 to 128 printable ASCII characters without spaces.
+    /// 8 or more bytes in one line, with no space at either end.
     pub secret_key: String,
 }
 

@@ -306,7 +306,7 @@ def test_users_that_cannot_be_made_or_removed(node):
     assert node.control("user", "remove", "nobody-at-all").returncode == ERROR
     assert node.control("user", "add", node.access_key).returncode == ERROR
     assert node.control("user", "remove", node.access_key).returncode == ERROR
-    assert node.control("user", "add", "a b").returncode == ERROR
+    assert node.control("user", "add", "a,b").returncode == ERROR
 
 
 def test_what_a_user_may_do_is_decided_by_policies(node, tmp_path):

@@ -26,6 +26,7 @@ from large_deployment import LargeDeployment
 from machine import slowness
 from programs import launch_browser
 from site_deployments import deployments
+from test_migrate import minio_admin
 
 CONSOLE = "/buckets/console/"
 DIST = os.environ.get("BUCKETS_CONSOLE_DIST")
@@ -985,13 +986,15 @@ def test_leaving_the_page_stops_a_deletion(page, server, s3, bucket):
 
 
 def test_users_manage_their_own_access_keys(page, server, s3, bucket):
-    name = f"owner-{bucket}"
-    own = json.loads(server.control("user", "add", name, "--policy", "readonly", "--json", check=True).stdout)["secretKey"]
+    # As `mc` and the migration make them.
+    name, own = f"Łukasz of/{bucket}", "grüne wiese "
+    admin = minio_admin(server.endpoint.removeprefix("http://"), server.access_key, server.secret_key)
+    admin.user_add(name, own)
+    admin.attach_policy(["readonly"], user=name)
     sign_in(page, name, own)
     go(page, "Users and access")
-    # Who may see no users begins with their own keys. What is missing is named, with the policy that gives it.
-    expect(page.get_by_role("note")).to_contain_text("iam:ListAccessKeys")
-    policy = page.locator("code").filter(has_text="aws:username").inner_text()
+    # Who may see no users begins with their own keys.
+    expect(page.get_by_role("row", name="You signed in with it")).to_contain_text(name)
     iam = boto3.client(
         "iam",
         endpoint_url=server.endpoint,
@@ -999,7 +1002,6 @@ def test_users_manage_their_own_access_keys(page, server, s3, bucket):
         aws_access_key_id=server.access_key,
         aws_secret_access_key=server.secret_key,
     )
-    iam.put_user_policy(UserName=name, PolicyName="own-keys", PolicyDocument=policy)
 
     page.clock.install()
     page.reload()

@@ -188,7 +188,7 @@ def test_wrong_flags(arguments, status, says):
         ({"BUCKETS_ROOT_ACCESS_KEY": "only-one-of-them"}, "BUCKETS_ROOT_SECRET_KEY"),
         ({"BUCKETS_ROOT_SECRET_KEY": "only-one-of-them"}, "BUCKETS_ROOT_ACCESS_KEY"),
         ({"BUCKETS_ROOT_ACCESS_KEY": "root", "BUCKETS_ROOT_SECRET_KEY": "short"}, "secret"),
-        ({"BUCKETS_ROOT_ACCESS_KEY": "a b", "BUCKETS_ROOT_SECRET_KEY": "long-enough-secret"}, "access key"),
+        ({"BUCKETS_ROOT_ACCESS_KEY": "a,b", "BUCKETS_ROOT_SECRET_KEY": "long-enough-secret"}, "access key"),
     ],
     ids=str,
 )

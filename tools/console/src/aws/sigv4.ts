@@ -67,8 +67,10 @@ export function signHeaders(
   if (credentials.sessionToken) headers["x-amz-security-token"] = credentials.sessionToken;
   const signed = { ...headers, host: request.host };
   const signature = sign({ ...request, headers: signed }, payloadHash, credentials, scope, now);
+  // Browsers send each character of a header as one byte, and the server reads UTF-8.
+  const accessKey = String.fromCharCode(...utf8ToBytes(credentials.accessKey));
   headers.authorization =
-    `${ALGORITHM} Credential=${credentials.accessKey}/${scopeText(scope, now)}, ` +
+    `${ALGORITHM} Credential=${accessKey}/${scopeText(scope, now)}, ` +
     `SignedHeaders=${headerNames(signed).join(";")}, Signature=${signature}`;
   return headers;
 }

@@ -15,8 +15,13 @@ export interface OwnKey {
   created: Date;
 }
 
+/** With `SelfService`, users need no permission for their own keys, as with `mc`. */
+function ownRequest(action: string, parameters: Record<string, string> = {}) {
+  return queryRequest("iam", action, { ...parameters, SelfService: "true" });
+}
+
 export async function listOwnKeys(): Promise<OwnKey[]> {
-  const root = parseXml(await (await request(queryRequest("iam", "ListAccessKeys"))).text());
+  const root = parseXml(await (await request(ownRequest("ListAccessKeys"))).text());
   const keys = childOf(childOf(root, "ListAccessKeysResult"), "AccessKeyMetadata");
   return childrenOf(keys, "member").map(key => ({
     accessKey: textAt(key, "AccessKeyId") ?? "",
@@ -27,22 +32,22 @@ export async function listOwnKeys(): Promise<OwnKey[]> {
 
 /** `null` if no use is known. */
 export async function lastUseOfOwnKey(accessKey: string): Promise<Date | null> {
-  const answer = await request(queryRequest("iam", "GetAccessKeyLastUsed", { AccessKeyId: accessKey }));
+  const answer = await request(ownRequest("GetAccessKeyLastUsed", { AccessKeyId: accessKey }));
   const date = textAt(parseXml(await answer.text()), "GetAccessKeyLastUsedResult/AccessKeyLastUsed/LastUsedDate");
   return date ? new Date(date) : null;
 }
 
 export async function createOwnKey(signer: Signer): Promise<{ accessKey: string; secretKey: string }> {
-  const root = parseXml(await (await send(signer, queryRequest("iam", "CreateAccessKey"))).text());
+  const root = parseXml(await (await send(signer, ownRequest("CreateAccessKey"))).text());
   const at = (name: string) => textAt(root, `CreateAccessKeyResult/AccessKey/${name}`) ?? "";
   return { accessKey: at("AccessKeyId"), secretKey: at("SecretAccessKey") };
 }
 
 export async function enableOwnKey(signer: Signer, accessKey: string, isEnabled: boolean): Promise<void> {
   const parameters = { AccessKeyId: accessKey, Status: isEnabled ? "Active" : "Inactive" };
-  await send(signer, queryRequest("iam", "UpdateAccessKey", parameters));
+  await send(signer, ownRequest("UpdateAccessKey", parameters));
 }
 
 export async function removeOwnKey(signer: Signer, accessKey: string): Promise<void> {
-  await send(signer, queryRequest("iam", "DeleteAccessKey", { AccessKeyId: accessKey }));
+  await send(signer, ownRequest("DeleteAccessKey", { AccessKeyId: accessKey }));
 }

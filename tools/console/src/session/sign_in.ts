@@ -12,7 +12,22 @@ const SESSION_SECONDS = 12 * 3600;
 /** Servers accept smaller differences. */
 const CLOCK_ERROR_MS = 60_000;
 
-export async function signInWithKeys(accessKey: string, secretKey: string): Promise<void> {
+/** Spaces at the ends of a secret key were usually pasted by mistake, but they can be a part of it. */
+async function withTypedSecret<T>(typed: string, attempt: (secretKey: string) => Promise<T>): Promise<T> {
+  try {
+    return await attempt(typed.trim());
+  } catch (error) {
+    const isWrong = error instanceof ServiceError && error.code === "SignatureDoesNotMatch";
+    if (!isWrong || typed === typed.trim()) throw error;
+    return attempt(typed);
+  }
+}
+
+export function signInWithKeys(accessKey: string, typed: string): Promise<void> {
+  return withTypedSecret(typed, secretKey => startWithKeys(accessKey, secretKey));
+}
+
+async function startWithKeys(accessKey: string, secretKey: string): Promise<void> {
   const own: Signer = { credentials: { accessKey, secretKey }, region: "us-east-1", clockOffsetMs: 0 };
   // Both sides compute the secret key of the session, so that nobody can read it where the connection is not encrypted.
   const parameters = { DurationSeconds: `${SESSION_SECONDS}`, SecretAccessKey: "derived" };
@@ -129,19 +144,23 @@ async function startWithIdentity(action: string, given: Record<string, string>) 
 }
 
 /** The permanent credentials of the user who is signed in, for what has to last longer than the session. */
-export async function ownKeys(session: Session, accessKey: string, secretKey: string): Promise<Signer> {
+export function ownKeys(session: Session, accessKey: string, typed: string): Promise<Signer> {
   const { region, clockOffsetMs } = session;
-  const signer = { region, clockOffsetMs, credentials: { accessKey, secretKey: secretKey.trim() } };
-  // Fails if the secret key is wrong.
-  await callSts(signer, "GetCallerIdentity", {});
-  return signer;
+  return withTypedSecret(typed, async secretKey => {
+    const signer = { region, clockOffsetMs, credentials: { accessKey, secretKey } };
+    // Fails if the secret key is wrong.
+    await callSts(signer, "GetCallerIdentity", {});
+    return signer;
+  });
 }
 
 /** Starts a session with temporary credentials, of whatever origin. */
 async function startWith(signer: Signer, signInKey?: string, expiration = "") {
   const identity = parseXml(await callSts(signer, "GetCallerIdentity", {}));
   const find = (name: string) => identity.getElementsByTagName(name)[0]?.textContent ?? "";
-  const userName = find("Arn").split(/[/:]/).at(-1) ?? "";
+  const arn = find("Arn");
+  // The name of a user can have slashes and colons itself.
+  const userName = signInKey && arn.endsWith(`:user/${signInKey}`) ? signInKey : (arn.split(/[/:]/).at(-1) ?? "");
   startSession({
     ...signer,
     userName,

@@ -63,7 +63,7 @@ export function SignIn() {
           <form
             onSubmit={event => {
               event.preventDefault();
-              signIn.mutate(() => fields.signIn(name.trim(), kind === "keys" ? secret.trim() : secret));
+              signIn.mutate(() => fields.signIn(name.trim(), secret));
             }}
           >
             <Stack>

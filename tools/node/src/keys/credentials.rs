@@ -20,15 +20,14 @@ const CLIENT_ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL";
 /// Name of the file with the credentials, in the directory of `--dev` or in the user's configuration directory.
 pub const CREDENTIALS_FILE: &str = "credentials.toml";
 
-const ACCESS_KEY_BYTES: std::ops::RangeInclusive<usize> = 3..=128;
-const SECRET_KEY_BYTES: std::ops::RangeInclusive<usize> = 8..=128;
+const SECRET_KEY_BYTES_MIN: usize = 8;
 
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CredentialsSection {
-    /// 3 to 128 letters, digits, `-`, `_` or `.`. Example: `"..."`.
+    /// 3 to 255 bytes in one line, with no comma, and no space at either end. Example: `"..."`.
     pub access_key: Option<String>,
-    /// 8 to 128 printable ASCII characters without spaces. Example: `"..."`.
+    /// 8 or more bytes in one line, with no space at either end. Example: `"..."`.
     pub secret_key: Option<String>,
     /// The file that contains both instead; created at the first start. Example: `"credentials.toml"`.
     pub file: Option<PathBuf>,
@@ -83,9 +82,11 @@ impl fmt::Display for Origin {
 pub enum CredentialsError {
     #[error("{present} is set but {missing} is not; set both or neither")]
     Half { present: &'static str, missing: &'static str },
-    #[error("the root access key must be 3 to 128 letters, digits, `-`, `_` or `.`")]
+    #[error(
+        "the root access key must be 3 to 255 bytes in one line, with no comma, and no space at either end"
+    )]
     AccessKey,
-    #[error("the root secret key must be 8 to 128 printable ASCII characters without spaces")]
+    #[error("the root secret key must be 8 or more bytes in one line, with no space at either end")]
     SecretKey,
     #[error("{} can be read by others (mode {mode:03o}); run: chmod 600 {}", path.display(), path.display())]
     Exposed { path: PathBuf, mode: u32 },
@@ -193,11 +194,14 @@ pub fn find_or_generate(
 
 fn checked(credentials: Credentials) -> Result<Credentials, CredentialsError> {
     let Credentials { access_key, secret_key } = &credentials;
-    let is_valid = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
-    if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(is_valid) {
+    if buckets_identity::check_access_key(access_key).is_err() {
         return Err(CredentialsError::AccessKey);
     }
-    if !SECRET_KEY_BYTES.contains(&secret_key.len()) || !secret_key.bytes().all(|b| b.is_ascii_graphic()) {
+    // A space at an end was pasted by mistake: MinIO removes it from the password of root.
+    if secret_key.len() < SECRET_KEY_BYTES_MIN
+        || secret_key.contains(char::is_control)
+        || secret_key.trim() != secret_key
+    {
         return Err(CredentialsError::SecretKey);
     }
     Ok(credentials)
@@ -392,11 +396,11 @@ mod tests {
         let check = |access: &str, secret: &str| {
             checked(Credentials { access_key: access.to_owned(), secret_key: secret.to_owned() })
         };
-        assert!(check("abc", "12345678").is_ok());
+        assert!(check("abc", "12345678").is_ok() && check("jörg@a/b", "grüne wiese").is_ok());
         assert!(matches!(check("ab", "12345678"), Err(CredentialsError::AccessKey)));
-        assert!(matches!(check("a/b/c", "12345678"), Err(CredentialsError::AccessKey)));
+        assert!(matches!(check("a,b,c", "12345678"), Err(CredentialsError::AccessKey)));
         assert!(matches!(check("abc", "1234567"), Err(CredentialsError::SecretKey)));
-        assert!(matches!(check("abc", "1234 5678"), Err(CredentialsError::SecretKey)));
+        assert!(matches!(check("abc", "12345678 "), Err(CredentialsError::SecretKey)));
         assert!(checked(Credentials::generate()).is_ok());
     }
 

@@ -194,7 +194,8 @@ function CreateKey({ user: fixedUser, onCreated, onClose }: CreateKeyProps) {
   const secret = useOwnSecret();
   const create = async () => {
     const expiresUnixMs = end ? new Date(end).getTime() : undefined;
-    const key = { user: user ?? undefined, description, policy, expiresUnixMs, ...given };
+    const trimmed = given && { accessKey: given.accessKey.trim(), secretKey: given.secretKey.trim() };
+    const key = { user: user ?? undefined, description, policy, expiresUnixMs, ...trimmed };
     onCreated(await askIdentities("addKey", key, await secret.signer()));
   };
   const isWrong = (policy !== undefined && !isJson(policy)) || (given && !(given.accessKey && given.secretKey));
@@ -248,13 +249,13 @@ function CreateKey({ user: fixedUser, onCreated, onClose }: CreateKeyProps) {
           <TextInput
             label="Access key"
             value={given.accessKey}
-            onChange={event => setGiven({ ...given, accessKey: event.currentTarget.value.trim() })}
+            onChange={event => setGiven({ ...given, accessKey: event.currentTarget.value })}
             autoComplete="off"
           />
           <PasswordInput
             label="Secret key"
             value={given.secretKey}
-            onChange={event => setGiven({ ...given, secretKey: event.currentTarget.value.trim() })}
+            onChange={event => setGiven({ ...given, secretKey: event.currentTarget.value })}
             autoComplete="new-password"
           />
         </SimpleGrid>

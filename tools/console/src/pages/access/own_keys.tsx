@@ -12,9 +12,7 @@ import {
 } from "../../session/own_keys";
 import { currentSession } from "../../session/session";
 import { ActionModal } from "../../ui/action_modal";
-import { Copyable } from "../../ui/copy";
 import { EmptyState } from "../../ui/empty_state";
-import { isDenied } from "../../ui/errors";
 import { formatDate } from "../../ui/format";
 import { Building2, KeyRound, Plus } from "../../ui/icons";
 import { unlessRefused } from "../../ui/queries";
@@ -62,7 +60,6 @@ export function OwnKeys() {
           <KeyRow key={key.accessKey} info={key} isSignInKey={key.accessKey === signInKey} onChange={setChange} />
         )}
       />
-      {isDenied(keys.error) && <PolicyForOwnKeys />}
       {change && <ChangeDialog change={change} onCreated={setCreated} onClose={() => setChange(undefined)} />}
       {created && <NewKey created={created} onClose={() => setCreated(undefined)} />}
     </>
@@ -126,7 +123,7 @@ function KeyRow({ info, isSignInKey, onChange }: KeyRowProps) {
   );
 }
 
-/** Needs a permission of its own, without which the list is still useful. */
+/** A policy may deny this alone. The list is still useful then. */
 function LastUse({ accessKey }: { accessKey: string }) {
   const { data } = useQuery({
     queryKey: ["last use", accessKey],
@@ -191,23 +188,4 @@ function textsOf(change: Change): { title: string; action: string; explanation: 
   }
   const key = change.enable.accessKey;
   return { title: `Enable the access key ${key}?`, action: "Enable", explanation: "Programs can use it again.", key };
-}
-
-const OWN_KEYS_POLICY = JSON.stringify({
-  Version: "2012-10-17",
-  // biome-ignore lint/suspicious/noTemplateCurlyInString: policies have such variables
-  Statement: [{ Effect: "Allow", Action: "iam:*AccessKey*", Resource: "arn:aws:iam::*:user/${aws:username}" }],
-});
-
-/** What somebody without the permission can send to an administrator. */
-function PolicyForOwnKeys() {
-  return (
-    <Section
-      title="How to get it"
-      about="With this policy everybody manages their own access keys, and nobody else's. An administrator can create it and attach it to users or groups."
-      mt="md"
-    >
-      <Copyable text={OWN_KEYS_POLICY} />
-    </Section>
-  );
 }

@@ -89,7 +89,7 @@ fn first_line(input: &mut dyn BufRead) -> io::Result<String> {
     if matches!(line[..], [0xff, 0xfe, ..] | [_, 0, ..]) && line.len() % 2 == 1 {
         line.push(0);
     }
-    // A secret key has no spaces, and `echo` of Windows adds one.
+    // `echo` of Windows adds a space.
     Ok(text_file::decode(&line)?.lines().next().unwrap_or_default().trim().to_owned())
 }
 

@@ -7,7 +7,7 @@ use crate::admin::aws_query::error::{QueryError, QueryResult};
 use crate::admin::aws_query::parameters::Parameters;
 use buckets_identity::{
     Group, Holder, Policy, Record, Records, Role, Tagged, User, find_policy, get_of_account, group_arn,
-    other_spelling, role_arn, user_arn,
+    names_in_arn, other_spelling, role_arn, user_arn,
 };
 use buckets_policy::Action;
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
@@ -101,15 +101,16 @@ impl<'a> Iam<'a> {
 
     /// The user, group or role with this ARN, if there is one.
     pub(super) fn holder_of_arn(&self, arn: &'a str) -> Option<Holder<'a>> {
-        let (kind, name) = arn.strip_prefix("arn:aws:iam::")?.split_once(':')?.1.split_once('/')?;
-        let name = name.rsplit('/').next()?;
-        let (holder, found) = match kind {
-            "user" => (Holder::User(name), user_arn(self.account, &self.user(name).ok()?.path, name)),
-            "group" => (Holder::Group(name), group_arn(self.account, &self.group(name).ok()?.path, name)),
-            "role" => (Holder::Role(name), role_arn(self.account, &self.role(name).ok()?.path, name)),
-            _ => return None,
-        };
-        (found == arn).then_some(holder)
+        let (kind, _) = arn.strip_prefix("arn:aws:iam::")?.split_once(':')?.1.split_once('/')?;
+        names_in_arn(arn).find_map(|name| {
+            let (holder, found) = match kind {
+                "user" => (Holder::User(name), user_arn(self.account, &self.user(name).ok()?.path, name)),
+                "group" => (Holder::Group(name), group_arn(self.account, &self.group(name).ok()?.path, name)),
+                "role" => (Holder::Role(name), role_arn(self.account, &self.role(name).ok()?.path, name)),
+                _ => return None,
+            };
+            (found == arn).then_some(holder)
+        })
     }
 
     fn tagged(&self, kind: Kind) -> QueryResult<Tagged<'a>> {

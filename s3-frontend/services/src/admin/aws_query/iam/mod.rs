@@ -15,6 +15,7 @@ mod permissions;
 mod policy;
 mod policy_holders;
 mod role;
+mod self_service;
 mod simulation;
 mod subject;
 mod summary;
@@ -25,7 +26,7 @@ use super::parameters::Parameters;
 use super::{Service, answer};
 use crate::admin::identity_change::change;
 use buckets_engine::api::IdentityRecords;
-use buckets_identity::{Caller, Edit, IdentityError};
+use buckets_identity::{Caller, Edit, IdentityError, check_iam_name};
 use buckets_policy::{Action, IdentityKind, PolicyKind};
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
 use buckets_s3_core::server::call::Call;
@@ -83,6 +84,7 @@ pub(super) async fn perform(
         return Err(QueryError::denied(message));
     }
     subject::check(&iam, action)?;
+    check_new_name(&iam, action)?;
     let mut xml = XmlWriter::part();
     answer(&iam, action, &mut xml).await?;
     if !is_reading {
@@ -91,6 +93,17 @@ pub(super) async fn perform(
         tracing::info!(by, client, %action, parameters = parameters.for_log(), "identities were changed");
     }
     Ok(xml)
+}
+
+/// Through IAM, new names follow the rules of AWS. The other APIs also take those of MinIO.
+fn check_new_name(iam: &Iam<'_>, action: Action) -> QueryResult<()> {
+    let (what, parameter) = match action {
+        Action::IamCreateUser => ("user", "UserName"),
+        Action::IamCreateGroup => ("group", "GroupName"),
+        Action::IamCreatePolicy => ("policy", "PolicyName"),
+        _ => return Ok(()),
+    };
+    Ok(check_iam_name(what, iam.required(parameter)?)?)
 }
 
 async fn answer(iam: &Iam<'_>, action: Action, xml: &mut XmlWriter) -> QueryResult<()> {

@@ -3,7 +3,7 @@
 //! What must hold: an action is allowed for exactly what it then reads or changes. So the action alone says which parameters count: a request
 //! cannot fulfil a condition with a parameter that its action ignores.
 
-use super::Iam;
+use super::{Iam, self_service};
 use crate::admin::aws_query::error::QueryResult;
 use buckets_identity::{
     AccessKey, Group, Holder, OpenIdProvider, Role, User, arn_of_policy, find_policy, get, get_of_account,
@@ -43,6 +43,9 @@ pub(super) fn check(iam: &Iam<'_>, action: Action) -> QueryResult<()> {
     let mut keys = EntityKeys::default();
     let arn = arn(iam, action, &mut keys)?;
     add_request_keys(iam, action, &mut keys)?;
+    if self_service::allows(iam, action, &arn, &keys) {
+        return Ok(());
+    }
     let check = |action, arn: &str| {
         let entity = Entity { arn, account: iam.account, trust: None };
         iam.call.check_for_entity(iam.caller, action, &entity, &keys)

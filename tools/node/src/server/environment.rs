@@ -176,10 +176,8 @@ impl<'a> Environment<'a> {
                 }
                 (None, None) => continue,
             };
-            // These separate the fields of an Authorization header.
-            let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"/,=".contains(&byte);
-            if !(3..=128).contains(&access_key.len()) || !access_key.bytes().all(is_allowed) {
-                let what = "it must have 3 to 128 ASCII characters, without spaces, `/`, `,` and `=`";
+            if buckets_identity::check_access_key(&access_key).is_err() {
+                let what = "it must be one line of 3 to 255 bytes, without commas";
                 return Err(ServerError::setting(user, what));
             }
             if secret_key.len() < 8 || secret_key.contains(char::is_control) {

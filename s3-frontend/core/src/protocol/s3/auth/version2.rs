@@ -112,7 +112,7 @@ pub(crate) fn authenticate_header<U>(
         return Err(several_mechanisms());
     }
     let authorization = head.header("authorization").unwrap_or_default();
-    let pair = authorization.strip_prefix(HEADER_BEGIN).and_then(|pair| pair.trim().split_once(':'));
+    let pair = authorization.strip_prefix(HEADER_BEGIN).and_then(|pair| pair.trim().rsplit_once(':'));
     let Some((access_key, signature)) = pair else {
         let message = "AWS authorization header is invalid.  Expected AwsAccessKeyId:signature";
         return Err(S3Error::invalid_argument(message, "Authorization", authorization));

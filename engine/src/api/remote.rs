@@ -294,6 +294,8 @@ pub struct RemoteObject {
     pub lock: ObjectLock,
     /// Whether the store encrypts it.
     pub is_encrypted: bool,
+    /// With SSE-KMS: the id of its key there.
+    pub kms_key_id: Option<String>,
     /// If it was uploaded in parts, and this was asked for.
     pub first_part_bytes: Option<u64>,
     /// The whole body, if that is short enough.

@@ -24,7 +24,7 @@ use crate::partition::proposal::Proposal;
 use crate::partition::transition::{Cause, NewVersion, Transition};
 use crate::partition::version::KeyTransaction;
 use crate::partition::{latch, lock_clock};
-use crate::records::manifest::{Body, ChunkOwner, Extent, Manifest, RemoteForm, encode_number};
+use crate::records::manifest::{Body, ChunkOwner, Extent, Manifest, RemoteForm, SealedKey, encode_number};
 use crate::records::remote::DEFAULT_ENCRYPTION_RECORD;
 use crate::records::rows;
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
@@ -148,7 +148,7 @@ async fn describe(
     listed: &RemoteVersion,
     is_one_batch: bool,
 ) -> Result<Option<Migrated>, Refusal> {
-    let KeyTransaction { core, bucket, key, .. } = own;
+    let KeyTransaction { core, key, .. } = own;
     let id = listed.id.as_deref().unwrap_or("null");
     let ids @ [usual, of_migration] = ids_for(own, remote, id);
     // The version `null` may have other bytes in each migration. But an older release that continues after a batch knows only the usual id.
@@ -182,18 +182,7 @@ async fn describe(
     let is_known =
         |class: &str| LABELLED_CLASSES.contains(&class) || Location::of_class(core, class).is_some();
     there.headers.retain(|(name, value)| name != STORAGE_CLASS || is_known(value));
-    let is_encrypted = there.is_encrypted
-        || core.options.always_encrypts
-        || core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD);
-    let encryption =
-        match settings.encryption.clone().or_else(|| is_encrypted.then(DefaultEncryption::default)) {
-            Some(default) => Some(
-                core.new_data_key(&Encryption::from(&default), &ChunkOwner::of_version(bucket, key, object))
-                    .await?
-                    .1,
-            ),
-            None => None,
-        };
+    let encryption = new_key(own, settings, &there, object).await?;
     let etag = ETag::of_token(&there.token);
     let is_md5 = etag.kind == ETagKind::Md5 && !there.is_encrypted;
     let is_intact = |body: &Bytes| !is_md5 || md5::Md5::digest(body)[..] == etag.digest;
@@ -225,6 +214,39 @@ async fn describe(
         inline: inline.map(|body| [object.as_bytes(), &body[..]].concat().into()),
         remote,
     }))
+}
+
+/// The data key of a version, if it is encrypted here. With SSE-KMS, the version keeps the id of its key.
+async fn new_key(
+    KeyTransaction { core, bucket, key, .. }: KeyTransaction<'_>,
+    settings: &BucketSettings,
+    there: &RemoteObject,
+    object: ObjectId,
+) -> Result<Option<SealedKey>, ObjectError> {
+    let owner = ChunkOwner::of_version(bucket, key, object);
+    if there.kms_key_id.is_some() {
+        let own = DefaultEncryption {
+            kms_key_id: there.kms_key_id.clone(),
+            ..settings.encryption.clone().unwrap_or_default()
+        };
+        match core.new_data_key(&Encryption::from(&own), &owner).await {
+            Err(ObjectError::KeyRefused(why)) => {
+                tracing::warn!(
+                    key,
+                    why,
+                    "the KMS key of a migrated version is refused; it gets the default encryption"
+                );
+            }
+            made => return Ok(Some(made?.1)),
+        }
+    }
+    let is_encrypted = there.is_encrypted
+        || core.options.always_encrypts
+        || core.root.state.load().identities.contains_key(DEFAULT_ENCRYPTION_RECORD);
+    match settings.encryption.clone().or_else(|| is_encrypted.then(DefaultEncryption::default)) {
+        Some(default) => Ok(Some(core.new_data_key(&Encryption::from(&default), &owner).await?.1)),
+        None => Ok(None),
+    }
 }
 
 /// The parts of a body: as many as its ETag says. All but the last are taken to be as long as the first, unless that cannot be.

@@ -17,7 +17,9 @@ use buckets_md5::Md5;
 use bytes::Bytes;
 use object_store::StaticCredentialProvider;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
+use object_store::client::HttpRequest;
 use reqwest::Method;
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -62,7 +64,7 @@ impl S3 {
                 "its region has other characters than letters, digits, - and _",
             ));
         }
-        let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_printable = |text: &str| !text.contains(char::is_control);
         let domain =
             format!("s3.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
         // Amazon's certificate does not cover a bucket with dots in the name of the host.
@@ -100,7 +102,13 @@ impl S3 {
         self.check_slashes(&request).await?;
         Ok(match request {
             RemoteRequest::Describe { key, version, body_bytes_max, is_migrated } => {
-                let (mut object, has_tags) = self.describe(&key, version.as_deref(), body_bytes_max).await?;
+                let (mut object, has_tags) =
+                    match self.describe(&key, version.as_deref(), body_bytes_max).await {
+                        Err(refusal @ Failure::Refused(400 | 403 | 404, _)) if is_migrated => {
+                            self.describe_archived(&key, version.as_deref(), refusal).await?
+                        }
+                        described => described?,
+                    };
                 if is_migrated {
                     self.add_tags_and_parts(&key, &mut object, has_tags).await?;
                 }
@@ -185,12 +193,26 @@ impl S3 {
             transport::request(method, &format!("{}/{}", self.url, in_path(key)), query, &headers, body)?;
         if let Some(keys) = &self.keys {
             let keys = keys.get_credential().await.map_err(Failure::of_sign_in)?;
-            let signed = AwsAuthorizer::new(&keys, "s3", &self.region)
-                .with_sign_payload(false)
-                .try_authorize(&mut request, None);
-            signed.map_err(|_| Failure::unusable_keys())?;
+            self.sign(&mut request, &keys).ok_or_else(Failure::unusable_keys)?;
         }
         self.transport.send(request).await
+    }
+
+    /// `object_store` panics at an access key outside ASCII. The signature does not cover the access key, so that is added afterwards.
+    fn sign(&self, request: &mut HttpRequest, keys: &AwsCredential) -> Option<()> {
+        let unnamed = AwsCredential {
+            key_id: String::new(),
+            secret_key: keys.secret_key.clone(),
+            token: keys.token.clone(),
+        };
+        AwsAuthorizer::new(&unnamed, "s3", &self.region)
+            .with_sign_payload(false)
+            .try_authorize(request, None)
+            .ok()?;
+        let header = request.headers_mut().get_mut(AUTHORIZATION)?;
+        let named = header.to_str().ok()?.replacen("Credential=", &format!("Credential={}", keys.key_id), 1);
+        *header = HeaderValue::from_bytes(named.as_bytes()).ok()?;
+        Some(())
     }
 
     /// A request without a body about a version, or about the current one.
@@ -233,6 +255,23 @@ impl S3 {
         object.body = Some(response.body)
             .filter(|body| body.len() as u64 == object.size && object.size <= body_bytes_max);
         Ok((object, has_tags))
+    }
+
+    /// Describes a version whose body the store has refused, if that is in an archive or a tier. So its key can be taken over, and only this
+    /// body waits. MinIO answers `NoSuchKey` if its tier has lost the body.
+    async fn describe_archived(
+        &self,
+        key: &str,
+        version: Option<&str>,
+        refusal: Failure,
+    ) -> Result<(RemoteObject, bool), Failure> {
+        match self.ask(Method::HEAD, (key, version), &[], &[]).await {
+            Ok(found) if found.header(STORAGE_CLASS).is_some_and(|class| class != "STANDARD") => {
+                self.describe(key, version, 0).await
+            }
+            Err(failure) if failure.is_transient() => Err(failure),
+            _ => Err(refusal),
+        }
     }
 
     async fn add_tags_and_parts(
@@ -385,6 +424,7 @@ fn object_of(response: &Response) -> Result<RemoteObject, Failure> {
             legal_hold: response.header("x-amz-object-lock-legal-hold").map(|hold| hold == "ON"),
         },
         is_encrypted: response.header(ENCRYPTION).is_some(),
+        kms_key_id: response.header("x-amz-server-side-encryption-aws-kms-key-id").map(str::to_owned),
         ..RemoteObject::default()
     })
 }

@@ -131,6 +131,8 @@ pub enum IdentityRequest {
     RemoveKey { access_key: String },
     /// Nothing. A disabled key is refused.
     EnableKey { access_key: String, is_enabled: bool },
+    /// `bool`: whether the access key has this secret key. It may be disabled, and does not count as used.
+    CompareSecret { access_key: String, secret_key: String },
     /// `Vec<GroupInfo>`.
     ListGroups {
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -217,6 +217,17 @@ def from_disks(directory, node, *arguments, patterns=("d{1...6}",), status=0, ke
     return json.loads(done.stdout or "null"), {name.split(", version ")[0]: why for name, _, why in messages}
 
 
+def foreseen_and_done(directory, node, *arguments, **more):
+    """Like `from_disks`, after a dry run that changes nothing and finds the same."""
+    before = files(directory)
+    planned, warnings = from_disks(directory, node, *(one for one in arguments if one != "--yes"), "--dry-run", **more)
+    assert files(directory) == before
+    summary, messages = from_disks(directory, node, *arguments, **more)
+    # A real run reads parts twice if they do not have their ETag.
+    assert (planned | {"isDryRun": False, "bytes": summary["bytes"]}, warnings) == (summary, messages)
+    return summary, messages
+
+
 def files(directory, pattern="d?/**/*"):
     """What shows whether anything was changed."""
     return {path: (path.lstat().st_size, path.lstat().st_mtime_ns) for path in directory.glob(pattern) if not path.is_dir()}
@@ -233,6 +244,7 @@ def test_everything_is_copied_and_the_drives_stay_as_they_are(written, node):
     planned, _ = from_disks(written.directory, node, "--users", "--dry-run")
     assert ours.list_buckets()["Buckets"] == []
     summary, _ = from_disks(written.directory, node, "--users", "--finish")
+    assert summary["leftOut"] == {"deleteMarkers": 1, "storageClasses": 0}
     assert summary == planned | {"isDryRun": False} and files(written.directory) == before
     assert {bucket: shown(ours, bucket) for bucket in written.buckets} == written.buckets
     assert sorted(shown(ours, "nested")) == sorted(written.nested)
@@ -263,7 +275,7 @@ def test_a_running_minio_and_wrong_folders_are_refused(written, drives, node):
     assert "NAME:KEY" in str(from_disks(drives, node, key="static:short", status=1)[1])
     assert "add --yes" in str(from_disks(drives, node, "--free-source", status=1)[1])
     assert "more than half" in str(from_disks(drives, node, *FREE, patterns=["d{1...3}"], status=1)[1])
-    for wrong in (["--delete"], ["--live"], [*FREE, "--dry-run"]):
+    for wrong in (["--delete"], ["--live"]):
         from_disks(drives, node, *wrong, status=2)
     assert run("bucketsctl", "migrate", node.endpoint, "--source-credentials", "none", "--endpoint", node.endpoint, *FREE).returncode == 2
     assert node.client().list_buckets()["Buckets"] == []
@@ -299,9 +311,26 @@ def test_a_misplaced_shard_does_not_stand_in_for_a_rotten_one(drives, node, rott
     shutil.copy(shards[5], shards[4])
     for shard in rotten:
         rot(shards[shard], 300_000)
-    _, messages = from_disks(drives, node, "--bucket", "bodies", *FREE, status=1)
+    _, messages = foreseen_and_done(drives, node, "--bucket", "bodies", *FREE, status=1)
     assert list(messages) == ["bodies/parts"] and cause in messages["bodies/parts"]
     assert all(path.exists() for path in shards.values())
+
+
+def test_shards_are_found_whatever_their_mark_says(tmp_path, node):
+    """100 kB are inline only without versions, and a copy inherits the mark of its original."""
+    with run_minio(program("minio"), tmp_path, "d{1...4}") as (url, _):
+        client = client_of(url)
+        client.create_bucket(Bucket="plain")
+        client.create_bucket(Bucket="history", ObjectLockEnabledForBucket=True)
+        for bucket, other in (("plain", "history"), ("history", "plain")):
+            client.put_object(Bucket=bucket, Key="original", Body=os.urandom(100_000))
+            client.copy_object(Bucket=other, Key="copy", CopySource=f"{bucket}/original")
+        for size in (100_000, 600_000):
+            client.put_object(Bucket="plain", Key="grown", Body=os.urandom(size))
+        expected = {bucket: shown(client, bucket) for bucket in ("plain", "history")}
+    assert b"inline-data" in (tmp_path / "d1/history/copy/xl.meta").read_bytes() and files(tmp_path, "d1/history/copy/*/part.1")
+    foreseen_and_done(tmp_path, node, *FREE, patterns=["d{1...4}"])
+    assert {bucket: shown(node.client(), bucket) for bucket in expected} == expected and not files(tmp_path, "d?/[hp]*/**/*")
 
 
 def test_older_drives_do_not_replace_what_was_freed(drives, node):
@@ -361,7 +390,7 @@ def test_what_cannot_be_read_is_reported_and_stays_whole(written, drives, node):
     before = {path: state for path, state in files(drives, "d?/[bh]*/**/*").items() if any(f"/{key}/" in str(path) for key in kept)}
 
     wrong = "static:" + base64.b64encode(b"w" * 32).decode()
-    summary, messages = from_disks(drives, node, "--bucket", "bodies,history", *FREE, key=wrong, status=1)
+    summary, messages = foreseen_and_done(drives, node, "--bucket", "bodies,history", *FREE, key=wrong, status=1)
     assert summary["problems"] == len(kept) and all(why in messages[key] for key, why in lost.items()), messages
     assert "does not decrypt it" in messages["bodies/sealed/kms"] and files(drives, "d?/[bh]*/**/*") == before
     assert set(shown(node.client(), "bodies")) == set(written.buckets["bodies"]) - {*sealed, "small", "folder/large", "parts"}
@@ -404,7 +433,7 @@ def test_only_what_has_an_equal_copy_is_freed(written, drives, node):
     expected |= {f"nested/{key}": "other bytes" for key in written.nested[1:]}
     before = {path: state for path, state in files(drives, "d?/[hnp]*/**/*").items() if any(f"/{key}/" in f"{path}/" for key in expected)}
 
-    summary, messages = from_disks(drives, node, *only, *FREE, status=1)
+    summary, messages = foreseen_and_done(drives, node, *only, *FREE, status=1)
     assert set(messages) == set(expected) and all(why in messages[key] for key, why in expected.items()), messages
     assert summary["freed"]["keys"] == 2 and (drives / "elsewhere/xl.meta").exists()
     after = files(drives, "d?/[hnp]*/**/*")
@@ -420,7 +449,7 @@ def test_an_interrupted_removal_is_completed(written, drives, node, renamed, rem
     for number in range(1, removed + 1):
         shutil.rmtree(drives / f"d{number}/history/k")
     assert from_disks(drives, node, "--bucket", "history")[0]["versions"] == 0
-    summary, messages = from_disks(drives, node, "--bucket", "history", *FREE)
+    summary, messages = foreseen_and_done(drives, node, "--bucket", "history", *FREE)
     assert (summary["versions"], summary["freed"]["keys"], messages) == (0, 2, {}) and not list(drives.glob("d?/history/*"))
     assert shown(node.client(), "history") == written.buckets["history"]
 

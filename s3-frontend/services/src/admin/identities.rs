@@ -5,6 +5,8 @@ use super::{AdminResult, Refused, definitions, missing, read_json};
 use crate::admin::identity_change::{ChangeError, change};
 use crate::admin::session_key::seal_session;
 use crate::usage_reports;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{
     AccountInfo, AccountUsage, CreatedKey, GroupInfo, IdentityRequest, KeyInfo, LimitHolder, PolicyDraft,
     PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, Simulation, UserInfo,
@@ -23,6 +25,7 @@ use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::authorize::bucket_admin::ACTIONS_ON_BUCKETS;
 use buckets_s3_core::server::call::{Call, NewValues};
 use buckets_s3_core::server::request_body::RequestBody;
+use ring::digest::{SHA256, digest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -221,6 +224,15 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
             })
             .await?;
         }
+        IdentityRequest::CompareSecret { access_key, secret_key } => {
+            let key = check_key(call, action, &records, &access_key)?;
+            let sealed = STANDARD.decode(key.sealed_secret).unwrap_or_default();
+            let stored = call.store.decrypt_secret(&access_key, &sealed);
+            // The time that comparing digests takes says nothing about the secret.
+            let hash = |text: &str| digest(&SHA256, text.as_bytes());
+            let is_same = stored.is_some_and(|stored| hash(&stored).as_ref() == hash(&secret_key).as_ref());
+            return Ok(Some(to_json(&is_same)));
+        }
         IdentityRequest::ListGroups { .. } => return Ok(Some(to_json(&groups(&records, account)))),
         IdentityRequest::AddToGroup { group, users, .. } => {
             change(call, |edit| {
@@ -337,6 +349,7 @@ fn change_for_log(request: &IdentityRequest) -> Option<serde_json::Value> {
             | IdentityRequest::ListUsers { .. }
             | IdentityRequest::ListUserUsages { .. }
             | IdentityRequest::ListKeys { .. }
+            | IdentityRequest::CompareSecret { .. }
             | IdentityRequest::ListGroups { .. }
             | IdentityRequest::ListPolicies { .. }
             | IdentityRequest::Limit { limits: None, .. }
@@ -383,7 +396,7 @@ fn action_of(request: &IdentityRequest) -> Action {
         IdentityRequest::RemovePolicy { .. } => Action::DeletePolicy,
         IdentityRequest::AttachPolicy { .. } => Action::AttachUserOrGroupPolicy,
         IdentityRequest::Export { .. } => Action::ExportIAM,
-        IdentityRequest::Define { .. } => Action::ImportIAM,
+        IdentityRequest::Define { .. } | IdentityRequest::CompareSecret { .. } => Action::ImportIAM,
         IdentityRequest::Simulate { .. } => Action::GetPolicy,
     }
 }
@@ -418,6 +431,7 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
         IdentityRequest::ListAccounts {}
         | IdentityRequest::AddAccount { .. }
         | IdentityRequest::RemoveKey { .. }
+        | IdentityRequest::CompareSecret { .. }
         | IdentityRequest::EnableKey { .. } => None,
     }
 }

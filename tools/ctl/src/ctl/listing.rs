@@ -26,6 +26,9 @@ pub(super) struct Version {
     /// Only objects that `bucketsctl migrate` has copied have it, in a listing with metadata.
     #[serde(skip_serializing)]
     pub(super) migrated_from: Option<String>,
+    /// `None` for `STANDARD`.
+    #[serde(skip_serializing)]
+    pub(super) storage_class: Option<String>,
 }
 
 /// What is listed.
@@ -163,6 +166,9 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Vec<Versi
                     [_, "LastModified"] => text.trim().clone_into(&mut version.last_modified),
                     [_, "Size"] => version.size = text.trim().parse().ok(),
                     [_, "ETag"] => text.trim().trim_matches('"').clone_into(&mut version.etag),
+                    [_, "StorageClass"] if !matches!(text.trim(), "" | "STANDARD") => {
+                        version.storage_class = Some(text.trim().to_owned())
+                    }
                     [_, "UserMetadata", "x-buckets-migrated-from"] => version.migrated_from = Some(text),
                     _ => {}
                 }

@@ -226,7 +226,11 @@ fn allowed<T>(answer: Result<T, AdminClientError>) -> Result<Option<T>, CtlError
 }
 
 /// Reads a document, also from a server that is busy for a moment.
-fn get(client: &AdminClient, path: &str, query: &[(&str, &str)]) -> Result<Vec<u8>, AdminClientError> {
+pub(super) fn get(
+    client: &AdminClient,
+    path: &str,
+    query: &[(&str, &str)],
+) -> Result<Vec<u8>, AdminClientError> {
     let is_busy = |error: &AdminClientError| {
         matches!(error, AdminClientError::Refused { .. } | AdminClientError::Answer { .. })
             && error.is_temporary()

@@ -1,6 +1,8 @@
 //! What `bucketsctl migrate` takes over beside objects: the settings of buckets, and the users of MinIO.
 //!
-//! What must hold: while objects are copied, no setting removes or locks the copies, or sends notifications about them.
+//! What must hold:
+//! - While objects are copied, no setting refuses, removes or locks the copies, or sends notifications about them.
+//! - Each run names all that differs from the source, not only what it has tried to change.
 
 use super::apply::{Action, BLOCK, Change, IGNORING, bucket_differences, differences, perform};
 use super::export::{
@@ -9,9 +11,9 @@ use super::export::{
 };
 use super::minio_users::{Export, file_name};
 use super::notification_targets::{SourceTargets, arns};
-use super::{Bucket, xml};
+use super::{Bucket, minio_quota, refusals, xml};
 use crate::ctl::CtlError;
-use buckets_admin_api::{IdentityRequest, KeyInfo};
+use buckets_admin_api::{IdentityRequest, KeyInfo, Quota};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_minio_drives::Drives;
 use serde_json::{Value, json};
@@ -75,6 +77,15 @@ pub(in crate::ctl) fn source_buckets(
         // Whoever may not list the buckets has named one.
         Err(_) => false,
     };
+    if is_minio {
+        for (name, bucket) in &mut buckets {
+            match minio_quota::fetch(client, name) {
+                Ok(quota) => bucket.quota = quota,
+                // Copying needs no administrator.
+                Err(why) => note(&format!("bucket {name}: if it has a quota, that is left out: {why}")),
+            }
+        }
+    }
     Ok(translated(buckets, unread, is_minio))
 }
 
@@ -120,6 +131,7 @@ fn stored_bucket(drives: &Drives, name: &str) -> Result<Bucket, String> {
     Ok(Bucket {
         object_lock: settings.contains_key("object-lock"),
         settings: Some(settings),
+        quota: minio_quota::parse(&drives.quota(name).map_err(|error| error.to_string())?)?,
         ..Bucket::default()
     })
 }
@@ -134,6 +146,11 @@ fn translated(
     if is_minio {
         translate_from_minio(&mut buckets);
     }
+    for (name, bucket) in &buckets {
+        if let Some(versioning) = bucket.settings.as_ref().and_then(|settings| settings.get("versioning")) {
+            note_versioning(name, versioning);
+        }
+    }
     for rules in buckets.values_mut().filter_map(|bucket| bucket.settings.as_mut()?.get_mut("notification")) {
         targets.arns.extend(arns(rules).into_iter().map(|arn| arn.clone()));
     }
@@ -145,6 +162,27 @@ fn translated(
         targets: targets.clone(),
     };
     buckets.into_iter().map(of).collect()
+}
+
+/// Names what the versioning of a bucket has beside its status, which is all that is copied.
+fn note_versioning(bucket: &str, versioning: &Value) {
+    for (field, value) in versioning.as_object().into_iter().flatten() {
+        let difference = match field.as_str() {
+            "Status" => continue,
+            _ if matches!(value.as_str(), Some("" | "false" | "Disabled")) => continue,
+            "ExcludedPrefixes" => {
+                let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+                let prefixes: Vec<_> = all.iter().filter_map(|one| one["Prefix"].as_str()).collect();
+                format!(
+                    "the excluded prefixes {} get versions here; a lifecycle rule can remove the old ones",
+                    prefixes.join(", ")
+                )
+            }
+            "ExcludeFolders" => "folders are not excluded, and get versions here".to_owned(),
+            field => format!("{field} is left out"),
+        };
+        note(&format!("the versioning of bucket {bucket} differs from the source: {difference}"));
+    }
 }
 
 impl SourceBucket {
@@ -190,11 +228,13 @@ impl SourceBucket {
             (self.wanted(present.as_ref(), is_copied), Vec::new(), Vec::new());
         let what = format!("bucket {}: notification", self.name);
         match self.notification(client) {
-            Ok(Some((rules, _))) if is_copied => {
-                drop(wanted.settings.get_or_insert_default().insert("notification".to_owned(), rules))
+            Ok(Some((rules, checks))) => {
+                checks.iter().for_each(|check| note(&format!("{what}: {check}")));
+                if is_copied {
+                    wanted.settings.get_or_insert_default().insert("notification".to_owned(), rules);
+                }
             }
             // There is still time to change the configuration.
-            Ok(Some((_, checks))) => checks.iter().for_each(|check| note(&format!("{what}: {check}"))),
             Err(error) if !is_copied => note(&format!("{what}: {error}")),
             Err(error) => {
                 leave(&mut wanted, present.as_ref(), "notification");
@@ -202,9 +242,29 @@ impl SourceBucket {
             }
             Ok(None) => {}
         }
+        wanted.quota = self.changed_quota(client, is_copied).unwrap_or_else(|error| {
+            outcomes.push((format!("bucket {}: quota", self.name), Err(error)));
+            None
+        });
         bucket_differences(&self.name, &wanted, present.as_ref(), &mut changes);
         outcomes.extend(make(client, changes, is_dry_run)?);
         Ok(outcomes)
+    }
+
+    /// The quota that the bucket has to get now. It waits for the objects, because MinIO lets a bucket grow beyond its quota.
+    fn changed_quota(
+        &self,
+        client: &AdminClient,
+        is_copied: bool,
+    ) -> Result<Option<Quota>, AdminClientError> {
+        let Some(Quota { bytes, .. }) = self.bucket.quota else { return Ok(None) };
+        if !is_copied {
+            note(&format!("bucket {}: its quota is set after the objects, with --finish", self.name));
+            return Ok(None);
+        }
+        let present = client.buckets()?.into_iter().find(|bucket| bucket.name == self.name);
+        let present = present.map(|bucket| bucket.quota).unwrap_or_default();
+        Ok((present.bytes != bytes).then_some(Quota { bytes, ..present }))
     }
 
     /// The notification rules with the targets of the destination, and what the operator has to check. `None` if no rule has a target.
@@ -255,7 +315,7 @@ fn leave(wanted: &mut Bucket, present: Option<&Bucket>, setting: &str) {
     };
 }
 
-/// Creates the users, groups, policies and access keys of MinIO, or changes what differs. Access keys that have not changed otherwise keep their secrets.
+/// Creates the users, groups, policies and access keys of MinIO, or changes what differs. Access keys that have another secret here keep it, and are reported.
 pub(in crate::ctl) fn copy_users(
     source: &AdminClient,
     client: &AdminClient,
@@ -309,13 +369,57 @@ fn copy_export(
     }
     let is_new = |access_key: &str| keys.iter().all(|key| key.access_key != access_key);
 
+    let mut wanted = export.configuration();
+    for key in &keys {
+        if let Err(error) = compare_key(export, caller, key, client) {
+            outcomes.push((format!("access key {}", key.access_key), Err(error)));
+        }
+    }
+
     // New users first get their keys, and then what they may do.
-    outcomes.extend(make(client, export.new_users(is_new), is_dry_run)?);
-    let wanted = export.configuration();
+    let mut added = BTreeSet::new();
+    for (name, change) in export.new_users(is_new) {
+        let made = make(client, vec![change], is_dry_run)?;
+        if made.iter().all(|(_, done)| done.is_ok()) {
+            added.insert(name);
+        }
+        outcomes.extend(made);
+    }
     let present = with_identities(client, None, BTreeMap::new())?;
+    // Defining a user whose key was refused would create it with a generated secret.
+    wanted.users.retain(|name, _| added.contains(name.as_str()) || present.users.contains_key(name));
     outcomes.extend(make(client, differences(None, &wanted, &present), is_dry_run)?);
     outcomes.extend(make(client, export.new_keys(caller, is_new), is_dry_run)?);
     Ok(outcomes)
+}
+
+/// Fails if MinIO has a key with this name, but with another user or secret. The secret here stays: programs may use it already.
+fn compare_key(
+    export: &Export,
+    caller: &str,
+    key: &KeyInfo,
+    client: &AdminClient,
+) -> Result<(), AdminClientError> {
+    let Some((user, secret_key)) = export.user_and_secret(caller, &key.access_key) else { return Ok(()) };
+    let request = IdentityRequest::CompareSecret {
+        access_key: key.access_key.clone(),
+        secret_key: secret_key.to_owned(),
+    };
+    let (what, removed) = match client.identities(&request) {
+        _ if key.user.as_deref() != user => ("user", "key"),
+        Ok(true) => return Ok(()),
+        Ok(false) if user == Some(&key.access_key) => ("secret", "user"),
+        Ok(false) => ("secret", "key"),
+        // An older server does not know the request.
+        Err(error @ AdminClientError::Refused { status: 400 | 403, .. }) => {
+            note(&format!("access key {}: its secret is not compared: {error}", key.access_key));
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    };
+    Err(AdminClientError::Unsuitable(format!(
+        "it has another {what} here than at MinIO; to get MinIO's, remove it with `bucketsctl {removed} remove`, then run the command again"
+    )))
 }
 
 /// Makes changes, as far as they are not refused. After a refusal, leaves out those that could make a bucket public. Fails if a bucket cannot take
@@ -349,7 +453,11 @@ fn make(
             Action::SetBucket { setting, .. } => NEEDED.contains(&setting.as_str()),
             _ => false,
         };
-        let done = if is_dry_run { Ok(None) } else { perform(client, client, action) };
+        let done = if is_dry_run {
+            refusals::foresee(&action).map(|()| None)
+        } else {
+            perform(client, client, action)
+        };
         lacks_block |= is_block && is_set && done.is_err();
         has_old_grants |= is_grant && done.is_err();
         match done {

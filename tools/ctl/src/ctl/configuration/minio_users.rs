@@ -91,8 +91,8 @@ impl Export {
     }
 
     /// Creates users without permissions. The first access key of a user has the same name.
-    pub(super) fn new_users(&self, is_new: impl Fn(&str) -> bool) -> Vec<Change> {
-        let add = |(name, user): (&String, &User)| {
+    pub(super) fn new_users(&self, is_new: impl Fn(&str) -> bool) -> Vec<(&str, Change)> {
+        let add = |name: &String, user: &User| {
             let request = IdentityRequest::AddUser {
                 account: None,
                 name: Some(name.clone()),
@@ -102,7 +102,11 @@ impl Export {
             };
             Change { what: format!("access key {name}"), action: Action::Identity(request) }
         };
-        self.users.iter().filter(|(name, _)| is_new(name)).map(add).collect()
+        self.users
+            .iter()
+            .filter(|(name, _)| is_new(name))
+            .map(|(name, user)| (name.as_str(), add(name, user)))
+            .collect()
     }
 
     /// Translates the policies. Returns them by their new names, and for each name at MinIO those that stand for it.
@@ -153,6 +157,7 @@ impl Export {
     /// Everything but the access keys.
     pub(super) fn configuration(&self) -> Configuration {
         let (policies, new_names) = self.translated_policies();
+        self.note_foreign_holders();
         // MinIO ignores the names of policies that were removed.
         let attached = |attached: Option<&AttachedPolicies>| -> BTreeSet<String> {
             names(attached)
@@ -189,33 +194,73 @@ impl Export {
         }
     }
 
-    /// The other access keys. `caller`: who made the export; MinIO's root user if not among the users.
+    /// Names the users and groups that have policies at MinIO, but come from LDAP.
+    fn note_foreign_holders(&self) {
+        let users = self.policies_of_users.iter().filter(|(name, _)| !self.users.contains_key(*name));
+        let groups = self.policies_of_groups.iter().filter(|(name, _)| !self.groups.contains_key(*name));
+        for (name, AttachedPolicies { policy }) in
+            users.chain(groups).filter(|(_, attached)| !attached.policy.is_empty())
+        {
+            note(&format!(
+                "{name} does not get the policies {policy}: it is no user or group of MinIO itself"
+            ));
+        }
+    }
+
+    /// The other access keys that are new. Names what differs about all of them. `caller`: who made the export; MinIO's root user if not among
+    /// the users.
     pub(super) fn new_keys(&self, caller: &str, is_new: impl Fn(&str) -> bool) -> Vec<Change> {
         let mut changes = Vec::new();
-        for (access_key, account) in self.service_accounts.iter().filter(|(name, _)| is_new(name)) {
+        for (access_key, account) in &self.service_accounts {
             let what = format!("access key {access_key}");
-            let is_of_root = account.parent == caller && !self.users.contains_key(caller);
-            let user = (!is_of_root).then_some(&account.parent);
-            if user.is_some_and(|user| !self.users.contains_key(user)) {
-                note(&format!("{what} is left out: its user comes from LDAP or OpenID Connect"));
-            } else if !is_enabled(&account.status) {
-                note(&format!("{what} is left out: it is disabled"));
-            } else {
-                match account.request(user.cloned(), access_key.clone()) {
-                    Ok(request) => {
-                        let policy = format!("the policy of {what}");
-                        differences(&policy, &account.session_policy, PolicyKind::Session)
-                            .iter()
-                            .for_each(|text| note(text));
+            match self.request_for(caller, access_key, account) {
+                Ok(request) => {
+                    let policy = format!("the policy of {what}");
+                    differences(&policy, &account.session_policy, PolicyKind::Session)
+                        .iter()
+                        .for_each(|text| note(text));
+                    if !account.name.is_empty() && !account.description.is_empty() {
+                        note(&format!("{what} keeps its description, but not its name {}", account.name));
+                    }
+                    if is_new(access_key) {
                         changes.push(Change { what, action: Action::Identity(request) });
                     }
-                    Err(error) => {
-                        note(&format!("{what} is left out: its policy cannot be translated: {error}"))
-                    }
                 }
+                Err(why) if is_new(access_key) => note(&format!("{what} is left out: {why}")),
+                Err(_) => {}
             }
         }
         changes
+    }
+
+    /// The request that copies a key. An error says why it is left out.
+    fn request_for(
+        &self,
+        caller: &str,
+        access_key: &str,
+        account: &ServiceAccount,
+    ) -> Result<IdentityRequest, String> {
+        let Some((user, _)) = self.user_and_secret(caller, access_key) else {
+            return Err(format!(
+                "its user comes from LDAP or OpenID Connect, or {} is MinIO's root user and was not named as that",
+                account.parent
+            ));
+        };
+        if !is_enabled(&account.status) {
+            return Err("it is disabled".to_owned());
+        }
+        let request = account.request(user.map(str::to_owned), access_key.to_owned());
+        request.map_err(|error| format!("its policy cannot be translated: {error}"))
+    }
+
+    /// The user of an access key (`None` for root), and its secret key. `None` unless MinIO itself has both the key and its user.
+    pub(super) fn user_and_secret(&self, caller: &str, access_key: &str) -> Option<(Option<&str>, &str)> {
+        if let Some((name, user)) = self.users.get_key_value(access_key) {
+            return Some((Some(name), &user.secret_key));
+        }
+        let ServiceAccount { parent, secret_key, .. } = self.service_accounts.get(access_key)?;
+        let user = self.users.contains_key(parent).then_some(parent.as_str());
+        (user.is_some() || parent == caller).then_some((user, secret_key.as_str()))
     }
 
     pub(super) fn has_key(&self, access_key: &str) -> bool {

@@ -14,8 +14,10 @@ mod apply;
 mod export;
 mod migration;
 mod minio_policy;
+mod minio_quota;
 mod minio_users;
 mod notification_targets;
+mod refusals;
 mod xml;
 
 pub(super) use apply::{ApplyArgs, apply};

@@ -4,9 +4,11 @@
 //! - Each copy names its original in a header. So the listings show what is missing, and tell copies from what others have written.
 //! - Versions are only added as the newest ones, the oldest first. So those after the last one that was copied are missing, whenever a run was
 //!   interrupted.
+//! - Only archived versions are ever passed over. They count as missing until they have a copy, and the newest version is copied again after them.
 //! - The current object is only replaced or deleted if it is a copy, and nobody has changed it.
 
 use crate::ctl::listing::Version;
+use buckets_engine::api::{INTELLIGENT_TIERING, LABELLED_CLASSES};
 use std::collections::HashSet;
 
 /// What a server has of a key.
@@ -16,6 +18,8 @@ pub(super) struct Key {
     objects: Vec<Version>,
     /// Whether the newest version is a delete marker.
     is_deleted: bool,
+    /// The delete markers that no copy stands for.
+    pub(super) left_out_markers: usize,
 }
 
 /// What has to be done with a key.
@@ -34,9 +38,13 @@ const DELETED_THERE: &str = "it was deleted at the source; --delete deletes it h
 /// Finds out what has to be done; `None`: nothing. An error is for the operator to decide. `may_delete`: also if the source has nothing left of the
 /// key, not even a delete marker.
 pub(super) fn plan(source: &Key, here: &Key, may_delete: bool) -> Result<Option<Step>, &'static str> {
-    let is_copied = |original: &Version| here.objects.iter().rev().any(|copy| copy.is_copy_of(original));
-    let copied = source.objects.iter().rposition(is_copied);
-    let mut missing = source.objects[copied.map_or(0, |at| at + 1)..].to_vec();
+    let copied = source.objects.iter().rposition(|original| here.has_copy_of(original));
+    let (older, newer) = source.objects.split_at(copied.map_or(0, |at| at + 1));
+    let is_passed_over = |original: &&Version| original.may_be_archived() && !here.has_copy_of(original);
+    let mut missing: Vec<Version> = older.iter().filter(is_passed_over).chain(newer).cloned().collect();
+    if newer.is_empty() && !missing.is_empty() {
+        missing.extend(older.last().cloned());
+    }
     let (wanted, current) = (source.current(), here.current());
     if let Some(current) = current
         && !current.is_own_copy()
@@ -66,14 +74,35 @@ impl Key {
         let latest = listed.iter().position(|version| version.is_latest).unwrap_or(0);
         let is_deleted = listed.get(latest).is_some_and(|latest| latest.size.is_none());
         let mut seen = HashSet::new();
-        listed.retain(|version| version.size.is_some() && seen.insert(version.name()));
+        listed.retain(|version| seen.insert(version.name()));
+        let markers = listed.extract_if(.., |version| version.size.is_none()).count();
+        let left_out_markers = markers.saturating_sub(usize::from(is_deleted && !listed.is_empty()));
         let begins_with_oldest = latest > 0
             && matches!(&listed[..], [first, .., last] if last.is_latest || first.last_modified < last.last_modified);
         if !begins_with_oldest {
             listed.reverse();
         }
         listed.sort_by_key(|version| version.is_latest);
-        Key { objects: listed, is_deleted }
+        Key { objects: listed, is_deleted, left_out_markers }
+    }
+
+    fn has_copy_of(&self, original: &Version) -> bool {
+        self.objects.iter().rev().any(|copy| copy.is_copy_of(original))
+    }
+
+    /// The old versions without a copy whose bodies may be in an archive.
+    pub(super) fn archived_without_copy(&self, here: &Key) -> Vec<Version> {
+        let old = &self.objects[..self.objects.len() - usize::from(self.current().is_some())];
+        old.iter().filter(|old| old.may_be_archived() && !here.has_copy_of(old)).cloned().collect()
+    }
+
+    pub(super) fn leave_out(&mut self, version: &Version) {
+        self.objects.retain(|object| object != version);
+    }
+
+    /// How many objects have another storage class than their copies get.
+    pub(super) fn with_storage_class(&self) -> usize {
+        self.objects.iter().filter(|object| object.storage_class.is_some()).count()
     }
 
     /// Whether there is neither an object nor a delete marker.
@@ -126,6 +155,13 @@ impl Version {
         format!("{}/{last_modified}/{version_id}/{etag}", size.unwrap_or_default())
     }
 
+    /// Whether its storage class may keep the body where the source cannot read it now. A restored version keeps its class.
+    fn may_be_archived(&self) -> bool {
+        self.storage_class
+            .as_deref()
+            .is_some_and(|class| class == INTELLIGENT_TIERING || !LABELLED_CLASSES.contains(&class))
+    }
+
     fn is_copy_of(&self, original: &Version) -> bool {
         match &self.migrated_from {
             Some(name) => name.ends_with(&original.etag) && *name == original.name(),
@@ -155,7 +191,7 @@ mod tests {
             ..Version::default()
         };
         let letters = history.trim_end_matches('-').chars();
-        Key { objects: letters.map(version).collect(), is_deleted: history.ends_with('-') }
+        Key { objects: letters.map(version).collect(), is_deleted: history.ends_with('-'), ..Key::default() }
     }
 
     /// Copies of these versions. What is in upper case was written by somebody else.
@@ -246,7 +282,7 @@ mod tests {
                 size: (!word.starts_with('-')).then_some(1),
                 ..Version::default()
             };
-            let Key { objects, is_deleted } = Key::of(listed.split(' ').map(version).collect());
+            let Key { objects, is_deleted, .. } = Key::of(listed.split(' ').map(version).collect());
             let times = objects.iter().map(|version| version.last_modified.as_str());
             assert_eq!(times.chain(is_deleted.then_some("-")).collect::<String>(), expected, "{listed}");
         }

@@ -104,10 +104,7 @@ impl<'a> Migration<'a> {
         links: &mut Links<'a>,
         original: &Original<'_>,
     ) -> Result<String, AdminClientError> {
-        let bytes = original.version.size.unwrap_or_default();
-        // The ETag of an object that was uploaded in parts says their number.
-        let is_in_parts = bytes > PUT_BYTES_MAX || (bytes > 0 && original.version.etag.contains('-'));
-        let copied = match is_in_parts {
+        let copied = match original.is_in_parts() {
             true => self.copy_in_parts(links, original),
             false => self.attempt(links, |links| self.copy_whole(links, original)),
         };
@@ -159,7 +156,7 @@ impl<'a> Migration<'a> {
     }
 
     /// The sizes of the parts that an object was uploaded in, or of new ones if the source does not know them, or if no upload can have them.
-    fn parts(
+    pub(super) fn parts(
         &self,
         links: &mut Links<'a>,
         original: &Original<'_>,
@@ -267,8 +264,19 @@ impl<'a> Migration<'a> {
 }
 
 impl Original<'_> {
+    /// Whether it is copied with a multipart upload.
+    pub(super) fn is_in_parts(&self) -> bool {
+        let bytes = self.version.size.unwrap_or_default();
+        // The ETag of an object that was uploaded in parts says their number.
+        bytes > PUT_BYTES_MAX || (bytes > 0 && self.version.etag.contains('-'))
+    }
+
     /// The headers of a copy: those of the original, its tags and locks, and its name.
-    fn describe(&self, source: &Reader<'_>, found: &Response) -> Result<Headers, AdminClientError> {
+    pub(super) fn describe(
+        &self,
+        source: &Reader<'_>,
+        found: &Response,
+    ) -> Result<Headers, AdminClientError> {
         let mut headers = kept_headers(found);
         headers.push((MIGRATED_FROM.to_owned(), self.name_for_copy(found)));
         headers.extend(source.tagging(self.path, self.version, found)?);
@@ -312,12 +320,12 @@ fn new_parts(bytes: u64) -> Vec<u64> {
 }
 
 /// Without quotes.
-fn etag_of(answer: &Response) -> &str {
+pub(super) fn etag_of(answer: &Response) -> &str {
     answer.header("etag").unwrap_or_default().trim_matches('"')
 }
 
 /// The ETag of an object with these parts.
-fn etag_of_parts(etags: &[String]) -> String {
+pub(super) fn etag_of_parts(etags: &[String]) -> String {
     let mut md5 = ChecksumHasher::new(ChecksumAlgorithm::Md5);
     for etag in etags {
         // What is no digest identifies the part all the same.
@@ -331,14 +339,18 @@ pub(super) fn has_kms_key(found: &Response) -> bool {
     found.header(ENCRYPTION).is_some_and(|method| method.starts_with("aws:kms"))
 }
 
+/// The MD5 of a body, if its ETag is that.
+pub(super) fn stated_md5(found: &Response) -> Option<Vec<u8>> {
+    hex::decode(etag_of(found)).ok().filter(|md5| md5.len() == 16 && !has_kms_key(found))
+}
+
 /// What the source says about the bytes of a whole body, as headers of an upload.
 fn checksums(found: &Response) -> Headers {
     let is_checksum = |(name, value): &&(String, String)| {
         name.starts_with("x-amz-checksum-") && name != "x-amz-checksum-type" && !value.contains('-')
     };
     let mut checksums: Headers = found.headers.iter().find(is_checksum).cloned().into_iter().collect();
-    let md5 = hex::decode(etag_of(found)).ok().filter(|md5| md5.len() == 16 && !has_kms_key(found));
-    checksums.extend(md5.map(|md5| ("content-md5".to_owned(), STANDARD.encode(md5))));
+    checksums.extend(stated_md5(found).map(|md5| ("content-md5".to_owned(), STANDARD.encode(md5))));
     checksums
 }
 

@@ -39,6 +39,12 @@ pub(super) fn unreadable(why: impl Display) -> AdminClientError {
     AdminClientError::Unsuitable(why.to_string())
 }
 
+/// `None` for `STANDARD`.
+fn storage_class(object: &Object) -> Option<String> {
+    let class = object.tier.as_ref().or(object.headers.get("x-amz-storage-class"));
+    class.filter(|class| !matches!(class.as_str(), "" | "STANDARD")).cloned()
+}
+
 impl<'a> DriveReader<'a> {
     pub(super) fn new(drives: &'a Drives) -> DriveReader<'a> {
         DriveReader { drives, key: Key::default(), reading: None, block: vec![0; BLOCK_BYTES] }
@@ -68,6 +74,7 @@ impl<'a> DriveReader<'a> {
                 last_modified: time.and_then(|time| time.format(format).ok()).unwrap_or_default(),
                 size: version.object.as_deref().map(Object::bytes),
                 etag: version.object.as_ref().map(|object| object.etag.clone()).unwrap_or_default(),
+                storage_class: version.object.as_deref().and_then(storage_class),
                 ..Version::default()
             }
         };

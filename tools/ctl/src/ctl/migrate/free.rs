@@ -10,31 +10,44 @@ use super::Migration;
 use super::compare::plan;
 use super::copy::{ENCRYPTION, KMS_KEY, Links, has_kms_key, kept_headers};
 use super::drive_reader::{TAGGING, unreadable};
+use super::dry_run::Foreseen;
 use super::source::Reader;
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::copy_headers::{RETENTION, retained_until, tagging};
 use crate::ctl::listing::Version;
 use buckets_client::{AdminClientError, BodyBlocks, Response, S3Request};
+use buckets_minio_drives::{Drives, Key};
+use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::atomic::Ordering;
 
+const OTHER_ETAG: &str = "its copy has another ETag: it is damaged on the drives, or one of the two servers makes ETags without MD5";
+
 impl<'a> Migration<'a> {
-    /// Removes the key that was just brought up to date. An error says why it stays.
+    /// Removes the key that was just brought up to date. An error says why it stays. A dry run only checks, and has `foreseen` instead of new copies.
     pub(super) fn free(
         &self,
         links: &mut Links<'a>,
         bucket: &SourceBucket,
         key: &str,
         path: &str,
+        foreseen: &[Foreseen],
     ) -> Result<(), String> {
         let Reader::Drives(reader) = &links.source else { return Ok(()) };
         if !reader.key.is_partly_removed() {
             if reader.key.versions.is_empty() || reader.key.leftovers > 0 {
                 return Ok(());
             }
-            let (there, here) = (reader.listed(), self.find_here(bucket, key)?);
-            if plan(&there, &here, false)?.is_some() {
+            let (mut there, here) = (reader.listed(), self.find_here(bucket, key)?);
+            if !self.is_dry_run && plan(&there, &here, false)?.is_some() {
                 return Err("it was changed here after it was copied".to_owned());
+            }
+            for Foreseen { original, etag_of_parts } in foreseen {
+                if etag_of_parts.as_ref().is_some_and(|etag| differ_in_content(&original.etag, etag)) {
+                    return Err(format!("version {}: {OTHER_ETAG}", original.version_id));
+                }
+                there.leave_out(original);
             }
             let copies = there
                 .copies_in(&here)
@@ -45,7 +58,11 @@ impl<'a> Migration<'a> {
             }
         }
         let Reader::Drives(reader) = &links.source else { return Ok(()) };
-        let bytes = reader.drives.remove(&reader.key).map_err(|error| error.to_string())?;
+        let removed = match self.is_dry_run {
+            true => removable_bytes(reader.drives, &reader.key),
+            false => reader.drives.remove(&reader.key),
+        };
+        let bytes = removed.map_err(|error| error.to_string())?;
         self.tally.freed_keys.fetch_add(1, Ordering::Relaxed);
         self.tally.freed_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
@@ -74,9 +91,7 @@ impl<'a> Migration<'a> {
             && !has_kms_key(&found)
             && differ_in_content(&original.etag, &copy.etag)
         {
-            return Err(unreadable(
-                "its copy has another ETag: it is damaged on the drives, or one of the two servers makes ETags without MD5",
-            ));
+            return Err(unreadable(OTHER_ETAG));
         }
         let tags = |header: Option<(String, String)>| -> BTreeSet<String> {
             header.iter().flat_map(|(_, tags)| tags.split('&')).map(str::to_owned).collect()
@@ -91,6 +106,18 @@ impl<'a> Migration<'a> {
             false => Err(unreadable("its copy has other bytes")),
         }
     }
+}
+
+/// The bytes that removing a key would free. Fails if this user could not remove its files.
+fn removable_bytes(drives: &Drives, key: &Key) -> io::Result<u64> {
+    let mut bytes = 0;
+    for file in drives.files_to_remove(key)? {
+        let folder = file.parent().unwrap_or(&file);
+        access(folder, Access::WRITE_OK)
+            .map_err(|error| io::Error::other(format!("{}: {error}", folder.display())))?;
+        bytes += file.metadata()?.len();
+    }
+    Ok(bytes)
 }
 
 /// Whether two ETags differ although they are of the same number of parts.

@@ -10,6 +10,7 @@
 mod compare;
 mod copy;
 mod drive_reader;
+mod dry_run;
 mod finish;
 mod free;
 mod from_disks;
@@ -29,11 +30,12 @@ use buckets_tools_node::keys::credentials::{self, CredentialsError};
 use buckets_tools_node::text::age::duration;
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
-use compare::Key;
+use compare::{Key, Step};
 use copy::{Links, Original};
+use dry_run::Foreseen;
 use serde::Serialize;
 use signal_hook::consts::{SIGINT, SIGTERM};
-use source::{Reader, Source};
+use source::Source;
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -43,7 +45,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
-use survey::Pass;
+use survey::{Examined, Pass};
 
 /// Completing an upload can take long: the server sends something every ten seconds, the first time after twenty.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -79,7 +81,7 @@ struct TaskArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "source")]
     source_kms_key: Option<PathBuf>,
     /// Remove each key from MinIO's drives when all its versions are copied and were read back, so that the same disks can take the copies
-    #[arg(long, conflicts_with_all = ["source", "dry_run"])]
+    #[arg(long, conflicts_with = "source")]
     free_source: bool,
     #[command(flatten)]
     consent: Consent,
@@ -105,7 +107,7 @@ struct TaskArgs {
     /// Let the job wait, so that applications may write to the source until they are switched. Then run the command again without this
     #[arg(long, requires = "live", conflicts_with = "finish")]
     paused: bool,
-    /// For the last run, when no application writes to the source any more: afterwards, buckets also get their lifecycle rules, default retention,
+    /// For the last run, when no application writes to the source any more: afterwards, buckets also get their quotas, lifecycle rules, default retention,
     /// notifications, replication rules and access logs, unless problems were reported. A live migration is waited for, and then ended
     #[arg(long)]
     finish: bool,
@@ -113,7 +115,7 @@ struct TaskArgs {
     /// without a whole set or pool
     #[arg(long, requires = "decisive")]
     ignore_problems: bool,
-    /// Change nothing, only say what would be done
+    /// Change nothing, only say what would be done. The objects that would be copied are read, to find those that cannot be
     #[arg(long)]
     dry_run: bool,
     /// Objects that are copied at the same time
@@ -147,6 +149,9 @@ struct Tally {
     /// Removed from the drives of MinIO, and the bytes of their files.
     freed_keys: AtomicU64,
     freed_bytes: AtomicU64,
+    /// Delete markers, and storage classes of versions, that copies do not have.
+    left_out_markers: AtomicU64,
+    left_out_classes: AtomicU64,
     problems: AtomicU64,
 }
 
@@ -173,6 +178,8 @@ struct Summary {
     /// Only with `--free-source`.
     #[serde(skip_serializing_if = "Option::is_none")]
     freed: Option<Freed>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    left_out: Option<LeftOut>,
     /// Standard error names them.
     problems: u64,
     is_interrupted: bool,
@@ -184,6 +191,14 @@ struct Summary {
 struct Freed {
     keys: u64,
     bytes: u64,
+}
+
+/// What the source has, and no copy keeps.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LeftOut {
+    delete_markers: u64,
+    storage_classes: u64,
 }
 
 impl TaskArgs {
@@ -220,7 +235,7 @@ pub(super) fn run(
 ) -> Result<Exit, CtlError> {
     let source = args.open_source(server.access.ca.as_deref())?;
     let destination = server.connect()?.with_answer_timeout(ANSWER_TIMEOUT);
-    if args.free_source {
+    if args.free_source && !args.dry_run {
         args.consent.ask(&format!(
             "Each object that is copied is removed from {}, so MinIO will not have it any more.",
             args.from_disks.join(" ")
@@ -368,18 +383,18 @@ impl<'a> Migration<'a> {
 
     /// Does what has to be done with a key, or reports why not.
     fn work(&self, links: &mut Links<'a>, job: Job<'_>) {
-        let (bucket, name) = (job.bucket, format!("{}/{}", job.bucket.name, job.key));
-        let (key, path) = (job.key.clone(), escape_path(&format!("/{name}")));
-        let mut done = self.bring_up_to_date(links, job, &path);
-        if done.is_ok() && self.frees_source && !self.is_stopped() {
-            done = self
-                .free(links, bucket, &key, &path)
-                .map_err(|why| (String::new(), format!("not freed: {why}")));
+        let (bucket, key) = (job.bucket, job.key.clone());
+        if let Err((version, why)) = self.bring_up_to_date(links, job) {
+            self.report_key(bucket, &key, &version, why);
         }
-        let Err((version, why)) = done else { return };
+    }
+
+    /// Names a problem with a key, or with a version of it unless `version` is empty.
+    fn report_key(&self, bucket: &SourceBucket, key: &str, version: &str, why: String) {
         if self.is_stopped() {
             return;
         }
+        let name = format!("{}/{key}", bucket.name);
         self.report(
             &if version.is_empty() { name.clone() } else { format!("{name}, version {version}") },
             why,
@@ -390,31 +405,35 @@ impl<'a> Migration<'a> {
     }
 
     /// An error is the id of the version that has failed, if any, and the reason.
-    fn bring_up_to_date(
-        &self,
-        links: &mut Links<'a>,
-        job: Job<'_>,
-        path: &str,
-    ) -> Result<(), (String, String)> {
+    fn bring_up_to_date(&self, links: &mut Links<'a>, job: Job<'_>) -> Result<(), (String, String)> {
         if self.is_stopped() {
             return Ok(());
         }
-        let examined = self.examine(links, job, path).map_err(|why| (String::new(), why))?;
-        let Some((step, mut current)) = examined else { return Ok(()) };
-        if self.is_dry_run {
-            if let Reader::Drives(reader) = &links.source {
-                for version in &step.missing {
-                    reader
-                        .object(version)
-                        .map_err(|error| (version.version_id.clone(), error.to_string()))?;
-                }
-            }
-            let bytes: u64 = step.missing.iter().filter_map(|version| version.size).sum();
-            self.tally.bytes.fetch_add(bytes, Ordering::Relaxed);
-            self.tally.versions.fetch_add(step.missing.len() as u64, Ordering::Relaxed);
-            self.tally.deleted.fetch_add(u64::from(step.deletes), Ordering::Relaxed);
-            return Ok(());
+        let (bucket, key) = (job.bucket, job.key.clone());
+        let path = escape_path(&format!("/{}/{key}", bucket.name));
+        let Examined { step, current, lacks_archived } =
+            self.examine(links, job, &path).map_err(|why| (String::new(), why))?;
+        let mut foreseen: Vec<Foreseen> = Vec::new();
+        match step {
+            Some(step) if self.is_dry_run => foreseen = self.foresee(links, &path, step)?,
+            Some(step) => self.carry_out(links, &path, &step, current)?,
+            None => {}
         }
+        if self.frees_source && !lacks_archived && !self.is_stopped() {
+            self.free(links, bucket, &key, &path, &foreseen)
+                .map_err(|why| (String::new(), format!("not freed: {why}")))?;
+        }
+        Ok(())
+    }
+
+    /// Copies and deletes. `current` is the ETag of the object that the destination has.
+    fn carry_out(
+        &self,
+        links: &mut Links<'a>,
+        path: &str,
+        step: &Step,
+        mut current: Option<String>,
+    ) -> Result<(), (String, String)> {
         let reason = |error| match error {
             AdminClientError::Refused { status: 412, .. } => {
                 "it was changed while it was copied; the next run compares it again".to_owned()
@@ -454,13 +473,17 @@ impl<'a> Migration<'a> {
     }
 
     fn summary(&self) -> Summary {
-        let Tally { keys, versions, bytes, deleted, freed_keys, freed_bytes, problems } = &self.tally;
+        let Tally { keys, versions, bytes, deleted, freed_keys, freed_bytes, problems, .. } = &self.tally;
+        let delete_markers = self.tally.left_out_markers.load(Ordering::Relaxed);
+        let storage_classes = self.tally.left_out_classes.load(Ordering::Relaxed);
+        let left_out =
+            (delete_markers + storage_classes > 0).then_some(LeftOut { delete_markers, storage_classes });
         let [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems] =
             [keys, versions, bytes, deleted, freed_keys, freed_bytes, problems]
                 .map(|count| count.load(Ordering::Relaxed));
         let freed = self.frees_source.then_some(Freed { keys: freed_keys, bytes: freed_bytes });
         let (is_interrupted, is_dry_run) = (self.is_stopped(), self.is_dry_run);
-        Summary { keys, versions, bytes, deleted, freed, problems, is_interrupted, is_dry_run }
+        Summary { keys, versions, bytes, deleted, freed, left_out, problems, is_interrupted, is_dry_run }
     }
 
     /// Says what was done, and what comes next.
@@ -496,7 +519,10 @@ impl<'a> Migration<'a> {
                 "{would}copied {versions} versions ({bytes}) and deleted {deleted} objects, of {keys} keys, in {time}"
             )?;
             if let Some(Freed { keys, bytes }) = summary.freed {
-                writeln!(out, "removed {keys} keys ({}) from MinIO's drives", ByteSize(bytes))?;
+                writeln!(out, "{would}removed {keys} keys ({}) from MinIO's drives", ByteSize(bytes))?;
+            }
+            if let Some(LeftOut { delete_markers, storage_classes }) = summary.left_out {
+                writeln!(out, "copies do not keep {delete_markers} old delete markers, and the storage classes of {storage_classes} versions")?;
             }
             writeln!(out, "{next}")
         })?;

@@ -29,6 +29,17 @@ pub(super) enum Pass {
     LeftOut,
 }
 
+/// What has to be done with a key.
+#[derive(Default)]
+pub(super) struct Examined {
+    /// `None`: nothing.
+    pub(super) step: Option<Step>,
+    /// The ETag of the object that the destination has.
+    pub(super) current: Option<String>,
+    /// Whether archived versions were reported, and are not in the step.
+    pub(super) lacks_archived: bool,
+}
+
 impl<'a> Migration<'a> {
     /// Makes a job of each key that may need one.
     pub(super) fn compare<'b>(
@@ -65,7 +76,7 @@ impl<'a> Migration<'a> {
                 (Pass::Everything, Some(here))
                     if (is_whole || !is_listed) && plan(&there, &here, self.may_delete) == Ok(None) =>
                 {
-                    self.tally.keys.fetch_add(1, Ordering::Relaxed);
+                    self.count(&there);
                     continue;
                 }
                 (Pass::Everything, here) => Job {
@@ -102,13 +113,13 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    /// What has to be done with the key of a job, and the ETag of the object that the destination has; `None`: nothing.
+    /// What has to be done with the key of a job.
     pub(super) fn examine(
         &self,
         links: &mut Links<'a>,
         Job { bucket, pass, key, mut there, is_whole, here }: Job<'_>,
         path: &str,
-    ) -> Result<Option<(Step, Option<String>)>, String> {
+    ) -> Result<Examined, String> {
         match &mut links.source {
             Reader::Drives(reader) => {
                 reader.load(bucket, &key)?;
@@ -118,13 +129,13 @@ impl<'a> Migration<'a> {
                 }
                 there = reader.listed();
                 if there.is_empty() {
-                    return Ok(None);
+                    return Ok(Examined::default());
                 }
             }
             &mut Reader::Server(client, _) => {
                 // If the source has it, it lists it later, and the key gets another job.
                 if there.is_empty() && self.is_at_source(links, path).map_err(|error| error.to_string())? {
-                    return Ok(None);
+                    return Ok(Examined::default());
                 }
                 if !is_whole {
                     // SeaweedFS lists no versions of an object that stands for a folder.
@@ -135,13 +146,58 @@ impl<'a> Migration<'a> {
             }
         }
         let here = here.map_or_else(|| self.find_here(bucket, &key), Ok)?;
+        let lacks_archived = self.leave_out_archived(links, (bucket, &key), path, &mut there, &here)?;
         let step = plan(&there, &here, self.may_delete);
-        self.tally.keys.fetch_add(u64::from(pass == Pass::Everything || step != Ok(None)), Ordering::Relaxed);
+        if pass == Pass::Everything || step != Ok(None) {
+            self.count(&there);
+        }
         // The drives are outdated, or those of another MinIO. The original of the copy may have been freed.
         if matches!(self.source, Source::Drives(_)) && step != Ok(None) && here.has_newer_than(&there) {
             return Err(NEWER_HERE.to_owned());
         }
-        Ok(step?.map(|step| (step, here.current().map(|current| current.etag.clone()))))
+        Ok(Examined {
+            step: step?,
+            current: here.current().map(|current| current.etag.clone()),
+            lacks_archived,
+        })
+    }
+
+    /// Reports the old versions that the source cannot get out of an archive, and takes them out of `there`. Returns whether there are any.
+    fn leave_out_archived(
+        &self,
+        links: &mut Links<'a>,
+        (bucket, key): (&SourceBucket, &str),
+        path: &str,
+        there: &mut Key,
+        here: &Key,
+    ) -> Result<bool, String> {
+        let mut lacks_any = false;
+        for version in there.archived_without_copy(here) {
+            let begun = self.attempt(links, |links| links.source.begin(path, &version));
+            links.source.close();
+            match begun {
+                Ok(_) => {}
+                Err(why @ (AdminClientError::Refused { .. } | AdminClientError::Unsuitable(_))) => {
+                    self.report_key(
+                        bucket,
+                        key,
+                        &version.version_id,
+                        format!("this archived version is left out: {why}"),
+                    );
+                    there.leave_out(&version);
+                    lacks_any = true;
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(lacks_any)
+    }
+
+    /// Counts a key that was compared, and what its copy does not keep.
+    fn count(&self, there: &Key) {
+        self.tally.keys.fetch_add(1, Ordering::Relaxed);
+        self.tally.left_out_markers.fetch_add(there.left_out_markers as u64, Ordering::Relaxed);
+        self.tally.left_out_classes.fetch_add(there.with_storage_class() as u64, Ordering::Relaxed);
     }
 
     /// What the destination has of a key now.

@@ -1,0 +1,93 @@
+//! `bucketsctl migrate --dry-run`: finds the versions that cannot be copied.
+//!
+//! What must hold: the source gets the requests that copying would send, and its bytes are compared with their MD5. Nothing is written.
+
+use super::Migration;
+use super::compare::Step;
+use super::copy::{ENCRYPTION, Links, Original, etag_of, etag_of_parts, stated_md5};
+use super::drive_reader::unreadable;
+use super::source::Reader;
+use crate::ctl::listing::Version;
+use buckets_client::{AdminClientError, BodyBlocks};
+use buckets_engine::api::ChecksumAlgorithm;
+use buckets_engine::digest::ChecksumHasher;
+use std::sync::atomic::Ordering;
+
+/// A copy that a real run would have made.
+pub(super) struct Foreseen {
+    pub(super) original: Version,
+    /// Its ETag, if it has parts and is not encrypted.
+    pub(super) etag_of_parts: Option<String>,
+}
+
+impl<'a> Migration<'a> {
+    /// Reads and counts what a step would copy. An error is the id of the version that has failed, and the reason.
+    pub(super) fn foresee(
+        &self,
+        links: &mut Links<'a>,
+        path: &str,
+        step: Step,
+    ) -> Result<Vec<Foreseen>, (String, String)> {
+        let mut copies = Vec::new();
+        for version in step.missing {
+            let original = Original { path, version: &version, current: None };
+            let read = match original.is_in_parts() {
+                true => self.read_parts(links, &original),
+                false => {
+                    self.attempt(links, |links| self.read_whole(&mut links.source, &original)).map(|()| None)
+                }
+            };
+            let etag_of_parts = read.map_err(|error| (version.version_id.clone(), error.to_string()))?;
+            self.tally.versions.fetch_add(1, Ordering::Relaxed);
+            copies.push(Foreseen { original: version, etag_of_parts });
+        }
+        self.tally.deleted.fetch_add(u64::from(step.deletes), Ordering::Relaxed);
+        Ok(copies)
+    }
+
+    fn read_whole(&self, source: &mut Reader<'_>, original: &Original<'_>) -> Result<(), AdminClientError> {
+        let found = source.begin(original.path, original.version)?;
+        original.describe(source, &found)?;
+        let md5 = self.read_body(source)?;
+        match stated_md5(&found) {
+            Some(stated) if hex::encode(&stated) != md5 => {
+                Err(unreadable("its bytes do not have the MD5 that its ETag says"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns [`Foreseen::etag_of_parts`].
+    fn read_parts(
+        &self,
+        links: &mut Links<'a>,
+        original: &Original<'_>,
+    ) -> Result<Option<String>, AdminClientError> {
+        let Original { path, version, .. } = *original;
+        let found = self.attempt(links, |links| links.source.head(path, version))?;
+        self.retry(|| original.describe(&links.source, &found))?;
+        let mut etags = Vec::new();
+        let mut start = 0;
+        for bytes in self.parts(links, original, &found)? {
+            etags.push(self.attempt(links, |links| {
+                links.source.begin_range(path, version, etag_of(&found), start..start + bytes)?;
+                self.read_body(&mut links.source)
+            })?);
+            start += bytes;
+        }
+        Ok(found.header(ENCRYPTION).is_none().then(|| etag_of_parts(&etags)))
+    }
+
+    /// Reads the body that was begun, and returns its MD5 in hex.
+    fn read_body(&self, source: &mut Reader<'_>) -> Result<String, AdminClientError> {
+        let mut md5 = ChecksumHasher::new(ChecksumAlgorithm::Md5);
+        loop {
+            let block = source.next_block()?;
+            if block.is_empty() {
+                return Ok(hex::encode(md5.finish()));
+            }
+            self.pass(block.len()).map_err(unreadable)?;
+            md5.update(block);
+        }
+    }
+}

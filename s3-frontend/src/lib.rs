@@ -9,6 +9,8 @@ pub use buckets_s3_core::bench;
 #[doc(hidden)]
 pub use buckets_s3_core::fuzz;
 pub use buckets_s3_core::{Network, outgoing, parse_lifecycle_xml, pem_file, text_file, write_lifecycle_xml};
+#[doc(hidden)]
+pub use buckets_s3_services::{decrypt_minio_answer, encrypt_minio_request};
 
 /// The S3 server of one core, and its options.
 pub mod server {

@@ -13,6 +13,7 @@ mod site_reports;
 mod sites;
 mod usage_reports;
 
+pub use admin::minio::encryption::{decrypt_minio_answer, encrypt_minio_request};
 pub use admin::new_disks::decrypt_new_disk_settings;
 pub use admin::verify::answer_verification;
 pub use server::Server;

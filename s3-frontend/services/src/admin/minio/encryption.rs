@@ -61,6 +61,17 @@ pub(crate) struct EncryptedText<'a> {
     packages: &'a [u8],
 }
 
+/// Encrypts the body of a client's request. `salt` must be random: then each key encrypts one request, so the nonce may be constant.
+pub fn encrypt_minio_request(text: &[u8], secret_key: &str, salt: [u8; SALT_BYTES]) -> Vec<u8> {
+    BodyKey::derive(Algorithm::Pbkdf2Aes, salt, secret_key).encrypt(TextNonce::default(), text)
+}
+
+/// Decrypts an answer for a client. `None` if it was not encrypted with this key.
+pub fn decrypt_minio_answer(answer: &[u8], secret_key: &str) -> Option<Vec<u8>> {
+    let text = EncryptedText::parse(answer).ok()?;
+    BodyKey::derive(text.algorithm, text.salt, secret_key).decrypt(text).ok()
+}
+
 impl<'a> EncryptedText<'a> {
     /// Reads what stands before the packages.
     pub(crate) fn parse(body: &'a [u8]) -> Result<EncryptedText<'a>, Undecryptable> {

@@ -8,7 +8,7 @@ mod account;
 mod answer;
 mod audit;
 mod encrypted_body;
-pub(super) mod encryption;
+pub(crate) mod encryption;
 mod groups;
 mod identity_providers;
 mod info;

@@ -8,6 +8,7 @@ use crate::credentials::Credentials;
 use crate::error::{AdminClientError, s3_error};
 use crate::sigv4;
 use crate::stream::{self, ClientStream, TlsConfig};
+use crate::trust::Trust;
 use buckets_admin_api::AdminError;
 use redirect::Redirects;
 use std::fmt::Display;
@@ -36,6 +37,8 @@ pub struct AdminClient {
     /// Set for HTTPS.
     tls: Option<TlsConfig>,
     credentials: Credentials,
+    /// Whether requests are sent without their signature.
+    is_anonymous: bool,
     /// Set for temporary credentials.
     session_token: Option<String>,
     /// Where the credentials come from, for the error if they are refused.
@@ -101,6 +104,7 @@ impl AdminClient {
             address,
             tls,
             credentials,
+            is_anonymous: false,
             session_token: None,
             origin: None,
             region,
@@ -127,6 +131,17 @@ impl AdminClient {
     /// The same client, whose credentials are temporary if there is a token.
     pub fn with_session_token(self, session_token: Option<String>) -> AdminClient {
         AdminClient { session_token, ..self }
+    }
+
+    /// The same client, which does not sign its requests.
+    pub fn anonymous(self) -> AdminClient {
+        AdminClient { is_anonymous: true, ..self }
+    }
+
+    /// The same client, which trusts other certificates if it uses HTTPS.
+    pub fn with_trust(self, trust: &Trust) -> Result<AdminClient, AdminClientError> {
+        let tls = self.tls.as_ref().map(|_| trust.tls_config()).transpose().map_err(AdminClientError::Ca)?;
+        Ok(AdminClient { tls, ..self })
     }
 
     /// The same client, whose errors say where the credentials come from.
@@ -206,7 +221,8 @@ impl AdminClient {
         }
         let mut head =
             format!("{method} {} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n", signed.target);
-        let added = signed.headers.iter().map(|(name, value)| (*name, value.as_str()));
+        let signature = if self.is_anonymous { &[] } else { &signed.headers[..] };
+        let added = signature.iter().map(|(name, value)| (*name, value.as_str()));
         for (name, value) in added.chain(headers) {
             head.push_str(&format!("{name}: {value}\r\n"));
         }

@@ -20,6 +20,7 @@ mod retry;
 mod s3_connection;
 pub mod sigv4;
 pub mod stream;
+mod trust;
 
 pub use client::{AdminClient, S3Request};
 pub use connection::{Connection, Response};
@@ -27,3 +28,4 @@ pub use credentials::Credentials;
 pub use error::{AdminClientError, element};
 pub use retry::retry;
 pub use s3_connection::{BodyBlocks, S3Connection};
+pub use trust::Trust;

@@ -1,0 +1,99 @@
+//! Servers that a user trusts although this machine does not.
+//!
+//! What must hold: the server always proves that it has the key of the certificate that it shows.
+
+use crate::stream::TlsConfig;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::ring;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub enum Trust {
+    /// The CAs of this machine, and the certificates in this folder, which need not exist.
+    Folder(PathBuf),
+    /// Every certificate. Whoever is between the client and the server can read and change requests.
+    Everybody,
+}
+
+impl Trust {
+    pub(crate) fn tls_config(&self) -> Result<TlsConfig, String> {
+        let listed = match self {
+            Trust::Folder(folder) => Some(certificates_in(folder)?),
+            Trust::Everybody => None,
+        };
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(listed.iter().flatten().cloned());
+        let provider = Arc::new(ring::default_provider());
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
+        let verifier = Arc::new(Verifier { usual: usual.map_err(|error| error.to_string())?, listed });
+        let config = ClientConfig::builder_with_provider(provider);
+        let config = config.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+        Ok(Arc::new(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()))
+    }
+}
+
+fn certificates_in(folder: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut certificates = Vec::new();
+    let paths = folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    for path in paths.filter(|path| path.is_file()) {
+        let pem =
+            buckets_s3_core::pem_file::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        // People mount the server's folder here, which also has its key.
+        certificates.extend(buckets_tls::certificates(&pem).unwrap_or_default());
+    }
+    Ok(certificates)
+}
+
+#[derive(Debug)]
+struct Verifier {
+    usual: Arc<WebPkiServerVerifier>,
+    /// The certificates of the folder; `None` if all are trusted.
+    listed: Option<Vec<CertificateDer<'static>>>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(listed) = &self.listed else { return Ok(ServerCertVerified::assertion()) };
+        // `openssl req -x509` marks a self-signed certificate as a CA, which the usual check refuses for a server.
+        if listed.iter().any(|known| known[..] == certificate[..]) {
+            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+            return Ok(ServerCertVerified::assertion());
+        }
+        self.usual.verify_server_cert(certificate, intermediates, name, ocsp_response, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}

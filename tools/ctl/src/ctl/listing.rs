@@ -23,6 +23,8 @@ pub(super) struct Version {
     /// Without quotes; empty for a delete marker.
     #[serde(skip_serializing)]
     pub(super) etag: String,
+    #[serde(skip_serializing)]
+    pub(super) storage_class: String,
     /// Only objects that `bucketsctl migrate` has copied have it, in a listing with metadata.
     #[serde(skip_serializing)]
     pub(super) migrated_from: Option<String>,
@@ -58,6 +60,8 @@ pub(super) struct Marker {
 /// Some versions, as the server lists them: usually in the order of their keys, those of a key with the newest first.
 pub(super) struct Page {
     pub(super) versions: Vec<Version>,
+    /// The common prefixes of a shallow listing.
+    pub(super) folders: Vec<String>,
     /// `None` for the last page.
     pub(super) next: Option<Marker>,
 }
@@ -91,7 +95,7 @@ impl Page {
 
     /// Errors say what is wrong with the document.
     fn read(document: &[u8]) -> Result<Page, String> {
-        let (mut fields, mut versions) = read_elements(document)?;
+        let (mut fields, Page { mut versions, folders, .. }) = read_elements(document)?;
         // Not every server encodes keys.
         let is_encoded = fields.get("EncodingType").is_some_and(|encoding| !encoding.trim().is_empty());
         let decode = |key: &str| match is_encoded {
@@ -100,9 +104,10 @@ impl Page {
             false => key.to_owned(),
         };
         versions.iter_mut().for_each(|version| version.key = decode(&version.key));
+        let folders = folders.iter().map(|folder| decode(folder)).collect();
         let mut field = |name: &str| fields.remove(name).filter(|value| !value.is_empty());
         if !field("IsTruncated").is_some_and(|value| is_true(&value)) {
-            return Ok(Page { versions, next: None });
+            return Ok(Page { versions, folders, next: None });
         }
         let mut next = Marker::default();
         match (field("NextContinuationToken"), field("NextKeyMarker").or_else(|| field("NextMarker"))) {
@@ -117,7 +122,7 @@ impl Page {
                 _ => return Err("the list goes on, but does not say where".to_owned()),
             },
         }
-        Ok(Page { versions, next: Some(next) })
+        Ok(Page { versions, folders, next: Some(next) })
     }
 }
 
@@ -126,11 +131,12 @@ fn is_true(text: &str) -> bool {
 }
 
 /// The texts of the elements below the root, and the entries. Keys and tokens keep the spaces at their ends.
-fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Vec<Version>), String> {
+fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Page), String> {
     let mut reader = Reader::from_reader(document);
     reader.config_mut().expand_empty_elements = true;
     let (mut fields, mut versions, mut version) = (BTreeMap::new(), Vec::new(), Version::default());
     let (mut open, mut text) = (Vec::new(), String::new());
+    let mut folders = Vec::new();
     loop {
         match reader.read_event().map_err(|error| error.to_string())? {
             Event::Start(start) => {
@@ -146,7 +152,8 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Vec<Versi
             Event::End(_) => {
                 let text = std::mem::take(&mut text);
                 match open.iter().skip(1).map(String::as_str).collect::<Vec<_>>()[..] {
-                    [] => return Ok((fields, versions)),
+                    [] => return Ok((fields, Page { versions, folders, next: None })),
+                    ["CommonPrefixes", "Prefix"] => folders.push(text),
                     ["Version" | "Contents"] if version.size.is_none() => {
                         return Err(format!("it lists no size for {:?}", version.key));
                     }
@@ -164,6 +171,7 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Vec<Versi
                     [_, "VersionId"] => text.trim().clone_into(&mut version.version_id),
                     [_, "IsLatest"] => version.is_latest = is_true(&text),
                     [_, "LastModified"] => text.trim().clone_into(&mut version.last_modified),
+                    [_, "StorageClass"] => text.trim().clone_into(&mut version.storage_class),
                     [_, "Size"] => version.size = text.trim().parse().ok(),
                     [_, "ETag"] => text.trim().trim_matches('"').clone_into(&mut version.etag),
                     [_, "StorageClass"] if !matches!(text.trim(), "" | "STANDARD") => {
@@ -233,7 +241,7 @@ mod tests {
             Page::read(document.as_bytes())
         };
         let next = "<NextContinuationToken>t+1</NextContinuationToken>";
-        let Page { versions, next: marker } = page("<EncodingType>url</EncodingType>", next).unwrap();
+        let Page { versions, next: marker, .. } = page("<EncodingType>url</EncodingType>", next).unwrap();
         assert_eq!(marker, Some(Marker { token: "t+1".to_owned(), ..Marker::default() }));
         let Version { key, etag, size, migrated_from, .. } = &versions[0];
         assert_eq!((key.as_str(), etag.as_str(), *size), ("a b+c", "e", Some(7)));
@@ -246,7 +254,7 @@ mod tests {
     fn a_page_of_the_older_listing_goes_on_after_its_last_key() {
         let document = b"<ListBucketResult><Marker/><IsTruncated>true</IsTruncated>\
             <Contents><Key> a&amp;b </Key><Size>1</Size></Contents></ListBucketResult>";
-        let Page { versions, next } = Page::read(document).unwrap();
+        let Page { versions, next, .. } = Page::read(document).unwrap();
         assert_eq!((versions[0].key.as_str(), next.unwrap().key.as_str()), (" a&b ", " a&b "));
     }
 

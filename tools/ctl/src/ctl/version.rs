@@ -259,7 +259,7 @@ fn versions(client: &AdminClient, bucket: &str, key: &str) -> Result<Vec<Version
     let mut versions = Vec::new();
     let mut marker = None;
     loop {
-        let Page { versions: found, next } = Page::fetch(client, &listing, marker.as_ref())?;
+        let Page { versions: found, next, .. } = Page::fetch(client, &listing, marker.as_ref())?;
         versions.extend(found.into_iter().filter(|version| version.key == key));
         // The prefix also matches longer keys, which follow.
         marker = next.filter(|next| next.key == key);

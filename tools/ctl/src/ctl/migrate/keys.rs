@@ -33,7 +33,7 @@ impl<'f> Keys<'f> {
     /// The next key; `None` at the end.
     fn peek(&mut self) -> Result<Option<&str>, String> {
         while self.listed.is_empty() && !self.is_last_page {
-            let Page { versions, next } = (self.fetch)(self.marker.as_ref())?;
+            let Page { versions, next, .. } = (self.fetch)(self.marker.as_ref())?;
             let mut all = std::mem::take(&mut self.held_back);
             all.extend(versions);
             // Some servers list the delete markers of a page after all its objects.
@@ -125,7 +125,7 @@ mod tests {
             let version = |key: &str| Version { key: key.to_owned(), size: Some(1), ..Version::default() };
             let next =
                 (at + 1 < pages.len()).then(|| Marker { token: (at + 1).to_string(), ..Marker::default() });
-            Ok(Page { versions: pages[at].split_whitespace().map(version).collect(), next })
+            Ok(Page { versions: pages[at].split_whitespace().map(version).collect(), folders: vec![], next })
         })
     }
 

@@ -209,7 +209,7 @@ impl<'a> Migration<'a> {
         Keys::new(move |after| match self.retry(|| Page::fetch(client, &listing, after)) {
             // A dry run has not created the bucket at the destination.
             Err(AdminClientError::Refused { status: 404, .. }) if self.is_dry_run && listing.has_metadata => {
-                Ok(Page { versions: Vec::new(), next: None })
+                Ok(Page { versions: Vec::new(), folders: Vec::new(), next: None })
             }
             fetched => fetched.map_err(|error| error.to_string()),
         })

@@ -23,6 +23,7 @@ mod listing;
 mod local;
 mod log;
 mod master_key;
+pub mod mc;
 mod migrate;
 mod new_disks;
 mod node;

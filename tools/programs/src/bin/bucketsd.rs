@@ -1,6 +1,6 @@
 //! The daemon of a node; see `buckets_tools::daemon`.
 //!
-//! Called as `bucketsctl` or `bucketsbench`, it is that program. They share most of their code, so a release builds and ships one file.
+//! Called as `bucketsctl`, `bucketsbench` or `mc`, it is that program. They share most of their code, so a release builds and ships one file.
 
 use buckets_tools::config::NodeArgs;
 use buckets_tools::ctl;
@@ -45,6 +45,7 @@ fn main() -> ExitCode {
             ctl::Cli::of_process().run(&mut std::io::stdout().lock()).into()
         }
         name if name.starts_with("bucketsbench") => bucketsbench::main(),
+        name if name == "mc" => ctl::mc::main(),
         _ => run_node(),
     }
 }

@@ -1,0 +1,131 @@
+//! `mc admin`. These are the requests of MinIO's admin protocol, so that the node reads policies and names as it does for the real `mc`.
+
+use super::alias::resolve;
+use super::arguments::Arguments;
+use super::refused;
+use super::remote::{tolerate, with_retries};
+use crate::ctl::{CtlError, read_text};
+use buckets_client::{AdminClient, AdminClientError, Credentials};
+use buckets_s3::{decrypt_minio_answer, encrypt_minio_request};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::path::Path;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use uuid::Uuid;
+
+struct Server(AdminClient);
+
+impl Server {
+    fn of(arguments: &Arguments) -> Result<Server, CtlError> {
+        Ok(Server(resolve(arguments, &arguments.operands[0])?.client))
+    }
+
+    fn send(
+        &self,
+        method: &str,
+        request: &str,
+        query: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Vec<u8>, AdminClientError> {
+        with_retries(|| self.0.send(method, &format!("/minio/admin/v3/{request}"), query, body))
+    }
+
+    fn encrypt(&self, body: &Value) -> Vec<u8> {
+        let salt = Sha256::digest(Uuid::new_v4().as_bytes()).into();
+        encrypt_minio_request(body.to_string().as_bytes(), &self.0.credentials().secret_key, salt)
+    }
+
+    fn decrypt(&self, answer: &[u8]) -> Option<Value> {
+        serde_json::from_slice(&decrypt_minio_answer(answer, &self.0.credentials().secret_key)?).ok()
+    }
+}
+
+pub(super) fn add_user(arguments: &Arguments) -> Result<(), CtlError> {
+    let server = Server::of(arguments)?;
+    let Credentials { access_key, secret_key } = arguments.credentials(1)?;
+    let body = server.encrypt(&json!({ "secretKey": secret_key, "status": "enabled" }));
+    server.send("PUT", "add-user", &[("accessKey", access_key.as_str())], &body)?;
+    arguments.show(&[format!("Added user `{access_key}` successfully.")], json!({ "accessKey": access_key }));
+    Ok(())
+}
+
+pub(super) fn add_service_account(arguments: &Arguments) -> Result<(), CtlError> {
+    let server = Server::of(arguments)?;
+    let expiration = arguments.value("expiry").map(expiration).transpose()?;
+    let mut request = json!({
+        "targetUser": arguments.operands[1],
+        "accessKey": arguments.value("access-key"),
+        "secretKey": arguments.value("secret-key"),
+        "name": arguments.value("name"),
+        "description": arguments.value("description"),
+        "expiration": expiration,
+    });
+    if let Some(file) = arguments.value("policy") {
+        request["policy"] = limiting_policy(file)?;
+    }
+    let answer = server.send("PUT", "add-service-account", &[], &server.encrypt(&request))?;
+    let answer = server.decrypt(&answer).unwrap_or_default();
+    let key = |name: &str| {
+        answer["credentials"][name].as_str().ok_or_else(|| server.0.answer("it has no keys".to_owned()))
+    };
+    let access_key = key("accessKey")?;
+    let secret_key = key("secretKey")?;
+    let lines = [
+        format!("Access Key: {access_key}"),
+        format!("Secret Key: {secret_key}"),
+        format!("Expiration: {}", expiration.as_deref().unwrap_or("no-expiry")),
+    ];
+    arguments.show(&lines, json!({ "accessKey": access_key, "secretKey": secret_key }));
+    Ok(())
+}
+
+/// Completes a date or a time to RFC 3339.
+fn expiration(text: &str) -> Result<String, CtlError> {
+    let mut completed = ["", "Z", ":00Z", "T00:00:00Z"].into_iter().map(|end| format!("{text}{end}"));
+    let found = completed.find(|time| OffsetDateTime::parse(time, &Rfc3339).is_ok());
+    found.ok_or_else(|| {
+        refused(format!("`{text}` is not an expiry; write 2030-01-31 or 2030-01-31T12:00:00Z"))
+    })
+}
+
+/// Refuses a policy without statements, which would give the key all permissions of its user.
+fn limiting_policy(file: &str) -> Result<Value, CtlError> {
+    let policy: Value = serde_json::from_str(&read_policy(file)?)
+        .map_err(|error| refused(format!("the policy in {file} is not JSON: {error}")))?;
+    match policy["Statement"].is_null() || policy["Statement"] == json!([]) {
+        true => Err(refused(format!("the policy in {file} has no statement"))),
+        false => Ok(policy),
+    }
+}
+
+fn read_policy(file: &str) -> Result<String, CtlError> {
+    read_text(Path::new(file))
+        .map_err(|error| refused(format!("the policy cannot be read from {file}: {error}")))
+}
+
+pub(super) fn create_policy(arguments: &Arguments) -> Result<(), CtlError> {
+    let name = arguments.operands[1].as_str();
+    let text = read_policy(&arguments.operands[2])?;
+    Server::of(arguments)?.send("PUT", "add-canned-policy", &[("name", name)], text.as_bytes())?;
+    arguments.show(&[format!("Created policy `{name}` successfully.")], json!({ "policy": name }));
+    Ok(())
+}
+
+pub(super) fn attach_policies(arguments: &Arguments) -> Result<(), CtlError> {
+    let (field, label, holder) = match (arguments.value("user"), arguments.value("group")) {
+        (Some(user), None) => ("user", "User", user),
+        (None, Some(group)) => ("group", "Group", group),
+        _ => return Err(refused("give either --user or --group")),
+    };
+    let server = Server::of(arguments)?;
+    let policies = &arguments.operands[1..];
+    let body = server.encrypt(&json!({ "policies": policies, field: holder }));
+    tolerate(
+        "XMinioAdminPolicyChangeAlreadyApplied",
+        server.send("POST", "idp/builtin/policy/attach", &[], &body),
+    )?;
+    let lines = [format!("Attached Policies: [{}]", policies.join(" ")), format!("To {label}: {holder}")];
+    arguments.show(&lines, json!({ "policiesAttached": policies, field: holder }));
+    Ok(())
+}

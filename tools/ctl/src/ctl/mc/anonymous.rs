@@ -1,0 +1,181 @@
+//! `mc anonymous set`: changes what a bucket's policy lets everybody do below one prefix.
+//!
+//! What must hold: access to other prefixes stays, and so do denials and statements with other principals or conditions.
+
+use super::alias::resolve;
+use super::arguments::Arguments;
+use super::refused;
+use crate::ctl::CtlError;
+use buckets_policy::{Action, ResourceType};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+pub(super) const USAGE: &str = "private|none|download|upload|public ALIAS/BUCKET[/PREFIX]";
+
+const LOCATE: &str = "s3:GetBucketLocation";
+const LIST: &str = "s3:ListBucket";
+const LIST_UPLOADS: &str = "s3:ListBucketMultipartUploads";
+const PUT: &str = "s3:PutObject";
+const WRITES: [&str; 4] = [PUT, "s3:DeleteObject", "s3:AbortMultipartUpload", "s3:ListMultipartUploadParts"];
+
+struct Access {
+    may_read: bool,
+    may_write: bool,
+}
+
+/// One action that everybody may perform on one resource.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Grant {
+    resource: String,
+    /// The value that `s3:prefix` must have.
+    prefix: Option<String>,
+    action: String,
+}
+
+impl Grant {
+    fn new(resource: &str, action: &str) -> Grant {
+        Grant { resource: resource.to_owned(), prefix: None, action: action.to_owned() }
+    }
+}
+
+pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
+    let permission = if arguments.operands[0] == "none" { "private" } else { arguments.operands[0].as_str() };
+    let access = match permission {
+        "private" => Access { may_read: false, may_write: false },
+        "download" => Access { may_read: true, may_write: false },
+        "upload" => Access { may_read: false, may_write: true },
+        "public" => Access { may_read: true, may_write: true },
+        _ => return Err(refused(format!("`{permission}` is not a permission; write {USAGE}"))),
+    };
+    let operand = &arguments.operands[1];
+    let remote = resolve(arguments, operand)?.require_bucket()?;
+    let query = [("policy", "")];
+    let mut policy = match remote.send_unless("NoSuchBucketPolicy", "GET", &query, b"")? {
+        Some(text) => Value::Object(
+            serde_json::from_slice(&text).map_err(|error| remote.client.answer(error.to_string()))?,
+        ),
+        None => json!({ "Version": "2012-10-17", "Statement": [] }),
+    };
+    let mut grants = BTreeSet::new();
+    let mut statements = Vec::new();
+    for statement in items(&policy["Statement"]) {
+        match grants_of(statement) {
+            Some(found) => grants.extend(found),
+            None => statements.push(statement.clone()),
+        }
+    }
+    change(&mut grants, &remote.bucket, &remote.key, &access);
+    statements.extend(statements_of(&grants));
+    // The statements that stay may still let somebody in.
+    let permission = if permission == "private" && !statements.is_empty() { "custom" } else { permission };
+    if statements.is_empty() {
+        remote.send("DELETE", &query, b"")?;
+    } else {
+        policy["Statement"] = statements.into();
+        remote.send("PUT", &query, policy.to_string().as_bytes())?;
+    }
+    let fields = json!({ "bucket": operand, "permission": permission });
+    arguments.show(&[format!("Access permission for `{operand}` is set to `{permission}`")], fields);
+    Ok(())
+}
+
+fn change(grants: &mut BTreeSet<Grant>, bucket: &str, prefix: &str, access: &Access) {
+    let bucket = format!("arn:aws:s3:::{bucket}");
+    let objects = format!("{bucket}/{prefix}*");
+    let list = Grant { prefix: (!prefix.is_empty()).then(|| prefix.to_owned()), ..Grant::new(&bucket, LIST) };
+    grants.retain(|grant| grant.resource != objects && *grant != list);
+    if prefix.is_empty() {
+        // A policy that was written by hand may allow more on the bucket, such as `s3:*`.
+        grants.retain(|grant| {
+            grant.resource != bucket
+                || grant.prefix.is_some()
+                || [LOCATE, LIST_UPLOADS].contains(&grant.action.as_str())
+        });
+    }
+    // All prefixes share these two.
+    if grants.iter().all(|grant| grant.action != PUT) {
+        grants.remove(&Grant::new(&bucket, LIST_UPLOADS));
+    }
+    if grants.iter().all(|grant| grant.action == LOCATE) {
+        grants.clear();
+    }
+    if access.may_read {
+        grants.extend([Grant::new(&bucket, LOCATE), list, Grant::new(&objects, "s3:GetObject")]);
+    }
+    if access.may_write {
+        grants.extend([LOCATE, LIST_UPLOADS].map(|action| Grant::new(&bucket, action)));
+        grants.extend(WRITES.map(|action| Grant::new(&objects, action)));
+    }
+}
+
+/// A policy may write a list of one item without brackets.
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
+fn texts(value: &Value) -> Option<Vec<&str>> {
+    items(value).iter().map(Value::as_str).collect()
+}
+
+/// `None` for a statement that grants cannot express.
+fn grants_of(statement: &Value) -> Option<Vec<Grant>> {
+    let everybody = [json!("*"), json!({ "AWS": "*" }), json!({ "AWS": ["*"] })];
+    if statement["Effect"] != "Allow" || !everybody.contains(&statement["Principal"]) {
+        return None;
+    }
+    let listed = &statement["Condition"]["StringEquals"]["s3:prefix"];
+    let prefixes = match &statement["Condition"] {
+        condition if condition.is_null() || *condition == json!({}) => vec![None],
+        condition if *condition == prefix_condition(listed) => texts(listed)?.into_iter().map(Some).collect(),
+        _ => return None,
+    };
+    let mut grants = Vec::new();
+    let resources = texts(&statement["Resource"])?;
+    let names_bucket = resources.iter().any(|resource| is_bucket(resource));
+    for resource in resources {
+        for action in texts(&statement["Action"])? {
+            // One statement may name a bucket and its objects, with actions for each. The other pairs are not valid alone.
+            if !names_bucket || applies(action, resource) {
+                grants.extend(prefixes.iter().map(|prefix: &Option<&str>| Grant {
+                    prefix: prefix.map(str::to_owned),
+                    ..Grant::new(resource, action)
+                }));
+            }
+        }
+    }
+    Some(grants)
+}
+
+fn is_bucket(resource: &str) -> bool {
+    !resource.contains(['/', '*'])
+}
+
+fn applies(action: &str, resource: &str) -> bool {
+    Action::from_name(action)
+        .is_none_or(|action| matches!(action.resource_type(), ResourceType::Object) != is_bucket(resource))
+}
+
+fn prefix_condition(prefixes: &Value) -> Value {
+    json!({ "StringEquals": { "s3:prefix": prefixes } })
+}
+
+fn statements_of(grants: &BTreeSet<Grant>) -> Vec<Value> {
+    let statement = |group: &[&Grant]| {
+        let actions: Vec<&str> = group.iter().map(|grant| grant.action.as_str()).collect();
+        let mut statement = json!({
+            "Effect": "Allow",
+            "Principal": { "AWS": ["*"] },
+            "Action": actions,
+            "Resource": [group[0].resource],
+        });
+        if let Some(prefix) = &group[0].prefix {
+            statement["Condition"] = prefix_condition(&json!([prefix]));
+        }
+        statement
+    };
+    let grants: Vec<&Grant> = grants.iter().collect();
+    grants
+        .chunk_by(|one, next| one.resource == next.resource && one.prefix == next.prefix)
+        .map(statement)
+        .collect()
+}

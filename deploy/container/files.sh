@@ -79,6 +79,7 @@ install_programs "$1" "$root/usr/local/bin"
 install -m 0755 -t "$root/usr/local/bin" "$here"/bin/*
 # Commands that were written for the image of MinIO name these paths.
 ln -s ../local/bin/minio "$root/usr/bin/minio"
+ln -s ../local/bin/mc "$root/usr/bin/mc"
 ln -s ../local/bin/entrypoint "$root/usr/bin/docker-entrypoint.sh"
 install -m 0644 -D "$here/../../LICENSE" "$root/usr/share/doc/buckets/copyright"
 # A new volume takes over this mode, so that it works with any `user:`.

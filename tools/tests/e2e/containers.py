@@ -12,7 +12,7 @@ import pytest
 
 from bucketsd import clean_environment, wait_until
 from programs import program
-from releases import output_of
+from releases import NATIVE, output_of, released
 
 ALONE = ["unshare", "--mount", "--net", "--pid", "--mount-proc", "--fork", "--kill-child"]
 # The shell stays, to collect the processes that end.
@@ -41,6 +41,7 @@ class Podman:
     def __init__(self, directory):
         self.url = f"unix://{directory}/socket"
         self.environment = clean_environment() | {"DOCKER_HOST": self.url, "HOME": str(directory)}
+        self.pid = None
 
     def __call__(self, *arguments):
         return output_of("podman", "--url", self.url, *arguments, env=self.environment).strip()
@@ -55,6 +56,15 @@ class Podman:
     def compose(self, file, *arguments, **variables):
         return output_of(program("docker-compose"), "--file", file, *arguments, env=self.environment | variables, timeout=240)
 
+    def beside(self, *command, **variables):
+        """The output of a program that runs in the namespaces of the service. They have the published ports, and no socket of Docker."""
+        enter = ["nsenter", "--target", self.pid, "--net", "--mount", f"--pid=/proc/{self.pid}/ns/pid_for_children"]
+        return output_of(*enter, *command, env=self.environment | variables, timeout=600)
+
+    def load_image(self):
+        name = self("load", "--input", released(NATIVE, "oci.tar")).split()[-1]
+        self("tag", name, "buckets", "docker.io/library/buckets", "localhost/buckets:0.1.0")
+
 
 @contextlib.contextmanager
 def service():
@@ -65,6 +75,7 @@ def service():
     podman, settings = Podman(directory), directory / "containers.conf"
     settings.write_text(SETTINGS.format(directory=directory, files=resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     process = subprocess.Popen([*ALONE, "sh", "-ec", SERVICE, "sh", directory], env=podman.environment | {"CONTAINERS_CONF": str(settings)})
+    podman.pid = process.pid
     try:
         wait_until(lambda: podman.attempt("version").returncode == 0, tell=lambda: podman.attempt("version").stdout)
         yield podman

@@ -25,8 +25,7 @@ BODY = "/usr/bin/bash"
 @pytest.fixture(scope="module")
 def with_image():
     with containers.service() as podman:
-        name = podman("load", "--input", releases.released(releases.NATIVE, "oci.tar")).split()[-1]
-        podman("tag", name, "buckets", "docker.io/library/buckets")
+        podman.load_image()
         yield podman
 
 
@@ -84,9 +83,29 @@ def test_the_default_command_serves_four_volumes_as_the_user_buckets(podman, bac
 def test_what_the_image_cannot_do_is_explained(podman):
     without_rights = podman.attempt("run", "--cap-drop=all", "buckets")
     assert without_rights.returncode == 1 and "--user 9000:9000" in without_rights.stdout
-    client = podman.attempt("run", "buckets", "mc", "mb", "local/first")
-    assert client.returncode == 1 and "a container of its own" in client.stdout
-    assert podman.attempt("run", "buckets", "mc", "ready", "local").returncode != 0
+    client = podman.attempt("run", "buckets", "mc", "ilm", "ls", "local/first")
+    assert client.returncode == 1 and "`mc ilm` is not supported" in client.stdout
+    assert podman.attempt("run", "buckets", "sh", "-c", "timeout 2 mc ready local; exit $?").returncode == 124
+
+
+def test_the_image_takes_the_place_of_that_of_mc(podman, tmp_path):
+    node = podman("run", "--detach", f"--env=MINIO_ROOT_USER={USER}", f"--env=MINIO_ROOT_PASSWORD={PASSWORD}", "buckets", "server", "/data")
+    job = ["run", f"--network=container:{node}"]
+    with_variable = [*job, "--read-only", f"--env=MC_HOST_store=http://{USER}:{PASSWORD}@localhost:9000", "buckets"]
+    with_file = [*job, f"--volume={tmp_path}:/root/.mc", "buckets"]
+    set_alias = ["alias", "set", "kept", "http://localhost:9000", USER, PASSWORD]
+    podman(*with_variable, "ready", "store")
+    podman(*with_variable, "--quiet", "mb", "store/first")
+    podman(*with_variable, "cp", BODY, "store/first/body")
+    check_get(podman, node, signed())
+    assert "`mc rm` is not supported" in podman.attempt(*with_variable, "rm", "-r", "--force", "store/first").stdout
+    assert podman(*with_variable, "ls", BODY) == BODY
+    podman(*with_file, *set_alias)
+    assert podman(*with_file, "ls", "kept/first").endswith(" body")
+    script = f"/bin/mc {' '.join(set_alias)} && mc ls kept"
+    for option in ("--user=1234", "--read-only", "--cap-drop=all"):
+        assert podman(*job, option, "--entrypoint=/bin/bash", "buckets", "-c", script).endswith(" first/")
+    assert podman(*job, "--entrypoint=/usr/bin/mc", "buckets", "ready", "local").endswith("is ready")
 
 
 def test_a_server_without_variables_runs_in_a_small_restricted_container(podman):
@@ -129,7 +148,7 @@ services:
       minio: {{condition: service_healthy}}
     entrypoint: >
       /bin/sh -ec "
-      /usr/bin/mc alias set store http://minio:9000 {USER} {PASSWORD};
+      until (/usr/bin/mc alias set store http://minio:9000 {USER} {PASSWORD}) do sleep 1; done;
       /usr/bin/mc ready store;
       /usr/bin/mc mb --ignore-existing store/first;
       /usr/bin/mc anonymous set download store/first;
@@ -150,8 +169,6 @@ VARIANTS = {
 def test_a_compose_file_for_minio_works(podman, variant, tmp_path):
     content, file, node = yaml.safe_load(FOR_MINIO), tmp_path / "compose.yaml", "usual-minio-1"
     content["services"]["minio"] |= VARIANTS[variant]
-    # MinIO's client, in place of its image.
-    content["services"]["setup"]["volumes"] = [f"{program('mc')}:/usr/bin/mc:ro"]
     file.write_text(json.dumps(content))
     (tmp_path / "data").mkdir(0o755)
     with ThreadPoolExecutor(1) as pool:

@@ -85,6 +85,19 @@ install_clients() {
         cp tools/tests/e2e/requirements.txt "$venv/installed.txt"
 }
 
+# MinIO's modules of Testcontainers.
+install_testcontainers() {
+    install_from_npm testcontainers_modules || return 1
+    modules="$(realpath "$target/testcontainers_modules")"
+    "$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check --no-deps --upgrade --target "$modules/python" \
+        -r "$modules/requirements.txt" || return 1
+    if cmp -s "$modules/pom.xml" "$modules/installed.xml"; then return 0; fi
+    command -v mvn >/dev/null 2>&1 || install_packages maven default-jdk-headless
+    rm -rf "$modules/libraries"
+    mvn --quiet --batch-mode --file "$modules/pom.xml" dependency:copy-dependencies -DoutputDirectory="$modules/libraries" &&
+        cp "$modules/pom.xml" "$modules/installed.xml"
+}
+
 # What builds the packages of both architectures, and runs the image. Before the tests: only one installation runs at a time.
 install_release_tools() (
     . deploy/architectures.sh
@@ -92,3 +105,5 @@ install_release_tools() (
     install_cross_tools amd64
     install_cross_tools arm64
 )
+
+install_image_tools() { install_release_tools && install_testcontainers; }

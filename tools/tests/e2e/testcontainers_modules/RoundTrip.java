@@ -1,0 +1,24 @@
+import io.minio.GetObjectArgs;
+import io.minio.MakeBucketArgs;
+import io.minio.MinioClient;
+import io.minio.PutObjectArgs;
+import java.io.ByteArrayInputStream;
+import org.testcontainers.containers.MinIOContainer;
+import org.testcontainers.utility.DockerImageName;
+
+/** Stores its argument in a new container, and prints what it reads back. */
+public class RoundTrip {
+    public static void main(String[] arguments) throws Exception {
+        try (var container = new MinIOContainer(DockerImageName.parse("localhost/buckets:0.1.0").asCompatibleSubstituteFor("minio/minio"))
+                .withUserName("minioadmin").withPassword("minioadmin")) {
+            container.start();
+            var client = MinioClient.builder()
+                    .endpoint(container.getS3URL()).credentials(container.getUserName(), container.getPassword()).build();
+            var body = new ByteArrayInputStream(arguments[0].getBytes());
+            client.makeBucket(MakeBucketArgs.builder().bucket("first").build());
+            client.putObject(PutObjectArgs.builder().bucket("first").object("note").stream(body, body.available(), -1).build());
+            System.out.println(new String(client.getObject(GetObjectArgs.builder().bucket("first").object("note").build()).readAllBytes()));
+            client.close();
+        }
+    }
+}

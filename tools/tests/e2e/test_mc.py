@@ -315,6 +315,14 @@ def test_everything_else_is_refused_by_name_and_changes_nothing(job):
     assert [found["Key"] for found in job.s3.list_objects_v2(Bucket="kept")["Contents"]] == ["folder/read.json"]
 
 
+def test_remove_takes_only_the_keys_without_a_file(job):
+    job("mkdir odd && touch odd/a odd/$'a\\nb' && mc mb s/odd && mc mirror odd s/odd")
+    for key in (" a", "a ", "a\rb", "a\tb", "<a>&'", "a+b"):
+        job.s3.put_object(Bucket="odd", Key=key, Body=b"")
+    job("mc mirror --remove odd s/odd")
+    assert [found["Key"] for found in job.s3.list_objects_v2(Bucket="odd")["Contents"]] == ["a", "a\nb"]
+
+
 def test_force_does_not_remove_a_locked_version(job):
     job("mc mb --with-lock s/locked")
     job.s3.put_object(Bucket="locked", Key="held", Body=b"held", ObjectLockLegalHoldStatus="ON")

@@ -50,7 +50,7 @@ impl<'a> Uploader<'a> {
             return Err(refused("a target cannot have `.` or `..` between its slashes"));
         }
         // Learns the region. A server that refuses a large body closes the connection before its answer is read.
-        remote.send_unless("AccessDenied", "GET", &[("versioning", "")], b"")?;
+        remote.send_unless("AccessDenied", "GET", &[("list-type", "2"), ("max-keys", "1")], b"")?;
         Ok(Uploader { arguments, remote, connection: S3Connection::new(&remote.client), headers })
     }
 

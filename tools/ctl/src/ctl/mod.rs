@@ -39,6 +39,7 @@ mod replication;
 mod scrub;
 mod secret;
 mod set;
+pub mod set_up;
 mod site;
 mod snapshot;
 mod speedtest;

@@ -47,6 +47,7 @@ pub(super) fn free_address(address: SocketAddr, setting: Setting) -> Result<Sock
     };
     let probe = bound.map_err(|error| {
         let advice = match (error.kind(), setting) {
+            (_, Setting::Loopback) => "the start needs the loopback interface: bring it up".to_owned(),
             (ErrorKind::AddrInUse, Setting::OfClusterFile) => {
                 "stop the program that uses it; this port is in the cluster file and cannot be changed"
                     .to_owned()
@@ -76,4 +77,6 @@ pub(super) enum Setting {
     /// A flag or a setting of this name.
     Changeable(&'static str),
     OfClusterFile,
+    /// Any port of 127.0.0.1.
+    Loopback,
 }

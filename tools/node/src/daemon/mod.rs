@@ -18,6 +18,7 @@ mod recent_warnings;
 mod renewal;
 mod restart;
 mod servers;
+pub mod set_up;
 mod sizing;
 mod systemd;
 
@@ -64,6 +65,7 @@ use renewal::{
 use restart::{Program, Signalled};
 use rustix::process::{Resource, getrlimit};
 use servers::{Service, Shared};
+use set_up::{Plan, Progress, SetUp};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::ffi::OsString;
@@ -71,7 +73,7 @@ use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -110,7 +112,7 @@ pub enum DaemonError {
     Cluster(#[from] ClusterError),
     #[error(transparent)]
     Server(#[from] ServerError),
-    /// A directory cannot be written at the first start.
+    /// A directory cannot be written at the first start, or a step of [`set_up`] has failed.
     #[error("{0}")]
     Setup(String),
     /// Not returned: such a file system only gets a warning.
@@ -156,20 +158,30 @@ pub enum DaemonError {
 
 /// Runs a node until a signal ends it.
 pub fn run(args: NodeArgs) -> Result<(), DaemonError> {
-    run_node(args.resolve(|name| std::env::var(name).ok())?, None)
+    run_with(args, set_up::no_steps)
 }
 
-/// The same for `bucketsd server`, with the result of [`server::server_arguments`]. `--help` and invalid flags end the process.
+/// Like [`run`], but the node is ready only after the steps of `plan`.
+pub fn run_with(args: NodeArgs, plan: Plan) -> Result<(), DaemonError> {
+    run_node(args.resolve(|name| std::env::var(name).ok())?, None, plan)
+}
+
+/// Runs `bucketsd server`, with the result of [`server::server_arguments`]. `--help` and invalid flags end the process.
 pub fn run_server(arguments: Vec<OsString>) -> Result<(), DaemonError> {
+    run_server_with(arguments, set_up::no_steps)
+}
+
+/// Like [`run_server`], but the node is ready only after the steps of `plan`.
+pub fn run_server_with(arguments: Vec<OsString>, plan: Plan) -> Result<(), DaemonError> {
     let names: Vec<String> = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect();
     match Server::configure(arguments, &Environment::load(&|name| std::env::var(name).ok())?, &names) {
-        Ok((server, config)) => run_node(config, Some(&server)),
+        Ok((server, config)) => run_node(config, Some(&server), plan),
         Err(ServerError::Usage(error)) => error.exit(),
         Err(error) => Err(error.into()),
     }
 }
 
-fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), DaemonError> {
+fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Result<(), DaemonError> {
     let program = Program::running();
     let trace = Arc::<Trace>::default();
     start_log(&config, trace.clone())?;
@@ -264,7 +276,10 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
     };
     let cluster_text = Arc::new(ArcSwapOption::empty());
     renew_cluster_text(&config, &cluster_text);
+    let steps = plan(&config).map_err(DaemonError::Setup)?;
+    let set_up_service = (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?;
     let shared = Shared {
+        set_up: set_up_service.clone(),
         services: services(&config, certificates.as_ref(), s3_options),
         shutdown: config
             .limits
@@ -274,6 +289,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
             last_status: LastAnswer::default(),
             tls: tls.clone(),
             https: certificates.clone(),
+            is_setting_up: Arc::new(AtomicBool::new(set_up_service.is_some())),
             is_joining: joining.is_some(),
             block_checksum: assembly.block_checksum,
             cluster_text: cluster_text.clone(),
@@ -288,26 +304,39 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
     if let Some(joining) = &joining {
         joining.watch(map.clone(), signals.handle()).map_err(DaemonError::Core)?;
     }
-    tracing::info!(
-        deployment = %assembly.deployment,
-        disks = assembly.members.len(),
-        absent = map.disks_of(map.own).filter(|(_, disk)| !disk.is_member).count(),
-        nodes = map.node_count(),
-        cores,
-        node_tls = config.tls.is_some(),
-        address = %config.listen,
-        https = config.https.as_ref().map(|https| tracing::field::display(https.listen)),
-        websites = config.websites.as_ref().map(|websites| tracing::field::display(websites.listen)),
-        "serving S3"
-    );
-    if server.is_none_or(|server| !server.is_quiet) || matches!(origin, Origin::Generated(_)) {
-        print_greeting(&config, &root, &origin);
-    }
-    systemd::notify_started();
+    let announce = || {
+        tracing::info!(
+            deployment = %assembly.deployment,
+            disks = assembly.members.len(),
+            absent = map.disks_of(map.own).filter(|(_, disk)| !disk.is_member).count(),
+            nodes = map.node_count(),
+            cores,
+            node_tls = config.tls.is_some(),
+            address = %config.listen,
+            https = config.https.as_ref().map(|https| tracing::field::display(https.listen)),
+            websites = config.websites.as_ref().map(|websites| tracing::field::display(websites.listen)),
+            "serving S3"
+        );
+        if server.is_none_or(|server| !server.is_quiet) || matches!(origin, Origin::Generated(_)) {
+            print_greeting(&config, &root, &origin);
+        }
+        systemd::notify_started();
+    };
+    let announced = Once::new();
+    let mut set_up = set_up_service.map(|service| SetUp::start(steps, &service)).transpose()?;
     // Ends with a signal, or without one if the node is to restart.
-    let signal = loop {
-        match signals.forever().next() {
-            Some(SIGHUP) => reload(
+    let ended = loop {
+        let progress = match &set_up {
+            Some(set_up) => set_up.wait(&running, &mut signals),
+            None => {
+                announced.call_once(announce);
+                Ok(Progress::Signal(signals.forever().next()))
+            }
+        };
+        match progress {
+            Ok(Progress::Admitted) => announced.call_once(announce),
+            Ok(Progress::Done) => set_up = None,
+            Ok(Progress::Signal(Some(SIGHUP))) => reload(
                 &config,
                 tls.as_ref(),
                 certificates.as_ref(),
@@ -316,7 +345,8 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
                 &cluster_text,
                 audit.as_ref(),
             ),
-            other => break other,
+            Ok(Progress::Signal(other)) => break Ok(other),
+            Err(error) => break Err(error),
         }
     };
     tracing::info!("stopping: finishing requests in progress and flushing disks");
@@ -329,7 +359,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>) -> Result<(), Daemo
     if let Some(writer) = audit {
         writer.end();
     }
-    if signal.is_some() || signals.pending().any(|signal| signal != SIGHUP) {
+    if ended?.is_some() || signals.pending().any(|signal| signal != SIGHUP) {
         return Ok(());
     }
     if let Some(joining) = joining {

@@ -16,15 +16,18 @@ use futures::future::join_all;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+
+/// With certificates, connections there are HTTPS.
+type Addresses = Vec<(SocketAddr, Option<ServedCertificates>)>;
 
 /// A server that each core has.
 #[derive(Clone)]
 pub(super) struct Service {
     pub(super) options: Options,
-    /// With certificates, connections there are HTTPS.
-    pub(super) addresses: Vec<(SocketAddr, Option<ServedCertificates>)>,
+    pub(super) addresses: Addresses,
 }
 
 /// What is the same on all cores.
@@ -32,34 +35,64 @@ pub(super) struct Service {
 pub(super) struct Shared {
     /// The last one is that for S3.
     pub(super) services: Vec<Service>,
+    /// The server for the steps of [`super::set_up`]. If there is one, the others listen only when they are told to.
+    pub(super) set_up: Option<Service>,
     /// How long requests in progress may take to finish at the end.
     pub(super) shutdown: Duration,
     pub(super) node_admin: StoreAdminOptions,
 }
 
+/// A message to all cores. Each core answers it with a report, except for `Close`.
+#[derive(Clone, Copy)]
+enum Command {
+    /// Opens the ports for clients, unless they are open.
+    Listen,
+    /// Closes the port of the set-up.
+    EndSetUp,
+    /// Accepts no more connections, and finishes requests in progress.
+    Drain,
+    /// Flushes and closes the disks. All cores must have drained, because their requests may need the disks of any core.
+    Close,
+}
+
 pub(super) struct Running {
-    /// Each core gets two messages. After the first it accepts no more connections, and finishes requests in progress. After the second it flushes
-    /// and closes the disks: only after all cores have finished their requests, because these may need the disks of any core.
-    cores: Cores<()>,
-    /// From each core whether it has started, then that its requests are finished.
+    cores: Cores<Command>,
+    /// From each core whether it has started, then the result of each command.
     reports: mpsc::Receiver<io::Result<()>>,
+    is_setting_up: Arc<AtomicBool>,
 }
 
 impl Running {
+    pub(super) fn admit_clients(&self) -> Result<(), DaemonError> {
+        self.send(Command::Listen);
+        self.wait()
+    }
+
+    pub(super) fn end_set_up(&self) -> Result<(), DaemonError> {
+        self.send(Command::EndSetUp);
+        self.wait()?;
+        self.is_setting_up.store(false, Ordering::SeqCst);
+        self.admit_clients()
+    }
+
     pub(super) fn stop(self) {
         // A core that failed to start reports immediately that its requests are finished.
-        self.next_step();
-        for _ in &self.cores.queues {
-            let _ = self.reports.recv();
-        }
-        self.next_step();
+        self.send(Command::Drain);
+        let _ = self.wait();
+        self.send(Command::Close);
         self.cores.join();
     }
 
-    fn next_step(&self) {
+    fn send(&self, command: Command) {
         for core in &self.cores.queues {
-            let _ = core.send(());
+            let _ = core.send(command);
         }
+    }
+
+    /// Waits for a report of each core. A core that panics instead of answering ends the process.
+    fn wait(&self) -> Result<(), DaemonError> {
+        let reports = self.reports.iter().take(self.cores.queues.len());
+        reports.filter_map(Result::err).last().map_or(Ok(()), |error| Err(DaemonError::Core(error)))
     }
 }
 
@@ -74,19 +107,40 @@ pub(super) fn start(
     let metrics = Arc::new(Metrics::new(count));
     let profiler = Profiler::new(map.own_node().name.clone());
     let (reports, received) = mpsc::channel();
-    let serve = move |index, env, setup, steps| {
-        Core { index, shared, metrics, profiler, steps, reports }.run(env, setup)
+    let is_setting_up = shared.node_admin.is_setting_up.clone();
+    let serve = move |index, env, setup, commands| {
+        Core { index, shared, metrics, profiler, commands, reports }.run(env, setup)
     };
-    // The queues have space for both steps.
     let cores = Cores::start(map, options, network, 2, serve).map_err(DaemonError::Core)?;
-    let running = Running { cores, reports: received };
-    // A core that panics instead of answering ends the process.
-    let started: Vec<io::Result<()>> = running.reports.iter().take(count).collect();
-    if let Some(error) = started.into_iter().find_map(Result::err) {
+    let running = Running { cores, reports: received, is_setting_up };
+    if let Err(error) = running.wait() {
         running.stop();
-        return Err(DaemonError::Core(error));
+        return Err(error);
     }
     Ok(running)
+}
+
+/// The servers of one core.
+struct Servers {
+    /// Each with the addresses at which it does not listen yet.
+    for_clients: Vec<(Server, Addresses)>,
+    set_up: Option<Server>,
+}
+
+impl Servers {
+    /// Accepts no connection unless all addresses can be bound.
+    fn listen(&mut self, env: &Env) -> io::Result<()> {
+        let mut bound = Vec::new();
+        for (server, addresses) in &mut self.for_clients {
+            for (address, certificates) in addresses.drain(..) {
+                bound.push((&*server, env.listen(address)?, certificates));
+            }
+        }
+        for (server, listener, certificates) in bound {
+            server.spawn(listener, certificates);
+        }
+        Ok(())
+    }
 }
 
 struct Core {
@@ -94,42 +148,46 @@ struct Core {
     shared: Shared,
     metrics: Arc<Metrics>,
     profiler: Arc<Profiler>,
-    steps: CoreReceiver<()>,
+    commands: CoreReceiver<Command>,
     reports: mpsc::Sender<io::Result<()>>,
 }
 
 impl Core {
     async fn run(self, env: Env, setup: CoreSetup) {
         let started = node::start(env.clone(), setup).await;
-        let (servers, store) = match started.and_then(|store| Ok((self.serve(&env, &store)?, store))) {
+        let (mut servers, store) = match started.and_then(|store| Ok((self.serve(&env, &store)?, store))) {
             Ok(started) => started,
             Err(error) => {
                 let _ = self.reports.send(Err(error));
-                self.steps.recv().await;
+                self.commands.recv().await;
                 let _ = self.reports.send(Ok(()));
-                self.steps.recv().await;
+                self.commands.recv().await;
                 return;
             }
         };
         let _ = self.reports.send(Ok(()));
-        self.steps.recv().await;
-        join_all(servers.iter().map(|server| server.drain(self.shared.shutdown))).await;
+        loop {
+            let result = match self.commands.recv().await {
+                Command::Listen => servers.listen(&env),
+                Command::EndSetUp => {
+                    if let Some(server) = servers.set_up.take() {
+                        server.drain(self.shared.shutdown).await;
+                    }
+                    Ok(())
+                }
+                Command::Drain | Command::Close => break,
+            };
+            let _ = self.reports.send(result);
+        }
+        let all = servers.for_clients.iter().map(|(server, _)| server).chain(&servers.set_up);
+        join_all(all.map(|server| server.drain(self.shared.shutdown))).await;
         store.retire().await;
         let _ = self.reports.send(Ok(()));
-        self.steps.recv().await;
+        self.commands.recv().await;
         store.close().await;
     }
 
-    fn serve(&self, env: &Env, store: &Store) -> io::Result<Vec<Server>> {
-        // One core is enough to serve metrics.
-        let is_served = |service: &&Service| self.index == 0 || service.options.serves != Serves::Metrics;
-        let mut listening = Vec::new();
-        for service in self.shared.services.iter().filter(is_served) {
-            let listeners = service.addresses.iter().map(|(address, certificates)| {
-                env.listen(*address).map(|listener| (listener, certificates.clone()))
-            });
-            listening.push((service.options.clone(), listeners.collect::<io::Result<Vec<_>>>()?));
-        }
+    fn serve(&self, env: &Env, store: &Store) -> io::Result<Servers> {
         let profiler = self.profiler.clone();
         store.profile_cpu_with(Rc::new(move |number, duration| {
             profiler.profile(number, duration).map_err(|error| match error {
@@ -137,17 +195,32 @@ impl Core {
                 ProfileError::Failed(_) => ObjectError::Unavailable(error.to_string()),
             })
         }));
-        let mut servers = Vec::new();
-        for (options, listeners) in listening {
-            let node_admin = Box::new(StoreAdmin::new(store.clone(), self.shared.node_admin.clone()));
-            let metrics = self.metrics.clone();
-            let server = Server::new(env.clone(), store.clone(), node_admin, metrics, self.index, options);
-            for (listener, certificates) in listeners {
-                server.spawn(listener, certificates);
-            }
-            servers.push(server);
+        let new_server = |service: &Service, node_admin: StoreAdminOptions| {
+            let node_admin = Box::new(StoreAdmin::new(store.clone(), node_admin));
+            let options = service.options.clone();
+            Server::new(env.clone(), store.clone(), node_admin, self.metrics.clone(), self.index, options)
+        };
+        let mut servers = Servers { for_clients: Vec::new(), set_up: None };
+        // One core is enough for the set-up and for metrics.
+        if self.index == 0
+            && let Some(service) = &self.shared.set_up
+        {
+            // On this port, readiness tells the steps whether the deployment is available.
+            let node_admin =
+                StoreAdminOptions { is_setting_up: Arc::default(), ..self.shared.node_admin.clone() };
+            let server = new_server(service, node_admin);
+            server.spawn(env.listen(service.addresses[0].0)?, None);
+            servers.set_up = Some(server);
         }
-        if let Some(s3) = servers.last() {
+        let is_served = |service: &&Service| self.index == 0 || service.options.serves != Serves::Metrics;
+        for service in self.shared.services.iter().filter(is_served) {
+            let server = new_server(service, self.shared.node_admin.clone());
+            servers.for_clients.push((server, service.addresses.clone()));
+        }
+        if self.shared.set_up.is_none() {
+            servers.listen(env)?;
+        }
+        if let Some((s3, _)) = servers.for_clients.last() {
             s3.work_on_jobs();
         }
         Ok(servers)

@@ -26,6 +26,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The pauses before the nodes are asked again for what new leaders know. Together, they are longer than an election.
@@ -41,6 +42,8 @@ pub(crate) struct StoreAdminOptions {
     pub(crate) https: Option<ServedCertificates>,
     /// Whether this node waits until the others know its disks.
     pub(crate) is_joining: bool,
+    /// Whether steps of [`crate::daemon::set_up`] are still running.
+    pub(crate) is_setting_up: Arc<AtomicBool>,
     pub(crate) block_checksum: BlockChecksum,
     /// The cluster file, if the node keeps it on its disks.
     pub(crate) cluster_text: Arc<ArcSwapOption<String>>,
@@ -130,6 +133,12 @@ impl NodeAdmin for StoreAdmin {
             );
         }
         self.store.ready()?;
+        if self.options.is_setting_up.load(Ordering::SeqCst) {
+            return Err(
+                "this node still creates buckets and users for its start: its log says what it waits for"
+                    .to_owned(),
+            );
+        }
         let ahead_ms = self.store.clock_error_ms();
         if ahead_ms != 0 {
             let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };

@@ -59,8 +59,8 @@ fn run_node() -> ExitCode {
     // waits. A failure only costs that time. Large buffers get huge pages nevertheless (engine/env/src/huge_pages.rs).
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let ended = match server_arguments(std::env::args_os().skip(1)) {
-        Some(arguments) => daemon::run_server(arguments),
-        None => daemon::run(Cli::parse().node),
+        Some(arguments) => daemon::run_server_with(arguments, ctl::set_up::plan),
+        None => daemon::run_with(Cli::parse().node, ctl::set_up::plan),
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,0 +1,108 @@
+//! Runs steps of `bucketsctl` against this node during its start, such as the creation of declared buckets.
+//!
+//! The steps are ordinary clients with root's keys. They reach a server of their own on a loopback port, so they depend neither on the
+//! node's certificates nor on its addresses.
+//!
+//! Invariants:
+//! - The node is not ready until all steps have succeeded. If one fails, the node stops with its error.
+//! - The ports for clients stay closed until then, unless a step calls [`OwnNode::admit_clients`].
+//! - The loopback port is open only while steps run.
+//! - The process may end at any moment of a step, so the next start must be able to repeat it.
+
+use super::DaemonError;
+use super::addresses::{Setting, free_address};
+use super::servers::{Running, Service};
+use crate::config::NodeConfig;
+use crate::keys::credentials::Credentials;
+use buckets_client::AdminClient;
+use buckets_s3::server::Options;
+use signal_hook::iterator::Signals;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns the steps of this start in their order. It is called when the disks are formatted and locked. An error prevents the start.
+pub type Plan = fn(&NodeConfig) -> Result<Vec<Step>, String>;
+
+/// Runs on a thread of its own, and may block. Its requests get 503 as long as the deployment has no quorum.
+pub type Step = Box<dyn FnOnce(&OwnNode) -> Result<(), String> + Send>;
+
+pub(super) fn no_steps(_: &NodeConfig) -> Result<Vec<Step>, String> {
+    Ok(Vec::new())
+}
+
+/// The node that is starting, as a step sees it.
+pub struct OwnNode {
+    /// Signs as root.
+    pub client: AdminClient,
+    events: mpsc::Sender<Event>,
+}
+
+impl OwnNode {
+    /// Opens the ports for clients while the node is still not ready. An operator needs them to repair what a step waits for.
+    pub fn admit_clients(&self) {
+        // Fails only if the node is stopping.
+        let _ = self.events.send(Event::AdmitClients);
+    }
+}
+
+enum Event {
+    AdmitClients,
+    Ended(Result<(), String>),
+}
+
+/// The server for the steps. `options`: those of the server for S3 clients.
+pub(super) fn service(options: &Options) -> Result<Service, DaemonError> {
+    let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let address = free_address(any_port, Setting::Loopback)?;
+    let options = Options { console: None, redirects: None, domains: Vec::new(), ..options.clone() };
+    Ok(Service { options, addresses: vec![(address, None)] })
+}
+
+/// Steps that are running.
+pub(super) struct SetUp(mpsc::Receiver<Event>);
+
+pub(super) enum Progress {
+    /// The ports for clients were opened now.
+    Admitted,
+    Done,
+    /// `None`: the node is to restart.
+    Signal(Option<i32>),
+}
+
+impl SetUp {
+    pub(super) fn start(steps: Vec<Step>, service: &Service) -> Result<SetUp, DaemonError> {
+        let key = service.options.root_key.load();
+        let root = Credentials { access_key: key.access_key.clone(), secret_key: key.secret_key.clone() };
+        let client = AdminClient::new(&service.addresses[0].0.to_string(), root, &service.options.region)
+            .map_err(|error| DaemonError::Setup(error.to_string()))?;
+        let (events, received) = mpsc::channel();
+        let node = OwnNode { client, events };
+        let run = move || {
+            let result = steps.into_iter().try_for_each(|step| step(&node));
+            node.events.send(Event::Ended(result)).ok()
+        };
+        std::thread::Builder::new().name("set-up".to_owned()).spawn(run).map_err(DaemonError::Core)?;
+        Ok(SetUp(received))
+    }
+
+    pub(super) fn wait(&self, running: &Running, signals: &mut Signals) -> Result<Progress, DaemonError> {
+        loop {
+            let signal = signals.pending().next();
+            if signal.is_some() || signals.is_closed() {
+                return Ok(Progress::Signal(signal));
+            }
+            match self.0.recv_timeout(SIGNAL_POLL_INTERVAL) {
+                Ok(Event::AdmitClients) => return running.admit_clients().map(|()| Progress::Admitted),
+                Ok(Event::Ended(result)) => {
+                    result.map_err(DaemonError::Setup)?;
+                    return running.end_set_up().map(|()| Progress::Done);
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => unreachable!("a panic of a step ends the process"),
+            }
+        }
+    }
+}

@@ -212,6 +212,13 @@ pub enum IdentityRequest {
         name: String,
         definition: Definition,
     },
+    /// Nothing. Creates a user without an access key, and fails if the user exists.
+    CreateUser {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+        name: String,
+        definition: UserDefinition,
+    },
     /// [`Simulation`]: whether a user may do something, and why.
     Simulate {
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -109,6 +109,20 @@ pub(super) fn define(
     }
 }
 
+/// Fails if the user exists.
+pub(super) fn create_user(
+    edit: &mut Edit<'_>,
+    account: &str,
+    name: &str,
+    wanted: &UserDefinition,
+) -> Result<(), IdentityError> {
+    if get_of_account::<User>(edit.records(), account, name).is_some() {
+        let message = format!("User with name {name} already exists.");
+        return Err(IdentityError { problem: Problem::EntityAlreadyExists, message });
+    }
+    define_user(edit, account, name, wanted).map(drop)
+}
+
 fn define_user(
     edit: &mut Edit<'_>,
     account: &str,

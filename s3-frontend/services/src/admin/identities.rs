@@ -305,6 +305,11 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
                 });
             return Ok(Some(to_json(&defined.await?)));
         }
+        IdentityRequest::CreateUser { name, definition, .. } => {
+            call.refuse_if_denied_in(account, Action::CreateServiceAccount)?;
+            call.check_may_create_key(false)?;
+            change(call, |edit| definitions::create_user(edit, account, &name, &definition)).await?;
+        }
         IdentityRequest::Limit { of, limits, .. } => {
             return Ok(Some(to_json(&limit(call, action, account, &of, limits).await?)));
         }
@@ -396,7 +401,9 @@ fn action_of(request: &IdentityRequest) -> Action {
         IdentityRequest::RemovePolicy { .. } => Action::DeletePolicy,
         IdentityRequest::AttachPolicy { .. } => Action::AttachUserOrGroupPolicy,
         IdentityRequest::Export { .. } => Action::ExportIAM,
-        IdentityRequest::Define { .. } | IdentityRequest::CompareSecret { .. } => Action::ImportIAM,
+        IdentityRequest::Define { .. }
+        | IdentityRequest::CompareSecret { .. }
+        | IdentityRequest::CreateUser { .. } => Action::ImportIAM,
         IdentityRequest::Simulate { .. } => Action::GetPolicy,
     }
 }
@@ -427,6 +434,7 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
         | IdentityRequest::Limit { account, .. }
         | IdentityRequest::Export { account }
         | IdentityRequest::Define { account, .. }
+        | IdentityRequest::CreateUser { account, .. }
         | IdentityRequest::Simulate { account, .. } => account.as_deref(),
         IdentityRequest::ListAccounts {}
         | IdentityRequest::AddAccount { .. }

@@ -1,6 +1,7 @@
 //! The servers on each core of this node, their start and their end.
 
 use super::DaemonError;
+use super::addresses::{Setting, free_address};
 use crate::cores::Cores;
 use crate::status::node_admin::{StoreAdmin, StoreAdminOptions};
 use buckets_engine::api::ObjectError;
@@ -13,6 +14,7 @@ use buckets_profiler::{ProfileError, Profiler};
 use buckets_s3::server::{Metrics, Options, Server, Serves};
 use buckets_tls::ServedCertificates;
 use futures::future::join_all;
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -60,10 +62,16 @@ pub(super) struct Running {
     /// From each core whether it has started, then the result of each command.
     reports: mpsc::Receiver<io::Result<()>>,
     is_setting_up: Arc<AtomicBool>,
+    /// The addresses for clients, until [`Running::admit_clients`] opens them.
+    closed: Cell<Vec<SocketAddr>>,
 }
 
 impl Running {
     pub(super) fn admit_clients(&self) -> Result<(), DaemonError> {
+        // Another node may have taken a port during the set-up, and the cores would share it with that node.
+        for address in self.closed.take() {
+            free_address(address, Setting::Changeable("its flag or setting"))?;
+        }
         self.send(Command::Listen);
         self.wait()
     }
@@ -108,11 +116,13 @@ pub(super) fn start(
     let profiler = Profiler::new(map.own_node().name.clone());
     let (reports, received) = mpsc::channel();
     let is_setting_up = shared.node_admin.is_setting_up.clone();
+    let closed =
+        shared.services.iter().flat_map(|service| &service.addresses).map(|(address, _)| *address).collect();
     let serve = move |index, env, setup, commands| {
         Core { index, shared, metrics, profiler, commands, reports }.run(env, setup)
     };
     let cores = Cores::start(map, options, network, 2, serve).map_err(DaemonError::Core)?;
-    let running = Running { cores, reports: received, is_setting_up };
+    let running = Running { cores, reports: received, is_setting_up, closed: Cell::new(closed) };
     if let Err(error) = running.wait() {
         running.stop();
         return Err(error);

@@ -6,6 +6,7 @@
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
 pub mod audit;
+pub mod bucket_folders;
 pub mod cluster;
 pub mod config;
 pub mod content;

@@ -226,7 +226,7 @@ fn try_inspect(disk: &Endpoint) -> io::Result<DirectoryState> {
     }
 }
 
-fn is_harmless(name: &str) -> bool {
+pub(crate) fn is_harmless(name: &str) -> bool {
     name == HARMLESS_NAME || name.starts_with(PREFLIGHT_PREFIX) || name.starts_with(FIRST_START_MARK)
 }
 

@@ -38,6 +38,10 @@ pub struct NodeArgs {
     /// Serve S3 for the nodes of the cluster file, without disks of its own
     #[arg(long, conflicts_with_all = ["disks", "node"])]
     pub gateway: bool,
+    /// File in the format of `bucketsctl apply`; its missing buckets, users, policies and keys are created before the node is ready
+    /// [default: BUCKETS_APPLY]
+    #[arg(long, value_name = "FILE")]
+    pub apply: Option<PathBuf>,
     /// PEM file of the CA that signed the certificates of all nodes; required if the cluster file says https
     #[arg(long, value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
@@ -140,6 +144,7 @@ impl NodeArgs {
             cluster: self.cluster.or(file.cluster),
             node: self.node.or(file.node),
             gateway: self.gateway || file.gateway,
+            apply: self.apply.or(file.apply),
             cache_bytes: self.cache.or(file.cache_bytes),
             region: self.region.or(file.region),
             domains: if self.domains.is_empty() { file.domains } else { self.domains },

@@ -62,6 +62,8 @@ pub struct ConfigFile {
     pub node: Option<String>,
     /// As `--gateway`.
     pub gateway: bool,
+    /// As `--apply`. Example: `"buckets.json"`.
+    pub apply: Option<PathBuf>,
     /// As `--cache`. Example: `"1GiB"`.
     pub cache_bytes: Option<ByteSize>,
     /// As `--region`. Example: `"us-east-1"`.
@@ -181,6 +183,7 @@ impl ConfigFile {
             let files =
                 [&mut file.cluster, &mut file.fast_device, &mut file.master_keys, &mut file.credentials.file];
             files.into_iter().flatten().for_each(|path| *path = directory.join(&*path));
+            file.apply = file.apply.map(|path| directory.join(path));
             file.audit.resolve_in(directory);
             file.ldap.iter_mut().for_each(|ldap| ldap.resolve_in(directory));
             file.openid.iter_mut().for_each(|openid| openid.resolve_in(directory));

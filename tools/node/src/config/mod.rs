@@ -88,6 +88,12 @@ pub struct NodeConfig {
     pub cluster: Option<NodeCluster>,
     /// TLS between nodes; set exactly if the cluster file says https.
     pub tls: Option<TlsFiles>,
+    /// The file with the buckets and identities that the start creates.
+    pub apply: Option<PathBuf>,
+    /// The value of `MINIO_DEFAULT_BUCKETS`, for `bucketsd server`.
+    pub default_buckets: Option<String>,
+    /// Known once the disks are open.
+    pub bucket_folders: crate::bucket_folders::Recorded,
     /// Memory for the caches of all cores together; `None`: follows the available memory.
     pub cache_bytes: Option<u64>,
     /// Region of buckets that were created without one.
@@ -299,6 +305,13 @@ impl NodeArgs {
             hard_disks: file.hard_disks,
             cluster,
             tls,
+            apply: self
+                .apply
+                .clone()
+                .or(env("BUCKETS_APPLY").filter(|path| !path.is_empty()).map(PathBuf::from))
+                .or(file.apply),
+            default_buckets: None,
+            bucket_folders: Default::default(),
             cache_bytes: file.cache_bytes.map(|size| size.0),
             region,
             accepts_any_region,

@@ -33,8 +33,10 @@ pub(super) fn open(config: &NodeConfig) -> Result<(Assembly, Vec<DiskLock>), Dae
     let assembly = find_deployment(config)?;
     let locks = assembly.members.iter().map(|member| DiskLock::acquire(&member.endpoint));
     let locks = locks.collect::<Result<Vec<_>, _>>()?;
+    let members: Vec<&Endpoint> = assembly.members.iter().map(|member| &member.endpoint).collect();
+    crate::bucket_folders::record(&members).map_err(DaemonError::Setup)?;
     // However the node was started: `bucketsd server` would format a marked disk again.
-    for disk in assembly.members.iter().map(|member| &member.endpoint) {
+    for disk in members {
         local_disks::remove_first_start_mark(disk)
             .map_err(|error| DaemonError::Setup(format!("{disk} cannot be written: {error}")))?;
     }

@@ -36,7 +36,7 @@ use crate::local_disks::LockError;
 use crate::server::{self, Environment, Server, ServerError};
 use crate::status::last_answer::LastAnswer;
 use crate::status::node_admin::StoreAdminOptions;
-use crate::{random, resolve};
+use crate::{bucket_folders, random, resolve};
 use addresses::{Setting, free_address};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_engine::format::DiskSizes;
@@ -218,6 +218,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
         disk_faults::watch(path.clone())?;
     }
     let (assembly, locks) = disks::open(&config)?;
+    config.bucket_folders = bucket_folders::Recorded::read(&assembly);
     addresses::choose(&mut config)?;
     if let Some(server) = server {
         server.adopt(&mut config, &assembly)?;

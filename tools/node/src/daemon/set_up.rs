@@ -15,6 +15,7 @@ use super::servers::{Running, Service};
 use crate::config::NodeConfig;
 use crate::keys::credentials::Credentials;
 use buckets_client::AdminClient;
+use buckets_s3::Network;
 use buckets_s3::server::Options;
 use signal_hook::iterator::Signals;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -57,7 +58,10 @@ enum Event {
 pub(super) fn service(options: &Options) -> Result<Service, DaemonError> {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let address = free_address(any_port, Setting::Loopback)?;
-    let options = Options { console: None, redirects: None, domains: Vec::new(), ..options.clone() };
+    // A step can then say that its transport is secure, for bucket policies that require TLS.
+    let trusted_proxies = Network::parse("127.0.0.1").into_iter().collect();
+    let options =
+        Options { trusted_proxies, console: None, redirects: None, domains: Vec::new(), ..options.clone() };
     Ok(Service { options, addresses: vec![(address, None)] })
 }
 

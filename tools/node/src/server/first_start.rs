@@ -16,7 +16,7 @@ use crate::format::cluster::{ClusterFormatRequest, plan_cluster};
 use crate::format::{self, FormatDisksError, FormatPlan, FormatRequest, Obstacle};
 use crate::keys::credentials::{Credentials, write_secret};
 use crate::keys::master_keys::{self, MASTER_KEYS_FILE};
-use crate::local_disks::{self, DirectoryState, DiskLock, first_start_mark, system_dir};
+use crate::local_disks::{self, DiskLock, first_start_mark, system_dir};
 use buckets_engine::format::DiskSizes;
 use buckets_ring::endpoint::NodeAddress;
 use buckets_ring::format::FORMAT_FILE;
@@ -137,11 +137,11 @@ fn create(folders: &[Endpoint]) -> Result<(), ServerError> {
         let sync_parents =
             |()| path.ancestors().skip(1).take(missing).try_for_each(|above| File::open(above)?.sync_all());
         fs::create_dir_all(path).and_then(sync_parents).map_err(|error| not_written(folder, error))?;
-        if let DirectoryState::Foreign { examples, .. } = local_disks::inspect(folder) {
+        if let Some(example) = crate::bucket_folders::other_file(folder) {
             tracing::warn!(
                 "{} has other files, such as {}: they are left alone and do not become buckets or objects; use `mc mb` and `mc mirror` for that",
                 path.display(),
-                examples.join(", ")
+                example
             );
         }
     }

@@ -1,11 +1,13 @@
 //! `bucketsctl apply`
 
+pub(super) mod key_changes;
+
 use super::export::{accounts, note, read, read_buckets, with_identities};
-use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, xml};
-use crate::ctl::{CtlError, Output, ServerArgs, bucket_name, read_text, write_json};
+use super::{AccountSettings, Bucket, Configuration, DEFAULT_ACCOUNT, SETTINGS, file, xml};
+use crate::ctl::{CtlError, Output, ServerArgs, write_json};
 use buckets_admin_api::{
-    Compression, CreatedKey, Definition, ETags, IdentityRequest, LimitHolder, PublicAccessBlock, Quota,
-    RateLimits, SnapshotRequest, SnapshotSchedule,
+    Compression, CreatedKey, Definition, ETags, IdentityRequest, KeyInfo, LimitHolder, PublicAccessBlock,
+    Quota, RateLimits, SnapshotRequest, SnapshotSchedule,
 };
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
@@ -13,7 +15,6 @@ use buckets_tools_node::verdict::Exit;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 use std::io::Write;
 use std::path::PathBuf;
 
@@ -36,6 +37,7 @@ pub(super) struct Change {
     pub(super) action: Action,
 }
 
+#[derive(Clone)]
 pub(super) enum Action {
     CreateBucket {
         name: String,
@@ -87,7 +89,7 @@ pub(super) enum Action {
 
 /// The changes of all accounts are made in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Stage {
+pub(super) enum Stage {
     Users,
     /// Their policies name users.
     Roles,
@@ -102,7 +104,7 @@ impl Stage {
 }
 
 impl Action {
-    fn stage(&self) -> Stage {
+    pub(super) fn stage(&self) -> Stage {
         match self {
             Action::Define(IdentityRequest::Define { definition: Definition::Role(_), .. }) => Stage::Roles,
             Action::Identity(IdentityRequest::Limit { of: LimitHolder::Bucket(_), .. }) => Stage::Buckets,
@@ -127,14 +129,7 @@ struct Applied {
 }
 
 pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let invalid =
-        |error: &dyn Display| CtlError::Other(format!("{} cannot be applied: {error}", args.file.display()));
-    let text = read_text(&args.file).map_err(|error| invalid(&error))?;
-    let wanted: Configuration = serde_json::from_str(&text).map_err(|error| invalid(&error))?;
-    let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));
-    if let Some(error) = error.or_else(|| misplaced_field(&wanted)) {
-        return Err(invalid(&error));
-    }
+    let wanted = file::load(&args.file).map_err(CtlError::Other)?;
     let client = args.server.connect()?;
     let applied = Applied { changes: Vec::new(), is_dry_run: args.dry_run, keys: Vec::new() };
     let mut run = Run { out, client: &client, applied };
@@ -147,38 +142,6 @@ pub(in crate::ctl) fn apply(args: ApplyArgs, out: &mut Output<'_>) -> Result<Exi
         writeln!(out, "nothing to change")?;
     }
     result.map(|()| Exit::Ok)
-}
-
-/// Names a bucket whose requests would be about an object.
-fn invalid_bucket_name(wanted: &Configuration) -> Option<String> {
-    let invalid = |name: &String| bucket_name(name).err().map(|why| format!("bucket {name}: {why}"));
-    let own = wanted.buckets.keys().find_map(invalid);
-    own.or_else(|| wanted.accounts.values().find_map(invalid_bucket_name))
-}
-
-/// Names a setting that does not exist. It may be a misspelt one, which the bucket would lose because the file seems to lack it.
-fn unknown_setting(wanted: &Configuration) -> Option<String> {
-    let mut settings = wanted.buckets.iter().flat_map(|(name, bucket)| {
-        bucket.settings.iter().flatten().map(move |(setting, _)| (name, setting.as_str()))
-    });
-    let unknown = settings.find(|(_, setting)| !SETTINGS.contains(setting)).map(|(name, setting)| {
-        format!("bucket {name}: there is no setting `{setting}`, only {}", SETTINGS.join(", "))
-    });
-    unknown.or_else(|| wanted.accounts.values().find_map(unknown_setting))
-}
-
-/// Names a field of an account that only has an effect at the top of the file.
-fn misplaced_field(wanted: &Configuration) -> Option<String> {
-    wanted.accounts.iter().find_map(|(name, account)| {
-        let field = match account.default_encryption {
-            Some(_) => "defaultEncryption",
-            None if !account.accounts.is_empty() => "accounts",
-            None => return None,
-        };
-        Some(format!(
-            "account {name}: `{field}` is for the whole deployment, and belongs at the top of the file"
-        ))
-    })
 }
 
 /// Makes the changes, one after the other.
@@ -199,11 +162,13 @@ impl Run<'_, '_> {
         let present = read(self.client, needs_administrator(wanted))?;
         check_existing_buckets(wanted, &present)?;
         let settings = known.get(DEFAULT_ACCOUNT).cloned();
-        let own = differences(None, wanted, &Configuration { settings, ..present });
+        let keys = key_changes::present(self.client, None, wanted)?;
+        let own = self.differences(None, wanted, &Configuration { settings, ..present }, &keys);
         let mut of_accounts = vec![(self.client.clone(), own)];
         for (name, wanted) in &wanted.accounts {
             let settings = known.get(name).cloned();
             let (mut owner, mut present) = (self.client.clone(), Configuration::default());
+            let mut keys = Vec::new();
             // A dry run has not created the account.
             if settings.is_some() || !self.applied.is_dry_run {
                 let mut buckets = BTreeMap::new();
@@ -212,9 +177,10 @@ impl Run<'_, '_> {
                     buckets = read_buckets(&owner)?;
                 }
                 present = with_identities(self.client, Some(name), buckets)?;
+                keys = key_changes::present(self.client, Some(name), wanted)?;
             }
             check_existing_buckets(wanted, &present)?;
-            let changes = differences(Some(name), wanted, &Configuration { settings, ..present });
+            let changes = self.differences(Some(name), wanted, &Configuration { settings, ..present }, &keys);
             of_accounts.push((owner, changes));
         }
         for stage in Stage::ALL {
@@ -231,6 +197,23 @@ impl Run<'_, '_> {
             self.change(self.client, vec![Change { what, action }])?;
         }
         Ok(())
+    }
+
+    /// All [`differences`], and the given keys that are not among `keys`.
+    fn differences(
+        &self,
+        account: Option<&str>,
+        wanted: &Configuration,
+        present: &Configuration,
+        keys: &[KeyInfo],
+    ) -> Vec<Change> {
+        let mut changes = differences(account, wanted, present);
+        key_changes::generate_none(&mut changes, |user| {
+            !present.users.contains_key(user) && wanted.read_keys.iter().any(|key| key.user == user)
+        });
+        changes.extend(key_changes::missing(self.client, account, wanted, keys));
+        changes.sort_by_key(|change| change.action.stage());
+        changes
     }
 
     /// `owner`: the client for the buckets.
@@ -303,7 +286,7 @@ fn needs_administrator(wanted: &Configuration) -> bool {
         })
 }
 
-fn new_account(name: &str, wanted: &Configuration) -> Change {
+pub(super) fn new_account(name: &str, wanted: &Configuration) -> Change {
     let id = wanted.settings.as_ref().and_then(|settings| settings.id.clone());
     let action = Action::Define(IdentityRequest::AddAccount { name: name.to_owned(), id });
     Change { what: format!("account {name}: create"), action }
@@ -354,7 +337,11 @@ pub(super) fn differences(
     changes
 }
 
-fn account_differences(name: &str, wanted: &AccountSettings, present: &AccountSettings) -> Vec<Change> {
+pub(super) fn account_differences(
+    name: &str,
+    wanted: &AccountSettings,
+    present: &AccountSettings,
+) -> Vec<Change> {
     if let (Some(wanted), Some(present)) = (&wanted.id, &present.id)
         && wanted != present
     {
@@ -612,7 +599,7 @@ fn with_blocked_encryption(setting: &str, wanted: &Value, present: Option<&Value
     value
 }
 
-fn set(bucket: &str, setting: &str, value: Value) -> Action {
+pub(super) fn set(bucket: &str, setting: &str, value: Value) -> Action {
     Action::SetBucket { name: bucket.to_owned(), setting: setting.to_owned(), value }
 }
 
@@ -887,35 +874,6 @@ mod tests {
         let only_rules = json!({ "settings": { "lifecycle": "keep" } });
         assert_eq!(changes(&enabled, only_rules), ["lifecycle", "remove versioning"]);
         assert_eq!(changes(&enabled, json!({ "settings": {} })), ["remove lifecycle", "remove versioning"]);
-    }
-
-    #[test]
-    fn a_slash_in_the_name_of_a_bucket_is_an_error() {
-        let wanted = json!({ "accounts": { "tenant": { "buckets": { "logs": {}, "photos/cat.jpg": {} } } } });
-        let error = invalid_bucket_name(&serde_json::from_value(wanted).unwrap()).unwrap();
-        assert!(error.starts_with("bucket photos/cat.jpg: "), "{error}");
-    }
-
-    #[test]
-    fn a_field_of_the_deployment_in_an_account_is_an_error() {
-        let error = |wanted: Value| misplaced_field(&serde_json::from_value(wanted).unwrap());
-        for fields in [json!({ "defaultEncryption": true }), json!({ "accounts": { "other": {} } })] {
-            assert!(
-                error(json!({ "accounts": { "tenant": fields } })).unwrap().starts_with("account tenant: ")
-            );
-            assert_eq!(error(fields), None);
-        }
-    }
-
-    #[test]
-    fn a_misspelt_setting_is_an_error() {
-        let bucket = json!({ "settings": { "versioning": {}, "lifecycel": {} } });
-        let wanted = json!({ "accounts": { "tenant": { "buckets": { "photos": bucket } } } });
-        let error = unknown_setting(&serde_json::from_value(wanted).unwrap()).unwrap();
-        assert!(
-            error.starts_with("bucket photos: there is no setting `lifecycel`, only versioning, "),
-            "{error}"
-        );
     }
 
     #[test]

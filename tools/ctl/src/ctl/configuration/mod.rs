@@ -2,7 +2,7 @@
 //! Connect providers that were registered.
 //!
 //! What must hold:
-//! - The file has no secrets.
+//! - An exported file has no secrets.
 //! - What `export` writes, `apply` finds unchanged.
 //! - A bucket in the file has exactly its settings afterwards. Accounts, buckets, policies, groups, roles and users that the file does not
 //!   name stay as they are.
@@ -11,7 +11,10 @@
 //! Settings of buckets are S3's own documents, so the file can also be exported from another S3 server.
 
 mod apply;
+pub(super) mod at_start;
 mod export;
+mod file;
+mod given_keys;
 mod migration;
 mod minio_policy;
 mod minio_quota;
@@ -30,6 +33,7 @@ use buckets_admin_api::{
     Compression, ETags, GroupDefinition, OpenIdProviderDefinition, PolicyDefinition, PublicAccessBlock,
     Quota, RateLimits, RoleDefinition, SnapshotSchedule, UserDefinition,
 };
+use given_keys::{GivenKey, Source};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -48,6 +52,14 @@ struct Configuration {
     groups: BTreeMap<String, GroupDefinition>,
     roles: BTreeMap<String, RoleDefinition>,
     users: BTreeMap<String, UserDefinition>,
+    /// Never exported. [`file::load`] reads their sources, and moves them to `read_keys`.
+    #[serde(skip_serializing)]
+    keys: Vec<GivenKey<Source>>,
+    #[serde(skip)]
+    read_keys: Vec<GivenKey<String>>,
+    /// For which server the policies were written. `None`: for AWS, or as at the top of the file.
+    #[serde(rename = "policyDialect", skip_serializing)]
+    policy_dialect: Option<PolicyDialect>,
     /// By URL. They belong to the default account.
     #[serde(rename = "openIdProviders", skip_serializing_if = "BTreeMap::is_empty")]
     open_id_providers: BTreeMap<String, OpenIdProviderDefinition>,
@@ -57,6 +69,13 @@ struct Configuration {
     /// The other accounts of the deployment, by name. They have no others in them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     accounts: BTreeMap<String, Configuration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum PolicyDialect {
+    Aws,
+    Minio,
 }
 
 /// What is set for an account as a whole.

@@ -1,0 +1,71 @@
+//! The changes that create given access keys.
+//!
+//! What must hold: a key that exists is never changed. A user with a given key gets no generated one.
+
+use super::{Action, Change};
+use crate::ctl::configuration::Configuration;
+use crate::ctl::configuration::given_keys::GivenKey;
+use buckets_admin_api::{Definition, IdentityRequest, KeyInfo};
+use buckets_client::{AdminClient, AdminClientError};
+use serde_json::Value;
+
+/// The keys that an account has now. Asks only if the file gives keys, because that needs a further permission.
+pub(in crate::ctl::configuration) fn present(
+    client: &AdminClient,
+    account: Option<&str>,
+    wanted: &Configuration,
+) -> Result<Vec<KeyInfo>, AdminClientError> {
+    if wanted.read_keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    client.identities(&IdentityRequest::ListKeys { account: account.map(str::to_owned), user: None })
+}
+
+/// Creates the missing keys. The server refuses one that belongs to somebody else.
+pub(in crate::ctl::configuration) fn missing(
+    client: &AdminClient,
+    account: Option<&str>,
+    wanted: &Configuration,
+    present: &[KeyInfo],
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for GivenKey { user, access_key, secret_key, policy, description } in wanted.read_keys.iter().cloned() {
+        let is_own =
+            account.is_none() && user == client.credentials().access_key && !wanted.users.contains_key(&user);
+        // A key of root is still the declared one after root's access key has changed.
+        let is_owner =
+            |key: &KeyInfo| key.user.as_ref().is_none_or(|owner| owner.eq_ignore_ascii_case(&user));
+        if present.iter().any(|key| key.access_key == access_key && (is_own || is_owner(key))) {
+            continue;
+        }
+        let what = format!("access key {access_key}: create");
+        let request = IdentityRequest::AddKey {
+            account: account.map(str::to_owned),
+            user: (!is_own).then_some(user),
+            access_key: Some(access_key),
+            secret_key: Some(secret_key),
+            policy: policy.as_ref().map(Value::to_string),
+            expires_unix_ms: None,
+            description,
+        };
+        changes.push(Change { what, action: Action::Identity(request) });
+    }
+    changes
+}
+
+/// Makes these changes create the chosen users without a generated key. They must be new.
+pub(in crate::ctl::configuration) fn generate_none(changes: &mut [Change], is_chosen: impl Fn(&str) -> bool) {
+    for Change { action, .. } in changes {
+        if let Action::Define(IdentityRequest::Define { account, name, definition: Definition::User(user) }) =
+            action
+            && is_chosen(name)
+        {
+            let request = IdentityRequest::CreateUser {
+                account: account.clone(),
+                name: name.clone(),
+                definition: user.clone(),
+            };
+            *action = Action::Identity(request);
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Reads the file for `bucketsctl apply` and for the start of a node.
+//!
+//! What must hold: the result has given keys as values, and policies as the documents to store. No error quotes a secret key.
+
+use super::{Configuration, PolicyDialect, SETTINGS};
+use crate::ctl::{bucket_name, read_text};
+use buckets_policy::{PolicyKind, minio};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+pub(super) fn load(path: &Path) -> Result<Configuration, String> {
+    read(path).map_err(|error| format!("{} cannot be applied: {error}", path.display()))
+}
+
+fn read(path: &Path) -> Result<Configuration, String> {
+    let text = read_text(path).map_err(|error| error.to_string())?;
+    let mut wanted: Configuration = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    let error = invalid_bucket_name(&wanted).or_else(|| unknown_setting(&wanted));
+    if let Some(error) = error.or_else(|| misplaced_field(&wanted)) {
+        return Err(error);
+    }
+    resolve(&mut wanted, path.parent().unwrap_or(Path::new("")), &mut BTreeSet::new())?;
+    Ok(wanted)
+}
+
+/// Names a bucket whose requests would be about an object.
+fn invalid_bucket_name(wanted: &Configuration) -> Option<String> {
+    let invalid = |name: &String| bucket_name(name).err().map(|why| format!("bucket {name}: {why}"));
+    let own = wanted.buckets.keys().find_map(invalid);
+    own.or_else(|| wanted.accounts.values().find_map(invalid_bucket_name))
+}
+
+/// Names a setting that does not exist. It may be a misspelt one, which the bucket would lose because the file seems to lack it.
+fn unknown_setting(wanted: &Configuration) -> Option<String> {
+    let mut settings = wanted.buckets.iter().flat_map(|(name, bucket)| {
+        bucket.settings.iter().flatten().map(move |(setting, _)| (name, setting.as_str()))
+    });
+    let unknown = settings.find(|(_, setting)| !SETTINGS.contains(setting)).map(|(name, setting)| {
+        format!("bucket {name}: there is no setting `{setting}`, only {}", SETTINGS.join(", "))
+    });
+    unknown.or_else(|| wanted.accounts.values().find_map(unknown_setting))
+}
+
+/// Names a field of an account that only has an effect at the top of the file.
+fn misplaced_field(wanted: &Configuration) -> Option<String> {
+    wanted.accounts.iter().find_map(|(name, account)| {
+        let field = match account.default_encryption {
+            Some(_) => "defaultEncryption",
+            None if !account.accounts.is_empty() => "accounts",
+            None => return None,
+        };
+        Some(format!(
+            "account {name}: `{field}` is for the whole deployment, and belongs at the top of the file"
+        ))
+    })
+}
+
+/// `access_keys`: those of the accounts before this one.
+fn resolve(
+    account: &mut Configuration,
+    folder: &Path,
+    access_keys: &mut BTreeSet<String>,
+) -> Result<(), String> {
+    for key in std::mem::take(&mut account.keys) {
+        let key = key.read(folder)?;
+        if !access_keys.insert(key.access_key.clone()) {
+            return Err(format!("access key {} is given twice", key.access_key));
+        }
+        account.read_keys.push(key);
+    }
+    let is_for_minio = account.policy_dialect == Some(PolicyDialect::Minio);
+    if is_for_minio {
+        translate_identities(account)?;
+    }
+    for (name, bucket) in &mut account.buckets {
+        let Some(settings) = &mut bucket.settings else { continue };
+        let policy = match settings.remove("policy") {
+            Some(Value::String(access)) => anonymous_policy(name, &access),
+            Some(policy) if is_for_minio => translated(&policy, PolicyKind::Bucket(name)).map(Some),
+            policy => Ok(policy),
+        };
+        let policy = policy.map_err(|error| format!("bucket {name}: {error}"))?;
+        settings.extend(policy.map(|policy| ("policy".to_owned(), policy)));
+    }
+    for other in account.accounts.values_mut() {
+        other.policy_dialect = other.policy_dialect.or(account.policy_dialect);
+        resolve(other, folder, access_keys)?;
+    }
+    Ok(())
+}
+
+fn translate_identities(account: &mut Configuration) -> Result<(), String> {
+    let documents = account
+        .policies
+        .iter_mut()
+        .map(|(name, policy)| (name, &mut policy.document))
+        .chain(account.users.values_mut().flat_map(|user| &mut user.inline_policies))
+        .chain(account.groups.values_mut().flat_map(|group| &mut group.inline_policies))
+        .chain(account.roles.values_mut().flat_map(|role| &mut role.inline_policies));
+    for (name, document) in documents {
+        *document =
+            translated(document, PolicyKind::Identity).map_err(|error| format!("policy {name}: {error}"))?;
+    }
+    for key in &mut account.read_keys {
+        if let Some(policy) = &mut key.policy {
+            *policy = translated(policy, PolicyKind::Session)
+                .map_err(|error| format!("the policy of access key {}: {error}", key.access_key))?;
+        }
+    }
+    Ok(())
+}
+
+fn translated(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, String> {
+    let text = policy.to_string();
+    let text = minio::translate(&text, kind).map_err(|error| error.to_string())?;
+    serde_json::from_str(&text).map_err(|error| error.to_string())
+}
+
+/// The policy that `mc anonymous set ACCESS` gives a whole bucket; `None` for a private one.
+pub(super) fn anonymous_policy(bucket: &str, access: &str) -> Result<Option<Value>, String> {
+    match access {
+        "none" | "private" => return Ok(None),
+        "download" | "upload" | "public" => {}
+        _ => {
+            return Err(format!(
+                "there is no policy `{access}`, only none, private, download, upload and public"
+            ));
+        }
+    }
+    let mut on_bucket = BTreeSet::from(["s3:GetBucketLocation"]);
+    let mut on_objects = BTreeSet::new();
+    if access != "upload" {
+        on_bucket.insert("s3:ListBucket");
+        on_objects.insert("s3:GetObject");
+    }
+    if access != "download" {
+        on_bucket.insert("s3:ListBucketMultipartUploads");
+        on_objects.extend([
+            "s3:AbortMultipartUpload",
+            "s3:DeleteObject",
+            "s3:ListMultipartUploadParts",
+            "s3:PutObject",
+        ]);
+    }
+    let allow = |actions: BTreeSet<&str>, suffix: &str| {
+        let resource = format!("arn:aws:s3:::{bucket}{suffix}");
+        json!({ "Effect": "Allow", "Principal": { "AWS": ["*"] }, "Action": actions, "Resource": [resource] })
+    };
+    let policy =
+        json!({ "Version": "2012-10-17", "Statement": [allow(on_bucket, ""), allow(on_objects, "/*")] });
+    translated(&policy, PolicyKind::Bucket(bucket)).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slash_in_the_name_of_a_bucket_is_an_error() {
+        let wanted = json!({ "accounts": { "tenant": { "buckets": { "logs": {}, "photos/cat.jpg": {} } } } });
+        let error = invalid_bucket_name(&serde_json::from_value(wanted).unwrap()).unwrap();
+        assert!(error.starts_with("bucket photos/cat.jpg: "), "{error}");
+    }
+
+    #[test]
+    fn a_field_of_the_deployment_in_an_account_is_an_error() {
+        let error = |wanted: Value| misplaced_field(&serde_json::from_value(wanted).unwrap());
+        for fields in [json!({ "defaultEncryption": true }), json!({ "accounts": { "other": {} } })] {
+            assert!(
+                error(json!({ "accounts": { "tenant": fields } })).unwrap().starts_with("account tenant: ")
+            );
+            assert_eq!(error(fields), None);
+        }
+    }
+
+    #[test]
+    fn a_misspelt_setting_is_an_error() {
+        let bucket = json!({ "settings": { "versioning": {}, "lifecycel": {} } });
+        let wanted = json!({ "accounts": { "tenant": { "buckets": { "photos": bucket } } } });
+        let error = unknown_setting(&serde_json::from_value(wanted).unwrap()).unwrap();
+        assert!(
+            error.starts_with("bucket photos: there is no setting `lifecycel`, only versioning, "),
+            "{error}"
+        );
+    }
+}

@@ -1,3 +1,12 @@
+# With standalone or distributed, the chart takes the values of MinIO's chart and needs no cluster file: see README.md.
+mode: ""
+
+# What the nodes create at their start if it is missing: see README.md.
+buckets: []
+policies: []
+users: []
+svcaccts: []
+
 # How many nodes, and disks on each. Both must agree with the cluster file: see README.md.
 replicas: 3
 disks: 4
@@ -43,10 +52,8 @@ ingress:
     nginx.ingress.kubernetes.io/proxy-buffering: "off"
 
 # Buckets runs one thread for each CPU of the limit. Whole CPUs with equal requests and limits are not shared if the kubelet has the static CPU
-# manager policy.
-resources:
-  requests: { cpu: 4, memory: 8Gi }
-  limits: { cpu: 4, memory: 8Gi }
+# manager policy. With a cluster file, `requests` and `limits` both default to { cpu: 4, memory: 8Gi }, and null removes an entry.
+resources: {}
 
 # The default profile of container runtimes forbids io_uring, so the nodes use epoll. To allow io_uring, copy
 # deploy/container/seccomp.json to /var/lib/kubelet/seccomp/buckets.json on each machine and write

@@ -1,3 +1,4 @@
+{{- if not (include "buckets.mode" .) -}}
 # A Secret, because the settings may contain passwords of identity providers and message brokers.
 apiVersion: v1
 kind: Secret
@@ -5,11 +6,18 @@ metadata:
   name: {{ include "buckets.name" . }}
   labels: {{- include "buckets.labels" . | nindent 4 }}
 stringData:
+  {{- $declared := include "buckets.declared" . }}
+  {{- with $declared }}
+  buckets.json: {{ toJson . }}
+  {{- end }}
   # What all nodes have in common. format.sh adds the name and the disks of its node, for bucketsd and bucketsctl.
   common.toml: |
     listen = ":9000"
     metrics_listen = ":9001"
     cluster = "/etc/buckets/cluster.toml"
+    {{- if $declared }}
+    apply = "/config/buckets.json"
+    {{- end }}
     {{- .Values.config | nindent 4 }}
   # Formats the disks of a new node. If only some are empty, they are lost disks, and bucketsd reports them.
   # The disks of a node that is not in the cluster file have to be added by hand: the log shows what to add.
@@ -50,3 +58,4 @@ stringData:
     done
     # Until the endpoints of the Service are updated.
     sleep 5
+{{- end }}

@@ -1,4 +1,4 @@
-{{- if .Values.serviceMonitor.enabled }}
+{{- if and .Values.serviceMonitor.enabled (not (include "buckets.mode" .)) }}
 # Names the job as the rules of deploy/prometheus/alerts.yml expect it.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor

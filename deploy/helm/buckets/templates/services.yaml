@@ -1,3 +1,4 @@
+{{- if not (include "buckets.mode" .) -}}
 {{- $name := include "buckets.name" . }}
 # For clients: any node that is ready.
 apiVersion: v1
@@ -30,3 +31,4 @@ spec:
     - { name: nodes, port: 9100, targetPort: nodes }
     - { name: metrics, port: 9001, targetPort: metrics }
     - { name: s3, port: 9000, targetPort: s3 }
+{{- end }}

@@ -1,4 +1,8 @@
+{{- if not (include "buckets.mode" .) -}}
 {{- $name := include "buckets.name" . }}
+{{- with include "buckets.unused" . }}
+# These values have no effect: {{ . }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -67,12 +71,13 @@ spec:
               value: /disks/disk{1...{{ .Values.disks }}}
             - name: SERVICE
               value: http://{{ $name }}:{{ .Values.service.port }}
+            {{- with include "buckets.declaredEnv" . }}{{ trim . | nindent 12 }}{{ end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.extraEnvFrom }}
           envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
           # The same as for bucketsd: otherwise the kubelet gives the pod no CPUs of its own.
-          resources: &resources {{- toYaml .Values.resources | nindent 12 }}
+          resources: &resources {{- include "buckets.resources" . | nindent 12 }}
           securityContext: &restricted
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -144,3 +149,4 @@ spec:
         storageClassName: {{ $.Values.storage.className }}
         resources: { requests: { storage: {{ $.Values.storage.size }} } }
     {{- end }}
+{{- end }}

@@ -1,0 +1,172 @@
+{{- if include "buckets.mode" . }}
+{{- $v := include "buckets.server.values" . | fromYaml }}
+{{- $name := include "buckets.server.name" . }}
+{{- $isSingle := eq (include "buckets.mode" .) "standalone" }}
+{{- $scheme := ternary "https" "http" $v.tls.enabled }}
+{{- $mount := clean $v.mountPath }}
+{{- /* What follows the name and the path of each volume, and the same as a pattern. */}}
+{{- $suffixes := list "" }}
+{{- $pattern := "" }}
+{{- if and (not $isSingle) (gt (int $v.drivesPerNode) 1) }}
+  {{- $suffixes = list }}
+  {{- range until (int $v.drivesPerNode) }}{{ $suffixes = append $suffixes (printf "-%d" .) }}{{ end }}
+  {{- $pattern = printf "-{0...%d}" (sub $v.drivesPerNode 1) }}
+{{- end }}
+{{- $folders := print $mount $pattern (trimPrefix $mount (clean ($v.bucketRoot | default $mount))) }}
+{{- $nodes := ternary 1 (mul $v.replicas $v.pools) $isSingle | int }}
+{{- $certSecret := and $v.tls.enabled (tpl (required "tls.enabled needs tls.certSecret" $v.tls.certSecret) .) }}
+{{- with include "buckets.unused" . }}
+# These values have no effect: {{ . }}
+{{- end }}
+apiVersion: apps/v1
+kind: {{ ternary "Deployment" "StatefulSet" $isSingle }}
+metadata:
+  name: {{ $name }}
+  labels: {{ merge (include "buckets.labels" . | fromYaml) ($v.additionalLabels | default dict) | toJson }}
+  annotations: {{ $v.additionalAnnotations | default dict | toJson }}
+spec:
+  replicas: {{ $nodes }}
+  {{- if $isSingle }}
+  # Only one process can use the volume.
+  strategy: { type: Recreate }
+  {{- else }}
+  serviceName: {{ $name }}-svc
+  # The first start needs all nodes. In an update, the others need time to find the new address of a node.
+  podManagementPolicy: Parallel
+  minReadySeconds: 30
+  {{- end }}
+  selector:
+    matchLabels: {{- include "buckets.server.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{ merge (include "buckets.server.selector" . | fromYaml) ($v.podLabels | default dict) | toJson }}
+      {{- $annotations := $v.podAnnotations | default dict }}
+      {{- if not $v.ignoreChartChecksums }}
+        {{- $_ := set $annotations "checksum/config" (list $v.config $v.rootUser $v.rootPassword (include "buckets.declared" .) | toJson | sha256sum) }}
+      {{- end }}
+      annotations: {{ toJson $annotations }}
+    spec:
+      {{- range $field, $value := pick $v "priorityClassName" "runtimeClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
+      {{- if $value }}
+      {{ $field }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+      {{- with or ($v.global).imagePullSecrets $v.imagePullSecrets $v.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - {{ kindIs "string" . | ternary (dict "name" .) . | toJson }}
+        {{- end }}
+      {{- end }}
+      {{- $account := or $v.serviceAccountName $v.serviceAccount.name }}
+      # Always named: after an upgrade, Kubernetes would keep the former account, which is deleted.
+      serviceAccountName: {{ $account | default "default" | quote }}
+      automountServiceAccountToken: {{ not (empty $account) }}
+      enableServiceLinks: false
+      # A node finishes the requests in progress, for up to five minutes.
+      terminationGracePeriodSeconds: 360
+      {{- $context := ternary (omit $v.securityContext "enabled") dict $v.securityContext.enabled }}
+      {{- $containerContext := omit $v.containerSecurityContext "enabled" }}
+      {{- /* Root needs its capabilities for the files of other users. */}}
+      {{- if and $context.runAsUser (dig "runAsUser" 1 $containerContext) }}
+        {{- $_ := set $context "runAsNonRoot" true }}
+        {{- $_ := merge $containerContext (dict "capabilities" (dict "drop" (list "ALL"))) }}
+      {{- end }}
+      securityContext: {{ merge $context (pick $v "seccompProfile") | toJson }}
+      containers:
+        - name: minio
+          image: {{ $v.image.repository }}:{{ regexReplaceAll "^RELEASE\\..*" (include "buckets.text" $v.image.tag) "" | default .Chart.AppVersion }}
+          imagePullPolicy: {{ $v.image.pullPolicy }}
+          args:
+            - server
+            {{- if eq $nodes 1 }}
+            - {{ $folders | quote }}
+            {{- else }}
+            {{- range until (int $v.pools) }}
+            {{- $pods := printf "%s-{%d...%d}" $name (mul . $v.replicas) (sub (mul (add1 .) $v.replicas) 1) }}
+            - "{{ $scheme }}://{{ $pods }}.{{ $name }}-svc.{{ $.Release.Namespace }}.svc.{{ $v.clusterDomain }}{{ $folders }}"
+            {{- end }}
+            {{- end }}
+            - --config=/declared/node.toml
+            - --apply=/declared/buckets.json
+            {{- if or $certSecret $v.trustedCertsSecret }}
+            - --certs-dir={{ clean $v.certsPath }}
+            {{- end }}
+            {{- range regexSplit "\\s+" (join " " $v.extraArgs) -1 | compact }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            {{- $variables := dict "MINIO_ADDRESS" (print ":" $v.minioAPIPort) "MINIO_CONSOLE_ADDRESS" (print ":" $v.minioConsolePort) }}
+            {{- if $v.extraSecret }}{{ $_ := set $variables "MINIO_CONFIG_ENV_FILE" "/extra-secret/config.env" }}{{ end }}
+            {{- range $variable, $value := merge $variables ($v.environment | default dict) }}
+            - { name: {{ quote $variable }}, value: {{ tpl (include "buckets.text" $value) $ | toJson }} }
+            {{- end }}
+            {{- range $variable, $key := dict "MINIO_ROOT_USER" "rootUser" "MINIO_ROOT_PASSWORD" "rootPassword" }}
+            {{- if not (hasKey $variables $variable) }}
+            - name: {{ $variable }}
+              valueFrom: { secretKeyRef: { name: {{ tpl ($v.existingSecret | default $name) $ | quote }}, key: {{ $key }} } }
+            {{- end }}
+            {{- end }}
+            {{- with include "buckets.declaredEnv" . }}{{ trim . | nindent 12 }}{{ end }}
+            {{- if $v.oidc.enabled }}{{ include "buckets.server.openId" $v.oidc | trim | nindent 12 }}{{ end }}
+            {{- with $v.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- with $v.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          ports:
+            - { name: s3, containerPort: {{ $v.minioAPIPort }} }
+            - { name: console, containerPort: {{ $v.minioConsolePort }} }
+          # No liveness probe: at the first start, the port is closed until all nodes run.
+          readinessProbe:
+            httpGet: { path: /ready, port: s3, scheme: {{ upper $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources: {{ $v.resources | default dict | toJson }}
+          securityContext: {{ toJson $containerContext }}
+          volumeMounts:
+            - { name: declared, mountPath: /declared, readOnly: true }
+            {{- range $suffixes }}
+            - { name: export{{ . }}, mountPath: {{ print $mount . | quote }}, subPath: {{ $v.persistence.subPath | default "" | quote }} }
+            {{- end }}
+            {{- if $certSecret }}
+            - { name: certificate, mountPath: {{ clean $v.certsPath }} }
+            {{- end }}
+            {{- if $v.trustedCertsSecret }}
+            - { name: trusted-certificates, mountPath: {{ clean $v.certsPath }}/CAs }
+            {{- end }}
+            {{- if $v.extraSecret }}
+            - { name: extra-secret, mountPath: /extra-secret, readOnly: true }
+            {{- end }}
+            {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with $v.extraContainers }}{{ if kindIs "string" . }}{{ tpl . $ | nindent 8 }}{{ else }}{{ toYaml . | nindent 8 }}{{ end }}{{ end }}
+      volumes:
+        - { name: declared, secret: { secretName: {{ $name }}-declared } }
+        {{- if not $v.persistence.enabled }}
+        {{- range $suffixes }}
+        - { name: export{{ . }}, emptyDir: {} }
+        {{- end }}
+        {{- else if $isSingle }}
+        - { name: export, persistentVolumeClaim: { claimName: {{ $v.persistence.existingClaim | default $name | quote }} } }
+        {{- end }}
+        {{- with $certSecret }}
+        - name: certificate
+          secret:
+            secretName: {{ quote . }}
+            items: [{ key: {{ $v.tls.publicCrt }}, path: public.crt }, { key: {{ $v.tls.privateKey }}, path: private.key }]
+        {{- end }}
+        {{- with $v.trustedCertsSecret }}
+        - { name: trusted-certificates, secret: { secretName: {{ quote . }} } }
+        {{- end }}
+        {{- with $v.extraSecret }}
+        - { name: extra-secret, secret: { secretName: {{ quote . }} } }
+        {{- end }}
+        {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+  {{- if and $v.persistence.enabled (not $isSingle) }}
+  volumeClaimTemplates:
+    {{- range $suffixes }}
+    - metadata:
+        name: export{{ . }}
+        annotations: {{ $v.persistence.annotations | default dict | toJson }}
+      spec: {{- include "buckets.server.claim" $v.persistence | nindent 8 }}
+    {{- end }}
+  {{- end }}
+{{- end }}

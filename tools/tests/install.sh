@@ -38,6 +38,18 @@ install_from_conda_forge() {
     fi
 }
 
+# The API server at which the Helm chart is installed.
+install_kubernetes() {
+    if [ -x "$target/kubernetes/bin/kube-apiserver" ]; then return 0; fi
+    if command -v micromamba >/dev/null 2>&1 &&
+        micromamba create --quiet --yes --root-prefix "$target/micromamba" --prefix "$target/kubernetes" --override-channels \
+            --channel conda-forge kubernetes-server etcd; then
+        rm -rf "$target/micromamba"
+    else
+        say "micromamba cannot install the API server of Kubernetes: its tests are left out"
+    fi
+}
+
 # What a folder of the end-to-end suite names.
 install_from_npm() {
     mkdir -p "$target/$1"

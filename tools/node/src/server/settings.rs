@@ -71,7 +71,6 @@ impl Server {
         let (cluster, node, tls) = (file.cluster.take(), file.node.take(), std::mem::take(&mut file.tls));
         let mut config = args.node.complete(file, (Vec::new(), None), |name| environment.of_process(name))?;
         config.is_server = true;
-        config.default_buckets = environment.get("MINIO_DEFAULT_BUCKETS");
         let layout = Layout::parse(&patterns, config.listen.port(), args.node_port_offset, environment)?;
         let has_own_keys = [ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE]
             .iter()

@@ -40,6 +40,7 @@ const OF_SECOND_DEFAULTS: &[&str] = &[
     "BROWSER_REDIRECT",
     "COMPRESS",
     "CONSOLE_PORT_NUMBER",
+    "DEFAULT_BUCKETS",
     "IDENTITY_",
     "KMS_",
     "NOTIFY_",
@@ -96,7 +97,6 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
         &["SERVER_URL", "BROWSER_REDIRECT"],
         "it is not needed, the console uses the address at which it was opened",
     ),
-    (&["DEFAULT_BUCKETS"], "create buckets with `mc mb` or `bucketsctl bucket create`"),
     (&["UPDATE", "CALLHOME", "SUBNET", "LICENSE"], "it is not needed, Buckets contacts no vendor"),
     (&["CI_CD", "ROOTDRIVE", "ROOTDISK"], "it is not needed, the folders may be on the disk of the system"),
     (&["ARGS", "ENDPOINTS"], "use MINIO_VOLUMES"),
@@ -129,7 +129,7 @@ pub(super) fn warnings(environment: &Environment<'_>, names: &[String], defaults
             "this deployment keeps the defaults that it was created with: no CORS without a bucket's rule, no presets of MinIO's image, and \
              certs/CAs only between nodes; {}=2 changes that, see \"Older deployments\" in docs/minio-variables.md",
             defaults::VARIABLE
-));
+        ));
     }
     warnings
 }

@@ -3,6 +3,7 @@
 //! What must hold: `format.json` says where a drive belongs. The order of the paths means nothing.
 
 use crate::encryption::StaticKey;
+use crate::folder::LargeFolders;
 use serde_json::Value;
 use std::fs;
 use std::io;
@@ -18,6 +19,7 @@ pub struct Drives {
     /// How many of them have a drive here.
     pub(crate) pools: usize,
     pub(crate) static_key: Option<StaticKey>,
+    pub(crate) large_folders: LargeFolders,
     skipped: Vec<String>,
 }
 
@@ -91,7 +93,7 @@ impl Drives {
             size: ids.len(),
         };
         let sets = pools.iter().copied().flatten().map(set).collect();
-        Ok(Drives { sets, pools: pools.len(), static_key, skipped })
+        Ok(Drives { sets, pools: pools.len(), static_key, large_folders: LargeFolders::default(), skipped })
     }
 
     /// The paths without a readable drive, each with the reason.

@@ -14,7 +14,8 @@ use std::io::{self, Read};
 
 const TAG_BYTES: usize = 16;
 const PACKAGE_HEADER_BYTES: usize = 16;
-const PACKAGE_CONTENT_BYTES: u64 = 64 << 10;
+pub(crate) const PACKAGE_CONTENT_BYTES: u64 = 64 << 10;
+pub(crate) const PACKAGE_BYTES: u64 = PACKAGE_CONTENT_BYTES + (PACKAGE_HEADER_BYTES + TAG_BYTES) as u64;
 /// The pieces of MinIO's own files.
 const FRAGMENT_BYTES: usize = 16 << 10;
 const SEAL_ALGORITHM: &str = "DAREv2-HMAC-SHA256";
@@ -22,6 +23,7 @@ const SEAL_ALGORITHM: &str = "DAREv2-HMAC-SHA256";
 pub(crate) type Secret = [u8; 32];
 
 /// The value of `MINIO_KMS_SECRET_KEY`.
+#[derive(Clone)]
 pub struct StaticKey {
     name: String,
     secret: Secret,
@@ -97,7 +99,7 @@ pub(crate) fn derive(key: &Secret, purpose: &[u8]) -> Secret {
 /// Decrypts a short value, which has a key for its purpose.
 pub(crate) fn unseal(key: &Secret, purpose: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
     let mut value = Vec::new();
-    decrypt(derive(key, purpose), sealed).read_to_end(&mut value).ok().map(|_| value)
+    decrypt(derive(key, purpose), sealed, 0).read_to_end(&mut value).ok().map(|_| value)
 }
 
 /// How many bytes were encrypted to so many.
@@ -107,8 +109,9 @@ pub(crate) fn decrypted_bytes(stored: u64) -> Option<u64> {
 }
 
 /// Decrypts packages of DARE 2.0. Their header has the format, the cipher, the length minus one, and a nonce whose first bit marks the last one.
-pub(crate) fn decrypt(key: Secret, mut stream: impl Read) -> impl Read {
-    let (mut sequence, mut is_complete) = (0_u32, false);
+/// `sequence`: the number of the first package in the stream.
+pub(crate) fn decrypt(key: Secret, mut stream: impl Read, mut sequence: u32) -> impl Read {
+    let mut is_complete = false;
     Blocks::new(move || {
         let damaged = || io::Error::other("its encrypted bytes are damaged, or have an unknown format");
         let Some(header) = header::<PACKAGE_HEADER_BYTES>(&mut stream)? else {

@@ -6,7 +6,7 @@
 //!
 //! What must hold:
 //! - A shard is only used if it has its checksum. Each block may use other drives.
-//! - A checksum does not say which shard it belongs to. So in the first block of a part, and whenever other drives are used, a further shard has to
+//! - A checksum does not say which shard it belongs to. So in the first block that is read, and whenever other drives are used, a further shard has to
 //!   fit the others, if there is one.
 
 use crate::blocks::Blocks;
@@ -51,13 +51,14 @@ impl Place {
     }
 }
 
-/// The stored bytes of a part.
-pub(crate) fn read(layout: &Layout, part: Part, shards: &[Shard]) -> impl Read + use<> {
+/// The stored bytes of a part, from the block with this number on.
+pub(crate) fn read(layout: &Layout, part: Part, shards: &[Shard], first_block: u64) -> impl Read + use<> {
     let (needed, block_bytes) = (layout.data_shards, layout.block_bytes);
     let mut shards = shards.to_vec();
     // Data shards need no computation.
     shards.sort_by_key(|shard| shard.index);
-    let (mut left, mut offset) = (part.stored_bytes, 0);
+    let mut left = part.stored_bytes.saturating_sub(first_block * block_bytes);
+    let mut offset = first_block * (CHECKSUM_BYTES as u64 + block_bytes.div_ceil(needed as u64));
     let mut last_used = Vec::new();
     Blocks::new(move || {
         if left == 0 {

@@ -8,6 +8,7 @@
 
 use crate::drives::{Drives, Set};
 use crate::erasure::{Place, Shard};
+use crate::folder::path_of;
 use crate::object::Object;
 use crate::xl_meta::{self, Record};
 use std::cmp::Reverse;
@@ -24,8 +25,6 @@ pub(crate) const META: &str = "xl.meta";
 pub(crate) const FREED_META: &str = "xl.meta.buckets-freed";
 /// What MinIO wrote instead until 2020.
 pub(crate) const OLD_META: &str = "xl.json";
-/// Replaces the slash at the end of a key.
-pub(crate) const FOLDER_SUFFIX: &str = "__XLDIR__";
 
 /// What the drives have of a key.
 #[derive(Default)]
@@ -143,11 +142,7 @@ impl Key {
 
     /// Its folder on a drive.
     pub(crate) fn folder(&self, root: &Path) -> PathBuf {
-        let name = self
-            .name
-            .strip_suffix('/')
-            .map_or_else(|| self.name.clone(), |name| format!("{name}{FOLDER_SUFFIX}"));
-        root.join(format!("{}/{name}", self.bucket))
+        root.join(format!("{}/{}", self.bucket, path_of(&self.name)))
     }
 
     /// `failure` gets the reason why a file cannot be used.

@@ -1,4 +1,4 @@
-//! Reads the drives of a MinIO that is not running, for `bucketsctl migrate --from-disks`.
+//! Reads the drives of a MinIO that is not running, for `bucketsctl migrate --from-disks` and for a node that serves them in place.
 //!
 //! ```text
 //! DRIVE/.minio.sys/format.json          the drive's place in a set of a pool
@@ -18,6 +18,7 @@ mod blocks;
 mod drives;
 mod encryption;
 mod erasure;
+mod folder;
 mod key;
 mod object;
 mod removal;
@@ -30,4 +31,4 @@ pub use drives::Drives;
 pub use encryption::StaticKey;
 pub use key::{Key, Version};
 pub use object::{Body, Object};
-pub use walk::Keys;
+pub use walk::{Keys, is_storable};

@@ -2,10 +2,10 @@
 //!
 //! What must hold: the last byte of a part is only returned if the part has exactly the size that was uploaded.
 
-use crate::encryption::{self, Method, Sealed, Secret, StaticKey};
+use crate::encryption::{self, Method, PACKAGE_BYTES, PACKAGE_CONTENT_BYTES, Sealed, Secret, StaticKey};
 use crate::erasure::{self, Shard};
 use crate::s2;
-use crate::xl_meta::{Layout, Record};
+use crate::xl_meta::{Layout, Part, Record};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::collections::BTreeMap;
@@ -34,7 +34,8 @@ pub struct Object {
     shards: Vec<Shard>,
     key: Option<Secret>,
     has_key_per_part: bool,
-    is_compressed: bool,
+    /// One for each part if the body is compressed, and otherwise none.
+    frames: Vec<s2::Index>,
 }
 
 /// The bytes of an object.
@@ -93,7 +94,7 @@ impl Object {
             shards,
             key,
             has_key_per_part: record.internal.contains_key("encrypted-multipart"),
-            is_compressed: compression.is_some(),
+            frames: compression.iter().flat_map(|_| &layout.parts).map(|_| s2::Index::default()).collect(),
         }
     }
 
@@ -102,7 +103,7 @@ impl Object {
         self.parts.iter().fold(0, |sum, bytes| sum.saturating_add(*bytes))
     }
 
-    /// The body from this byte on. What its part has before that byte is decoded, too.
+    /// The body from this byte on. A compressed part is decoded from the last frame before it that was read earlier.
     pub fn read_from(self: &Arc<Object>, mut start: u64) -> io::Result<Body> {
         if let Some(obstacle) = &self.obstacle {
             return Err(io::Error::other(obstacle.clone()));
@@ -112,31 +113,61 @@ impl Object {
             (start, next_part) = (rest, next_part + 1);
         }
         let mut body = Body { object: self.clone(), next_part, part: Box::new(io::empty()), left_in_part: 0 };
-        io::copy(&mut (&mut body).take(start), &mut io::sink())?;
+        body.begin_next_part(start)?;
         Ok(body)
     }
 
-    fn read_part(&self, at: usize) -> Box<dyn Read> {
+    /// Whether it is encrypted with a key that is not known here. Then its ETag may be wrong, too.
+    pub fn lacks_key(&self) -> bool {
+        self.key.is_none() && self.headers.contains_key("x-amz-server-side-encryption")
+    }
+
+    fn read_part(&self, at: usize, start: u64) -> io::Result<Box<dyn Read>> {
         let part = self.layout.parts[at];
-        let mut stream: Box<dyn Read> = Box::new(erasure::read(&self.layout, part, &self.shards));
-        if let Some(key) = self.key {
-            let key = if self.has_key_per_part {
-                encryption::derive(&key, &part.number.to_le_bytes())
-            } else {
-                key
-            };
-            stream = Box::new(encryption::decrypt(key, stream));
+        let Some(index) = self.frames.get(at) else { return self.read_decrypted(part, start) };
+        let frame = index.before(start);
+        let compressed = self.read_decrypted(part, frame.compressed)?;
+        skip(s2::decompress(compressed, frame, index.clone()), start - frame.plain)
+    }
+
+    fn read_decrypted(&self, part: Part, start: u64) -> io::Result<Box<dyn Read>> {
+        let Some(mut key) = self.key else { return self.read_stored(part, start) };
+        if self.has_key_per_part {
+            key = encryption::derive(&key, &part.number.to_le_bytes());
         }
-        if self.is_compressed { Box::new(s2::decompress(stream)) } else { stream }
+        let package = start / PACKAGE_CONTENT_BYTES;
+        let stored = self.read_stored(part, package * PACKAGE_BYTES)?;
+        skip(encryption::decrypt(key, stored, package as u32), start % PACKAGE_CONTENT_BYTES)
+    }
+
+    fn read_stored(&self, part: Part, start: u64) -> io::Result<Box<dyn Read>> {
+        let block_bytes = self.layout.block_bytes;
+        skip(erasure::read(&self.layout, part, &self.shards, start / block_bytes), start % block_bytes)
+    }
+}
+
+fn skip(mut stream: impl Read + 'static, bytes: u64) -> io::Result<Box<dyn Read>> {
+    io::copy(&mut (&mut stream).take(bytes), &mut io::sink())?;
+    Ok(Box::new(stream))
+}
+
+impl Body {
+    /// Returns false if there is none.
+    fn begin_next_part(&mut self, start: u64) -> io::Result<bool> {
+        let Some(bytes) = self.object.parts.get(self.next_part) else { return Ok(false) };
+        self.part = self.object.read_part(self.next_part, start)?;
+        self.left_in_part = bytes - start;
+        self.next_part += 1;
+        Ok(true)
     }
 }
 
 impl Read for Body {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.left_in_part == 0 {
-            let Some(bytes) = self.object.parts.get(self.next_part) else { return Ok(0) };
-            (self.part, self.left_in_part) = (self.object.read_part(self.next_part), *bytes);
-            self.next_part += 1;
+            if !self.begin_next_part(0)? {
+                return Ok(0);
+            }
         }
         let count = (&mut self.part).take(self.left_in_part).read(buffer)?;
         self.left_in_part -= count as u64;

@@ -3,39 +3,40 @@
 //! What must hold:
 //! - A key is found if any drive has it. Where keys may be hidden, there is an error.
 //! - Symbolic links are not followed.
-//! - Memory holds the names in the folders above the current key.
+//! - Memory holds the names in the folders above the current key, and those in a few large folders.
 
 use crate::drives::{Drives, SYSTEM};
-use crate::key::{FOLDER_SUFFIX, FREED_META, META, OLD_META, is_absence};
+use crate::folder::{Entry, FOLDER_SUFFIX, Folder, Kind, Names, Sets, path_of};
+use crate::key::{FREED_META, META, OLD_META, is_absence};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::rc::Rc;
+use std::sync::Arc;
 
-/// The keys below a folder. An error comes with the beginning of the keys that it concerns.
+/// A folder with more names is sorted once, and not for each page of a listing.
+const SMALL_FOLDER_NAMES_MAX: usize = 1000;
+/// The longest name in a folder.
+const NAME_BYTES_MAX: usize = 255;
+
+/// The keys with a prefix. An error comes with the beginning of the keys that it concerns.
 pub struct Keys<'d> {
     drives: &'d Drives,
     bucket: String,
-    /// What is left to do, the next step last.
-    steps: Vec<Step>,
+    prefix: String,
+    /// Keys before this one are skipped.
+    from: Vec<u8>,
+    /// The folder that has all keys, until it is entered.
+    top: Option<String>,
+    /// The folders above the current key, the innermost last.
+    levels: Vec<Level>,
 }
 
-struct Step {
-    /// The key, or the beginning of all keys in the folder.
-    key: String,
-    kind: Kind,
-    /// Below the bucket.
-    folder: Rc<str>,
-    /// The sets that have the folder.
-    sets: Rc<[usize]>,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
-    Refusal(&'static str),
-    Key,
-    Folder,
+struct Level {
+    /// Below the bucket. It is empty, or ends with a slash.
+    path: String,
+    folder: Arc<Folder>,
+    next: usize,
 }
 
 impl Drives {
@@ -69,12 +70,27 @@ impl Drives {
         root.join(name).join(".buckets.sys").exists() && !self.roots().any(has_settings)
     }
 
-    /// `prefix` is empty, or ends with a slash.
+    /// The keys that begin with `prefix`. If that ends with a slash, it is not among them itself.
     pub fn keys(&self, bucket: &str, prefix: &str) -> Keys<'_> {
-        let sets = (0..self.sets.len()).collect();
-        let first = Step { key: prefix.to_owned(), kind: Kind::Folder, folder: prefix.into(), sets };
-        Keys { drives: self, bucket: bucket.to_owned(), steps: vec![first] }
+        let top = &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)];
+        Keys {
+            drives: self,
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_owned(),
+            from: prefix.into(),
+            top: top.split_terminator('/').all(is_folder_name).then(|| top.to_owned()),
+            levels: Vec::new(),
+        }
     }
+}
+
+/// Whether MinIO can have this key. The path of another one would lead to a different key, or out of the bucket.
+pub fn is_storable(key: &str) -> bool {
+    !key.ends_with(FOLDER_SUFFIX) && path_of(key).split('/').all(is_folder_name)
+}
+
+fn is_folder_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..") && name.len() <= NAME_BYTES_MAX && !name.contains('\0')
 }
 
 /// As lax as MinIO was at first.
@@ -90,82 +106,120 @@ impl Iterator for Keys<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            let step = self.steps.pop()?;
-            match step.kind {
-                Kind::Refusal(why) => return Some(Err((step.key, io::Error::other(why)))),
-                Kind::Key if self.is_key(&step) => return Some(Ok(step.key)),
-                Kind::Key => {}
-                Kind::Folder => {
-                    if let Err(error) = self.enter(&step) {
-                        return Some(Err((step.key, error)));
-                    }
+            let (key, kind, sets) = match self.top.take() {
+                Some(top) => (top, Kind::Folder, Sets::ALL),
+                None => self.next_entry().map(|(key, entry)| (key, entry.kind, entry.sets))?,
+            };
+            let error = match kind {
+                Kind::Link => {
+                    io::Error::other("it is a symbolic link on a drive, and those are not followed")
                 }
-            }
+                Kind::NotUtf8 => io::Error::other("its name is not UTF-8"),
+                Kind::Key if self.is_key(&key, sets) => return Some(Ok(key)),
+                Kind::Key => continue,
+                Kind::Folder => match self.enter(&key, sets) {
+                    None => continue,
+                    Some(error) => error,
+                },
+            };
+            return Some(Err((key, error)));
         }
     }
 }
 
 impl Keys<'_> {
+    /// Skips this key and those before it.
+    pub fn skip_key(&mut self, key: &str) {
+        self.skip_before([key.as_bytes(), &[0]].concat());
+    }
+
+    /// Skips the keys with this prefix and those before them.
+    pub fn skip_prefix(&mut self, prefix: &str) {
+        // UTF-8 does not have this byte.
+        self.skip_before([prefix.as_bytes(), &[0xff]].concat());
+    }
+
+    fn skip_before(&mut self, from: Vec<u8>) {
+        if from > self.from {
+            self.from = from;
+        }
+    }
+
+    /// The next entry that is not skipped, with its path.
+    fn next_entry(&mut self) -> Option<(String, Entry)> {
+        loop {
+            let level = self.levels.last_mut()?;
+            let first = match self.from.strip_prefix(level.path.as_bytes()) {
+                Some(rest) => level.folder.count_before(rest),
+                None if self.from.as_slice() > level.path.as_bytes() => usize::MAX,
+                None => 0,
+            };
+            level.next = level.next.max(first);
+            let Some((name, entry)) = level.folder.get(level.next) else {
+                self.levels.pop();
+                continue;
+            };
+            let path = format!("{}{name}", level.path);
+            level.next += 1;
+            return path.starts_with(&self.prefix).then_some((path, entry));
+        }
+    }
+
     /// A drive that fails here also fails when the folder is entered, and is counted there.
-    fn is_key(&self, step: &Step) -> bool {
-        let drives = || step.sets.iter().flat_map(|set| &self.drives.sets[*set].drives);
-        let has = |name| {
-            drives().any(|drive| drive.root.join(&self.bucket).join(&*step.folder).join(name).is_file())
-        };
+    fn is_key(&self, key: &str, sets: Sets) -> bool {
+        let folder = format!("{}/{}", self.bucket, path_of(key));
+        let drives = || sets.of(&self.drives.sets).flat_map(|(_, set)| &set.drives);
+        let has = |name| drives().any(|drive| drive.root.join(&folder).join(name).is_file());
         [META, FREED_META, OLD_META].into_iter().any(has)
     }
 
-    /// Adds steps for what is in a folder. Fails if too few drives can list it.
-    fn enter(&mut self, step: &Step) -> io::Result<()> {
-        let (mut children, mut result) = (BTreeMap::<_, Vec<usize>>::new(), Ok(()));
-        // The sets that lack the folder need not be asked again.
-        for &at in step.sets.iter() {
-            let set = &self.drives.sets[at];
+    /// Goes on with what is in a folder. Returns an error if too few drives can list it.
+    fn enter(&mut self, path: &str, sets: Sets) -> Option<io::Error> {
+        let on_drives = format!("{}/{path}", self.bucket);
+        let large = &self.drives.large_folders;
+        let (folder, error) = match large.get(&on_drives) {
+            Some(folder) => (folder, None),
+            None => match self.read(&on_drives, sets, SMALL_FOLDER_NAMES_MAX) {
+                (names, error) if names.len() < SMALL_FOLDER_NAMES_MAX => (Folder::of(names), error),
+                _ => large.load(&on_drives, || self.read(&on_drives, sets, usize::MAX)),
+            },
+        };
+        self.levels.push(Level { path: path.to_owned(), folder, next: 0 });
+        error
+    }
+
+    /// At most `max` names of a folder. The sets that lack the folder need not be asked.
+    fn read(&self, path: &str, sets: Sets, max: usize) -> (Names, Option<io::Error>) {
+        let (mut names, mut failure) = (Names::new(), None);
+        for (number, set) in sets.of(&self.drives.sets) {
             let mut answers = set.drives.len();
             for drive in &set.drives {
-                let listed = list(&drive.root.join(&self.bucket).join(&*step.folder), |child| {
-                    let sets = children.entry(child).or_default();
-                    sets.extend((sets.last() != Some(&at)).then_some(at));
-                });
+                let listed = list(&drive.root.join(path), number, max, &mut names);
                 if let Some(error) = listed.err().filter(|error| !is_absence(error)) {
                     answers -= 1;
-                    result = if set.is_covered_by(answers) { result } else { Err(error) };
+                    failure = if set.is_covered_by(answers) { failure } else { Some(error) };
                 }
             }
         }
-        let before = self.steps.len();
-        for ((name, refusal), sets) in children {
-            let (path, sets) = (format!("{}{name}", step.key), Rc::<[usize]>::from(sets));
-            let folder = Rc::<str>::from(path.as_str());
-            let mut add =
-                |key, kind| self.steps.push(Step { key, kind, folder: folder.clone(), sets: sets.clone() });
-            if let Some(why) = refusal {
-                add(path, Kind::Refusal(why));
-                continue;
-            }
-            add(format!("{path}/"), Kind::Folder);
-            add(
-                path.strip_suffix(FOLDER_SUFFIX).map_or_else(|| path.clone(), |name| format!("{name}/")),
-                Kind::Key,
-            );
-        }
-        self.steps[before..].sort_by(|one, other| (&other.key, &other.kind).cmp(&(&one.key, &one.kind)));
-        result
+        (names, failure)
     }
 }
 
-/// `found` gets the name of each folder in this one, and the reason if it is not entered.
-fn list(folder: &Path, mut found: impl FnMut((String, Option<&'static str>))) -> io::Result<()> {
+/// Adds the folders in this one, which is on a drive of `set`, until there are `max` names.
+fn list(folder: &Path, set: usize, max: usize, names: &mut Names) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
+        if names.len() >= max {
+            break;
+        }
         let entry = entry?;
-        let (kind, name) = (entry.file_type()?, entry.file_name());
-        let refusal = match name.to_str() {
-            _ if kind.is_symlink() => Some("it is a symbolic link on a drive, and those are not followed"),
-            _ if !kind.is_dir() => continue,
-            None => Some("its name is not UTF-8"),
-            Some(_) => None,
+        let (file_type, name) = (entry.file_type()?, entry.file_name());
+        let kind = match name.to_str() {
+            _ if file_type.is_symlink() => Kind::Link,
+            _ if !file_type.is_dir() => continue,
+            None => Kind::NotUtf8,
+            Some(_) => Kind::Folder,
         };
-        found((name.to_string_lossy().into_owned(), refusal));
+        names.entry((name.to_string_lossy().into(), kind)).or_default().add(set);
     }
     Ok(())
 }

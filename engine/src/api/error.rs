@@ -139,7 +139,8 @@ impl ObjectError {
     /// The refusal of what has to wait for the end of a live migration.
     pub(crate) fn not_while_migrated(what: &str) -> ObjectError {
         ObjectError::InvalidBucketState(format!(
-            "The bucket is being migrated, which does not allow {what} before `bucketsctl migrate --finish`."
+            "The bucket is being migrated, which does not allow {what} before `bucketsctl migrate --finish`, or on a volume of MinIO before \
+             it is converted."
         ))
     }
 

@@ -44,7 +44,7 @@ pub use remote::{
     BucketRemote, CLASS_BODY_BYTES_MIN, Gateway, INTELLIGENT_TIERING, IntelligentTiering, LABELLED_CLASSES,
     MigrationSource, REMOTES_MAX, RemoteAccess, RemoteAnswer, RemoteCondition, RemoteEntry, RemoteId,
     RemoteListing, RemoteObject, RemoteReply, RemoteRequest, RemoteStatus, RemoteUsage, RemoteVersion,
-    RemoteWrite, Remotes, RestoreStatus,
+    RemoteWrite, Remotes, ReservedSpace, RestoreStatus, SourceVolume,
 };
 pub use sites::{
     BucketSites, ChangeStamps, Heard, LockStamps, NULL_REMOVAL, RemovedVersion, SITE_NUMBER_MAX,

@@ -164,7 +164,28 @@ pub trait Remotes: Debug + Send + Sync {
     /// Calls `answer` once, on any thread. Errors are `NoSuchKey`, `DeleteMarker`, `PreconditionFailed`, `Unsupported`, `Conflict` for a request
     /// that can never succeed, and `Unavailable`. Clients may see their texts.
     fn send(&self, remote: RemoteId, access: RemoteAccess, request: RemoteRequest, answer: RemoteAnswer);
+
+    /// The former server's files on the disks of this node, if there are any.
+    fn volume(&self) -> Option<&dyn SourceVolume> {
+        None
+    }
 }
+
+/// A migration source on the same file systems as the node's disks. Its copies take space from clients until the originals are removed.
+/// Its methods return at once.
+pub trait SourceVolume {
+    /// Whether this [`RemoteAccess::address`] names one of its buckets.
+    fn has(&self, address: &str) -> bool;
+
+    /// Whether its buckets are still being created. Their migrations can begin only then, and copy only afterwards.
+    fn is_being_imported(&self) -> bool;
+
+    /// Reserves space for copies of this length. `None` if clients need what is left.
+    fn reserve(&self, bytes: u64) -> Option<ReservedSpace>;
+}
+
+/// Is dropped when the copies are written.
+pub type ReservedSpace = Box<dyn Send>;
 
 /// See [`Remotes::send`].
 pub type RemoteAnswer = Box<dyn FnOnce(Result<RemoteReply, ObjectError>) + Send>;
@@ -258,6 +279,8 @@ pub struct RemoteListing {
     pub after: Option<String>,
     /// Whether deleted keys are listed, too, and each key with all its versions.
     pub versions: bool,
+    /// Only the key that equals the prefix is wanted. The store may leave out the others.
+    pub is_one_key: bool,
     /// At most so many entries, and at least one unless there are none.
     pub max_keys: usize,
 }

@@ -9,7 +9,7 @@ use super::Core;
 use super::budget::{Budget, Reservation};
 use crate::api::{
     IdentityRecords, IntelligentTiering, ObjectError, RemoteAccess, RemoteEntry, RemoteId, RemoteListing,
-    RemoteObject, RemoteReply, RemoteRequest, Remotes,
+    RemoteObject, RemoteReply, RemoteRequest, Remotes, ReservedSpace, SourceVolume,
 };
 use crate::records::remote::{RemoteRecord, intelligent_tiering};
 use crate::stats::counters::count;
@@ -69,6 +69,8 @@ struct State {
     /// When the last request ended, and why it failed.
     last: RefCell<Option<(Instant, Option<String>)>>,
     is_being_tried: Cell<bool>,
+    /// Space for a copy was refused since the last round of moves.
+    lacked_space: Cell<bool>,
 }
 
 /// Memory for a request, and for its reply.
@@ -84,6 +86,10 @@ pub(crate) type Sent = LocalBoxFuture<'static, Result<(RemoteReply, Held), Objec
 impl RemoteStores {
     pub(crate) fn new(client: Option<Arc<dyn Remotes>>, bytes_max: usize) -> RemoteStores {
         RemoteStores { client, bytes_max, memory: Budget::new(bytes_max), known: RefCell::default() }
+    }
+
+    pub(crate) fn volume(&self) -> Option<&dyn SourceVolume> {
+        self.client.as_ref()?.volume()
     }
 }
 
@@ -123,6 +129,7 @@ impl Core {
             failures: Cell::new(0),
             last: RefCell::default(),
             is_being_tried: Cell::new(false),
+            lacked_space: Cell::new(false),
         };
         Remote { record: Rc::new(record), state: Rc::new(state) }
     }
@@ -156,6 +163,26 @@ impl Remote {
 
     pub(crate) fn keeps_failing(&self) -> bool {
         self.state.failures.get() >= FAILURES_MAX
+    }
+
+    /// The volume, if this store is one of its buckets.
+    pub(crate) fn volume<'a>(&self, core: &'a Core) -> Option<&'a dyn SourceVolume> {
+        core.remotes.volume().filter(|volume| volume.has(&self.record.address))
+    }
+
+    /// Reserves disk space for copies from this store. Only a volume ever refuses.
+    pub(crate) fn reserve_space(&self, core: &Core, bytes: u64) -> Option<ReservedSpace> {
+        let Some(volume) = self.volume(core) else { return Some(Box::new(())) };
+        let space = volume.reserve(bytes);
+        if space.is_none() {
+            self.state.lacked_space.set(true);
+        }
+        space
+    }
+
+    /// Whether space was refused since the last call.
+    pub(crate) fn take_lacked_space(&self) -> bool {
+        self.state.lacked_space.take()
     }
 
     /// When the last request ended, and why it failed.
@@ -327,9 +354,16 @@ impl Remote {
 
     /// Succeeds if it can be listed.
     pub(crate) async fn probe(&self, core: &Rc<Core>) -> Result<(), ObjectError> {
+        // A volume would sort a whole folder for its first key.
+        let is_one_key = self.volume(core).is_some();
         self.list(
             core,
-            RemoteListing { max_keys: 1, delimiter: Some("/".into()), ..RemoteListing::default() },
+            RemoteListing {
+                is_one_key,
+                max_keys: 1,
+                delimiter: Some("/".into()),
+                ..RemoteListing::default()
+            },
         )
         .await
         .map(drop)

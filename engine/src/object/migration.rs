@@ -6,9 +6,9 @@ use super::remote_objects::{listing_of, page_of};
 use super::store::Store;
 use crate::api::{
     BucketInfo, BucketRemote, ListEntry, ListPage, ListRequest, MigrationSource, ObjectError, RemoteAccess,
-    RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, Versioning,
+    RemoteEntry, RemoteListing, RemoteUsage, RemoteVersion, SourceVolume, VersionId, Versioning,
 };
-use crate::net::message::results::KeyVersions;
+use crate::net::message::results::{KeyVersions, Lookup};
 use crate::net::message::{LayerRows, partition_op};
 use crate::partition::borrowing;
 use buckets_ring::id::BucketId;
@@ -28,6 +28,20 @@ pub enum MigrationPass {
     Everything,
     /// Of the current objects: some servers leave keys out of the other one.
     Current,
+}
+
+/// What has become of a version of the former server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MigratedVersion {
+    /// Its key was not taken over, or its body is still read from there.
+    AtSource,
+    /// An object with its id is here, with its body. The version `null` may be a later one.
+    Here {
+        /// When it was written.
+        modified_unix_ms: u64,
+    },
+    /// It is a delete marker, or was removed here.
+    NoObject,
 }
 
 /// Keys of the former server.
@@ -90,6 +104,42 @@ impl Store {
             }
         };
         self.change_remote(bucket, Some(BucketRemote::Origin(to))).await
+    }
+
+    /// See [`crate::api::Remotes::volume`].
+    pub fn source_volume(&self) -> Option<&dyn SourceVolume> {
+        self.core.remotes.volume()
+    }
+
+    /// The address of the server that a bucket is being migrated from, as far as this node knows.
+    pub fn source_address(&self, bucket: &BucketInfo) -> Option<String> {
+        let source = bucket.settings.migration_source()?;
+        Some(self.core.known_remotes().stores.get(&source.remote)?.record.address.clone())
+    }
+
+    /// Whether a version still needs the former server. This does not take over its key. Nothing but the version refers to its body there,
+    /// so no other answer ever becomes [`MigratedVersion::AtSource`] again.
+    pub async fn migrated_version(
+        &self,
+        bucket: BucketId,
+        key: &str,
+        version: VersionId,
+    ) -> Result<MigratedVersion, ObjectError> {
+        let get = partition_op::Get { bucket, key: key.to_owned(), version: Some(version), body: false };
+        let manifest = match borrowing::ask(&self.core, get).await.map_err(ObjectError::from) {
+            Ok(Lookup::Object(manifest, _)) => manifest,
+            Ok(Lookup::Below(_)) => return Ok(MigratedVersion::AtSource),
+            Err(ObjectError::NoSuchVersion | ObjectError::DeleteMarker { .. }) => {
+                return Ok(MigratedVersion::NoObject);
+            }
+            Err(error) => return Err(error),
+        };
+        let known = self.core.known_remotes();
+        let mut stores = manifest.parts().iter().filter_map(|part| part.remote());
+        Ok(match stores.all(|id| known.stores.get(&id).is_some_and(|store| store.record.is_tier)) {
+            true => MigratedVersion::Here { modified_unix_ms: manifest.modified_unix_ms },
+            false => MigratedVersion::AtSource,
+        })
     }
 
     /// The next keys of the former server.

@@ -33,5 +33,5 @@ mod usage;
 mod verified_body;
 mod verify;
 
-pub use migration::{MigrationPage, MigrationPass};
+pub use migration::{MigratedVersion, MigrationPage, MigrationPass};
 pub(crate) use remotes::maintain_remotes;

@@ -158,6 +158,7 @@ pub(super) fn listing_of(request: &ListRequest) -> RemoteListing {
         delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()),
         after,
         versions: false,
+        is_one_key: false,
         max_keys,
     }
 }

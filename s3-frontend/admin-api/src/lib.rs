@@ -45,6 +45,7 @@
 //! GET    batch-jobs                            -> [BatchJob]
 //! POST   batch-jobs     BatchRequest           -> BatchJob: starts, pauses, resumes or cancels a job
 //! GET    migrations                            -> [LiveMigration]
+//! GET    migrated-version?bucket&key&version   -> MigratedVersion
 //! POST   migrations     MigrationRequest       -> 204: begins or finishes the live migration of a bucket; 409 if that is impossible
 //! POST   scrub          ScrubChange            -> ScrubChanged: verifies all data of all disks now, pauses or resumes that
 //! POST   verify         VerifyRequest          -> a step of a verification: see there
@@ -95,7 +96,10 @@ pub use measurements::{
     NetworkSpeed, PROFILE_PATH, PROFILE_SECONDS, PROFILE_SECONDS_MAX, SECONDS_PARAMETER, ThreadTime,
     WARNINGS_PATH,
 };
-pub use migration::{FormerServer, LeftToMigrate, LiveMigration, MIGRATIONS_PATH, MigrationRequest};
+pub use migration::{
+    FormerServer, LeftToMigrate, LiveMigration, MIGRATED_VERSION_PATH, MIGRATIONS_PATH, MigratedVersion,
+    MigrationRequest,
+};
 pub use new_disks::{NEW_DISK_SETTINGS_PATH, NewDiskSettings};
 pub use partitions::{
     GROUP_PARAMETER, GiveUpPartitions, LOST_BODIES_PARAMETER, LOST_OBJECTS_PATH, LOST_PARTITIONS_PATH,

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// GET: a list of [`LiveMigration`]. POST: [`MigrationRequest`].
 pub const MIGRATIONS_PATH: &str = "/buckets/admin/v1/migrations";
+/// GET with the parameters `bucket`, `key` and `version`: [`MigratedVersion`].
+pub const MIGRATED_VERSION_PATH: &str = "/buckets/admin/v1/migrated-version";
 
 /// What to do with the migration of a bucket, for example `{"finish":{"bucket":"photos"}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +26,9 @@ pub enum MigrationRequest {
         #[serde(default)]
         paused: bool,
     },
+    /// An empty bucket shows what MinIO has stored under its name in the folders of the node. Only the node's first start can ask for this.
+    /// The migration ends by itself.
+    BeginOnVolume { bucket: String },
     /// The bucket no longer uses its former server. Changes that were not mirrored yet never are.
     Finish {
         bucket: String,
@@ -70,4 +75,16 @@ pub struct LeftToMigrate {
     pub bytes: u64,
     /// Changes that wait to be mirrored.
     pub changes: u64,
+}
+
+/// What has become of a version of the former server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum MigratedVersion {
+    /// The deployment still needs it there.
+    AtSource,
+    /// An object with its id is here, with its body. The version `null` may be a later one.
+    Here { modified_unix_ms: u64 },
+    /// It is a delete marker, or was removed here, perhaps with its bucket.
+    NoObject,
 }

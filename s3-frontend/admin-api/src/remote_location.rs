@@ -13,6 +13,8 @@ pub enum RemoteService {
     S3,
     Azure,
     Gcs,
+    /// MinIO's files in the folders of the node. Only a migration reads them, and no request can name them.
+    Volume,
 }
 
 /// A bucket or container of another store, or a folder of it. It has no secrets.
@@ -63,6 +65,20 @@ const ENDPOINT_BYTES_MAX: usize = 1024;
 const NAME_BYTES_MAX: usize = 64;
 
 impl RemoteLocation {
+    /// A bucket of MinIO in the folders of the node.
+    pub fn on_volume(bucket: &str) -> RemoteLocation {
+        RemoteLocation {
+            service: RemoteService::Volume,
+            bucket: bucket.to_owned(),
+            ..RemoteLocation::default()
+        }
+    }
+
+    /// Whether it comes from [`RemoteLocation::on_volume`].
+    pub fn is_on_volume(&self) -> bool {
+        self.service == RemoteService::Volume
+    }
+
     /// The location as it is stored, or what is wrong with it. Errors do not quote the endpoint: it may have a password.
     pub fn checked(self) -> Result<RemoteLocation, String> {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
@@ -82,6 +98,7 @@ impl RemoteLocation {
             }
         }
         match (service, &account) {
+            (RemoteService::Volume, _) => return Err("the type of a remote store is s3, azure or gcs".into()),
             (RemoteService::Azure, None) => return Err("Azure needs the name of a storage account".into()),
             (RemoteService::S3 | RemoteService::Gcs, Some(_)) => {
                 return Err("only Azure has storage accounts".into());
@@ -205,6 +222,7 @@ impl fmt::Display for RemoteService {
             RemoteService::S3 => "s3",
             RemoteService::Azure => "azure",
             RemoteService::Gcs => "gcs",
+            RemoteService::Volume => "volume",
         })
     }
 }
@@ -215,6 +233,7 @@ impl fmt::Display for RemoteLocation {
             RemoteService::S3 => "s3",
             RemoteService::Azure => "azure",
             RemoteService::Gcs => "gs",
+            RemoteService::Volume => "volume",
         };
         write!(f, "{scheme}://{}/{}", self.bucket, self.prefix)?;
         match (&self.endpoint, &self.account) {
@@ -251,6 +270,12 @@ mod tests {
         ] {
             assert!(!checked_endpoint(wrong).unwrap_err().contains("hidden"), "{wrong}");
         }
+    }
+
+    /// A gateway bucket would show MinIO's objects to anybody who may add one.
+    #[test]
+    fn no_request_names_the_volume() {
+        assert!(RemoteLocation::on_volume("photos").checked_with(&RemoteKeys::Anonymous).is_err());
     }
 
     #[test]

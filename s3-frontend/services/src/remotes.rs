@@ -64,7 +64,7 @@ pub(super) fn with_remotes(mut info: ServerInfo, remotes: Vec<RemoteInfo>) -> Se
 }
 
 /// A store that cannot be used.
-fn of_failure(RemoteInfo { name, kind, failure, usage, .. }: &RemoteInfo) -> Option<Concern> {
+fn of_failure(RemoteInfo { name, kind, failure, usage, location, .. }: &RemoteInfo) -> Option<Concern> {
     let cause = failure.as_ref()?;
     let remove_tier = format!("bucketsctl tier remove {name} --force");
     let (severity, what, effect, if_gone) = match kind {
@@ -76,6 +76,12 @@ fn of_failure(RemoteInfo { name, kind, failure, usage, .. }: &RemoteInfo) -> Opt
             "the tier",
             "objects that are there cannot be read, nor brought back",
             format!("delete what `bucketsctl verify` names, then run `{remove_tier}`"),
+        ),
+        RemoteKind::Migration if location.as_ref().is_some_and(RemoteLocation::is_on_volume) => (
+            Severity::Critical,
+            "MinIO's folder of the bucket",
+            "what has not been converted yet cannot be read",
+            format!("bucketsctl volume abandon FOLDERS --bucket {name}"),
         ),
         RemoteKind::Migration => (
             Severity::Critical,

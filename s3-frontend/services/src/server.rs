@@ -41,6 +41,7 @@ impl Server {
     /// Works on batch jobs, and with other sites, while this core leads the root group. For one server of each core.
     pub fn work_on_jobs(&self) {
         batch::run_jobs(self.0.shared());
+        batch::volume::convert_buckets(self.0.shared());
         sites::work_with_sites(self.0.shared());
     }
 

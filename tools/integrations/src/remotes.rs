@@ -116,6 +116,9 @@ impl Client {
             RemoteService::S3 => Service::S3(S3::new(&location, keys)?),
             RemoteService::Azure => Service::Azure(Azure::new(&location, keys)?),
             RemoteService::Gcs => Service::Google(Google::new(&location, keys)?),
+            RemoteService::Volume => {
+                return Err(Failure::unavailable("MinIO's files are not in the folders of this node"));
+            }
         };
         Ok(Client { access, prefix: location.prefix, service, turns: Semaphore::new(REQUESTS_MAX) })
     }

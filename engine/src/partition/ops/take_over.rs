@@ -108,8 +108,13 @@ async fn versions_there(
     if versioning == Versioning::Off {
         return Ok(version(None));
     }
-    let listing =
-        RemoteListing { prefix: key.to_owned(), versions: true, max_keys: 1, ..RemoteListing::default() };
+    let listing = RemoteListing {
+        prefix: key.to_owned(),
+        versions: true,
+        is_one_key: true,
+        max_keys: 1,
+        ..RemoteListing::default()
+    };
     let refused = match remote.list(core, listing).await {
         // MinIO refuses a prefix that no key of its own can have.
         Err(refused @ ObjectError::Conflict(_)) => Some(refused),

@@ -13,12 +13,13 @@ mod pieces;
 mod to_disks;
 mod to_tier;
 
-use crate::api::RemoteId;
+use crate::api::{RemoteId, ReservedSpace};
 use crate::core::Core;
 use crate::net::message::Refusal;
 use crate::partition::classes::Location;
 use crate::partition::scan::{Row, read_page};
 use crate::records::format_level::LEVEL_OF_SHARING;
+use crate::records::manifest::BodyPart;
 use crate::records::rows::{Queued, RowKind};
 use crate::stats::report::work;
 use crate::times;
@@ -141,8 +142,21 @@ async fn work_on(core: &Rc<Core>, queue: Option<RemoteId>) -> bool {
             failures.extend(examine::ask_all_to_leave(core, group, remote).await.err());
         }
     }
+    let lacked_space = remote.as_ref().is_some_and(|remote| remote.take_lacked_space());
     let name = remote.map_or_else(String::new, |remote| remote.record.name.clone());
-    core.attempted(work::RELOCATE, name, failures.pop().map_or(Ok(()), Err)).is_some() && !is_draining
+    core.attempted(work::RELOCATE, name, failures.pop().map_or(Ok(()), Err)).is_some()
+        && !is_draining
+        && !lacked_space
+}
+
+/// `None` if the body has to wait for space. That is reserved for all of its parts, because half a copy lets nobody free the original.
+fn reserve_space(core: &Core, body: &Misplaced) -> Option<ReservedSpace> {
+    let parts = || body.parts.iter().flatten();
+    let known = core.known_remotes();
+    match parts().find_map(BodyPart::remote).and_then(|id| known.stores.get(&id)) {
+        Some(source) => source.reserve_space(core, parts().map(BodyPart::body_len).sum()),
+        None => Some(Box::new(())),
+    }
 }
 
 /// Fails with the first failure, after all rows had their turn.
@@ -181,6 +195,7 @@ async fn relocate_page(core: &Rc<Core>, group: GroupId, mut rows: Vec<Row>) -> R
         large.extend(packs.into_values().flat_map(|bodies| to_tier::packs_of(core, bodies)));
         for (moves, at_once) in [(small, SMALL_AT_ONCE), (large, LARGE_AT_ONCE)] {
             let moves = stream::iter(moves).map(async |bodies: Vec<Misplaced>| {
+                let Some(_space) = reserve_space(core, &bodies[0]) else { return Ok(Vec::new()) };
                 match bodies[0].target {
                     Location::Tier(remote) => to_tier::move_readable(core, group, remote, &bodies).await?,
                     _ if bodies[0].owner.upload.is_some() => {

@@ -196,7 +196,7 @@ impl State {
 
     fn list(
         &self,
-        RemoteListing { prefix, delimiter, after, versions, max_keys }: &RemoteListing,
+        RemoteListing { prefix, delimiter, after, versions, max_keys, .. }: &RemoteListing,
     ) -> RemoteReply {
         let mut entries = Vec::<RemoteEntry>::new();
         for (key, all) in self

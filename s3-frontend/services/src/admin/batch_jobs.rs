@@ -2,9 +2,8 @@
 
 use super::{AdminResult, Refused, check_deployment, missing, read_json};
 use crate::admin::session_key::seal_session;
-use crate::batch::record::{JobRecord, NEW_BYTES_MAX, NamedKeys, Position, update};
+use crate::batch::record::{JobRecord, NEW_BYTES_MAX, NamedKeys, Position, add, new_job, update};
 use buckets_admin_api::{BatchAction, BatchJob, BatchRequest, BatchState, BatchTask, ObjectName};
-use buckets_engine::api::{JOBS_MAX, ObjectError};
 use buckets_identity::{NewSession, SessionPolicies};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
@@ -120,7 +119,7 @@ pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<Batch
     let id = format!("{:08x}", random() as u32);
     let record = JobRecord {
         buckets: buckets_of(call, &task).await?,
-        shown: new_job(call, id, task),
+        shown: new_job(id, task, starter(call), call.env.unix_millis()),
         access_key: session.access_key.clone(),
         token: seal_session(call, &session).await?,
         client: call.context.client,
@@ -138,41 +137,13 @@ pub(super) async fn start(call: &Call<'_>, task: BatchTask) -> AdminResult<Batch
         );
         return Err(Code::InvalidRequest.with_message(why).into());
     }
-    add(call, &record).await?;
+    add(&call.store, &record).await?;
     Ok(record.shown)
 }
 
-/// A running job of the caller that has done nothing yet.
-pub(super) fn new_job(call: &Call<'_>, id: String, task: BatchTask) -> BatchJob {
-    BatchJob {
-        id,
-        task,
-        started_by: call.caller.as_ref().map(|caller| caller.identity.arn.clone()).unwrap_or_default(),
-        started_unix_ms: call.env.unix_millis(),
-        ended_unix_ms: None,
-        state: BatchState::Running,
-        why: None,
-        done: 0,
-        skipped: 0,
-        failed: 0,
-        missing: 0,
-        expected: None,
-        worked_ms: 0,
-        problems: Vec::new(),
-    }
-}
-
-/// Records a new job. The oldest one that has ended makes room for it.
-pub(super) async fn add(call: &Call<'_>, record: &JobRecord) -> Result<(), ObjectError> {
-    let jobs = list(call);
-    if jobs.len() >= JOBS_MAX
-        && let Some(oldest) = jobs.iter().find(|job| job.ended_unix_ms.is_some())
-    {
-        // Somebody else may have removed it.
-        let present = call.store.jobs().get(&oldest.id).cloned();
-        let _ = call.store.change_job(&oldest.id, present, None).await;
-    }
-    call.store.change_job(&record.shown.id, None, Some(record.encode())).await
+/// The caller, as [`BatchJob::started_by`] has it.
+pub(super) fn starter(call: &Call<'_>) -> String {
+    call.caller.as_ref().map(|caller| caller.identity.arn.clone()).unwrap_or_default()
 }
 
 /// Refuses what could only fail.

@@ -3,7 +3,7 @@
 //! What must hold: the causes may name buckets and keys, so a caller sees only those of the jobs that it may list.
 
 use super::batch_jobs;
-use crate::batch::migration::job_id;
+use crate::batch::migration::{is_on_volume, job_id};
 use buckets_admin_api::{BatchAction, BatchJob, BatchState, Concern, ServerInfo, Severity};
 use buckets_s3_core::server::call::Call;
 
@@ -11,11 +11,44 @@ use buckets_s3_core::server::call::Call;
 pub(super) async fn with_jobs(call: &Call<'_>, mut info: ServerInfo) -> ServerInfo {
     for job in batch_jobs::list_allowed(call).await.unwrap_or_default() {
         let bucket = call.store.cached_bucket(&job.task.objects.bucket);
+        let is_converted = bucket.as_ref().is_some_and(|bucket| is_on_volume(&call.store, bucket));
         let origin = bucket.and_then(|bucket| bucket.settings.migration_source());
-        info.attention.extend(concern(&job, origin.is_some_and(|origin| job_id(origin) == job.id)));
+        let is_needed = origin.is_some_and(|origin| job_id(origin) == job.id);
+        info.attention.extend(if is_needed && is_converted {
+            of_conversion(&job)
+        } else {
+            concern(&job, is_needed)
+        });
     }
     info.attention.sort_by_key(|concern| concern.severity);
     info
+}
+
+/// The job of a bucket on MinIO's volume. The node itself reports a lack of space, and bodies that cannot be read.
+fn of_conversion(job: &BatchJob) -> Option<Concern> {
+    let BatchJob { id, failed, .. } = job;
+    let bucket = &job.task.objects.bucket;
+    let resume = format!("bucketsctl job resume {id}");
+    let (severity, state, detail, command) = match (job.state, job.problems.last()) {
+        (BatchState::Paused, _) => {
+            (Severity::Note, "is paused", "it goes on when it is resumed".to_owned(), resume)
+        }
+        (_, Some(last)) => {
+            let detail = format!(
+                "{failed} so far, such as {} ({}); their files stay; to try again: {resume}; to give them up: bucketsctl volume abandon \
+                 FOLDERS --bucket {bucket}",
+                last.key,
+                last.why.as_deref().unwrap_or_default()
+            );
+            (Severity::Warning, "cannot read some keys", detail, format!("bucketsctl job show {id}"))
+        }
+        (BatchState::Failed, None) => {
+            (Severity::Warning, "has stopped", job.why.clone().unwrap_or_default(), resume)
+        }
+        _ => return None,
+    };
+    let title = format!("the conversion of the bucket {bucket} {state}");
+    Some(Concern { severity, title, detail, command: Some(command), node: None, disk: None, is_job: true })
 }
 
 /// `is_needed`: its bucket is being migrated, and waits for it also if it has failed or was cancelled.

@@ -2,23 +2,23 @@
 //!
 //! What must hold: the keys for the former server only go to the engine. They are in no job, log, audit entry or error.
 
-use super::batch_jobs::{self, add, new_job};
+use super::batch_jobs::{self, starter};
 use super::{AdminResult, check_deployment};
-use crate::batch::migration::job_id;
-use crate::batch::record::{JobRecord, Position, update};
+use crate::batch::migration::{job_id, new_record};
+use crate::batch::record::{JobRecord, add, update};
 use buckets_admin_api::{
-    BatchAction, BatchState, BatchTask, FormerServer, LeftToMigrate, LiveMigration, MigrationRequest,
-    Objects, RemoteLocation, RemoteService,
+    BatchAction, BatchState, FormerServer, LeftToMigrate, LiveMigration, MigratedVersion, MigrationRequest,
+    RemoteKeys, RemoteLocation, RemoteService,
 };
-use buckets_engine::api::{BucketInfo, ObjectError, RemoteAccess, RemoteUsage};
+use buckets_engine::api::{BucketInfo, ObjectError, RemoteAccess, RemoteUsage, VersionId};
+use buckets_engine::object;
 use buckets_policy::Action;
-use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
+use buckets_s3_core::protocol::limits::{KEY_BYTES_MAX, SMALL_XML_BYTES_MAX};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error};
 use buckets_s3_core::server::access::bucket::BucketAccess;
 use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -101,6 +101,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             )
             .await
         }
+        MigrationRequest::BeginOnVolume { bucket } => begin_on_volume(call, &bucket).await,
         MigrationRequest::Finish { bucket, ignore_problems } => {
             call.note_details(|| json!({ "migration": { "finish": { "bucket": bucket, "ignoreProblems": ignore_problems } } }));
             let present = migrated_bucket(call, &bucket).await?;
@@ -127,6 +128,41 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             Ok(())
         }
     }
+}
+
+/// The job is added by [`crate::batch::volume`].
+async fn begin_on_volume(call: &Call<'_>, bucket: &str) -> AdminResult<()> {
+    call.note_details(|| json!({ "migration": { "beginOnVolume": { "bucket": bucket } } }));
+    let present = migrated_bucket(call, bucket).await?;
+    call.check_all_objects(Action::PutObject, &present)?;
+    // Later it would bring back deleted objects, perhaps in the bucket of another account.
+    if !call.store.source_volume().is_some_and(|volume| volume.is_being_imported()) {
+        let why = "Only the first start on a volume of MinIO begins its migrations.";
+        return Err(Code::InvalidRequest.with_message(why).into());
+    }
+    let address = RemoteLocation::on_volume(bucket).to_address();
+    let access = RemoteAccess { address, keys: RemoteKeys::Anonymous.to_text() };
+    Ok(call.store.begin_migration(&present.info, access, false).await?)
+}
+
+/// Whether a version may be removed from the former server.
+pub(super) async fn version(call: &Call<'_>) -> AdminResult<MigratedVersion> {
+    check_deployment(call, Action::ListTier)?;
+    let key = call.query("key").filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
+    let version = call.query("version").and_then(VersionId::parse);
+    let (Some(name), Some(key), Some(version)) = (call.query("bucket"), key, version) else {
+        return Err(Code::InvalidRequest.with_message("A valid bucket, key and version are needed.").into());
+    };
+    if matches!(call.store.bucket(name).await, Err(ObjectError::NoSuchBucket)) {
+        return Ok(MigratedVersion::NoObject);
+    }
+    let bucket = call.administered_bucket(Action::ListTier, name).await?;
+    call.check_all_objects(Action::GetObject, &bucket)?;
+    Ok(match call.store.migrated_version(bucket.info.id, key, version).await? {
+        object::MigratedVersion::AtSource => MigratedVersion::AtSource,
+        object::MigratedVersion::Here { modified_unix_ms } => MigratedVersion::Here { modified_unix_ms },
+        object::MigratedVersion::NoObject => MigratedVersion::NoObject,
+    })
 }
 
 /// The newest state of a bucket whose migration the caller may manage.
@@ -162,28 +198,7 @@ async fn run_job(call: &Call<'_>, bucket: &BucketInfo, state: BatchState) -> Adm
     if bucket.settings.migration_source().is_some_and(|origin| origin.has_all_keys) {
         return Ok(());
     }
-    let objects = Objects { bucket: bucket.name.clone(), prefix: String::new() };
-    let task = BatchTask {
-        action: BatchAction::Migrate {},
-        objects,
-        keys: None,
-        report: None,
-        dry_run: false,
-        parallel: 1,
-    };
-    let mut shown = new_job(call, id, task);
-    shown.state = state;
-    // It sends no requests in the name of a user, so it has no session.
-    let record = JobRecord {
-        shown,
-        access_key: String::new(),
-        token: String::new(),
-        client: None,
-        is_encrypted: false,
-        steps: 0,
-        position: Position::default(),
-        keys: None,
-        buckets: BTreeMap::from([(bucket.name.clone(), bucket.id.to_string())]),
-    };
-    Ok(add(call, &record).await?)
+    let mut record = new_record(id, bucket, starter(call), call.env.unix_millis());
+    record.shown.state = state;
+    Ok(add(&call.store, &record).await?)
 }

@@ -39,7 +39,7 @@ use buckets_admin_api::{
     SCRUB_PATH, SECONDS_PARAMETER, SHARING_PATH, SLOW_REQUESTS_PATH, SNAPSHOTS_PATH, TOPOLOGY_FILE_PATH,
     TOPOLOGY_PATH, USAGE_HISTORY_PATH, USERS_PATH, VERIFY_PATH, VerifyRequest, WARNINGS_PATH, WORKERS_PATH,
 };
-use buckets_admin_api::{MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH};
+use buckets_admin_api::{MIGRATED_VERSION_PATH, MIGRATIONS_PATH, NEW_DISK_SETTINGS_PATH, SITES_PATH};
 use buckets_engine::api::ObjectError;
 use buckets_identity::{IdentityError, Problem};
 use buckets_policy::Action;
@@ -247,6 +247,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
         (Method::Get, BATCH_JOBS_PATH) => to_json(&batch_jobs::list_allowed(call).await?),
         (Method::Post, BATCH_JOBS_PATH) => to_json(&batch_jobs::answer(call, body).await?),
         (Method::Get, MIGRATIONS_PATH) => to_json(&migrations::list(call).await?),
+        (Method::Get, MIGRATED_VERSION_PATH) => to_json(&migrations::version(call).await?),
         (Method::Post, MIGRATIONS_PATH) => return migrations::answer(call, body).await.map(|()| None),
         (Method::Post, VERIFY_PATH) => {
             check(Action::Heal)?;
@@ -283,6 +284,7 @@ async fn perform(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Opt
             | PROFILE_PATH
             | BATCH_JOBS_PATH
             | MIGRATIONS_PATH
+            | MIGRATED_VERSION_PATH
             | BUCKETS_PATH
             | USAGE_HISTORY_PATH
             | COMPRESSION_PATH

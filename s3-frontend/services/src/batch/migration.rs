@@ -8,16 +8,20 @@ use super::RETRY_PAUSE;
 use super::job::{Job, is_temporary};
 use super::objects::{Found, Item};
 use super::progress::Progress;
-use super::record::{ERROR_CHARS_MAX, Migrated, Phase, Position};
-use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult};
+use super::record::{ERROR_CHARS_MAX, JobRecord, Migrated, Phase, Position, new_job};
+use buckets_admin_api::{BatchAction, BatchOutcome, BatchResult, BatchTask, Objects, RemoteLocation};
 use buckets_engine::api::{BucketInfo, MigrationSource, ObjectError, Versioning};
+use buckets_engine::object::store::Store;
 use buckets_engine::object::{MigrationPage, MigrationPass};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Keys that are listed and taken over at once.
 const PAGE_KEYS: usize = 500;
+/// About what the rows of these keys take on the disks, without bodies.
+const PAGE_BYTES: u64 = 2 << 20;
 /// Keys that are counted at once.
 const COUNTED_KEYS: usize = 1000;
 /// No further keys are taken over while so many bodies wait.
@@ -32,6 +36,37 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// A migration has one job. A later migration of the same bucket has another one.
 pub(crate) fn job_id(origin: MigrationSource) -> String {
     format!("{:08x}", origin.remote.0 as u32)
+}
+
+/// Whether a bucket is being migrated from MinIO's files in the folders of the node.
+pub(crate) fn is_on_volume(store: &Store, bucket: &BucketInfo) -> bool {
+    let location = store.source_address(bucket).and_then(|address| RemoteLocation::from_address(&address));
+    location.is_some_and(|location| location.is_on_volume())
+}
+
+/// The job of a migration, before its first step.
+pub(crate) fn new_record(id: String, bucket: &BucketInfo, started_by: String, now_unix_ms: u64) -> JobRecord {
+    let objects = Objects { bucket: bucket.name.clone(), prefix: String::new() };
+    let task = BatchTask {
+        action: BatchAction::Migrate {},
+        objects,
+        keys: None,
+        report: None,
+        dry_run: false,
+        parallel: 1,
+    };
+    // It sends no requests in the name of a user, so it has no session.
+    JobRecord {
+        shown: new_job(id, task, started_by, now_unix_ms),
+        access_key: String::new(),
+        token: String::new(),
+        client: None,
+        is_encrypted: false,
+        steps: 0,
+        position: Position::default(),
+        keys: None,
+        buckets: BTreeMap::from([(bucket.name.clone(), bucket.id.to_string())]),
+    }
 }
 
 impl Job<'_> {
@@ -106,6 +141,14 @@ impl Job<'_> {
                 migrated.bodies = self.wait_for_bodies(&bucket, migrated.bodies, progress).await?;
             }
             Phase::Everything | Phase::Current => {
+                let volume = store.source_volume().filter(|_| is_on_volume(store, &bucket));
+                let no_space = || {
+                    ObjectError::Unavailable(
+                        "clients need the space that is left; see `bucketsctl info`".into(),
+                    )
+                };
+                let _space =
+                    volume.map(|volume| volume.reserve(PAGE_BYTES).ok_or_else(no_space)).transpose()?;
                 self.take_over_page(&bucket, &mut migrated, progress).await?;
                 migrated.bodies = store.left_to_migrate(&bucket).await?.bodies;
             }

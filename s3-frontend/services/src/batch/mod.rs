@@ -16,6 +16,7 @@ mod progress;
 pub(crate) mod record;
 mod step;
 mod turn;
+pub(crate) mod volume;
 
 use buckets_admin_api::BatchState;
 use buckets_engine::api::{JobRecords, ObjectError};

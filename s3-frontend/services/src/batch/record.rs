@@ -2,8 +2,8 @@
 //!
 //! What must hold: a record changes only from what its writer has seen, so that two nodes never count the same step.
 
-use buckets_admin_api::{BatchJob, BatchState};
-use buckets_engine::api::{JOB_BYTES_MAX, ObjectError, ObjectInfo};
+use buckets_admin_api::{BatchJob, BatchState, BatchTask};
+use buckets_engine::api::{JOB_BYTES_MAX, JOBS_MAX, ObjectError, ObjectInfo};
 use buckets_engine::object::store::Store;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::KEY_BYTES_MAX;
@@ -123,6 +123,41 @@ impl JobRecord {
         let shown = &mut self.shown;
         (shown.state, shown.why, shown.ended_unix_ms) = (state, why, Some(now_unix_ms));
     }
+}
+
+/// A running job that has done nothing yet.
+pub(crate) fn new_job(id: String, task: BatchTask, started_by: String, started_unix_ms: u64) -> BatchJob {
+    BatchJob {
+        id,
+        task,
+        started_by,
+        started_unix_ms,
+        ended_unix_ms: None,
+        state: BatchState::Running,
+        why: None,
+        done: 0,
+        skipped: 0,
+        failed: 0,
+        missing: 0,
+        expected: None,
+        worked_ms: 0,
+        problems: Vec::new(),
+    }
+}
+
+/// Records a new job. The oldest one that has ended makes room for it, but one that has failed only if there is no other.
+pub(crate) async fn add(store: &Store, record: &JobRecord) -> Result<(), ObjectError> {
+    let records = store.jobs();
+    let jobs: Vec<BatchJob> =
+        records.values().filter_map(|record| Some(JobRecord::decode(record)?.shown)).collect();
+    let ended = jobs.iter().filter(|job| job.ended_unix_ms.is_some());
+    if jobs.len() >= JOBS_MAX
+        && let Some(oldest) = ended.min_by_key(|job| (job.state == BatchState::Failed, job.started_unix_ms))
+    {
+        // Somebody else may have removed it.
+        let _ = store.change_job(&oldest.id, records.get(&oldest.id).cloned(), None).await;
+    }
+    store.change_job(&record.shown.id, None, Some(record.encode())).await
 }
 
 /// Changes a job, and returns its new record. `change` may run several times: it always sees the newest record. `None` if it returns false,

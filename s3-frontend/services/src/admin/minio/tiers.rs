@@ -94,6 +94,7 @@ impl TierKeys {
                 let ServicePrincipal { tenant_id, client_id, client_secret } = principal;
                 RemoteKeys::ServicePrincipal { tenant_id, client_id, client_secret }
             }
+            RemoteService::Volume => return Err(INVALID_ARGUMENT.with_message("A volume is no tier.")),
             RemoteService::Gcs => {
                 let bytes = URL_SAFE.decode(&key_file).or_else(|_| STANDARD.decode(&key_file)).ok();
                 let json = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
@@ -151,6 +152,7 @@ pub(super) async fn list(call: &Call<'_>) -> MinioResult {
             RemoteService::S3 => "S3",
             RemoteService::Azure => "Azure",
             RemoteService::Gcs => "GCS",
+            RemoteService::Volume => return None,
         };
         let store = json!({
             "Endpoint": endpoint, "AccountName": account, "Bucket": bucket, "Prefix": prefix, "Region": region, "StorageClass": storage_class,

@@ -25,3 +25,4 @@ pub mod telemetry;
 pub mod text;
 pub mod topology;
 pub mod verdict;
+pub mod volume;

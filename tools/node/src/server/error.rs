@@ -40,11 +40,20 @@ pub enum ServerError {
     #[error("{0} folders cannot be divided into sets of one size from 2 to 16; add or remove a folder")]
     NoSetSize(String),
     #[error(
-        "{0} contains the data of MinIO (.minio.sys), which has another format. Nothing was changed. Start Buckets on empty folders, such as \
-         {0}/_buckets on the same disk, and copy everything while MinIO is stopped: bucketsctl migrate --from-disks 'DRIVES' --users \
-         (see \"Read the drives\" in docs/minio.md)"
+        "{0} contains the data of MinIO (.minio.sys), which has another format. Nothing was changed. To serve it in place and convert it in the \
+         background, stop MinIO and set BUCKETS_MINIO_VOLUME=on (see docs/minio-volume.md). To copy it to other folders instead, use \
+         `bucketsctl migrate --from-disks`"
     )]
     MinioData(String),
+    #[error(
+        "{0} contains the data of MinIO (.minio.sys), which only the first start of a single node can serve in place. Nothing was changed. Start \
+         Buckets on folders without it, and copy everything while MinIO is stopped: bucketsctl migrate --from-disks 'DRIVES' --users \
+         (see \"Read the drives\" in docs/minio.md)"
+    )]
+    ForeignMinioData(String),
+    /// MinIO's files cannot be served in place any more.
+    #[error("{0}")]
+    MinioVolume(String),
     #[error(
         "{} cannot be written: {error}; it must be a folder that user {} may write to",
         path.display(),

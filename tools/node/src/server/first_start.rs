@@ -9,6 +9,7 @@
 use super::error::ServerError;
 use super::key_files;
 use super::layout::Layout;
+use super::minio_volume::{self, MinioData};
 use super::rendezvous::Rendezvous;
 use super::secret;
 use crate::cluster::{self, CLUSTER_FILE, ClusterFile, SECRET_BYTES};
@@ -28,17 +29,8 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::OnceLock;
 
-const MINIO_DIR: &str = ".minio.sys";
 /// So that a deployment of one folder can take a few more disks without splits.
 const PARTITIONS_MIN: usize = 4;
-
-pub(super) fn refuse_minio(folders: &[Endpoint]) -> Result<(), ServerError> {
-    let found = local_disks::ask_all(folders, |folder| Path::new(folder.path()).join(MINIO_DIR).exists());
-    match found.iter().position(|has_minio| *has_minio == Some(true)) {
-        Some(at) => Err(ServerError::MinioData(folders[at].path().to_owned())),
-        None => Ok(()),
-    }
-}
 
 /// Whether none of the folders is known to have been in service. One that hangs may have been.
 pub(super) fn is_due(folders: &[Endpoint]) -> bool {
@@ -66,9 +58,10 @@ pub(super) fn format_local(
     fast_device: Option<&Path>,
     coding: Coding,
     needs_master_key: bool,
+    minio: MinioData,
 ) -> Result<(), ServerError> {
-    create(folders)?;
-    mark_and_clear(folders, "")?;
+    create(folders, minio)?;
+    mark_and_clear(folders, "", minio)?;
     let plan = format::plan(&FormatRequest {
         disks: folders.to_vec(),
         coding,
@@ -86,6 +79,9 @@ pub(super) fn format_local(
         }
     }
     execute(plan, fast_device)?;
+    if minio == MinioData::Serve {
+        minio_volume::record(folders)?;
+    }
     match needs_master_key {
         true => key_files::store(folders, MASTER_KEYS_FILE, &master_keys::generate()),
         false => Ok(()),
@@ -105,11 +101,11 @@ pub(super) fn format_node(
     let path = system_dir(&folders[0]).join(CLUSTER_FILE);
     let template = compose(DeploymentId::from_bytes([0; 16]), [0; SECRET_BYTES]);
     ClusterFile::parse(&path, &template)?;
-    create(&folders)?;
+    create(&folders, MinioData::Refuse)?;
 
     let secret = secret::derive(root, &template);
     let recorded = folders.iter().find_map(recorded_id).map_or_else(OnceLock::new, OnceLock::from);
-    let record = |id: DeploymentId| mark_and_clear(&folders, &id.to_string());
+    let record = |id: DeploymentId| mark_and_clear(&folders, &id.to_string(), MinioData::Refuse);
     let id = Rendezvous { own: node, nodes: layout.nodes(), secret: &secret, recorded }.meet(record)?;
     // An interrupted start may have marked or formatted only some folders.
     record(id)?;
@@ -130,14 +126,16 @@ fn recorded_id(folder: &Endpoint) -> Option<DeploymentId> {
 }
 
 /// Creates the missing folders durably, and warns about other files in them.
-fn create(folders: &[Endpoint]) -> Result<(), ServerError> {
+fn create(folders: &[Endpoint], minio: MinioData) -> Result<(), ServerError> {
     for folder in folders {
         let path = Path::new(folder.path());
         let missing = path.ancestors().take_while(|above| !above.exists()).count();
         let sync_parents =
             |()| path.ancestors().skip(1).take(missing).try_for_each(|above| File::open(above)?.sync_all());
         fs::create_dir_all(path).and_then(sync_parents).map_err(|error| not_written(folder, error))?;
-        if let Some(example) = crate::bucket_folders::other_file(folder) {
+        if minio == MinioData::Refuse
+            && let Some(example) = crate::bucket_folders::other_file(folder)
+        {
             tracing::warn!(
                 "{} has other files, such as {}: they are left alone and do not become buckets or objects; use `mc mb` and `mc mirror` for that",
                 path.display(),
@@ -149,10 +147,14 @@ fn create(folders: &[Endpoint]) -> Result<(), ServerError> {
 }
 
 /// Marks the folders, and removes what an interrupted first start has formatted.
-fn mark_and_clear(folders: &[Endpoint], id: &str) -> Result<(), ServerError> {
+fn mark_and_clear(folders: &[Endpoint], id: &str, minio: MinioData) -> Result<(), ServerError> {
     // Another process may have started, or a disk may have been mounted, since the folders were inspected.
     let _locks = folders.iter().map(DiskLock::acquire).collect::<Result<Vec<_>, _>>()?;
-    refuse_minio(folders)?;
+    if minio == MinioData::Refuse
+        && let Some(folder) = minio_volume::find(folders)
+    {
+        return Err(ServerError::MinioData(folder));
+    }
     for folder in folders {
         let is_formatted = system_dir(folder).try_exists().map_err(|error| not_written(folder, error))?;
         if is_formatted && !is_unfinished(folder) {

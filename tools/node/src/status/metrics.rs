@@ -3,10 +3,12 @@
 //! Invariant: counters are those of this node only, so that they can be summed over all nodes.
 
 use crate::status::server_info::{events_of_targets, round_trip, server_info};
+use crate::volume::Volume;
 use buckets_disk::CounterValues;
 use buckets_engine::counters::CoreCounters;
 use buckets_engine::map::NodeState;
 use buckets_engine::object::status::{DiskStatus, NodeStatus};
+use buckets_engine::object::store::Store;
 use buckets_engine::report::{DiskLatency, WaitingEvents};
 use buckets_env::DiskSpace;
 use buckets_peer::Tls;
@@ -364,6 +366,21 @@ pub(crate) fn certificate_expiry(tls: Option<&Tls>, https: Option<&ServedCertifi
     ] {
         text.gauges(name, help, expires.map(|seconds| (String::new(), seconds)).into_iter());
     }
+    text.0
+}
+
+pub(crate) fn of_volume(volume: Option<&Volume>, store: &Store) -> String {
+    let mut text = Text::default();
+    text.gauges(
+        "buckets_minio_volume_buckets_left",
+        "Buckets that still need MinIO's files in the folders of this node.",
+        volume.map(|volume| (String::new(), volume.buckets_left(store))).into_iter(),
+    );
+    text.gauges(
+        "buckets_minio_volume_waits_for_space",
+        "1 while their conversion is paused until `bucketsctl volume free` makes room.",
+        volume.map(|volume| (String::new(), u8::from(volume.waits_for_space()))).into_iter(),
+    );
     text.0
 }
 

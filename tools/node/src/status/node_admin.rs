@@ -1,10 +1,11 @@
 //! What the front end asks of the node besides objects: readiness, metrics, and what operators see and change with the admin API.
 
 use crate::status::last_answer::{Answer, Asker, LastAnswer};
-use crate::status::metrics::{certificate_expiry, metrics};
+use crate::status::metrics::{certificate_expiry, metrics, of_volume};
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
 use crate::status::{attention, stop_check, workers};
 use crate::topology::{change, recode};
+use crate::volume::Volume;
 use arc_swap::ArcSwapOption;
 use buckets_admin_api::{
     Activity, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo, StopCheck,
@@ -47,6 +48,7 @@ pub(crate) struct StoreAdminOptions {
     pub(crate) block_checksum: BlockChecksum,
     /// The cluster file, if the node keeps it on its disks.
     pub(crate) cluster_text: Arc<ArcSwapOption<String>>,
+    pub(crate) volume: Option<Arc<Volume>>,
 }
 
 /// The administration of the node, on one core.
@@ -167,7 +169,9 @@ impl NodeAdmin for StoreAdmin {
             let is_well = is_complete && info.key_service_failures.is_empty();
             let verdict = if is_well { info.verdict } else { info.verdict.max(Verdict::Degraded) };
             let not_ready = self.ready().err();
-            Ok(attention::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info }))
+            let mut info = attention::explained(ServerInfo { verdict, not_ready, moves_wait_until, ..info });
+            info.attention.extend(self.options.volume.iter().flat_map(|volume| volume.concerns(&self.store)));
+            Ok(info)
         }
         .boxed_local()
     }
@@ -320,6 +324,7 @@ impl NodeAdmin for StoreAdmin {
                 Ok(status) => {
                     metrics(&status)
                         + &certificate_expiry(self.options.tls.as_ref(), self.options.https.as_ref())
+                        + &of_volume(self.options.volume.as_deref(), &self.store)
                 }
                 Err(_) => String::new(),
             }

@@ -1,0 +1,178 @@
+//! `bucketsctl volume`: MinIO's files in the folders of a node that serves them in place; see [`buckets_tools_node::volume`].
+
+mod free;
+pub(super) mod import;
+mod read_back;
+
+use super::migrate::from_disks::check_stopped;
+use super::{Confirmation, Consent, CtlError, Output, ServerArgs, bucket_name};
+use buckets_admin_api::MigrationRequest;
+use buckets_client::AdminClient;
+use buckets_minio_drives::Drives;
+use buckets_ring::endpoint::expand_pattern;
+use buckets_ring::format::FORMAT_FILE;
+use buckets_ring::{Endpoint, FormatJson};
+use buckets_tools_node::keys::credentials::write_secret;
+use buckets_tools_node::local_disks::system_dir;
+use buckets_tools_node::server::static_key;
+use buckets_tools_node::verdict::Exit;
+use buckets_tools_node::volume::{Record, last_write, paths_of};
+use std::fmt::Display;
+use std::fs;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum VolumeCommand {
+    /// Remove MinIO's files of the keys that are converted
+    ///
+    /// Each version is read back first. The command goes on until the conversion is done. Run it beside the node, with the same variables.
+    Free {
+        #[command(flatten)]
+        folders: FolderArgs,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        server: ServerArgs,
+    },
+    /// End the conversion of a bucket without the keys that it lacks
+    ///
+    /// They vanish from the bucket. All of MinIO's files in its folder stay, so run `volume free` first.
+    Abandon {
+        #[command(flatten)]
+        folders: FolderArgs,
+        /// The bucket
+        #[arg(long, value_name = "BUCKET", value_parser = bucket_name)]
+        bucket: String,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        server: ServerArgs,
+    },
+    /// Let the node start although MinIO has run on its folders again
+    Accept {
+        #[command(flatten)]
+        folders: FolderArgs,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct FolderArgs {
+    /// All folders of the node, such as /data or '/mnt/disk{1...4}'
+    #[arg(value_name = "FOLDERS", required = true)]
+    patterns: Vec<String>,
+}
+
+/// The folders of a node that began on MinIO's volume.
+struct Folders {
+    all: Vec<Endpoint>,
+    record: Record,
+}
+
+fn failure(why: impl Display) -> CtlError {
+    CtlError::Other(why.to_string())
+}
+
+pub(super) fn run(command: VolumeCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
+    match command {
+        VolumeCommand::Free { folders, consent, server } => {
+            let folders = folders.find()?;
+            free::run(&folders, &folders.connect(server)?, &consent, out)
+        }
+        VolumeCommand::Abandon { folders, bucket, consent, server } => {
+            let folders = folders.find()?;
+            abandon(&folders, &folders.connect(server)?, &bucket, &consent)?;
+            out.show(&Confirmation::Changed(&bucket), |out| writeln!(out, "ended the conversion of {bucket}"))
+        }
+        VolumeCommand::Accept { folders, consent } => {
+            let paths = paths_of(&folders.find()?.all);
+            check_stopped(&Drives::open(&paths, None).map_err(failure)?, false)?;
+            consent.ask(
+                "What was written to MinIO meanwhile may never show here, and what was replaced or deleted there is lost unless it is converted.",
+            )?;
+            last_write::record(&paths).map_err(failure)?;
+            out.show(&Confirmation::Changed(&folders.patterns.join(" ")), |out| {
+                writeln!(out, "now start the node")
+            })
+        }
+    }
+}
+
+fn abandon(folders: &Folders, client: &AdminClient, bucket: &str, consent: &Consent) -> Result<(), CtlError> {
+    let source =
+        client.migrations()?.into_iter().find(|live| live.bucket == bucket).and_then(|live| live.from);
+    if !source.is_some_and(|source| source.location.is_on_volume()) {
+        return Err(failure(format!("the bucket {bucket} is not being converted")));
+    }
+    consent.ask(&format!(
+        "All keys of {bucket} that its job has not reached, or cannot read, vanish from the bucket."
+    ))?;
+    // First, because these keys will look as if clients had deleted them.
+    for mark in folders.marks_of_abandoned(bucket) {
+        write_secret(&mark, "").map_err(|error| failure(format!("{}: {error}", mark.display())))?;
+    }
+    Ok(client
+        .change_migration(&MigrationRequest::Finish { bucket: bucket.to_owned(), ignore_problems: true })?)
+}
+
+impl FolderArgs {
+    fn find(&self) -> Result<Folders, CtlError> {
+        let mut all = Vec::<Endpoint>::new();
+        for pattern in &self.patterns {
+            for folder in expand_pattern(pattern).map_err(failure)? {
+                let path =
+                    fs::canonicalize(&folder).or_else(|_| std::path::absolute(&folder)).map_err(failure)?;
+                all.push(path.to_string_lossy().parse().map_err(failure)?);
+            }
+        }
+        let record = Record::find(&all).ok_or_else(|| {
+            let named = self.patterns.join(" ");
+            failure(format!(
+                "no node serves MinIO's files in {named}, or this user cannot read its .buckets.sys"
+            ))
+        })?;
+        Ok(Folders { all, record })
+    }
+}
+
+impl Folders {
+    /// Another deployment would seem to have deleted all keys.
+    fn connect(&self, server: ServerArgs) -> Result<AdminClient, CtlError> {
+        let format =
+            |folder: &Endpoint| FormatJson::parse(&fs::read(system_dir(folder).join(FORMAT_FILE)).ok()?).ok();
+        let format =
+            self.all.iter().find_map(format).ok_or_else(|| failure("none of the folders is formatted"))?;
+        let client = server.connect()?;
+        match client.info()?.deployment_id {
+            found if found == format.deployment => Ok(client),
+            found => Err(CtlError::OtherServer { found, expected: format.deployment }),
+        }
+    }
+
+    /// The drives, if keys can be removed from them.
+    fn drives_to_free(&self) -> Result<Drives, CtlError> {
+        let paths = paths_of(&self.all);
+        let drives = Drives::open(&paths, static_key().map_err(failure)?).map_err(failure)?;
+        // The node would take what stays on the others for damaged keys.
+        if drives.expected() > paths.len() || !drives.has_majorities() || !drives.gaps().is_empty() {
+            return Err(failure("some of MinIO's drives are missing; name all folders of the node"));
+        }
+        self.check_unchanged()?;
+        Ok(drives)
+    }
+
+    fn check_unchanged(&self) -> Result<(), CtlError> {
+        last_write::check(&paths_of(&self.all)).map_err(failure)
+    }
+
+    /// The files that say that the conversion of a bucket was ended early.
+    fn marks_of_abandoned(&self, bucket: &str) -> Vec<PathBuf> {
+        let formatted = self.all.iter().map(system_dir).filter(|system| system.is_dir());
+        formatted.map(|system| system.join(format!("minio-abandoned-{bucket}"))).collect()
+    }
+
+    fn is_abandoned(&self, bucket: &str) -> bool {
+        self.marks_of_abandoned(bucket).iter().any(|mark| mark.exists())
+    }
+}

@@ -1,0 +1,128 @@
+//! Serves what a single MinIO has left in the folders of this node, as the source of a live migration for each bucket.
+//!
+//! 1. The first start formats the folders beside MinIO's files, and stores a [`Record`].
+//! 2. A set-up step of `bucketsctl` imports buckets, settings and users before any client is admitted. The record then says so, and no later
+//!    start repeats it.
+//! 3. The engine converts keys and bodies as long as that leaves space for clients.
+//! 4. `bucketsctl volume free` removes MinIO's files of what is converted.
+//!
+//! What must hold:
+//! - The node never changes a file of MinIO.
+//! - A key only counts as absent while the drives are here and MinIO has not run on them.
+
+mod answers;
+pub mod last_write;
+mod objects;
+mod readers;
+mod record;
+mod report;
+mod source;
+mod space;
+
+pub use objects::{headers_of, unix_ms};
+pub use record::{Import, Record};
+
+use buckets_admin_api::RemoteLocation;
+use buckets_engine::api::{ReservedSpace, SourceVolume};
+use buckets_engine::map::NodeMap;
+use buckets_minio_drives::{Drives, StaticKey};
+use buckets_ring::Endpoint;
+pub(crate) use readers::with_volume;
+use source::Source;
+use space::Space;
+pub(crate) use space::bytes_for_clients;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The folder of MinIO's own files on each drive.
+pub const MINIO_DIR: &str = ".minio.sys";
+
+/// MinIO's files in the folders of this node.
+pub struct Volume {
+    folders: Vec<Endpoint>,
+    record: Mutex<Record>,
+    source: Source,
+    space: Arc<Space>,
+}
+
+impl Volume {
+    /// `folders`: all of the node, also those without files of MinIO.
+    pub(crate) fn open(
+        folders: &[Endpoint],
+        record: Record,
+        static_key: Option<StaticKey>,
+        map: Arc<NodeMap>,
+    ) -> io::Result<Volume> {
+        Ok(Volume {
+            folders: folders.to_vec(),
+            source: Source::new(paths_of(folders), static_key),
+            space: Space::watch(map, record.bytes_for_clients)?,
+            record: Mutex::new(record),
+        })
+    }
+
+    pub fn drives(&self) -> Result<Arc<Drives>, String> {
+        self.source.drives()
+    }
+
+    /// What earlier starts have imported.
+    pub fn import(&self) -> Option<Import> {
+        self.record().import.clone()
+    }
+
+    /// Records an import durably. Clients may be admitted afterwards.
+    pub fn set_import(&self, import: Import) -> Result<(), String> {
+        let record = Record { import: Some(import), ..self.record().clone() };
+        record.store(&self.folders)?;
+        *self.record() = record;
+        Ok(())
+    }
+
+    fn record(&self) -> MutexGuard<'_, Record> {
+        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SourceVolume for Volume {
+    fn has(&self, address: &str) -> bool {
+        bucket_at(address).is_some()
+    }
+
+    fn is_being_imported(&self) -> bool {
+        self.record().import.is_none()
+    }
+
+    fn reserve(&self, bytes: u64) -> Option<ReservedSpace> {
+        Some(Box::new(self.space.reserve(bytes)?))
+    }
+}
+
+impl std::fmt::Debug for Volume {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Volume").field(&self.folders).finish()
+    }
+}
+
+impl PartialEq for Volume {
+    fn eq(&self, other: &Volume) -> bool {
+        self.folders == other.folders
+    }
+}
+
+impl Eq for Volume {}
+
+/// The bucket that the address of a remote store names, if it is on the volume.
+fn bucket_at(address: &str) -> Option<String> {
+    RemoteLocation::from_address(address).filter(RemoteLocation::is_on_volume).map(|location| location.bucket)
+}
+
+pub fn paths_of(folders: &[Endpoint]) -> Vec<PathBuf> {
+    folders.iter().map(|folder| folder.path().into()).collect()
+}
+
+/// The folders as arguments of a command for a shell.
+fn as_arguments(folders: &[PathBuf]) -> String {
+    let quoted = |folder: &Path| format!("'{}'", folder.display().to_string().replace('\'', "'\\''"));
+    folders.iter().map(|folder| quoted(folder)).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,105 @@
+//! A version on MinIO's drives, in the terms of the engine.
+
+use buckets_client::sigv4::escape;
+use buckets_engine::api::{
+    ObjectHeaders, ObjectLock, RemoteObject, Retention, RetentionMode, STORAGE_CLASS, TAGGING,
+};
+use buckets_minio_drives::{Object, Version};
+use percent_encoding::percent_decode_str;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// The headers that an object keeps as they are, beside its user metadata.
+const PLAIN_HEADERS: [&str; 6] = [
+    "cache-control",
+    "content-disposition",
+    "content-language",
+    "content-type",
+    "expires",
+    "x-amz-website-redirect-location",
+];
+
+/// When a version was written.
+pub fn unix_ms(version: &Version) -> u64 {
+    u64::try_from(version.modified_unix_ns / 1_000_000).unwrap_or(0)
+}
+
+/// What a listing shows.
+pub(super) fn listed(version: &Version) -> RemoteObject {
+    let mut listed = RemoteObject { modified_unix_ms: unix_ms(version), ..RemoteObject::default() };
+    if let Some(object) = &version.object {
+        let class =
+            object.headers.get(STORAGE_CLASS).filter(|class| !matches!(class.as_str(), "" | "STANDARD"));
+        listed.headers.extend(class.map(|class| (STORAGE_CLASS.to_owned(), class.clone())));
+        listed.size = object.bytes();
+        listed.token.clone_from(&object.etag);
+    }
+    listed
+}
+
+/// All but the body.
+pub(super) fn described(version: &Version, object: &Object) -> Result<RemoteObject, String> {
+    let mut described = RemoteObject {
+        version: Some(version.id.clone()),
+        lock: lock_of(object)?,
+        is_encrypted: object.headers.contains_key("x-amz-server-side-encryption"),
+        kms_key_id: object.headers.get("x-amz-server-side-encryption-aws-kms-key-id").cloned(),
+        first_part_bytes: object.parts.first().copied(),
+        ..listed(version)
+    };
+    described.headers.extend(headers_of(object)?);
+    described.headers.extend(tags_of(object).map(|tags| (TAGGING.to_owned(), tags)));
+    Ok(described)
+}
+
+/// The metadata that clients cannot change without writing a new version.
+pub fn headers_of(object: &Object) -> Result<ObjectHeaders, String> {
+    let mut headers = ObjectHeaders::new();
+    for (name, value) in &object.headers {
+        // Uploads from forms may have stored what would break the head of a response.
+        let mut value = value.replace(['\r', '\n'], " ");
+        let is_kept = if name == "content-encoding" {
+            // That encoding only says how the upload was sent.
+            value = value.split(',').filter(|one| one.trim() != "aws-chunked").collect::<Vec<_>>().join(",");
+            !value.is_empty()
+        } else {
+            name.starts_with("x-amz-meta-") || PLAIN_HEADERS.contains(&name.as_str()) && !value.is_empty()
+        };
+        if is_kept && name.contains(['\r', '\n', ':']) {
+            return Err("its metadata has a name that no header can have".to_owned());
+        }
+        headers.extend(is_kept.then(|| (name.clone(), value)));
+    }
+    Ok(headers)
+}
+
+/// MinIO stores tags as the client has written them.
+fn tags_of(object: &Object) -> Option<String> {
+    let text = |text: &str| escape(&percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy());
+    let stored = object.headers.get(TAGGING)?.split('&').filter(|tag| !tag.is_empty());
+    let mut pairs: Vec<_> = stored.map(|tag| tag.split_once('=').unwrap_or((tag, ""))).collect();
+    pairs.sort_unstable();
+    let tags: Vec<_> =
+        pairs.into_iter().map(|(name, value)| format!("{}={}", text(name), text(value))).collect();
+    (!tags.is_empty()).then(|| tags.join("&"))
+}
+
+fn lock_of(object: &Object) -> Result<ObjectLock, String> {
+    // MinIO empties a retention to remove it.
+    let field = |name: &str| {
+        object.headers.get(&format!("x-amz-object-lock-{name}")).filter(|value| !value.is_empty())
+    };
+    let legal_hold = field("legal-hold").map(|hold| hold.eq_ignore_ascii_case("ON"));
+    let Some((mode, until)) = field("mode").zip(field("retain-until-date")) else {
+        return Ok(ObjectLock { retention: None, legal_hold });
+    };
+    let until =
+        OffsetDateTime::parse(until, &Rfc3339).map_err(|_| "the end of its retention cannot be read")?;
+    let until_unix_ms = u64::try_from(until.unix_timestamp_nanos() / 1_000_000).unwrap_or(0);
+    let mode = if mode.eq_ignore_ascii_case("GOVERNANCE") {
+        RetentionMode::Governance
+    } else {
+        RetentionMode::Compliance
+    };
+    Ok(ObjectLock { retention: Some(Retention { mode, until_unix_ms }), legal_hold })
+}

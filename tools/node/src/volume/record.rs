@@ -1,0 +1,71 @@
+//! The file that says that a deployment began on MinIO's volume, and what it has imported. Each folder has a copy.
+//!
+//! What must hold: all copies say that buckets or users are imported before a client can delete one.
+
+use crate::keys::credentials::write_secret;
+use crate::local_disks::{self, system_dir};
+use buckets_ring::Endpoint;
+use buckets_ring::format::SYSTEM_DIR;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+const FILE: &str = "minio-volume.json";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Record {
+    /// What the conversion leaves free for clients on each file system.
+    pub bytes_for_clients: u64,
+    /// `None` until a start has admitted clients.
+    pub import: Option<Import>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Import {
+    /// When it began. The deployment may never have seen what MinIO has written later.
+    pub unix_ms: u64,
+    /// Those whose migration has begun.
+    pub buckets: Vec<String>,
+    /// Why no user was imported. Then each start tries again.
+    pub users_unreadable: Option<String>,
+    /// The settings and users that were refused.
+    pub problems: Vec<String>,
+}
+
+impl Record {
+    /// The most advanced copy. `None` if no folder has an intact one.
+    pub fn find(folders: &[Endpoint]) -> Option<Record> {
+        let copies = local_disks::ask_all(folders, read).into_iter().flatten().flatten();
+        copies.max_by_key(|copy| copy.import.as_ref().map(|import| import.users_unreadable.is_none()))
+    }
+
+    /// Whether a node has admitted clients to MinIO's files in this folder, or may have.
+    pub fn is_served(folder: &Path) -> bool {
+        match fs::read(folder.join(SYSTEM_DIR).join(FILE)) {
+            Ok(text) => !serde_json::from_slice(&text).is_ok_and(|record: Record| record.import.is_none()),
+            Err(error) => error.kind() == ErrorKind::PermissionDenied && folder.join(SYSTEM_DIR).exists(),
+        }
+    }
+
+    /// Writes the copies that differ, also if that fails for some.
+    pub(crate) fn store(&self, folders: &[Endpoint]) -> Result<(), String> {
+        let text = serde_json::to_string_pretty(self).map_err(|error| error.to_string())?;
+        let mut stored = Ok(());
+        for folder in folders.iter().filter(|folder| system_dir(folder).is_dir()) {
+            let path = system_dir(folder).join(FILE);
+            if read(folder).as_ref() != Some(self)
+                && let Err(error) = write_secret(&path, &text)
+            {
+                stored = Err(format!("{} cannot be written: {error}", path.display()));
+            }
+        }
+        stored
+    }
+}
+
+fn read(folder: &Endpoint) -> Option<Record> {
+    serde_json::from_slice(&fs::read(system_dir(folder).join(FILE)).ok()?).ok()
+}

@@ -1,0 +1,74 @@
+//! What `info`, the console and the metrics say about the volume. The jobs of its buckets report the keys that cannot be read.
+
+use super::{MINIO_DIR, Volume, as_arguments, bucket_at, paths_of};
+use crate::text::size::ByteSize;
+use buckets_admin_api::{Concern, Severity};
+use buckets_engine::object::store::Store;
+
+/// The log of each start has all.
+const PROBLEMS_SHOWN_MAX: usize = 5;
+
+fn concern(severity: Severity, title: impl Into<String>, detail: String) -> Concern {
+    Concern { severity, title: title.into(), detail, command: None, node: None, disk: None, is_job: false }
+}
+
+impl Volume {
+    pub(crate) fn waits_for_space(&self) -> bool {
+        self.space.lacking_for().is_some()
+    }
+
+    /// The number of buckets that still need MinIO's files.
+    pub(crate) fn buckets_left(&self, store: &Store) -> usize {
+        let record = self.record();
+        let names = record.import.iter().flat_map(|import| &import.buckets);
+        let addresses = names.filter_map(|name| store.source_address(&*store.cached_bucket(name)?));
+        addresses.filter(|address| bucket_at(address).is_some()).count()
+    }
+
+    /// Freeing ends the way back, so its command is part of the text, and no [`Concern::command`].
+    pub(crate) fn concerns(&self, store: &Store) -> Vec<Concern> {
+        let Some(import) = self.import() else { return Vec::new() };
+        let free = format!(
+            "to remove MinIO's files of what is converted, with no way back to MinIO: bucketsctl volume free {}",
+            as_arguments(&paths_of(&self.folders))
+        );
+        let mut found = vec![match (self.buckets_left(store), self.space.lacking_for()) {
+            (0, _) => {
+                let detail = format!("this is shown until a start without {MINIO_DIR}; {free}");
+                concern(Severity::Note, "MinIO's volume is converted", detail)
+            }
+            (_, Some(bytes)) => {
+                let detail = format!(
+                    "all objects are served, but the next {} would take the space that is kept for clients; {free}",
+                    ByteSize(bytes)
+                );
+                concern(
+                    Severity::Warning,
+                    "the conversion of MinIO's volume is paused for lack of space",
+                    detail,
+                )
+            }
+            (left, None) => {
+                let all = import.buckets.len();
+                let detail = format!("{left} of {all} buckets are left, see `bucketsctl job list`; {free}");
+                concern(Severity::Note, "MinIO's volume is being converted", detail)
+            }
+        }];
+        if let Some(why) = import.users_unreadable {
+            let detail = format!("{why}; each start tries again");
+            found.push(concern(Severity::Warning, "MinIO's users were not imported", detail));
+        }
+        if !import.problems.is_empty() {
+            let count = import.problems.len();
+            let shown = import.problems[..count.min(PROBLEMS_SHOWN_MAX)].join("; ");
+            let detail =
+                format!("{shown}; the log of the start names all; set them yourself if you need them");
+            found.push(concern(
+                Severity::Warning,
+                format!("{count} of MinIO's settings were not imported"),
+                detail,
+            ));
+        }
+        found
+    }
+}

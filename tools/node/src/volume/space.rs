@@ -1,0 +1,153 @@
+//! Keeps the conversion from taking the space of clients. Until MinIO's files are freed, each converted object is on the disks twice.
+//!
+//! What must hold: a copy counts as reserved until a measurement has seen it. A thread measures, because a core must not wait for a disk.
+
+use buckets_engine::format::{DiskSizes, bytes_needed_on};
+use buckets_engine::map::NodeMap;
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+const MEASURE_INTERVAL: Duration = Duration::from_millis(200);
+/// A refusal is reported for so long. The engine asks again sooner.
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(15);
+/// Clients keep one in so many bytes of each file system.
+const CLIENTS_DIVISOR: u64 = 20;
+/// A large disk leaves one byte free for so many of its chunks.
+const RESERVE_DIVISOR: u64 = 32;
+
+/// All in bytes of objects, before erasure coding.
+#[derive(Default)]
+struct Budget {
+    /// What fitted at the last measurement.
+    room: u64,
+    /// Copies that are being written.
+    reserved: u64,
+    /// Copies that the last measurement may not have seen.
+    written: u64,
+    /// The last copy that would not have fitted even alone.
+    refused: Option<(Instant, u64)>,
+}
+
+pub(super) struct Space {
+    budget: Mutex<Budget>,
+    map: Arc<NodeMap>,
+    bytes_for_clients: u64,
+}
+
+pub(super) struct Reservation {
+    space: Arc<Space>,
+    bytes: u64,
+}
+
+struct FileSystem {
+    total_bytes: u64,
+    /// What is free beyond the reserve, and beyond the least space for objects.
+    usable_bytes: u64,
+    /// How many of the node's folders are on it.
+    folders: u64,
+}
+
+/// A twentieth of each file system. On a nearly full one it is half of what is left, so that the conversion can go on. Clients
+/// also keep the space for objects that a first start requires.
+pub(crate) fn bytes_for_clients(folders: &[PathBuf]) -> u64 {
+    let share = |of: FileSystem| {
+        let needed = |disks| bytes_needed_on(DiskSizes::OnDemand, disks, of.total_bytes);
+        // Logs grow with use, to about two and a half times their size at the start. No freeing gives that back.
+        let for_logs = (needed(of.folders) - needed(0)) * 5 / 2;
+        (of.total_bytes / CLIENTS_DIVISOR).min(of.usable_bytes.saturating_sub(for_logs) / 2)
+    };
+    file_systems(folders).into_values().map(share).min().unwrap_or(0)
+}
+
+/// By device. Those that do not answer, or have no size, are left out.
+fn file_systems(folders: &[PathBuf]) -> BTreeMap<u64, FileSystem> {
+    let mut found = BTreeMap::new();
+    for folder in folders {
+        let (Ok(stats), Ok(file)) = (rustix::fs::statvfs(folder), fs::metadata(folder)) else { continue };
+        let total_bytes = stats.f_blocks.saturating_mul(stats.f_frsize);
+        let free_bytes = stats.f_bavail.saturating_mul(stats.f_frsize);
+        let reserve = bytes_needed_on(DiskSizes::OnDemand, 0, total_bytes)
+            .max(total_bytes.saturating_sub(free_bytes) / RESERVE_DIVISOR);
+        let usable_bytes = free_bytes.saturating_sub(reserve);
+        if total_bytes > 0 {
+            found
+                .entry(file.dev())
+                .or_insert(FileSystem { total_bytes, usable_bytes, folders: 0 })
+                .folders += 1;
+        }
+    }
+    found
+}
+
+impl Space {
+    pub(super) fn watch(map: Arc<NodeMap>, bytes_for_clients: u64) -> io::Result<Arc<Space>> {
+        let space = Arc::new(Space { budget: Mutex::default(), map, bytes_for_clients });
+        let watched = Arc::downgrade(&space);
+        let watch = move || {
+            while let Some(space) = watched.upgrade() {
+                space.measure();
+                thread::sleep(MEASURE_INTERVAL);
+            }
+        };
+        thread::Builder::new().name("volume-space".to_owned()).spawn(watch)?;
+        Ok(space)
+    }
+
+    fn measure(&self) {
+        let seen = self.budget().written;
+        let in_service = self.map.disks_of(self.map.own).filter(|(index, _)| self.map.in_service(*index));
+        let folders: Vec<PathBuf> = in_service.map(|(_, disk)| disk.path.to_path_buf()).collect();
+        // Each folder gets one chunk of a copy at most.
+        let chunk_bytes =
+            |of: FileSystem| of.usable_bytes.saturating_sub(self.bytes_for_clients) / of.folders;
+        let least = file_systems(&folders).into_values().map(chunk_bytes).min();
+        let least = least.unwrap_or(if folders.is_empty() { 0 } else { u64::MAX });
+        let mut budget = self.budget();
+        budget.room = least.saturating_mul(self.data_chunks());
+        budget.written -= seen;
+    }
+
+    fn data_chunks(&self) -> u64 {
+        self.map.topology().sets.iter().map(|set| u64::from(set.coding.k())).min().unwrap_or(1)
+    }
+
+    fn budget(&self) -> MutexGuard<'_, Budget> {
+        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn reserve(self: &Arc<Space>, bytes: u64) -> Option<Reservation> {
+        let mut budget = self.budget();
+        if bytes > budget.room {
+            budget.refused = Some((Instant::now(), bytes));
+        }
+        if bytes > budget.room.saturating_sub(budget.reserved + budget.written) {
+            return None;
+        }
+        budget.reserved += bytes;
+        Some(Reservation { space: self.clone(), bytes })
+    }
+
+    /// Whether a short body may be stored with its key. Then each replica has all of it.
+    pub(super) fn admits_inline(self: &Arc<Space>, bytes: u64) -> bool {
+        self.reserve(bytes * self.data_chunks()).is_some()
+    }
+
+    /// The length of a copy that waits for space.
+    pub(super) fn lacking_for(&self) -> Option<u64> {
+        let budget = self.budget();
+        let (at, bytes) = budget.refused?;
+        (at.elapsed() < REFUSAL_SHOWN_FOR && bytes > budget.room).then_some(bytes)
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let mut budget = self.space.budget();
+        budget.reserved -= self.bytes;
+        budget.written += self.bytes;
+    }
+}

@@ -54,6 +54,7 @@ mod trace;
 mod upgrade;
 mod verify;
 mod version;
+mod volume;
 mod watch;
 mod why;
 mod worker;
@@ -215,6 +216,9 @@ enum Command {
     /// Run it again until it has little left to copy: each time, it only copies what is missing. Then stop the applications that write to the
     /// source, and run it a last time with --finish. "Migrating from MinIO" in docs/minio.md has all steps.
     Migrate(migrate::MigrateArgs),
+    /// Free the files of MinIO that a node serves in place
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
     /// Create a certificate for tests of HTTPS
     #[command(subcommand)]
     Tls(tls::TlsCommand),
@@ -357,6 +361,7 @@ impl Cli {
             Command::Export(args) => configuration::export(args, out),
             Command::Apply(args) => configuration::apply(args, out),
             Command::Migrate(args) => migrate::run(args, out),
+            Command::Volume(command) => volume::run(command, out),
             Command::MasterKey(command) => master_key::run(command, out),
             Command::Secret(command) => secret::run(command, out),
             Command::Snapshot(command) => snapshot::run(command, out),

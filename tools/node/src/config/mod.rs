@@ -80,6 +80,8 @@ pub struct NodeConfig {
     pub io: Option<IoSetting>,
     /// This node's disks: absolute paths, or with a cluster file URLs whose paths are the directories.
     pub disks: Vec<Endpoint>,
+    /// MinIO's files on these disks. The daemon sets this when it has opened them.
+    pub minio_volume: Option<std::sync::Arc<crate::volume::Volume>>,
     /// The folder for the logs and indexes of disks that this process formats.
     pub fast_device: Option<PathBuf>,
     /// Whether the disks rotate; `None`: if there is a fast device.
@@ -360,6 +362,7 @@ impl NodeArgs {
             limits: file.limits,
             disk_faults: self.disk_faults.clone(),
             dev: dev.is_some(),
+            minio_volume: None,
             is_server: false,
         })
     }

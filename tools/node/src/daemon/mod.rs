@@ -239,6 +239,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     };
     let map = NodeMap::new(&assembly, own.as_ref(), cores, config.inline_bytes_max);
     let map = Arc::new(map.ok_or(DaemonError::NoSets)?);
+    config.minio_volume = server::open_volume(&config.disks, &assembly, &map)?;
     let network = match &config.cluster {
         Some(cluster) => Some(network(cluster, &map, tls.clone())?),
         None => None,
@@ -294,6 +295,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
             is_joining: joining.is_some(),
             block_checksum: assembly.block_checksum,
             cluster_text: cluster_text.clone(),
+            volume: config.minio_volume.clone(),
         },
     };
     let running = servers::start(map.clone(), &options, network.as_ref(), shared)?;
@@ -411,7 +413,10 @@ fn node_options(config: &NodeConfig, origin: &Origin, sizing: Sizing) -> Result<
             Some(kms) => Some(Arc::new(Vault::start(kms)?)),
             None => None,
         },
-        remotes: Some(Arc::new(RemoteClients::start()?)),
+        remotes: Some(
+            crate::volume::with_volume(Arc::new(RemoteClients::start()?), config.minio_volume.as_ref())
+                .map_err(DaemonError::Core)?,
+        ),
         events_waiting_max: node::EVENTS_WAITING_MAX,
         drops_events: config.events.when_full == WhenFull::Drop,
         always_encrypts: config.always_encrypts,

@@ -13,6 +13,7 @@ mod error;
 mod first_start;
 mod key_files;
 mod layout;
+mod minio_volume;
 mod own_node;
 mod rendezvous;
 mod secret;
@@ -26,6 +27,8 @@ pub use args::server_arguments;
 pub use environment::Environment;
 pub use error::ServerError;
 pub(crate) use key_files::{copy_to_new_disks, master_key_on_disks};
+pub(crate) use minio_volume::open_volume;
+pub use minio_volume::static_key;
 pub use settings::{Server, local_access};
 pub(crate) use variables::client_options;
 
@@ -50,14 +53,21 @@ impl Server {
         }
         let node = own_node::find(&self.layout, config.listen, self.node.as_deref())?;
         let folders = self.layout.folders_of(node.as_ref());
-        first_start::refuse_minio(&folders)?;
+        let is_single = self.cluster.is_none() && node.is_none();
+        let minio = minio_volume::check(&folders, || is_single && first_start::is_due(&folders))?;
         let cluster = match (&self.cluster, &node) {
             (Some(file), _) => Some(file.clone()),
             (None, Some(node)) => Some(self.prepare_cluster(config, node, &folders)?),
             (None, None) => {
                 if first_start::is_due(&folders) {
                     let (coding, fast_device) = (self.layout.coding()?, config.fast_device.as_deref());
-                    first_start::format_local(&folders, fast_device, coding, config.master_keys.is_none())?;
+                    first_start::format_local(
+                        &folders,
+                        fast_device,
+                        coding,
+                        config.master_keys.is_none(),
+                        minio,
+                    )?;
                 }
                 None
             }

@@ -6,6 +6,7 @@ use crate::ctl::target::variable;
 use buckets_minio_drives::{Drives, StaticKey};
 use buckets_ring::endpoint::expand_pattern;
 use buckets_tools_node::text::escape::tell;
+use buckets_tools_node::volume::Record;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +24,13 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
         let expanded = expand_pattern(pattern).map_err(|error| CtlError::Other(error.to_string()))?;
         paths.extend(expanded.into_iter().map(PathBuf::from));
     }
+    // Copying would bring back deleted objects, and freeing would remove bodies that the node still reads.
+    if let Some(served) = paths.iter().find(|path| Record::is_served(path)) {
+        return Err(CtlError::Other(format!(
+            "a node serves {} in place, so MinIO's files are outdated; migrate from that node's URL, or see `bucketsctl volume --help`",
+            served.display()
+        )));
+    }
     let drives =
         Drives::open(&paths, static_key(key_file)?).map_err(|error| CtlError::Other(error.to_string()))?;
     drives
@@ -37,7 +45,7 @@ pub(super) fn open(patterns: &[String], key_file: Option<&Path>) -> Result<Drive
 }
 
 /// Fails if a MinIO uses the drives. If they are to be freed, it also fails if one may use them.
-pub(super) fn check_stopped(drives: &Drives, is_freed: bool) -> Result<(), CtlError> {
+pub(in crate::ctl) fn check_stopped(drives: &Drives, is_freed: bool) -> Result<(), CtlError> {
     match running_minio::find(Path::new("/proc"), drives.roots()) {
         DriveUse::Unused => Ok(()),
         DriveUse::Used { process } => Err(CtlError::Other(format!(

@@ -13,7 +13,7 @@ mod drive_reader;
 mod dry_run;
 mod finish;
 mod free;
-mod from_disks;
+pub(super) mod from_disks;
 mod keys;
 mod live;
 mod running_minio;

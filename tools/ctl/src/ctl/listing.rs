@@ -23,8 +23,6 @@ pub(super) struct Version {
     /// Without quotes; empty for a delete marker.
     #[serde(skip_serializing)]
     pub(super) etag: String,
-    #[serde(skip_serializing)]
-    pub(super) storage_class: String,
     /// Only objects that `bucketsctl migrate` has copied have it, in a listing with metadata.
     #[serde(skip_serializing)]
     pub(super) migrated_from: Option<String>,
@@ -171,7 +169,6 @@ fn read_elements(document: &[u8]) -> Result<(BTreeMap<String, String>, Page), St
                     [_, "VersionId"] => text.trim().clone_into(&mut version.version_id),
                     [_, "IsLatest"] => version.is_latest = is_true(&text),
                     [_, "LastModified"] => text.trim().clone_into(&mut version.last_modified),
-                    [_, "StorageClass"] => text.trim().clone_into(&mut version.storage_class),
                     [_, "Size"] => version.size = text.trim().parse().ok(),
                     [_, "ETag"] => text.trim().trim_matches('"').clone_into(&mut version.etag),
                     [_, "StorageClass"] if !matches!(text.trim(), "" | "STANDARD") => {

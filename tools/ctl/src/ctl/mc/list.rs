@@ -58,6 +58,8 @@ fn list_objects(arguments: &Arguments, remote: &Remote, shown_prefix: &str) -> R
 fn show(arguments: &Arguments, name: &str, entry: &Version) {
     let Version { last_modified, etag, storage_class, .. } = entry;
     let size = entry.size.unwrap_or(0);
+    // Folders have neither a size nor a class.
+    let storage_class = storage_class.as_deref().or(entry.size.map(|_| "STANDARD")).unwrap_or_default();
     let time = last_modified.split(['.', 'Z']).next().unwrap_or_default().replace('T', " ");
     let columns = format!("[{time} UTC]{:>7} {storage_class}", short_size(size));
     let kind = if name.ends_with('/') { "folder" } else { "file" };

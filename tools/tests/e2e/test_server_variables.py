@@ -135,6 +135,7 @@ def test_an_older_deployment_changes_only_when_it_is_told_to():
         # Earlier releases did not write it.
         (node.disks[0] / ".buckets.sys/defaults").unlink()
         variables = {"MINIO_API_ROOT_ACCESS": "off", "MINIO_KMS_SECRET_KEY": "invalid", "MINIO_IDENTITY_TLS_ENABLE": "on"}
+        variables["MINIO_DEFAULT_BUCKETS"] = "late:public"
         for _ in range(2):
             assert restart(node, **variables).has_encrypted()
             assert httpx.options(f"{node.endpoint}/kept/object", headers=PREFLIGHT, timeout=60).status_code == 403

@@ -110,6 +110,6 @@ pub(crate) fn open_volume(
 pub fn static_key() -> Result<Option<StaticKey>, ServerError> {
     let invalid =
         || ServerError::setting(KEY_VARIABLE, "it must have the form NAME:KEY, with 32 bytes in Base64");
-    let text = Environment::load(&variable)?.key(KEY_VARIABLE)?;
+    let text = Environment::load(&variable)?.with_presets(Path::new("/"))?.key(KEY_VARIABLE)?;
     text.map(|text| StaticKey::parse(&text).ok_or_else(invalid)).transpose()
 }

@@ -98,7 +98,7 @@ def ranges(client):
     return {(key, part): hashlib.md5(body(client, "bodies", key, Range=f"bytes={part}")).digest() for key, part in wanted}
 
 
-@pytest.fixture(scope="module", params=[FOUR, pytest.param(ONE, marks=pytest.mark.long)], ids=["four", "one"])
+@pytest.fixture(scope="module", params=[ONE, pytest.param(FOUR, marks=pytest.mark.long)], ids=["one", "four"])
 def written(request, tmp_path_factory):
     """Objects of all kinds, settings and users, and what MinIO showed."""
     directory = tmp_path_factory.mktemp("minio")
@@ -314,6 +314,25 @@ def test_listings_and_odd_keys_before_anything_is_converted(tmp_path):
                     body(ours, "names", key)
                 assert listed(ours, "names", Prefix=key) == []
             assert node.metric(LEFT) == 1
+
+
+@pytest.mark.long
+def test_null_versions_odd_metadata_and_a_policy_that_denies_are_converted_and_freed(tmp_path):
+    (tmp_path / "file").write_text("text")
+    with minio(tmp_path) as theirs:
+        theirs.create_bucket(Bucket="odd")
+        for status in ("Enabled", "Suspended", "Enabled", "Suspended"):
+            theirs.put_object(Bucket="odd", Key="versions", Body=os.urandom(300_000), StorageClass="REDUCED_REDUNDANCY")
+            theirs.put_object(Bucket="odd", Key="deleted", ContentEncoding="gzip", Metadata={"empty": "", "word": "=?UTF-8?B?w7w=?="})
+            theirs.put_bucket_versioning(Bucket="odd", VersioningConfiguration={"Status": status})
+        theirs.delete_object(Bucket="odd", Key="deleted")
+        mc(theirs.meta.endpoint_url, tmp_path, "cp --attr name=Grüße;Content-Disposition=größe file m/odd/umlauts")
+        deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::odd", "arn:aws:s3:::odd/*"]}
+        theirs.put_bucket_policy(Bucket="odd", Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+        expected = shown(theirs, "odd")
+    with node_on(tmp_path) as node:
+        volume(node.start(), "free")
+        assert shown(node.client(retries=3), "odd") == expected and not keys_on_drives(tmp_path)
 
 
 @pytest.mark.long

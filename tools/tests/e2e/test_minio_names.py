@@ -6,6 +6,7 @@ import boto3
 import pytest
 import urllib3
 from botocore.config import Config
+from minio.error import MinioAdminException
 
 from bucketsd import ACCESS_KEY, SECRET_KEY, run
 from errors import refused
@@ -80,6 +81,26 @@ def test_names_of_minio_work_in_every_api(node):
         iam.create_user(UserName="app", Path="/team/")
     with refused(400):
         iam.create_user(UserName="not at AWS")
+
+
+def test_no_two_policies_or_groups_have_the_same_arn(node):
+    admin, iam = admin_of(node), client(node.endpoint, node.access_key, node.secret_key, "iam")
+    little, everything = policy_of(("Allow", "s3:GetObject", "photos/*")), json.dumps(policy_of(("Allow", "s3:*", "*")))
+    admin.policy_add("team/read", policy=little)
+    admin.group_add("team/staff", [])
+    iam.create_group(GroupName="staff", Path="/other/")
+    for second in (
+        lambda: iam.create_policy(PolicyName="read", Path="/team/", PolicyDocument=everything),
+        lambda: iam.update_group(GroupName="staff", NewPath="/team/"),
+    ):
+        with refused(409, "EntityAlreadyExists"):
+            second()
+    iam.create_policy(PolicyName="read", Path="/other/", PolicyDocument=everything)
+    with pytest.raises(MinioAdminException, match="already has the ARN"):
+        admin.policy_add("other/read", policy=little)
+    # A group may keep its own ARN under a new name.
+    iam.delete_group(GroupName="staff")
+    iam.update_group(GroupName="team/staff", NewGroupName="staff", NewPath="/team/")
 
 
 @pytest.mark.long

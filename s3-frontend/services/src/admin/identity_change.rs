@@ -1,5 +1,6 @@
 //! Changes of accounts, users, policies and access keys.
 
+use super::unique_arns;
 use buckets_engine::api::{AccountId, IdentityChange, ObjectError};
 use buckets_identity::{Edit, IdentityError, Problem, RecordChange, account_of_record};
 use buckets_s3_core::server::call::Call;
@@ -43,6 +44,7 @@ pub(crate) async fn change<T>(
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
         let decided = decide(&mut edit).map_err(ChangeError::Refused)?;
         let changes = edit.into_changes().map_err(ChangeError::Refused)?;
+        unique_arns::check(&records, &changes).map_err(ChangeError::Refused)?;
         check_space(call, &changes)?;
         let changes = changes.into_iter().map(|RecordChange { name, present, next }| {
             // The default account may have no record, before and after.

@@ -24,6 +24,7 @@ mod secrets;
 pub(super) mod session_key;
 mod sites;
 mod snapshots;
+mod unique_arns;
 mod users;
 pub(super) mod verify;
 

@@ -49,6 +49,8 @@ WITHOUT_SAMPLES = {
     "buckets_disk_flush_latency_seconds": ["disk", "path"],
     "buckets_disk_slow": ["disk", "path"],
     "buckets_work_failing_seconds": ["work"],
+    "buckets_minio_volume_buckets_left": [],
+    "buckets_minio_volume_waits_for_space": [],
     "buckets_remote_up": ["kind", "name"],
     "buckets_remote_bodies": ["kind", "name"],
     "buckets_remote_bytes": ["kind", "name"],

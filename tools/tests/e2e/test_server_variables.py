@@ -155,3 +155,18 @@ def test_an_added_folder_keeps_the_defaults_after_the_first_is_lost():
         shutil.rmtree(node.disks[0])
         node.folders, node.variables = node.disks[:2], {"MINIO_WORM": "on"}
         assert "MINIO_WORM: " in node.refusal()
+
+
+def test_a_site_without_root_access_gets_the_changes_of_another():
+    with Server("disk1") as east, Server("disk1") as west:
+        east.start(), west.start()
+        (secret := east.directory / "secret").write_text(west.secret_key)
+        keys = ("--remote-access-key", west.access_key, "--remote-secret-file", secret)
+        east.control("site", "add", "west", west.endpoint, *keys, "--own-name", "east", check=True)
+        with refused(403):
+            restart(west, MINIO_API_ROOT_ACCESS="off").client().list_buckets()
+        east.client().create_bucket(Bucket="photos")
+        east.client().put_object(Bucket="photos", Key="key", Body=TEXT)
+        east.control("site", "status", "--wait=40", check=True)
+        assert east.terminate() == 0
+        assert restart(west).client().get_object(Bucket="photos", Key="key")["Body"].read() == TEXT

@@ -12,6 +12,7 @@ use crate::protocol::s3::auth::{
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::names::{MINIO_BUCKET, Resource};
 use crate::protocol::s3::route::Operation;
+use buckets_identity::sites::SITE_KEY_PREFIX;
 
 /// Finds out who sent a request, and what of its body is signed. Unsigned requests are from nobody, who may do what everybody may.
 pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S3Result<()> {
@@ -85,7 +86,10 @@ pub(super) fn authenticate(call: &mut Call<'_>, body: &mut RequestBody<'_>) -> S
         refused_signatures::log(&shared.refused_signatures, shared.env.now(), context.client, error);
     }
     let (caller, signed_payload, signature) = authenticated?;
-    shared.options.minio.check_root_access(&caller)?;
+    // The keys of sites belong to root.
+    if !(is_of_site && caller.access_key.starts_with(SITE_KEY_PREFIX)) {
+        shared.options.minio.check_root_access(&caller)?;
+    }
     caller.last_use.note(unix_ms);
     if is_admin
         && !is_of_site

@@ -144,6 +144,12 @@ impl AdminClient {
         Ok(AdminClient { tls, ..self })
     }
 
+    /// The same client, which uses HTTPS and trusts only this self-signed certificate, in DER.
+    pub fn pinned_to(self, certificate: &[u8]) -> Result<AdminClient, AdminClientError> {
+        let tls = stream::pinned_tls_config(certificate).map_err(AdminClientError::Ca)?;
+        Ok(AdminClient { tls: Some(tls), ..self })
+    }
+
     /// The same client, whose errors say where the credentials come from.
     pub fn with_origin(self, origin: &impl Display) -> AdminClient {
         AdminClient { origin: Some(origin.to_string()), ..self }

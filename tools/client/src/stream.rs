@@ -115,6 +115,17 @@ pub fn tls_config(ca: Option<&Path>) -> Result<TlsConfig, String> {
         }
         None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
     }
+    trusting(roots)
+}
+
+/// Trusts only this self-signed certificate, in DER.
+pub(crate) fn pinned_tls_config(certificate: &[u8]) -> Result<TlsConfig, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate.into()).map_err(|error| error.to_string())?;
+    trusting(roots)
+}
+
+fn trusting(roots: RootCertStore) -> Result<TlsConfig, String> {
     if roots.is_empty() {
         return Err("this machine trusts no CA: install the package ca-certificates, or name one with --ca"
             .to_owned());

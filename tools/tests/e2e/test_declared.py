@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import signal
 import time
 
@@ -244,6 +245,23 @@ def test_several_nodes_start_at_once_and_one_alone_says_what_it_waits_for():
         nodes[1].spawn()
         alone.wait_ready(120)
         check_complete(alone, wanted)
+
+
+@pytest.mark.long
+def test_the_port_of_the_set_up_takes_neither_roots_password_nor_forwarded_addresses():
+    office = {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}
+    listing = policy(Principal="*", Action="s3:ListBucket", Resource="arn:aws:s3:::office", Condition=office)
+    # Their limit keeps the set-up running.
+    slow = {f"slow{number}": {"limits": {"requestsPerSecond": 1}, "settings": {"policy": "download"}} for number in range(60)}
+    with Server("data", MINIO_API_ROOT_ACCESS="off") as node:
+        declare(node, {"buckets": {"office": {"settings": {"policy": listing}}, **slow}})
+        spawn_until(node, "bucket office: policy")
+        url = re.search(r"the set-up begins.*(https://[\d.:]+)", node.log())[1]
+        signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{node.access_key}:{node.secret_key}"]
+        signed += ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+        assert "SignatureDoesNotMatch" in node.tool("curl", "--insecure", *signed, f"{url}/office")
+        assert "AccessDenied" in node.tool("curl", "--insecure", "--header", "X-Forwarded-For: 192.0.2.1", f"{url}/office")
+        assert "# TYPE" not in node.tool("curl", "--insecure", f"{url}/metrics")
 
 
 @pytest.mark.long

@@ -279,9 +279,10 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     let cluster_text = Arc::new(ArcSwapOption::empty());
     renew_cluster_text(&config, &cluster_text);
     let steps = plan(&config).map_err(DaemonError::Setup)?;
-    let set_up_service = (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?;
+    let (set_up_service, set_up_client) =
+        (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?.unzip();
     let shared = Shared {
-        set_up: set_up_service.clone(),
+        set_up: set_up_service,
         services: services(&config, certificates.as_ref(), s3_options),
         shutdown: config
             .limits
@@ -291,7 +292,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
             last_status: LastAnswer::default(),
             tls: tls.clone(),
             https: certificates.clone(),
-            is_setting_up: Arc::new(AtomicBool::new(set_up_service.is_some())),
+            is_setting_up: Arc::new(AtomicBool::new(set_up_client.is_some())),
             is_joining: joining.is_some(),
             block_checksum: assembly.block_checksum,
             cluster_text: cluster_text.clone(),
@@ -326,7 +327,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
         systemd::notify_started();
     };
     let announced = Once::new();
-    let mut set_up = set_up_service.map(|service| SetUp::start(steps, &service)).transpose()?;
+    let mut set_up = set_up_client.map(|client| SetUp::start(steps, client)).transpose()?;
     // Ends with a signal, or without one if the node is to restart.
     let ended = loop {
         let progress = match &set_up {

@@ -219,7 +219,8 @@ impl Core {
             let node_admin =
                 StoreAdminOptions { is_setting_up: Arc::default(), ..self.shared.node_admin.clone() };
             let server = new_server(service, node_admin);
-            server.spawn(env.listen(service.addresses[0].0)?, None);
+            let (address, certificates) = service.addresses[0].clone();
+            server.spawn(env.listen(address)?, certificates);
             servers.set_up = Some(server);
         }
         let is_served = |service: &&Service| self.index == 0 || service.options.serves != Serves::Metrics;

@@ -1,12 +1,12 @@
 //! Runs steps of `bucketsctl` against this node during its start, such as the creation of declared buckets.
 //!
-//! The steps are ordinary clients with root's keys. They reach a server of their own on a loopback port, so they depend neither on the
+//! The steps are ordinary clients that sign as root. They reach a server of their own on a loopback port, so they depend neither on the
 //! node's certificates nor on its addresses.
 //!
 //! Invariants:
 //! - The node is not ready until all steps have succeeded. If one fails, the node stops with its error.
 //! - The ports for clients stay closed until then, unless a step calls [`OwnNode::admit_clients`].
-//! - The loopback port is open only while steps run.
+//! - The loopback port is open only while steps run. It trusts no proxy, and root has a secret key there that only the steps know.
 //! - The process may end at any moment of a step, so the next start must be able to repeat it.
 
 use super::DaemonError;
@@ -14,11 +14,14 @@ use super::addresses::{Setting, free_address};
 use super::servers::{Running, Service};
 use crate::config::NodeConfig;
 use crate::keys::credentials::Credentials;
+use crate::random;
+use arc_swap::ArcSwap;
 use buckets_client::AdminClient;
-use buckets_s3::Network;
-use buckets_s3::server::Options;
+use buckets_s3::server::{MetricsAccess, MinioOptions, Options, RootKey, Serves};
+use buckets_tls::ServedCertificates;
 use signal_hook::iterator::Signals;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -54,15 +57,35 @@ enum Event {
     Ended(Result<(), String>),
 }
 
-/// The server for the steps. `options`: those of the server for S3 clients.
-pub(super) fn service(options: &Options) -> Result<Service, DaemonError> {
+/// The server for the steps, and their client. `options`: those of the server for S3 clients.
+pub(super) fn service(options: &Options) -> Result<(Service, AdminClient), DaemonError> {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let address = free_address(any_port, Setting::Loopback)?;
-    // A step can then say that its transport is secure, for bucket policies that require TLS.
-    let trusted_proxies = Network::parse("127.0.0.1").into_iter().collect();
-    let options =
-        Options { trusted_proxies, console: None, redirects: None, domains: Vec::new(), ..options.clone() };
-    Ok(Service { options, addresses: vec![(address, None)] })
+    // Many bucket policies deny requests without TLS.
+    let made = rcgen::generate_simple_self_signed([address.ip().to_string()]).map_err(port_error)?;
+    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    let certificates = ServedCertificates::new(&[(certificate.as_bytes(), key.as_bytes())])
+        .map_err(|(_, error)| port_error(error))?;
+    let access_key = options.root_key.load().access_key.clone();
+    let secret_key = hex::encode(random::bytes::<20>());
+    let root = Credentials { access_key: access_key.clone(), secret_key: secret_key.clone() };
+    let client = AdminClient::new(&address.to_string(), root, &options.region).map_err(port_error)?;
+    let client = client.pinned_to(made.cert.der()).map_err(port_error)?;
+    let options = Options {
+        root_key: Arc::new(ArcSwap::from_pointee(RootKey { access_key, secret_key })),
+        serves: Serves::AllButMetrics,
+        minio: MinioOptions { metrics: MetricsAccess::Token, ..MinioOptions::default() },
+        trusted_proxies: Vec::new(),
+        console: None,
+        redirects: None,
+        domains: Vec::new(),
+        ..options.clone()
+    };
+    Ok((Service { options, addresses: vec![(address, Some(certificates))] }, client))
+}
+
+fn port_error(error: impl std::fmt::Display) -> DaemonError {
+    DaemonError::Setup(format!("the port for the set-up cannot be opened: {error}"))
 }
 
 /// Steps that are running.
@@ -77,11 +100,8 @@ pub(super) enum Progress {
 }
 
 impl SetUp {
-    pub(super) fn start(steps: Vec<Step>, service: &Service) -> Result<SetUp, DaemonError> {
-        let key = service.options.root_key.load();
-        let root = Credentials { access_key: key.access_key.clone(), secret_key: key.secret_key.clone() };
-        let client = AdminClient::new(&service.addresses[0].0.to_string(), root, &service.options.region)
-            .map_err(|error| DaemonError::Setup(error.to_string()))?;
+    pub(super) fn start(steps: Vec<Step>, client: AdminClient) -> Result<SetUp, DaemonError> {
+        tracing::info!(at = client.url(), "the set-up begins");
         let (events, received) = mpsc::channel();
         let node = OwnNode { client, events };
         let run = move || {

@@ -13,8 +13,6 @@ use buckets_client::{AdminClient, AdminClientError};
 use serde_json::{Value, json};
 
 const MARK: &str = "buckets:unfinished";
-/// Many policies deny requests without TLS. These requests do not leave the machine.
-const SECURE_TRANSPORT: &[(&str, &str)] = &[("x-forwarded-proto", "https")];
 
 impl Pass<'_> {
     pub(super) fn create_buckets(&mut self, account: &Account<'_>) -> Result<(), Failure> {
@@ -127,9 +125,7 @@ impl DeclaredBucket<'_> {
 
     /// `None` if it is not set, or if the bucket's policy hides it.
     fn read(&self, setting: &str) -> Result<Option<Vec<u8>>, AdminClientError> {
-        match within_limits(|| {
-            self.owner.send_with("GET", &self.path(), &[(setting, "")], SECURE_TRANSPORT, b"")
-        }) {
+        match within_limits(|| self.owner.send("GET", &self.path(), &[(setting, "")], b"")) {
             Err(AdminClientError::Refused { status: 403 | 404, code, .. }) if code != "NoSuchBucket" => {
                 Ok(None)
             }
@@ -147,10 +143,7 @@ impl DeclaredBucket<'_> {
             Some(tagging) => ("PUT", xml::to_xml("Tagging", tagging)),
             None => ("DELETE", Vec::new()),
         };
-        within_limits(|| {
-            self.owner.send_with(method, &self.path(), &[("tagging", "")], SECURE_TRANSPORT, &body)
-        })
-        .map(drop)
+        within_limits(|| self.owner.send(method, &self.path(), &[("tagging", "")], &body)).map(drop)
     }
 }
 

@@ -3,9 +3,10 @@
 //! What must hold: the result has given keys as values, and policies as the documents to store. No error quotes a secret key.
 
 use super::{Configuration, PolicyDialect, SETTINGS};
+use crate::ctl::mc::anonymous::Access;
 use crate::ctl::{bucket_name, read_text};
 use buckets_policy::{PolicyKind, minio};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -119,42 +120,16 @@ fn translated(policy: &Value, kind: PolicyKind<'_>) -> Result<Value, String> {
 
 /// The policy that `mc anonymous set ACCESS` gives a whole bucket; `None` for a private one.
 pub(super) fn anonymous_policy(bucket: &str, access: &str) -> Result<Option<Value>, String> {
-    match access {
-        "none" | "private" => return Ok(None),
-        "download" | "upload" | "public" => {}
-        _ => {
-            return Err(format!(
-                "there is no policy `{access}`, only none, private, download, upload and public"
-            ));
-        }
-    }
-    let mut on_bucket = BTreeSet::from(["s3:GetBucketLocation"]);
-    let mut on_objects = BTreeSet::new();
-    if access != "upload" {
-        on_bucket.insert("s3:ListBucket");
-        on_objects.insert("s3:GetObject");
-    }
-    if access != "download" {
-        on_bucket.insert("s3:ListBucketMultipartUploads");
-        on_objects.extend([
-            "s3:AbortMultipartUpload",
-            "s3:DeleteObject",
-            "s3:ListMultipartUploadParts",
-            "s3:PutObject",
-        ]);
-    }
-    let allow = |actions: BTreeSet<&str>, suffix: &str| {
-        let resource = format!("arn:aws:s3:::{bucket}{suffix}");
-        json!({ "Effect": "Allow", "Principal": { "AWS": ["*"] }, "Action": actions, "Resource": [resource] })
-    };
-    let policy =
-        json!({ "Version": "2012-10-17", "Statement": [allow(on_bucket, ""), allow(on_objects, "/*")] });
-    translated(&policy, PolicyKind::Bucket(bucket)).map(Some)
+    let access = Access::named(access).ok_or_else(|| {
+        format!("there is no policy `{access}`, only none, private, download, upload and public")
+    })?;
+    access.policy(bucket).map(|policy| translated(&policy, PolicyKind::Bucket(bucket))).transpose()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_slash_in_the_name_of_a_bucket_is_an_error() {

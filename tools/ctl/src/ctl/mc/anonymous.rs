@@ -18,9 +18,32 @@ const LIST_UPLOADS: &str = "s3:ListBucketMultipartUploads";
 const PUT: &str = "s3:PutObject";
 const WRITES: [&str; 4] = [PUT, "s3:DeleteObject", "s3:AbortMultipartUpload", "s3:ListMultipartUploadParts"];
 
-struct Access {
+pub(in crate::ctl) struct Access {
     may_read: bool,
     may_write: bool,
+}
+
+impl Access {
+    pub(in crate::ctl) fn named(name: &str) -> Option<Access> {
+        match name {
+            "none" | "private" => Some(Access { may_read: false, may_write: false }),
+            "download" => Some(Access { may_read: true, may_write: false }),
+            "upload" => Some(Access { may_read: false, may_write: true }),
+            "public" => Some(Access { may_read: true, may_write: true }),
+            _ => None,
+        }
+    }
+
+    /// The policy that gives this access to a whole bucket; `None` for a private one.
+    pub(in crate::ctl) fn policy(&self, bucket: &str) -> Option<Value> {
+        let mut grants = BTreeSet::new();
+        change(&mut grants, bucket, "", self);
+        (!grants.is_empty()).then(|| new_policy(&statements_of(&grants)))
+    }
+}
+
+fn new_policy(statements: &[Value]) -> Value {
+    json!({ "Version": "2012-10-17", "Statement": statements })
 }
 
 /// One action that everybody may perform on one resource.
@@ -40,13 +63,8 @@ impl Grant {
 
 pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
     let permission = if arguments.operands[0] == "none" { "private" } else { arguments.operands[0].as_str() };
-    let access = match permission {
-        "private" => Access { may_read: false, may_write: false },
-        "download" => Access { may_read: true, may_write: false },
-        "upload" => Access { may_read: false, may_write: true },
-        "public" => Access { may_read: true, may_write: true },
-        _ => return Err(refused(format!("`{permission}` is not a permission; write {USAGE}"))),
-    };
+    let access = Access::named(permission)
+        .ok_or_else(|| refused(format!("`{permission}` is not a permission; write {USAGE}")))?;
     let operand = &arguments.operands[1];
     let remote = resolve(arguments, operand)?.require_bucket()?;
     let query = [("policy", "")];
@@ -54,7 +72,7 @@ pub(super) fn set(arguments: &Arguments) -> Result<(), CtlError> {
         Some(text) => Value::Object(
             serde_json::from_slice(&text).map_err(|error| remote.client.answer(error.to_string()))?,
         ),
-        None => json!({ "Version": "2012-10-17", "Statement": [] }),
+        None => new_policy(&[]),
     };
     let mut grants = BTreeSet::new();
     let mut statements = Vec::new();

@@ -7,7 +7,7 @@
 
 mod admin;
 mod alias;
-mod anonymous;
+pub(super) mod anonymous;
 mod arguments;
 mod bucket;
 mod content_type;
